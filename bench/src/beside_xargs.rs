@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::Scale;
 use crate::host::cpus;
-use crate::node::Bed;
+use crate::node::BenchNode;
 use crate::stats::{block_on, round};
 
 /// The sides are measured in turn, so many times: what else the machine does meets both.
@@ -83,14 +83,14 @@ pub fn run(scale: Scale) -> Result<Value> {
     let made = made.context("cc does not start")?;
     ensure!(made.success(), "cc ended with {made}");
     block_on(async {
-        let bed = Bed::start(None).await?;
+        let bed = BenchNode::start(None).await?;
         let measured = measure(&bed, dir.path(), scale).await;
         bed.stop().await;
         measured
     })
 }
 
-async fn measure(bed: &Bed, dir: &Path, scale: Scale) -> Result<Value> {
+async fn measure(bed: &BenchNode, dir: &Path, scale: Scale) -> Result<Value> {
     let mut metrics = json!({"at_once": cpus(), "quick": scale.quick});
     for kind in kinds(scale) {
         let job = job(&kind, dir)?;

@@ -10,8 +10,8 @@ use crate::leaks::LeakCheck;
 use crate::stats::{block_on, round};
 use crate::{Scale, fleet, host};
 
-/// Most time for bringing sandboxes up; what is up by then counts.
-const UP_WAIT: Duration = Duration::from_secs(120);
+/// Time limit for starting sandboxes. Only those started within it are counted.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn run(scale: Scale) -> Result<Value> {
     let mut curve = Vec::new();
@@ -27,16 +27,16 @@ pub fn run(scale: Scale) -> Result<Value> {
 }
 
 async fn measure(size: usize) -> Result<Value> {
-    let (bed, leaks) = LeakCheck::start(fleet::warm_up).await?;
+    let (node, leaks) = LeakCheck::start(fleet::warm_up).await?;
     let free = host::memory("MemAvailable:").unwrap_or_default();
 
     let start = Instant::now();
-    let (ids, problem) = fleet::up(&bed.client, size, UP_WAIT).await;
-    let up = start.elapsed();
+    let (ids, problem) = fleet::create_many(&node.client, size, START_TIMEOUT).await;
+    let start_duration = start.elapsed();
     if let Some(problem) = problem {
         eprintln!("not all of {size} came up: {problem:#}");
     }
-    let count = bed
+    let count = node
         .client
         .sandboxes()
         .all(ListQuery::default(), false)
@@ -45,18 +45,18 @@ async fn measure(size: usize) -> Result<Value> {
     let used = free.saturating_sub(host::memory("MemAvailable:").unwrap_or_default());
 
     let start = Instant::now();
-    if let Err(e) = fleet::down(&bed.client, &ids).await {
+    if let Err(e) = fleet::delete_all(&node.client, &ids).await {
         eprintln!("not all of them could be deleted: {e:#}");
     }
-    let in_life = leaks.after_cleanup().await;
-    let down = start.elapsed();
-    let in_death = leaks.after_stop(bed).await;
+    let leaked_after_cleanup = leaks.after_cleanup().await;
+    let cleanup_duration = start.elapsed();
+    let leaked_after_stop = leaks.after_stop(node).await;
     Ok(json!({
         "asked": size,
         "count": count.min(ids.len()),
-        "up_s": round(up.as_secs_f64()),
-        "down_s": round(down.as_secs_f64()),
-        "left_over": in_life + in_death,
+        "up_s": round(start_duration.as_secs_f64()),
+        "down_s": round(cleanup_duration.as_secs_f64()),
+        "left_over": leaked_after_cleanup + leaked_after_stop,
         "kib_per_sandbox": round(used as f64 / 1024.0 / ids.len().max(1) as f64),
     }))
 }

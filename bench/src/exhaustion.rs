@@ -9,11 +9,11 @@ use prism_types::{Bytes, MilliCpu, Resources};
 use serde_json::{Value, json};
 
 use crate::Scale;
-use crate::node::{Bed, exec, plenty};
+use crate::node::{BenchNode, ample_capacity, exec};
 use crate::stats::{block_on, percentile_ms, round};
 
-/// Who takes what, for as long as the neighbour is watched; in the shell and Python of the host.
-const GUILTY: &[(&str, &[&str])] = &[
+/// Commands that each exhaust one resource until they are killed. They use the host's shell and Python.
+const RESOURCE_HOGS: &[(&str, &[&str])] = &[
     (
         "processors",
         &[
@@ -75,9 +75,9 @@ const GUILTY: &[(&str, &[&str])] = &[
 
 pub fn run(scale: Scale) -> Result<Value> {
     block_on(async {
-        let bed = Bed::start(Some(plenty())).await?;
-        let measured = measure(&bed.client, scale).await;
-        bed.stop().await;
+        let node = BenchNode::start(Some(ample_capacity())).await?;
+        let measured = measure(&node.client, scale).await;
+        node.stop().await;
         measured
     })
 }
@@ -97,36 +97,36 @@ fn sandbox() -> SandboxCreate {
 }
 
 async fn measure(client: &Client, scale: Scale) -> Result<Value> {
-    // Long beside the tenths of a second until a run that takes all it can get is held.
+    // Much longer than the few tenths of a second before a resource hog is throttled.
     let window = scale.pick(Duration::from_secs(10), Duration::from_millis(500));
     let neighbour = create(client).await?;
-    // What only the first commands of a sandbox pay for is not what is asked here.
-    watch(client, &neighbour, window / 4).await?;
+    // Warm up, to exclude the one-time costs of a sandbox's first commands.
+    sample_latencies(client, &neighbour, window / 4).await?;
     let mut rows = Vec::new();
     let mut worst = 0.0_f64;
-    for (name, argv) in GUILTY {
-        // Before and during are seconds apart, so that what else the machine does is in both.
-        let mut alone = watch(client, &neighbour, window).await?;
-        let guilty = create(client).await?;
-        let mut stream = client.sandboxes().exec_stream(&guilty, &exec(argv)).await?;
+    for (name, argv) in RESOURCE_HOGS {
+        // Take each baseline just before its measurement, so that background load affects both.
+        let mut alone = sample_latencies(client, &neighbour, window).await?;
+        let hog = create(client).await?;
+        let mut stream = client.sandboxes().exec_stream(&hog, &exec(argv)).await?;
         match stream.next().await? {
             Some(ExecOutput::Started(_) | ExecOutput::Data { .. }) => {}
             other => bail!("{name} did not start: {other:?}"),
         }
         drop(stream);
-        let mut beside = watch(client, &neighbour, window).await?;
-        // It may have been ended by its limit already.
-        let _ = client.sandboxes().delete(&guilty).await;
+        let mut contended = sample_latencies(client, &neighbour, window).await?;
+        // The sandbox may already have been killed for exceeding its limit.
+        let _ = client.sandboxes().delete(&hog).await;
         let (before, during) = (
             percentile_ms(&mut alone, 0.99),
-            percentile_ms(&mut beside, 0.99),
+            percentile_ms(&mut contended, 0.99),
         );
         let ratio = round(during / before.max(1e-3));
         worst = worst.max(ratio);
         eprintln!("{name}: p99 {before} ms alone, {during} ms beside it, ratio {ratio}");
         rows.push(json!({
-            "guilty": name, "samples_alone": alone.len(), "samples_beside": beside.len(),
-            "p50_ms_alone": percentile_ms(&mut alone, 0.5), "p50_ms_beside": percentile_ms(&mut beside, 0.5),
+            "guilty": name, "samples_alone": alone.len(), "samples_beside": contended.len(),
+            "p50_ms_alone": percentile_ms(&mut alone, 0.5), "p50_ms_beside": percentile_ms(&mut contended, 0.5),
             "p99_ms_alone": before, "p99_ms_beside": during, "p99_ratio": ratio,
         }));
     }
@@ -143,8 +143,12 @@ async fn create(client: &Client) -> Result<String> {
         .to_string())
 }
 
-/// Runs a small command over and over for a while; how long each took.
-async fn watch(client: &Client, sandbox: &str, window: Duration) -> Result<Vec<Duration>> {
+/// Runs a trivial command repeatedly for `window`, and returns the latencies.
+async fn sample_latencies(
+    client: &Client,
+    sandbox: &str,
+    window: Duration,
+) -> Result<Vec<Duration>> {
     let mut times = Vec::new();
     let since = Instant::now();
     while since.elapsed() < window {

@@ -16,15 +16,15 @@ use crate::servers::Server;
 use crate::stats::{block_on, median, percentile_ms, round};
 
 const SERVERS: usize = 3;
-/// Who submit jobs all the time.
+/// Number of clients that submit jobs continuously.
 const WRITERS: usize = 4;
-/// Between two jobs of one writer: the leader is loaded, and the results still fit.
-const PACE: Duration = Duration::from_millis(50);
-/// Most time until a write is acknowledged again, and until a server is back.
-const WAIT: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(50);
+/// Delay between a writer's jobs. Keeps the leader loaded without producing too many results to retain.
+const SUBMIT_INTERVAL: Duration = Duration::from_millis(50);
+/// Time limit for writes to succeed again, and for a server to rejoin.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What is acknowledged: key and job.
+/// The IDs of acknowledged jobs, by idempotency key.
 type Acknowledged = Arc<Mutex<BTreeMap<String, String>>>;
 
 pub fn run(scale: Scale) -> Result<Value> {
@@ -34,12 +34,12 @@ pub fn run(scale: Scale) -> Result<Value> {
 }
 
 async fn measure(dir: &Path, runs: u32, scale: Scale) -> Result<Value> {
-    let mut servers = cluster(dir).await?;
+    let mut servers = start_cluster(dir).await?;
     let load = Load::start(&servers);
     let mut times = Vec::new();
     for run in 1..=runs {
-        let took = one(&mut servers, run).await?;
-        load.moved(&servers);
+        let took = measure_failover(&mut servers, run).await?;
+        load.refresh_clients(&servers);
         times.push(took);
         if run % 10 == 0 || scale.quick {
             eprintln!(
@@ -49,8 +49,8 @@ async fn measure(dir: &Path, runs: u32, scale: Scale) -> Result<Value> {
             );
         }
     }
-    let acknowledged = load.end().await;
-    let (lost, duplicated) = count(&servers[0].client, &acknowledged).await?;
+    let acknowledged = load.stop().await;
+    let (lost, duplicated) = count_lost_and_duplicated(&servers[0].client, &acknowledged).await?;
     for server in &mut servers {
         server.stop()?;
     }
@@ -66,73 +66,83 @@ async fn measure(dir: &Path, runs: u32, scale: Scale) -> Result<Value> {
     }))
 }
 
-async fn cluster(dir: &Path) -> Result<Vec<Server>> {
-    let first = Server::first(&dir.join("s1")).await?;
+async fn start_cluster(dir: &Path) -> Result<Vec<Server>> {
+    let first = Server::bootstrap(&dir.join("s1")).await?;
     let mut servers = vec![first];
     for n in 2..=SERVERS {
-        let other = servers[0].other(&dir.join(format!("s{n}"))).await?;
+        let other = servers[0].start_peer(&dir.join(format!("s{n}"))).await?;
         servers.push(other);
     }
-    whole(&servers).await?;
+    wait_until_healthy(&servers).await?;
     Ok(servers)
 }
 
-/// Waits until every server votes, and has what there is.
-async fn whole(servers: &[Server]) -> Result<()> {
-    let begin = Instant::now();
+/// Waits until every server is a voter and has caught up with the log.
+async fn wait_until_healthy(servers: &[Server]) -> Result<()> {
+    let start = Instant::now();
     loop {
         for server in servers {
             let peers = server.peers().await;
-            let well =
+            let is_healthy =
                 |p: &&Value| p["voter"] == true && p["behind"].as_u64().is_some_and(|n| n < 64);
-            if peers.iter().filter(well).count() == SERVERS {
+            if peers.iter().filter(is_healthy).count() == SERVERS {
                 return Ok(());
             }
         }
-        ensure!(begin.elapsed() < WAIT, "not all servers came back");
-        tokio::time::sleep(LOOK).await;
+        ensure!(
+            start.elapsed() < RECOVERY_TIMEOUT,
+            "not all servers came back"
+        );
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Which of them leads.
+/// Waits for a leader and returns its index.
 async fn leader(servers: &[Server]) -> Result<usize> {
-    let begin = Instant::now();
+    let start = Instant::now();
     loop {
         for server in servers {
             let peers = server.peers().await;
-            let leads = peers.iter().find(|p| p["leader"] == true);
-            let address = leads.and_then(|p| p["address"].as_str());
-            if let Some(at) = servers.iter().position(|s| Some(&*s.members) == address) {
-                return Ok(at);
+            let leader_peer = peers.iter().find(|p| p["leader"] == true);
+            let address = leader_peer.and_then(|p| p["address"].as_str());
+            if let Some(index) = servers
+                .iter()
+                .position(|s| Some(&*s.cluster_address) == address)
+            {
+                return Ok(index);
             }
         }
-        ensure!(begin.elapsed() < WAIT, "nobody leads");
-        tokio::time::sleep(LOOK).await;
+        ensure!(start.elapsed() < RECOVERY_TIMEOUT, "nobody leads");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Kills the leader, and answers how long it took until another server acknowledged a write; then all are there again.
-async fn one(servers: &mut [Server], run: u32) -> Result<Duration> {
-    let led = leader(servers).await?;
-    servers[led].kill()?;
-    let begin = Instant::now();
-    let others = servers.iter().enumerate().filter(|(at, _)| *at != led);
+/// Kills the leader and returns the time until another server acknowledges a write. Restores the
+/// cluster before returning.
+async fn measure_failover(servers: &mut [Server], run: u32) -> Result<Duration> {
+    let leader_index = leader(servers).await?;
+    servers[leader_index].kill()?;
+    let start = Instant::now();
+    let others = servers
+        .iter()
+        .enumerate()
+        .filter(|(index, _)| *index != leader_index);
     let mut others: Vec<Client> = others.map(|(_, s)| s.client.clone()).collect();
     let key = format!("failover-{run}");
     loop {
         if submit(&others[0], &key).await.is_ok() {
             break;
         }
-        ensure!(begin.elapsed() < WAIT, "nobody takes a write");
+        ensure!(start.elapsed() < RECOVERY_TIMEOUT, "nobody takes a write");
         others.rotate_left(1);
     }
-    let took = begin.elapsed();
-    servers[led].again().await?;
-    whole(servers).await?;
+    let took = start.elapsed();
+    servers[leader_index].restart().await?;
+    wait_until_healthy(servers).await?;
     Ok(took)
 }
 
-/// A job of one task, by a key that makes it one however often it is asked for.
+/// Submits a single-task job with an idempotency key, and returns its ID.
 async fn submit(client: &Client, key: &str) -> Result<String> {
     let body = json!({
         "job": "failover", "command": ["/bin/true"], "isolation": "none", "retries": 10,
@@ -143,10 +153,10 @@ async fn submit(client: &Client, key: &str) -> Result<String> {
     Ok(job.id.to_string())
 }
 
-/// Writers that go on whoever leads.
+/// Background writers that continue across leader changes.
 struct Load {
     clients: Arc<Mutex<Vec<Client>>>,
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
     acknowledged: Acknowledged,
     writers: Vec<tokio::task::JoinHandle<()>>,
 }
@@ -155,23 +165,23 @@ impl Load {
     fn start(servers: &[Server]) -> Self {
         let mut load = Self {
             clients: Arc::default(),
-            over: Arc::default(),
+            stopped: Arc::default(),
             acknowledged: Arc::default(),
             writers: Vec::new(),
         };
-        load.moved(servers);
+        load.refresh_clients(servers);
         let numbers = Arc::new(AtomicU64::new(0));
         for _ in 0..WRITERS {
-            let (clients, over) = (load.clients.clone(), load.over.clone());
+            let (clients, stopped) = (load.clients.clone(), load.stopped.clone());
             let (acknowledged, numbers) = (load.acknowledged.clone(), numbers.clone());
             let writer = async move {
-                while !over.load(Ordering::Relaxed) {
+                while !stopped.load(Ordering::Relaxed) {
                     let number = numbers.fetch_add(1, Ordering::Relaxed);
                     let key = format!("load-{number}");
-                    if let Some(job) = write(&clients, &over, number, &key).await {
-                        held(&acknowledged).insert(key, job);
+                    if let Some(job) = write(&clients, &stopped, number, &key).await {
+                        lock(&acknowledged).insert(key, job);
                     }
-                    tokio::time::sleep(PACE).await;
+                    tokio::time::sleep(SUBMIT_INTERVAL).await;
                 }
             };
             load.writers.push(tokio::spawn(writer));
@@ -179,64 +189,67 @@ impl Load {
         load
     }
 
-    /// Servers that were started again have their API elsewhere.
-    fn moved(&self, servers: &[Server]) {
-        *held(&self.clients) = servers.iter().map(|s| s.client.clone()).collect();
+    /// Replaces the clients after a server has restarted.
+    fn refresh_clients(&self, servers: &[Server]) {
+        *lock(&self.clients) = servers.iter().map(|s| s.client.clone()).collect();
     }
 
     fn acknowledged(&self) -> usize {
-        held(&self.acknowledged).len()
+        lock(&self.acknowledged).len()
     }
 
-    async fn end(self) -> BTreeMap<String, String> {
-        self.over.store(true, Ordering::Relaxed);
+    async fn stop(self) -> BTreeMap<String, String> {
+        self.stopped.store(true, Ordering::Relaxed);
         for writer in self.writers {
-            let _ended_or_panicked = writer.await;
+            let _ = writer.await;
         }
-        std::mem::take(&mut *held(&self.acknowledged))
+        std::mem::take(&mut *lock(&self.acknowledged))
     }
 }
 
-fn held<T>(what: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    what.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Submits until some server acknowledges it; `None` when all is over before.
+/// Retries a submission until a server acknowledges it. Returns `None` if the load is stopped first.
 async fn write(
     clients: &Mutex<Vec<Client>>,
-    over: &AtomicBool,
+    stopped: &AtomicBool,
     number: u64,
     key: &str,
 ) -> Option<String> {
-    let mut at = usize::try_from(number).unwrap_or_default();
+    let mut index = usize::try_from(number).unwrap_or_default();
     loop {
         let client = {
-            let all = held(clients);
-            all[at % all.len()].clone()
+            let all = lock(clients);
+            all[index % all.len()].clone()
         };
         match submit(&client, key).await {
             Ok(job) => return Some(job),
-            Err(_) if over.load(Ordering::Relaxed) => return None,
-            Err(_) => at += 1,
+            Err(_) if stopped.load(Ordering::Relaxed) => return None,
+            Err(_) => index += 1,
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// How many acknowledged jobs are not there, and how many results were recorded more than once.
-async fn count(client: &Client, acknowledged: &BTreeMap<String, String>) -> Result<(u64, u64)> {
+/// Counts the acknowledged jobs that were lost, and the results that were recorded more than once.
+async fn count_lost_and_duplicated(
+    client: &Client,
+    acknowledged: &BTreeMap<String, String>,
+) -> Result<(u64, u64)> {
     let (mut lost, mut duplicated) = (0, 0);
-    let begin = Instant::now();
+    let start = Instant::now();
     for job in acknowledged.values() {
         loop {
             let view = match client.jobs().get(job).await {
                 Ok(view) => view,
-                Err(_) if begin.elapsed() > WAIT * 4 => {
+                Err(_) if start.elapsed() > RECOVERY_TIMEOUT * 4 => {
                     lost += 1;
                     break;
                 }
                 Err(_) => {
-                    tokio::time::sleep(LOOK).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                     continue;
                 }
             };
@@ -251,10 +264,10 @@ async fn count(client: &Client, acknowledged: &BTreeMap<String, String>) -> Resu
                 break;
             }
             ensure!(
-                begin.elapsed() < WAIT * 4,
+                start.elapsed() < RECOVERY_TIMEOUT * 4,
                 "job {job} does not end: {view:?}"
             );
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
     Ok((lost, duplicated))

@@ -7,42 +7,42 @@ use futures::stream::{StreamExt, TryStreamExt, iter};
 use prism_client::Client;
 use prism_types::InstanceState;
 
-use crate::node::{Bed, small};
+use crate::node::{BenchNode, small_sandbox};
 
-/// Requests under way at once.
-pub const ABREAST: usize = 256;
+/// Maximum number of concurrent requests.
+pub const CONCURRENCY: usize = 256;
 
-/// Makes sandboxes until so many run, or the time is over; answers their ids, in the order in which they were up. With them,
-/// the first refusal, if there was one.
-pub async fn up(
+/// Creates sandboxes until `count` are running or the timeout expires. Returns their IDs in
+/// completion order, and the first error, if any.
+pub async fn create_many(
     client: &Client,
     count: usize,
-    time: Duration,
+    timeout: Duration,
 ) -> (Vec<String>, Option<anyhow::Error>) {
-    let end = Instant::now() + time;
+    let deadline = Instant::now() + timeout;
     let mut ids = Vec::with_capacity(count);
-    let mut problem = None;
-    let mut answers = iter((0..count).take_while(move |_| Instant::now() < end))
-        .map(|_| one(client))
-        .buffer_unordered(ABREAST);
-    while let Some(answer) = answers.next().await {
-        match answer {
+    let mut first_error = None;
+    let mut results = iter((0..count).take_while(move |_| Instant::now() < deadline))
+        .map(|_| create_one(client))
+        .buffer_unordered(CONCURRENCY);
+    while let Some(result) = results.next().await {
+        match result {
             Ok(id) => ids.push(id),
             Err(e) => {
-                problem.get_or_insert(e);
+                first_error.get_or_insert(e);
             }
         }
     }
-    (ids, problem)
+    (ids, first_error)
 }
 
 /// Creates and deletes one sandbox, which fills the node's caches.
-pub async fn warm_up(bed: &Bed) -> Result<()> {
-    down(&bed.client, &[one(&bed.client).await?]).await
+pub async fn warm_up(node: &BenchNode) -> Result<()> {
+    delete_all(&node.client, &[create_one(&node.client).await?]).await
 }
 
-async fn one(client: &Client) -> Result<String> {
-    let view = client.sandboxes().create(&small(), true).await?;
+async fn create_one(client: &Client) -> Result<String> {
+    let view = client.sandboxes().create(&small_sandbox(), true).await?;
     let running = view.status == InstanceState::Running;
     ensure!(
         running,
@@ -53,14 +53,14 @@ async fn one(client: &Client) -> Result<String> {
     Ok(view.id.to_string())
 }
 
-/// Asks for the end of all of them.
-///
-/// # Errors
-/// The first refusal.
-pub async fn down(client: &Client, ids: &[String]) -> Result<()> {
-    let ends = iter(ids).map(|id| async move {
+/// Deletes the sandboxes, stopping at the first error.
+pub async fn delete_all(client: &Client, ids: &[String]) -> Result<()> {
+    let deletions = iter(ids).map(|id| async move {
         client.sandboxes().delete(id).await?;
         Ok::<_, anyhow::Error>(())
     });
-    ends.buffer_unordered(ABREAST).try_collect::<()>().await
+    deletions
+        .buffer_unordered(CONCURRENCY)
+        .try_collect::<()>()
+        .await
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-/// The machine, as far as it explains a figure.
+/// Returns the host properties that affect benchmark results.
 pub fn describe() -> Value {
     let uname = rustix::system::uname();
     let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
@@ -18,7 +18,7 @@ pub fn describe() -> Value {
     })
 }
 
-/// Processors that this process may use.
+/// Number of CPUs available to this process.
 pub fn cpus() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }

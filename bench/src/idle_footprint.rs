@@ -11,33 +11,33 @@ use serde_json::{Value, json};
 
 use crate::Scale;
 use crate::procs;
-use crate::servers::programs;
+use crate::servers::bin_dir;
 use crate::stats::round;
 
-/// Most time until the server is up, and until it has ended.
-const WAIT: Duration = Duration::from_secs(30);
-/// Quiet time after the start, so that only idling is measured.
-const SETTLE: Duration = Duration::from_secs(1);
-const LOOK: Duration = Duration::from_millis(20);
+/// Time limit for the server to start or stop.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Delay after startup, so that only idle time is measured.
+const SETTLE_DELAY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub fn run(scale: Scale) -> Result<Value> {
     let dir = tempfile::tempdir()?;
     let data = dir.path().join("data");
     let mut server = start(dir.path(), &data)?;
     let time = scale.pick(Duration::from_secs(30), Duration::from_secs(1));
-    let measured = up(&mut server, &data).map(|()| {
-        std::thread::sleep(SETTLE);
+    let measured = wait_until_ready(&mut server, &data).map(|()| {
+        std::thread::sleep(SETTLE_DELAY);
         measure(server.id(), &data, time)
     });
-    let ended = end(&mut server);
+    let stopped = stop(&mut server);
     let mut metrics = measured.with_context(|| log(dir.path()))?;
-    ended?;
+    stopped?;
     metrics["quick"] = json!(scale.quick);
     Ok(metrics)
 }
 
 fn start(dir: &Path, data: &Path) -> Result<Child> {
-    let prismd = programs()?.join("prismd");
+    let prismd = bin_dir()?.join("prismd");
     ensure!(
         prismd.exists(),
         "there is no {}; build it with `cargo build --release`, or set PRISM_BIN_DIR",
@@ -57,59 +57,59 @@ fn start(dir: &Path, data: &Path) -> Result<Child> {
         .with_context(|| format!("{} does not start", prismd.display()))
 }
 
-/// Waits until the supervisor is there: it is the last part that starts.
-fn up(server: &mut Child, data: &Path) -> Result<()> {
+/// Waits for the supervisor, which is the last component to start.
+fn wait_until_ready(server: &mut Child, data: &Path) -> Result<()> {
     let start = Instant::now();
     while procs::of_node(data).is_empty() {
         if let Some(status) = server.try_wait()? {
             bail!("prismd ended with {status}");
         }
         ensure!(
-            start.elapsed() < WAIT,
-            "prismd has no supervisor after {WAIT:?}"
+            start.elapsed() < TIMEOUT,
+            "prismd has no supervisor after {TIMEOUT:?}"
         );
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 fn measure(server: u32, data: &Path, time: Duration) -> Value {
-    let all = || {
+    let all_pids = || {
         let mut pids = procs::of_node(data);
         pids.push(server);
         pids
     };
     let ticks = |pids: &[u32]| pids.iter().map(|pid| procs::ticks(*pid)).sum::<u64>();
-    let pids = all();
+    let pids = all_pids();
     let (begin, before) = (Instant::now(), ticks(&pids));
     std::thread::sleep(time);
     let used =
         ticks(&pids).saturating_sub(before) as f64 / rustix::param::clock_ticks_per_second() as f64;
-    let passed = begin.elapsed().as_secs_f64();
-    let pids = all();
+    let elapsed = begin.elapsed().as_secs_f64();
+    let pids = all_pids();
     let rss: u64 = pids.iter().map(|pid| procs::rss_kib(*pid)).sum();
     json!({
-        // The sum over processes: pages that two of them share count twice.
+        // Summed over processes, so shared pages are counted more than once.
         "rss_mib": round(rss as f64 / 1024.0),
-        "cpu_percent": round(100.0 * used / passed),
+        "cpu_percent": round(100.0 * used / elapsed),
         "processes": pids.len(),
-        "seconds": round(passed),
+        "seconds": round(elapsed),
     })
 }
 
-fn end(server: &mut Child) -> Result<()> {
+fn stop(server: &mut Child) -> Result<()> {
     let pid = i32::try_from(server.id()).ok().and_then(Pid::from_raw);
     if let (Some(pid), None) = (pid, server.try_wait()?) {
         kill_process(pid, Signal::TERM)?;
     }
     let start = Instant::now();
     while server.try_wait()?.is_none() {
-        if start.elapsed() > WAIT {
+        if start.elapsed() > TIMEOUT {
             server.kill()?;
             server.wait()?;
-            bail!("prismd did not end within {WAIT:?} and was killed");
+            bail!("prismd did not end within {TIMEOUT:?} and was killed");
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -6,71 +6,73 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::node::{Bed, entries, plenty};
+use crate::node::{BenchNode, ample_capacity, entries};
 use crate::procs;
 
 /// Time limit for the cleanup of deleted instances.
-const QUIET_WAIT: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(20);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The resources of an idle node, for comparison after a burst.
 pub struct LeakCheck {
     data: PathBuf,
-    groups: BTreeSet<PathBuf>,
-    before: Held,
+    cgroups: BTreeSet<PathBuf>,
+    baseline: ResourceUsage,
 }
 
 impl LeakCheck {
     /// Starts a node with ample capacity. `warm_up` must create and delete an instance, so that the node's caches are part
     /// of the baseline.
-    pub async fn start(warm_up: impl AsyncFnOnce(&Bed) -> Result<()>) -> Result<(Bed, Self)> {
-        let others = procs::instances();
-        let bed = Bed::start(Some(plenty())).await?;
-        let data = bed.data_dir();
-        let groups = procs::instances().difference(&others).cloned().collect();
-        if let Err(error) = warm_up(&bed).await {
-            bed.stop().await;
+    pub async fn start(
+        warm_up: impl AsyncFnOnce(&BenchNode) -> Result<()>,
+    ) -> Result<(BenchNode, Self)> {
+        let others = procs::node_cgroups();
+        let node = BenchNode::start(Some(ample_capacity())).await?;
+        let data = node.data_dir();
+        let cgroups = procs::node_cgroups().difference(&others).cloned().collect();
+        if let Err(error) = warm_up(&node).await {
+            node.stop().await;
             return Err(error);
         }
-        let before = settled(&data).await;
+        let baseline = stable_usage(&data).await;
         Ok((
-            bed,
+            node,
             Self {
                 data,
-                groups,
-                before,
+                cgroups,
+                baseline,
             },
         ))
     }
 
     /// Waits for the node's cleanup, and counts what remains above the baseline.
     pub async fn after_cleanup(&self) -> u64 {
-        let after = quiet(&self.data, &self.before).await;
-        let left = after.beyond(&self.before);
-        if left > 0 {
-            eprintln!("before the burst: {:?}; after it: {after:?}", self.before);
+        let after = wait_for_baseline(&self.data, &self.baseline).await;
+        let leaked = after.excess_over(&self.baseline);
+        if leaked > 0 {
+            eprintln!("before the burst: {:?}; after it: {after:?}", self.baseline);
         }
-        left
+        leaked
     }
 
     /// Stops the node, and counts what remains of it.
-    pub async fn after_stop(self, bed: Bed) -> u64 {
-        let _directory = bed.stop().await;
-        left_of(&self.data, &self.groups)
+    pub async fn after_stop(self, node: BenchNode) -> u64 {
+        let _directory = node.stop().await;
+        count_leftovers(&self.data, &self.cgroups)
     }
 }
 
 /// A snapshot of the kernel objects and files that a node uses.
 #[derive(Debug)]
-struct Held {
+struct ResourceUsage {
     processes: u64,
     namespaces: u64,
     mounts: u64,
     files: u64,
 }
 
-impl Held {
-    fn by(data: &Path) -> Self {
+impl ResourceUsage {
+    fn snapshot(data: &Path) -> Self {
         let pids = procs::of_node(data);
         let files = ["scratch", "sandboxes", "logs"].map(|d| entries(&data.join("worker").join(d)));
         Self {
@@ -81,7 +83,7 @@ impl Held {
         }
     }
 
-    fn beyond(&self, other: &Self) -> u64 {
+    fn excess_over(&self, other: &Self) -> u64 {
         self.processes.saturating_sub(other.processes)
             + self.namespaces.saturating_sub(other.namespaces)
             + self.mounts.saturating_sub(other.mounts)
@@ -90,39 +92,41 @@ impl Held {
 }
 
 /// The resources in use, once they have been stable for a second.
-async fn settled(data: &Path) -> Held {
-    let mut held = Held::by(data);
+async fn stable_usage(data: &Path) -> ResourceUsage {
+    let mut usage = ResourceUsage::snapshot(data);
     let start = Instant::now();
-    let mut same = 0;
-    while same < 5 && start.elapsed() < QUIET_WAIT {
-        tokio::time::sleep(10 * LOOK).await;
-        let now = Held::by(data);
-        let changed = now.beyond(&held) + held.beyond(&now) > 0;
-        same = if changed { 0 } else { same + 1 };
-        held = now;
+    let mut stable_polls = 0;
+    while stable_polls < 5 && start.elapsed() < CLEANUP_TIMEOUT {
+        tokio::time::sleep(10 * POLL_INTERVAL).await;
+        let now = ResourceUsage::snapshot(data);
+        let changed = now.excess_over(&usage) + usage.excess_over(&now) > 0;
+        stable_polls = if changed { 0 } else { stable_polls + 1 };
+        usage = now;
     }
-    held
+    usage
 }
 
-/// Waits until no more is held than before.
-async fn quiet(data: &Path, before: &Held) -> Held {
+/// Waits until usage returns to the baseline or the timeout expires, and returns the last snapshot.
+async fn wait_for_baseline(data: &Path, baseline: &ResourceUsage) -> ResourceUsage {
     let start = Instant::now();
-    // A full look at ten thousand processes takes the node's time away; few are left when it is worth one.
-    while procs::of_node(data).len() as u64 > before.processes && start.elapsed() < QUIET_WAIT {
-        tokio::time::sleep(5 * LOOK).await;
+    // A full snapshot of 10,000 processes would take CPU time from the node, so first wait for them to exit.
+    while procs::of_node(data).len() as u64 > baseline.processes
+        && start.elapsed() < CLEANUP_TIMEOUT
+    {
+        tokio::time::sleep(5 * POLL_INTERVAL).await;
     }
     loop {
-        let held = Held::by(data);
-        if held.beyond(before) == 0 || start.elapsed() > QUIET_WAIT {
-            return held;
+        let usage = ResourceUsage::snapshot(data);
+        if usage.excess_over(baseline) == 0 || start.elapsed() > CLEANUP_TIMEOUT {
+            return usage;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Counts the processes, mounts and cgroups that remain after the node stops.
-fn left_of(data: &Path, groups: &BTreeSet<PathBuf>) -> u64 {
+fn count_leftovers(data: &Path, cgroups: &BTreeSet<PathBuf>) -> u64 {
     let pids = procs::of_node(data);
-    let groups = groups.iter().filter(|g| g.exists()).count() as u64;
-    pids.len() as u64 + procs::mounts(data, &pids) + groups
+    let cgroups = cgroups.iter().filter(|g| g.exists()).count() as u64;
+    pids.len() as u64 + procs::mounts(data, &pids) + cgroups
 }

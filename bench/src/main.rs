@@ -21,7 +21,6 @@ mod microvm_start;
 mod node;
 mod placement;
 mod plane;
-mod played;
 mod pools;
 mod procs;
 mod profile;
@@ -30,6 +29,7 @@ mod sandbox_start;
 mod searches;
 mod servers;
 mod shell;
+mod simulated_workers;
 mod slow_members;
 mod stats;
 mod store_commit;
@@ -51,24 +51,24 @@ const USAGE: &str =
 const NOT_OPTIMISED: &str = "not every program is a release build; run `cargo xtask bench`, \
     with PRISM_BIN_DIR unset or set to a directory named release";
 
-/// How large a bench runs.
+/// Selects a full or a quick benchmark run.
 #[derive(Clone, Copy, Debug)]
 struct Scale {
     quick: bool,
 }
 
 impl Scale {
-    /// The full size, or the one for a quick look.
+    /// Returns the value for the selected scale.
     fn pick<T>(self, full: T, quick: T) -> T {
         if self.quick { quick } else { full }
     }
 }
 
-/// A bench.
+/// A named benchmark.
 struct Bench {
     name: &'static str,
     about: &'static str,
-    /// Measures; answers the metrics as a JSON object.
+    /// Runs the benchmark and returns its metrics as a JSON object.
     run: fn(Scale) -> Result<Value>,
 }
 
@@ -211,7 +211,7 @@ fn real_main() -> Result<ExitCode> {
         match arg.as_str() {
             "--quick" => scale.quick = true,
             "--allow-unoptimised" => allow_unoptimised = true,
-            // The only form there is.
+            // JSON is the only output format.
             "--json" => {}
             "--list" => {
                 for bench in BENCHES {
@@ -235,12 +235,12 @@ fn real_main() -> Result<ExitCode> {
         let hint = near.map_or_else(String::new, |n| format!("; did you mean {n:?}?"));
         return Ok(usage(&format!("no bench {name:?}{hint}")));
     };
-    let profiles = profile::BuildProfiles::detect(&servers::programs()?);
+    let profiles = profile::BuildProfiles::detect(&servers::bin_dir()?);
     eprintln!("build profile: {profiles}");
     if !profiles.is_optimised() && !allow_unoptimised {
         return Ok(usage(NOT_OPTIMISED));
     }
-    logging()?;
+    init_logging()?;
     let metrics = (bench.run)(scale).with_context(|| format!("{name} did not finish"))?;
     let host = host::describe();
     println!(
@@ -250,13 +250,13 @@ fn real_main() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn usage(what: &str) -> ExitCode {
-    eprintln!("prism-bench: {what}\n{USAGE}");
+fn usage(message: &str) -> ExitCode {
+    eprintln!("prism-bench: {message}\n{USAGE}");
     ExitCode::from(2)
 }
 
-/// Warnings of what is measured belong beside the figures.
-fn logging() -> Result<()> {
+/// Logs warnings from the components under test to standard error.
+fn init_logging() -> Result<()> {
     let log = tracing_subscriber::fmt()
         .with_writer(std::io::stderr)
         .with_max_level(tracing_subscriber::filter::LevelFilter::WARN);

@@ -12,26 +12,23 @@ use prism_types::{Bytes, JobState, MilliCpu, Resources};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Longest wait for one answer.
-const ANSWER_WAIT: Duration = Duration::from_secs(120);
-/// Most time that a job may take before the bench gives up.
-const JOB_WAIT: Duration = Duration::from_secs(1200);
-/// How long one request waits for a job's end, as that of `prismctl job wait` does.
-const LOOK: Duration = Duration::from_millis(200);
+/// Timeout for one API request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time limit for a job to finish.
+const JOB_TIMEOUT: Duration = Duration::from_secs(1200);
+/// Long-poll timeout when waiting for a job, as used by `prismctl job wait`.
+const LONG_POLL_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A node and a client of it.
-pub struct Bed {
-    /// Its API.
+/// An in-process node and its API client.
+pub struct BenchNode {
+    /// Client for the node's API.
     pub client: Client,
     node: Node,
     dir: TempDir,
 }
 
-impl Bed {
-    /// Starts a node in a directory of its own. `capacity`: what it offers, or `None` for what the machine has.
-    ///
-    /// # Errors
-    /// When it does not start.
+impl BenchNode {
+    /// Starts a node in a temporary directory. `capacity` defaults to the host's resources.
     pub async fn start(capacity: Option<Resources>) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let mut config = NodeConfig::new(dir.path().join("node"));
@@ -39,14 +36,14 @@ impl Bed {
         config.extension = Some(Arc::new(prism_server::ServerExtension::default()));
         config.allow_plain = true;
         config.capacity = capacity;
-        // What else this machine does must not stop the bench.
+        // Unrelated load on the host must not stall the benchmark.
         config.pressure_threshold = 0.97;
         let node = prism_daemon::start(config).await?;
         node.ready().await;
         let client = Client::new(
             &format!("http://{}", node.api),
             Some(&node.token()),
-            ANSWER_WAIT,
+            REQUEST_TIMEOUT,
         )?;
         Ok(Self { client, node, dir })
     }
@@ -56,21 +53,25 @@ impl Bed {
         self.dir.path().join("node")
     }
 
-    /// Runs a job; answers how long it took from before the submission until its end was seen.
+    /// Runs a job and returns the time from submission until the client sees it finish.
     ///
     /// # Errors
-    /// When not every task completes.
+    /// Fails unless every task completes.
     pub async fn run_job(&self, body: &Value) -> Result<Duration> {
         let start = Instant::now();
         let job = self.client.jobs().submit(body.to_string(), None).await?;
         let mut view: JobView = job;
         while !view.status.is_final() {
             ensure!(
-                start.elapsed() < JOB_WAIT,
+                start.elapsed() < JOB_TIMEOUT,
                 "the job took too long: {:?}",
                 view.counts
             );
-            view = self.client.jobs().wait(&view.id.to_string(), LOOK).await?;
+            view = self
+                .client
+                .jobs()
+                .wait(&view.id.to_string(), LONG_POLL_TIMEOUT)
+                .await?;
         }
         let took = start.elapsed();
         ensure!(
@@ -83,7 +84,7 @@ impl Bed {
         Ok(took)
     }
 
-    /// Ends the node and all it runs; answers its directory, so that what is left of it can be counted.
+    /// Stops the node and its workloads. Returns its directory, so that the caller can check for leaks.
     pub async fn stop(self) -> TempDir {
         drop(self.client);
         self.node.stop().await;
@@ -91,8 +92,8 @@ impl Bed {
     }
 }
 
-/// Far more than any machine has, for benches that fill a node with small sandboxes.
-pub fn plenty() -> Resources {
+/// A capacity far above any real host's, for benchmarks that fill a node with small sandboxes.
+pub fn ample_capacity() -> Resources {
     Resources {
         cpu: MilliCpu(100_000_000),
         memory: Bytes(1 << 50),
@@ -101,8 +102,8 @@ pub fn plenty() -> Resources {
     }
 }
 
-/// A sandbox of the `host` image with the least memory.
-pub fn small() -> SandboxCreate {
+/// A request for a minimum-memory sandbox with the `host` image.
+pub fn small_sandbox() -> SandboxCreate {
     SandboxCreate {
         resources: Some(Resources {
             cpu: MilliCpu(1000),
@@ -145,7 +146,7 @@ pub async fn first_output(client: &Client, id: &str, argv: &[&str]) -> Result<St
     bail!("the command's stream ended without output")
 }
 
-/// Entries of a directory; 0 when it is not there.
+/// Counts the entries of a directory. Returns 0 if it does not exist.
 pub fn entries(dir: &Path) -> u64 {
     std::fs::read_dir(dir).map_or(0, |entries| entries.flatten().count() as u64)
 }

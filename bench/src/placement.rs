@@ -14,16 +14,16 @@ use serde_json::{Value, json};
 use crate::Scale;
 use crate::stats::{per_s, percentile_ms};
 
-/// A moment to begin with.
-pub const BEGIN: TimeMs = TimeMs(1_000_000);
-/// Processors of each node.
+/// The fixed time of the simulation.
+pub const START_TIME: TimeMs = TimeMs(1_000_000);
+/// CPUs per node.
 const CPUS: u32 = 16;
 
 pub fn run(scale: Scale) -> Result<Value> {
     let nodes = scale.pick(5_000, 200);
     let tasks = nodes * CPUS;
     let (mut state, views) = cluster(nodes)?;
-    carry_out(&mut state, &Command::SubmitJob(job(tasks)?))?;
+    execute(&mut state, &Command::SubmitJob(job(tasks)?))?;
     let (mut placed, mut rounds) = (0u64, Vec::new());
     while placed < u64::from(tasks) {
         let start = Instant::now();
@@ -32,17 +32,17 @@ pub fn run(scale: Scale) -> Result<Value> {
             !plan.is_empty(),
             "nothing more is placed after {placed} of {tasks} tasks"
         );
-        let reply = carry_out(&mut state, &Command::Assign(plan))?;
+        let reply = execute(&mut state, &Command::Assign(plan))?;
         rounds.push(start.elapsed());
         if let Reply::Assigned { accepted, .. } = reply {
             placed += u64::from(accepted);
         }
     }
-    let all: Duration = rounds.iter().sum();
+    let total: Duration = rounds.iter().sum();
     Ok(json!({
         "nodes": nodes,
         "decisions": placed,
-        "decisions_per_s": per_s(placed, all),
+        "decisions_per_s": per_s(placed, total),
         "rounds": rounds.len(),
         "round_p50_ms": percentile_ms(&mut rounds, 0.5),
         "round_p99_ms": percentile_ms(&mut rounds, 0.99),
@@ -54,13 +54,13 @@ pub fn run(scale: Scale) -> Result<Value> {
 pub fn cluster(nodes: u32) -> Result<(State, BTreeMap<NodeId, NodeView>)> {
     let mut state = State::default();
     let mut views = BTreeMap::new();
-    carry_out(
+    execute(
         &mut state,
         &Command::Init {
             cluster: Id::new(1, 1),
         },
     )?;
-    carry_out(&mut state, &Command::UpgradeFormat)?;
+    execute(&mut state, &Command::UpgradeFormat)?;
     for number in 0..nodes {
         let mut registration = node(number)?;
         registration
@@ -68,14 +68,14 @@ pub fn cluster(nodes: u32) -> Result<(State, BTreeMap<NodeId, NodeView>)> {
             .kinds
             .insert(ProcessSpec::KIND.to_owned());
         views.insert(registration.id, NodeView::default());
-        carry_out(&mut state, &Command::RegisterNode(Box::new(registration)))?;
+        execute(&mut state, &Command::RegisterNode(Box::new(registration)))?;
     }
     Ok((state, views))
 }
 
-/// Decides and applies, as the leader does, without the commit.
-pub fn carry_out(state: &mut State, command: &Command) -> Result<Reply> {
-    let decided = prism_state::decide(state, command, BEGIN)?;
+/// Decides and applies a command as the leader does, but without committing it.
+pub fn execute(state: &mut State, command: &Command) -> Result<Reply> {
+    let decided = prism_state::decide(state, command, START_TIME)?;
     state.apply(&decided.changes);
     Ok(decided.reply)
 }
@@ -87,7 +87,7 @@ fn node(number: u32) -> Result<Registration> {
         ..NodeFacts::default()
     };
     Ok(Registration {
-        id: NodeId::new(BEGIN.0, u128::from(number) + 1),
+        id: NodeId::new(START_TIME.0, u128::from(number) + 1),
         name: format!("node-{number}").parse()?,
         labels: Labels::new(),
         offers: Default::default(),
@@ -109,7 +109,7 @@ fn job(tasks: u32) -> Result<Submission> {
     });
     let parsed = prism_spec::parse_wire(WireKind::Job, body.to_string().as_bytes())?;
     Ok(Submission {
-        id: JobId::new(BEGIN.0, 1),
+        id: JobId::new(START_TIME.0, 1),
         spec: Arc::new(parsed.spec),
         blobs: Vec::new(),
         seed: 1,

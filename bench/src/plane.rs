@@ -17,83 +17,80 @@ use prism_worker::Worker;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Most time that a job may take before the bench gives up.
-const JOB_WAIT: Duration = Duration::from_secs(1200);
+/// Time limit for a job to finish.
+const JOB_TIMEOUT: Duration = Duration::from_secs(1200);
 
-/// What runs.
+/// A running control plane and its workers.
 pub struct Plane {
     control: Control,
     store: Arc<RaftStore>,
     stop: CancellationToken,
-    parts: Vec<JoinHandle<()>>,
+    tasks: Vec<JoinHandle<()>>,
 }
 
 impl Plane {
-    /// Starts it in an empty directory: so many workers, with so many lanes each.
-    ///
-    /// # Errors
-    /// When a part does not start.
-    pub async fn start(dir: &Path, workers: u32, lanes: u32) -> Result<Self> {
+    /// Starts a control plane in an empty directory, with `workers` workers of `slots` concurrency slots each.
+    pub async fn start(dir: &Path, workers: u32, slots: u32) -> Result<Self> {
         let store = prism_raft::open(prism_raft::Config::new(dir.join("store"))).await?;
-        let object: Arc<dyn Store> = store.clone();
-        let (control, leader) = prism_control::open(object).await?;
+        let dyn_store: Arc<dyn Store> = store.clone();
+        let (control, leader) = prism_control::open(dyn_store).await?;
         let stop = CancellationToken::new();
         let mut plane = Self {
             control,
             store,
             stop: stop.clone(),
-            parts: Vec::new(),
+            tasks: Vec::new(),
         };
-        plane.parts.push(tokio::spawn(async move {
+        plane.tasks.push(tokio::spawn(async move {
             if let Err(e) = leader.run(stop).await {
                 eprintln!("the leader stopped: {e}");
             }
         }));
         for number in 0..workers {
-            plane.add_worker(dir, number, lanes).await?;
+            plane.add_worker(dir, number, slots).await?;
         }
         Ok(plane)
     }
 
-    async fn add_worker(&mut self, dir: &Path, number: u32, lanes: u32) -> Result<()> {
-        let (ms, entropy) = self.control.mint();
+    async fn add_worker(&mut self, dir: &Path, number: u32, slots: u32) -> Result<()> {
+        let (ms, entropy) = self.control.new_id_parts();
         let id = NodeId::new(ms, entropy);
         let name = format!("bench-{number}").parse()?;
         let mut config = prism_worker::Config::new(id, name, dir.join(format!("worker-{number}")));
         config.capacity = Some(Resources {
-            cpu: MilliCpu(lanes * 1000),
+            cpu: MilliCpu(slots * 1000),
             memory: Bytes(1 << 50),
             disk: Bytes(0),
             gpu: Default::default(),
         });
-        // What else this machine does must not stop the bench.
+        // Unrelated load on the host must not stall the benchmark.
         (config.pressure_memory, config.pressure_disk) = (1.0, 1.0);
         let worker = Worker::open(config, Arc::new(NoFiles), |sink| {
-            let runtime: Arc<dyn Runtime> = Arc::new(Noop::new(sink, lanes));
+            let runtime: Arc<dyn Runtime> = Arc::new(Noop::new(sink, slots));
             Ok(runtime)
         })?;
         let (control, stop) = (self.control.clone(), self.stop.clone());
-        self.parts
-            .push(tokio::spawn(sessions(control, worker, stop)));
+        self.tasks
+            .push(tokio::spawn(run_sessions(control, worker, stop)));
         let mut changed = self.control.changed();
         while self.control.node(id).is_none() {
-            let look_again = Duration::from_millis(5);
-            let _changed_or_not = tokio::time::timeout(look_again, changed.changed()).await;
+            let poll_interval = Duration::from_millis(5);
+            let _ = tokio::time::timeout(poll_interval, changed.changed()).await;
         }
         Ok(())
     }
 
-    /// Runs a job of `count` no-op tasks; answers how long it took from before the submission until its end was durable.
+    /// Runs a job of `count` no-op tasks, and returns the time from submission until its completion is durable.
     ///
     /// # Errors
-    /// When it does not complete.
+    /// Fails if the job does not complete.
     pub async fn run_job(&self, count: u32) -> Result<Duration> {
         let body = serde_json::json!({
             "job": "noop", "command": ["/bin/true"], "array": count,
             "resources": {"cpu": "1", "memory": "1Mi"},
         });
         let parsed = prism_spec::parse_wire(WireKind::Job, body.to_string().as_bytes())?;
-        let (ms, entropy) = self.control.mint();
+        let (ms, entropy) = self.control.new_id_parts();
         let submission = Submission {
             id: JobId::new(ms, entropy),
             spec: Arc::new(parsed.spec),
@@ -108,8 +105,8 @@ impl Plane {
         let Reply::JobCreated { id } = reply else {
             bail!("the control plane answered {reply:?} to a job");
         };
-        let over = tokio::time::timeout(JOB_WAIT, self.over(id)).await;
-        let state = over.context("the job took too long")??;
+        let finished = tokio::time::timeout(JOB_TIMEOUT, self.wait_for_job(id)).await;
+        let state = finished.context("the job took too long")??;
         let took = start.elapsed();
         ensure!(state == JobState::Completed, "the job ended as {state}");
         let done = self
@@ -119,7 +116,7 @@ impl Plane {
         Ok(took)
     }
 
-    async fn over(&self, id: JobId) -> Result<JobState> {
+    async fn wait_for_job(&self, id: JobId) -> Result<JobState> {
         let mut changed = self.control.changed();
         loop {
             changed.mark_unchanged();
@@ -135,9 +132,9 @@ impl Plane {
         }
     }
 
-    /// What the leader has done so far, for people.
-    pub fn say_numbers(&self) {
-        let n = self.control.numbers();
+    /// Prints the leader's commit statistics.
+    pub fn print_stats(&self) {
+        let n = self.control.loop_stats();
         let commit_ms = n.commit_us / 1000;
         eprintln!(
             "  {} commits, {} commands, {} KiB, {commit_ms} ms in commits",
@@ -147,29 +144,29 @@ impl Plane {
         );
     }
 
-    /// Ends it in order.
+    /// Shuts down gracefully.
     pub async fn stop(self) {
         self.stop.cancel();
-        for part in self.parts {
-            let _ended_or_panicked = part.await;
+        for task in self.tasks {
+            let _ = task.await;
         }
         drop(self.control);
         self.store.close().await;
     }
 }
 
-/// Joins worker and leader until the end, as a node does.
-async fn sessions(control: Control, mut worker: Worker, stop: CancellationToken) {
+/// Keeps a worker connected to the leader until `stop` is cancelled, as a real node does.
+async fn run_sessions(control: Control, mut worker: Worker, stop: CancellationToken) {
     let service = worker.service();
     while !stop.is_cancelled() {
         let (control_end, worker_end) = prism_protocol::pair();
         let (control, service) = (control.clone(), service.clone());
-        let other = tokio::spawn(async move {
+        let leader_task = tokio::spawn(async move {
             if let Err(e) = control.serve_worker(control_end, service).await {
                 eprintln!("a worker's session was refused: {e}");
             }
         });
         worker.run(worker_end, stop.clone()).await;
-        let _ended_or_panicked = other.await;
+        let _ = leader_task.await;
     }
 }

@@ -10,7 +10,7 @@ use prism_client::RawRequest;
 use serde_json::{Value, json};
 
 use crate::Scale;
-use crate::servers::{Server, WAIT, token_of};
+use crate::servers::{PROCESS_TIMEOUT, Server, token_of};
 use crate::stats::{block_on, percentile_ms, round};
 
 const IDLE_COUNT: usize = 10;
@@ -30,15 +30,15 @@ pub fn run(scale: Scale) -> Result<Value> {
 }
 
 async fn measure(directory: &Path, scale: Scale) -> Result<Value> {
-    let mut empty = Server::first(&directory.join("empty")).await?;
-    let mut home = Server::first(&directory.join("home")).await?;
-    let mut remote = Server::first(&directory.join("remote")).await?;
+    let mut empty = Server::bootstrap(&directory.join("empty")).await?;
+    let mut home = Server::bootstrap(&directory.join("home")).await?;
+    let mut remote = Server::bootstrap(&directory.join("remote")).await?;
     let token = token_of(&directory.join("remote")).context("prismd wrote no token")?;
     for n in 0..IDLE_COUNT {
         apply_pool(&home, &format!("idle-{n}"), directory).await?;
         let body = json!({"url": remote.api, "token": token});
         let request = RawRequest::new(Op::RemoteClusterPut).at(format!("site-{n}"));
-        home.client.ask(request.json(&body)).await?;
+        home.client.request(request.json(&body)).await?;
     }
     tokio::time::sleep(Duration::from_secs(scale.pick(10, 1))).await;
     // Both servers are measured over the same period, in which each pool is listed once.
@@ -46,7 +46,7 @@ async fn measure(directory: &Path, scale: Scale) -> Result<Value> {
     let (without, with) = tokio::join!(cpu_percent(&empty, period), cpu_percent(&home, period));
     let (without, with) = (without?, with?);
     let clusters = RawRequest::new(Op::RemoteClusterList);
-    let clusters = home.client.ask(clusters).await?;
+    let clusters = home.client.request(clusters).await?;
     ensure!(clusters["missing"] == json!([]), "unreachable: {clusters}");
     let mut delays = Vec::new();
     for n in 0..scale.pick(20, 2) {
@@ -76,7 +76,7 @@ async fn apply_pool(server: &Server, name: &str, directory: &Path) -> Result<()>
         "command": {"run": ["sh", directory.join("provider.sh"), directory.join(name)]},
     });
     let request = RawRequest::new(Op::PoolApply).at(name).json(&spec);
-    server.client.ask(request).await?;
+    server.client.request(request).await?;
     Ok(())
 }
 
@@ -91,9 +91,12 @@ async fn request_delay(server: &Server, pool: &str, directory: &Path) -> Result<
     });
     let start = Instant::now();
     let request = RawRequest::new(Op::JobSubmit).json(&job);
-    server.client.ask(request).await?;
+    server.client.request(request).await?;
     while !directory.join(pool).exists() {
-        ensure!(start.elapsed() < WAIT, "pool {pool} requested no machine");
+        ensure!(
+            start.elapsed() < PROCESS_TIMEOUT,
+            "pool {pool} requested no machine"
+        );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(start.elapsed())

@@ -10,10 +10,10 @@ use anyhow::Result;
 
 use crate::stats::round;
 
-/// Where cgroups are.
+/// Mount point of the cgroup hierarchies.
 const CGROUPS: &str = "/sys/fs/cgroup";
 
-/// The supervisor of a node's directory, and everything beneath it.
+/// The PIDs of the supervisor that uses `data_dir` and of its descendants.
 pub fn of_node(data_dir: &Path) -> Vec<u32> {
     with_descendants(|pid| supervises(pid, data_dir))
 }
@@ -58,7 +58,7 @@ fn pids() -> Vec<u32> {
         .collect()
 }
 
-/// The fields of `stat` after the name, which may hold anything.
+/// The fields of `/proc/PID/stat` after the command name, which can contain any character.
 fn stat(pid: u32) -> Option<Vec<String>> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let rest = text.rsplit_once(") ")?.1;
@@ -69,7 +69,7 @@ fn parent(pid: u32) -> Option<u32> {
     stat(pid)?.get(1)?.parse().ok()
 }
 
-/// Processor time so far, in ticks of the clock.
+/// CPU time used by a process, in clock ticks.
 pub fn ticks(pid: u32) -> u64 {
     let fields = stat(pid).unwrap_or_default();
     let field = |at: usize| {
@@ -81,35 +81,37 @@ pub fn ticks(pid: u32) -> u64 {
     field(11) + field(12)
 }
 
-/// Files that are open at once at most, here and in the server, which inherits the limit.
-const FILES: u64 = 65_536;
+/// Desired open-file limit for this process and for the server, which inherits it.
+const OPEN_FILES_MAX: u64 = 65_536;
 
-/// Many sockets are open at once; as many as the host lets.
-pub fn raise_files() -> Result<()> {
+/// Raises the open-file limit as far as the host allows, because benchmarks open many sockets.
+pub fn raise_open_file_limit() -> Result<()> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
-    let to = |most: Option<u64>| Rlimit {
-        current: most,
-        maximum: most,
+    let rlimit = |max: Option<u64>| Rlimit {
+        current: max,
+        maximum: max,
     };
-    // Only root may have more than it was given.
-    let more = limit.maximum.map(|given| given.max(FILES));
-    let raised = setrlimit(Resource::Nofile, to(more));
-    Ok(raised.or_else(|_| setrlimit(Resource::Nofile, to(limit.maximum)))?)
+    // Only root can raise the hard limit.
+    let desired = limit
+        .maximum
+        .map(|hard_limit| hard_limit.max(OPEN_FILES_MAX));
+    let raised = setrlimit(Resource::Nofile, rlimit(desired));
+    Ok(raised.or_else(|_| setrlimit(Resource::Nofile, rlimit(limit.maximum)))?)
 }
 
 /// Measures a process's CPU use over an interval, in percent of one CPU.
-pub struct Meter {
+pub struct CpuMeter {
     pid: u32,
-    begin: Instant,
+    started: Instant,
     ticks: u64,
 }
 
-impl Meter {
+impl CpuMeter {
     pub fn start(pid: u32) -> Self {
         Self {
             pid,
-            begin: Instant::now(),
+            started: Instant::now(),
             ticks: ticks(pid),
         }
     }
@@ -117,7 +119,7 @@ impl Meter {
     pub fn percent(&self) -> f64 {
         let ticks = ticks(self.pid).saturating_sub(self.ticks) as f64;
         let used = ticks / rustix::param::clock_ticks_per_second() as f64;
-        round(100.0 * used / self.begin.elapsed().as_secs_f64())
+        round(100.0 * used / self.started.elapsed().as_secs_f64())
     }
 }
 
@@ -133,9 +135,9 @@ pub fn field_kib(text: &str, field: &str) -> Option<u64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Different namespaces of these processes.
+/// The distinct namespaces of these processes.
 pub fn namespaces(pids: &[u32]) -> BTreeSet<PathBuf> {
-    let of = |pid: &u32| {
+    let namespaces_of = |pid: &u32| {
         let dir = fs::read_dir(format!("/proc/{pid}/ns"))
             .into_iter()
             .flatten()
@@ -143,10 +145,10 @@ pub fn namespaces(pids: &[u32]) -> BTreeSet<PathBuf> {
         dir.filter_map(|e| fs::read_link(e.path()).ok())
             .collect::<Vec<_>>()
     };
-    pids.iter().flat_map(of).collect()
+    pids.iter().flat_map(namespaces_of).collect()
 }
 
-/// Mounts of a file system, or on a place, beneath a directory, in this process's view and in those of `pids`.
+/// Counts the mounts whose source or mount point is under `dir`, as seen by this process and by `pids`.
 pub fn mounts(dir: &Path, pids: &[u32]) -> u64 {
     let needle = dir.display().to_string();
     let count = |pid: String| {
@@ -156,11 +158,11 @@ pub fn mounts(dir: &Path, pids: &[u32]) -> u64 {
     count("self".to_owned()) + pids.iter().map(|pid| count(pid.to_string())).sum::<u64>()
 }
 
-/// The groups of nodes (`…/prism/<instance>`) that exist, in every hierarchy.
-pub fn instances() -> BTreeSet<PathBuf> {
+/// Lists the node cgroups (`…/prism/<instance>`) in every hierarchy.
+pub fn node_cgroups() -> BTreeSet<PathBuf> {
     let mut found = BTreeSet::new();
-    let mut look = vec![PathBuf::from(CGROUPS)];
-    while let Some(dir) = look.pop() {
+    let mut pending = vec![PathBuf::from(CGROUPS)];
+    while let Some(dir) = pending.pop() {
         let holds_instances = dir.file_name().is_some_and(|n| n == "prism");
         for entry in fs::read_dir(&dir).into_iter().flatten().flatten() {
             if !entry.file_type().is_ok_and(|t| t.is_dir()) {
@@ -169,7 +171,7 @@ pub fn instances() -> BTreeSet<PathBuf> {
             if holds_instances {
                 found.insert(entry.path());
             } else {
-                look.push(entry.path());
+                pending.push(entry.path());
             }
         }
     }

@@ -10,50 +10,50 @@ use serde_json::{Map, Value, json};
 
 use crate::Scale;
 use crate::fleet;
-use crate::node::{Bed, first_output, plenty, small};
+use crate::node::{BenchNode, ample_capacity, first_output, small_sandbox};
 use crate::stats::{block_on, percentile_ms};
 
-/// How many sandboxes are alive already when one more is started, for the curve.
-const ALIVE: [usize; 3] = [100, 1_000, 10_000];
-/// Most time for bringing them up.
-const UP_WAIT: Duration = Duration::from_secs(120);
+/// The numbers of already running sandboxes at which start latency is measured.
+const BACKGROUND_COUNTS: [usize; 3] = [100, 1_000, 10_000];
+/// Time limit for starting the background sandboxes.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// One at a time, and so many at once. The figures with names are the first and the last.
-const ABREAST: [usize; 3] = [1, 10, 50];
+/// Concurrency levels. The first and last are also reported as top-level metrics.
+const CONCURRENCY_LEVELS: [usize; 3] = [1, 10, 50];
 
 pub fn run(scale: Scale) -> Result<Value> {
     block_on(async {
-        let bed = Bed::start(Some(plenty())).await?;
-        let measured = measure(&bed.client, scale).await;
-        bed.stop().await;
+        let node = BenchNode::start(Some(ample_capacity())).await?;
+        let measured = measure(&node.client, scale).await;
+        node.stop().await;
         measured
     })
 }
 
 async fn measure(client: &Client, scale: Scale) -> Result<Value> {
-    // What only the first sandbox of a node pays for is not what is asked here.
+    // Warm up, to exclude the one-time costs of a node's first sandbox.
     for _ in 0..scale.pick(5, 1) {
         first_byte(client).await?;
     }
     let mut metrics = Map::new();
     let mut curve = Vec::new();
-    for abreast in ABREAST {
-        let samples = scale.pick(100, 4).max(abreast * scale.pick(6, 1));
-        let mut times = sample(client, samples, abreast).await?;
+    for concurrency in CONCURRENCY_LEVELS {
+        let samples = scale.pick(100, 4).max(concurrency * scale.pick(6, 1));
+        let mut times = sample(client, samples, concurrency).await?;
         let (p50, p99) = (
             percentile_ms(&mut times, 0.5),
             percentile_ms(&mut times, 0.99),
         );
-        eprintln!("{abreast} at once: p50 {p50} ms, p99 {p99} ms of {samples}");
-        if abreast != ABREAST[1] {
-            metrics.insert(format!("p50_ms_{abreast}"), json!(p50));
-            metrics.insert(format!("p99_ms_{abreast}"), json!(p99));
+        eprintln!("{concurrency} at once: p50 {p50} ms, p99 {p99} ms of {samples}");
+        if concurrency != CONCURRENCY_LEVELS[1] {
+            metrics.insert(format!("p50_ms_{concurrency}"), json!(p50));
+            metrics.insert(format!("p99_ms_{concurrency}"), json!(p99));
         }
-        curve.push(json!({"alive": 0, "at_once": abreast, "samples": samples, "p50_ms": p50, "p99_ms": p99}));
+        curve.push(json!({"alive": 0, "at_once": concurrency, "samples": samples, "p50_ms": p50, "p99_ms": p99}));
     }
     let mut alive = Vec::new();
-    for size in scale.pick(ALIVE, [2, 4, 8]) {
-        let (more, problem) = fleet::up(client, size - alive.len(), UP_WAIT).await;
+    for size in scale.pick(BACKGROUND_COUNTS, [2, 4, 8]) {
+        let (more, problem) = fleet::create_many(client, size - alive.len(), START_TIMEOUT).await;
         alive.extend(more);
         if let Some(problem) = problem {
             eprintln!("not all of {size} came up: {problem:#}");
@@ -70,23 +70,23 @@ async fn measure(client: &Client, scale: Scale) -> Result<Value> {
         );
         curve.push(json!({"alive": alive.len(), "at_once": 1, "samples": samples, "p50_ms": p50, "p99_ms": p99}));
     }
-    fleet::down(client, &alive).await?;
+    fleet::delete_all(client, &alive).await?;
     metrics.insert("curve".to_owned(), json!(curve));
     metrics.insert("quick".to_owned(), json!(scale.quick));
     Ok(Value::Object(metrics))
 }
 
-/// Rounds of `abreast` at once: a round begins when the one before is over.
-async fn sample(client: &Client, samples: usize, abreast: usize) -> Result<Vec<Duration>> {
+/// Samples start latency in consecutive batches of `concurrency` sandboxes.
+async fn sample(client: &Client, samples: usize, concurrency: usize) -> Result<Vec<Duration>> {
     let mut times = Vec::with_capacity(samples);
     while times.len() < samples {
-        let round: Vec<Result<(Duration, String)>> = iter(0..abreast)
+        let round: Vec<Result<(Duration, String)>> = iter(0..concurrency)
             .map(|_| start_one(client))
-            .buffer_unordered(abreast)
+            .buffer_unordered(concurrency)
             .collect()
             .await;
-        for one in round {
-            let (time, id) = one?;
+        for result in round {
+            let (time, id) = result?;
             client.sandboxes().delete(&id).await?;
             times.push(time);
         }
@@ -100,10 +100,10 @@ async fn first_byte(client: &Client) -> Result<Duration> {
     Ok(time)
 }
 
-/// Makes a sandbox and runs a command in it; answers the time to the first byte, and the sandbox.
+/// Creates a sandbox and runs a command in it. Returns the time to the first output byte, and the sandbox ID.
 async fn start_one(client: &Client) -> Result<(Duration, String)> {
     let start = Instant::now();
-    let sandbox = client.sandboxes().create(&small(), true).await?;
+    let sandbox = client.sandboxes().create(&small_sandbox(), true).await?;
     ensure!(
         sandbox.status == InstanceState::Running,
         "a sandbox is {}: {}",

@@ -11,67 +11,58 @@ use prism_client::{Client, RawRequest};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// Most time until a server answers, and until one has ended.
-pub const WAIT: Duration = Duration::from_secs(60);
-/// Longest wait for one answer: a client that asks for a server that is gone tries again until then.
-const ANSWER: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_millis(20);
+/// Time limit for a server to start or stop.
+pub const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for one API request. The client retries an unreachable server until it expires.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The directory of the built programs.
-///
-/// # Errors
-/// When it cannot be found out.
-pub fn programs() -> Result<PathBuf> {
-    if let Some(told) = std::env::var_os("PRISM_BIN_DIR") {
-        return Ok(told.into());
+/// Returns the directory of the built binaries.
+pub fn bin_dir() -> Result<PathBuf> {
+    if let Some(dir) = std::env::var_os("PRISM_BIN_DIR") {
+        return Ok(dir.into());
     }
-    let own = std::env::current_exe()?;
-    Ok(own.parent().unwrap_or(Path::new("/")).to_owned())
+    let exe = std::env::current_exe()?;
+    Ok(exe.parent().unwrap_or(Path::new("/")).to_owned())
 }
 
-/// A server's process, its directory and where it is.
+/// A server process, with its directory and addresses.
 pub struct Server {
     dir: PathBuf,
     child: Child,
-    /// Its API.
+    /// Client for the server's API.
     pub client: Client,
-    /// The URL of its API.
+    /// The API URL.
     pub api: String,
-    /// Its process.
+    /// The process ID.
     pub pid: u32,
-    /// Where members come to.
-    pub members: String,
+    /// The address that cluster members connect to.
+    pub cluster_address: String,
 }
 
 impl Server {
-    /// Starts the first server of a cluster; `dir` is its own.
-    ///
-    /// # Errors
-    /// When it does not start.
-    pub async fn first(dir: &Path) -> Result<Self> {
+    /// Bootstraps a new cluster, with the server's files in `dir`.
+    pub async fn bootstrap(dir: &Path) -> Result<Self> {
         Self::launch(dir, &["--bootstrap", "--serf=127.0.0.1:0"]).await
     }
 
-    /// Starts another one, that joins by this.
+    /// Starts another server that joins the cluster through this one.
     ///
     /// # Errors
-    /// When it does not start, or is not let in.
-    pub async fn other(&self, dir: &Path) -> Result<Self> {
+    /// Fails if the server does not start or its join is rejected.
+    pub async fn start_peer(&self, dir: &Path) -> Result<Self> {
         fs::create_dir_all(dir)?;
         let token = dir.join("token");
         fs::write(&token, self.join_token(1, MemberRole::Server).await?)?;
-        let join = format!("--join={}", self.members);
+        let join = format!("--join={}", self.cluster_address);
         let token = format!("--token-file={}", token.display());
         Self::launch(dir, &[&join, &token, "--serf=127.0.0.1:0"]).await
     }
 
-    /// Starts it again in its directory, where it was.
-    ///
-    /// # Errors
-    /// When it does not start.
-    pub async fn again(&mut self) -> Result<()> {
-        let serf = format!("--serf={}", self.members);
-        let join = format!("--join={}", self.members);
+    /// Restarts the server with the same directory and addresses.
+    pub async fn restart(&mut self) -> Result<()> {
+        let serf = format!("--serf={}", self.cluster_address);
+        let join = format!("--join={}", self.cluster_address);
         let api = format!("--api={}", self.api.trim_start_matches("http://"));
         *self = Self::launch(&self.dir, &[&serf, &join, &api]).await?;
         Ok(())
@@ -79,7 +70,7 @@ impl Server {
 
     async fn launch(dir: &Path, args: &[&str]) -> Result<Self> {
         fs::create_dir_all(dir)?;
-        let prismd = programs()?.join("prismd");
+        let prismd = bin_dir()?.join("prismd");
         ensure!(
             prismd.exists(),
             "there is no {}; build it with `cargo build --release`, or set PRISM_BIN_DIR",
@@ -110,7 +101,7 @@ impl Server {
                     .open(dir.join("err"))?,
             );
         let mut child = command.spawn().context("prismd does not start")?;
-        let begin = Instant::now();
+        let start = Instant::now();
         let text = loop {
             let text = fs::read_to_string(&out)?;
             if text.contains("  try ") {
@@ -119,28 +110,29 @@ impl Server {
             if let Some(status) = child.try_wait()? {
                 bail!("prismd ended with {status}: {}", log(dir));
             }
-            if begin.elapsed() > WAIT {
+            if start.elapsed() > PROCESS_TIMEOUT {
                 child.kill()?;
-                bail!("prismd is not ready after {WAIT:?}: {}", log(dir));
+                bail!(
+                    "prismd is not ready after {PROCESS_TIMEOUT:?}: {}",
+                    log(dir)
+                );
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
-        let (api, members) = places(&text).context("prismd said where it is in other words")?;
+        let (api, cluster_address) =
+            parse_addresses(&text).context("prismd said where it is in other words")?;
         let token = token_of(dir).context("prismd wrote no token")?;
         Ok(Self {
             dir: dir.to_owned(),
             pid: child.id(),
             child,
-            client: Client::new(&api, Some(&token), ANSWER)?,
+            client: Client::new(&api, Some(&token), REQUEST_TIMEOUT)?,
             api,
-            members,
+            cluster_address,
         })
     }
 
-    /// A token with which so many may join.
-    ///
-    /// # Errors
-    /// When the server refuses it.
+    /// Creates a join token that is valid for `uses` joins.
     pub async fn join_token(&self, uses: u32, role: MemberRole) -> Result<String> {
         let body = JoinTokenCreate {
             uses: Some(uses),
@@ -150,50 +142,49 @@ impl Server {
             labels: None,
             from: None,
         };
-        let made = self
+        let response = self
             .client
-            .ask(RawRequest::new(Op::JoinTokenCreate).json(&body))
+            .request(RawRequest::new(Op::JoinTokenCreate).json(&body))
             .await?;
-        let token = made["token"].as_str().context("no token in the answer")?;
+        let token = response["token"]
+            .as_str()
+            .context("no token in the answer")?;
         Ok(token.to_owned())
     }
 
-    /// What it says of all servers; nothing when it says nothing.
+    /// Returns this server's peer list, or an empty list if the request fails.
     pub async fn peers(&self) -> Vec<Value> {
-        let said = self.client.ask(RawRequest::new(Op::PeerList)).await;
-        let items = said.ok().map(|mut said| said["items"].take());
+        let response = self.client.request(RawRequest::new(Op::PeerList)).await;
+        let items = response.ok().map(|mut response| response["items"].take());
         match items {
             Some(Value::Array(items)) => items,
             _ => Vec::new(),
         }
     }
 
-    /// Ends its process without warning.
-    ///
-    /// # Errors
-    /// When it cannot be.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) -> Result<()> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    /// Asks for its end, and waits.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// When it has to be killed.
+    /// Fails if the process has to be killed.
     pub fn stop(&mut self) -> Result<()> {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
         if let (Some(pid), None) = (pid, self.child.try_wait()?) {
             kill_process(pid, Signal::TERM)?;
         }
-        let begin = Instant::now();
+        let start = Instant::now();
         while self.child.try_wait()?.is_none() {
-            if begin.elapsed() > WAIT {
+            if start.elapsed() > PROCESS_TIMEOUT {
                 self.kill()?;
-                bail!("prismd did not end within {WAIT:?} and was killed");
+                bail!("prismd did not end within {PROCESS_TIMEOUT:?} and was killed");
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
@@ -202,24 +193,24 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
-            let _gone_already = self.child.kill();
-            let _gone_already = self.child.wait();
+            let _ = self.child.kill();
+            let _ = self.child.wait();
         }
     }
 }
 
-/// Where the API is, and where members come to.
-pub fn places(said: &str) -> Option<(String, String)> {
+/// Parses the API URL and the cluster address from the server's startup output.
+pub fn parse_addresses(output: &str) -> Option<(String, String)> {
     let after = |mark: &str, end: char| {
-        let from = said.find(mark)? + mark.len();
-        let rest = &said[from..];
+        let from = output.find(mark)? + mark.len();
+        let rest = &output[from..];
         Some(rest[..rest.find(end)?].to_owned())
     };
     let api = after("prismd is ready: ", '\n')?;
     Some((api, after("come to ", ';').unwrap_or_default()))
 }
 
-/// The token in the context that the server wrote; its directory has no other.
+/// Reads the token from the context that the server wrote, which is the only one in `dir`.
 pub fn token_of(dir: &Path) -> Option<String> {
     let text = fs::read_to_string(dir.join("config/prism/contexts.toml")).ok()?;
     let line = text.lines().find_map(|l| l.strip_prefix("token = \""))?;

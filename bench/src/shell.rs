@@ -37,7 +37,7 @@ impl Shell {
                 "PATH",
                 format!(
                     "{}:{}",
-                    servers::programs()?.display(),
+                    servers::bin_dir()?.display(),
                     prism_spec::TASK_PATH
                 ),
             )
@@ -88,7 +88,7 @@ impl Shell {
         )?;
         let (api, token) = self.prismd_access()?;
         Ok((
-            Client::new(&api, Some(&token), servers::WAIT)?,
+            Client::new(&api, Some(&token), servers::PROCESS_TIMEOUT)?,
             self.last_pid()?,
         ))
     }
@@ -96,7 +96,8 @@ impl Shell {
     /// The URL and token of the running `prismd`.
     pub fn prismd_access(&self) -> Result<(String, String)> {
         let log = std::fs::read_to_string(self.home().join("log"))?;
-        let (api, _) = servers::places(&log).context("prismd did not print its address")?;
+        let (api, _) =
+            servers::parse_addresses(&log).context("prismd did not print its address")?;
         let token = servers::token_of(self.home()).context("prismd wrote no token")?;
         Ok((api, token))
     }

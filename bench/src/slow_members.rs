@@ -15,19 +15,19 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use crate::Scale;
-use crate::played::{ABREAST, Played, there};
 use crate::servers::Server;
+use crate::simulated_workers::{JOIN_CONCURRENCY, SimulatedWorkers, wait_for_workers};
 use crate::stats::{block_on, percentile_ms, round};
 
-/// Workers, and how many of them fall silent.
+/// Total number of workers, including the unresponsive ones.
 const WORKERS: usize = 50;
 const SILENT: usize = 5;
-/// Between two questions.
-const PAUSE: Duration = Duration::from_millis(20);
-/// Every so many questions the other two are asked as well.
-const OTHERS: usize = 5;
-/// Most time until those that are silent are named.
-const WAIT: Duration = Duration::from_secs(60);
+/// Delay between queries.
+const QUERY_INTERVAL: Duration = Duration::from_millis(20);
+/// The node and image lists are queried once per this many resource queries.
+const LIST_QUERY_EVERY: usize = 5;
+/// Time limit for the unresponsive workers to be reported as missing.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn run(scale: Scale) -> Result<Value> {
     block_on(measure(scale))
@@ -35,44 +35,47 @@ pub fn run(scale: Scale) -> Result<Value> {
 
 async fn measure(scale: Scale) -> Result<Value> {
     let dir = tempfile::tempdir()?;
-    let mut server = Server::first(&dir.path().join("server")).await?;
-    let mut well = Played::new(&server).await?;
-    well.grow(WORKERS - SILENT, ABREAST).await?;
+    let mut server = Server::bootstrap(&dir.path().join("server")).await?;
+    let mut healthy = SimulatedWorkers::new(&server).await?;
+    healthy.grow(WORKERS - SILENT, JOIN_CONCURRENCY).await?;
     let token = server.join_token(10, MemberRole::Worker).await?;
-    let silent = Silent::start(server.members.clone(), token)?;
-    there(&server, WORKERS).await?;
+    let silent = FreezableWorkers::start(server.cluster_address.clone(), token)?;
+    wait_for_workers(&server, WORKERS).await?;
 
-    let mut before = Times::default();
+    let mut before = Latencies::default();
     let begin = Instant::now();
     while begin.elapsed() < scale.pick(Duration::from_secs(10), Duration::from_secs(1)) {
-        let named = before.ask(&server).await?;
-        ensure!(named.is_empty(), "{named:?} are missing before any is");
+        let reported = before.sample(&server).await?;
+        ensure!(
+            reported.is_empty(),
+            "{reported:?} are missing before any is"
+        );
     }
 
-    let stopped = silent.swallow()?;
-    let (begin, mut during, mut named_s) = (Instant::now(), Times::default(), None);
-    // Until they are named; and beyond the moment at which their connections are given up, after 15 s of silence.
-    let until = scale.pick(Duration::from_secs(30), Duration::from_secs(3));
-    while named_s.is_none_or(|at| begin.elapsed() < at + until) {
-        let named = during.ask(&server).await?;
+    let stopped = silent.freeze()?;
+    let (begin, mut during, mut reported_after) = (Instant::now(), Latencies::default(), None);
+    // Continue after they are reported, to cover the closing of their connections after 15 s of silence.
+    let extra_time = scale.pick(Duration::from_secs(30), Duration::from_secs(3));
+    while reported_after.is_none_or(|at| begin.elapsed() < at + extra_time) {
+        let reported = during.sample(&server).await?;
         ensure!(
-            named.iter().all(|name| is_silent(name)),
-            "{named:?} are missing"
+            reported.iter().all(|name| is_silent(name)),
+            "{reported:?} are missing"
         );
-        if named.len() == SILENT && named_s.is_none() {
-            named_s = Some(begin.elapsed());
+        if reported.len() == SILENT && reported_after.is_none() {
+            reported_after = Some(begin.elapsed());
         }
         ensure!(
-            named_s.is_some() || begin.elapsed() < WAIT,
-            "only {named:?} are missing"
+            reported_after.is_some() || begin.elapsed() < DETECTION_TIMEOUT,
+            "only {reported:?} are missing"
         );
     }
-    let missing = during.ask(&server).await?;
+    let missing = during.sample(&server).await?;
     let metrics = json!({
         "workers": WORKERS,
         "silent": SILENT,
         "missing": missing.len(),
-        "named_s": named_s.map(|at| round(at.as_secs_f64())),
+        "named_s": reported_after.map(|at| round(at.as_secs_f64())),
         "asked": during.resources.len(),
         "p99_ms": percentile_ms(&mut during.resources, 0.99),
         "max_ms": percentile_ms(&mut during.resources, 1.0),
@@ -81,8 +84,8 @@ async fn measure(scale: Scale) -> Result<Value> {
         "image_ls_p99_ms": percentile_ms(&mut during.images, 0.99),
         "quick": scale.quick,
     });
-    stopped.end()?;
-    drop(well);
+    stopped.stop()?;
+    drop(healthy);
     server.stop()?;
     Ok(metrics)
 }
@@ -92,98 +95,101 @@ fn is_silent(name: &str) -> bool {
     number.is_some_and(|n: usize| n >= WORKERS)
 }
 
-/// How long answers took.
+/// Latency samples for each endpoint.
 #[derive(Default)]
-struct Times {
-    /// `GET /cluster/resources`, which tells of all nodes without asking any.
+struct Latencies {
+    /// `GET /cluster/resources`, which reports on all nodes without contacting them.
     resources: Vec<Duration>,
-    /// `GET /nodes`, the same.
+    /// `GET /nodes`, which does not contact nodes either.
     nodes: Vec<Duration>,
-    /// `GET /images`, for which every node is asked.
+    /// `GET /images`, which queries every node.
     images: Vec<Duration>,
 }
 
-impl Times {
-    /// Asks once; answers who is said to be missing.
-    async fn ask(&mut self, server: &Server) -> Result<Vec<String>> {
-        tokio::time::sleep(PAUSE).await;
+impl Latencies {
+    /// Takes one sample, and returns the names of the nodes reported as missing.
+    async fn sample(&mut self, server: &Server) -> Result<Vec<String>> {
+        tokio::time::sleep(QUERY_INTERVAL).await;
         let begin = Instant::now();
-        let said = server.client.resources().await?;
+        let response = server.client.resources().await?;
         self.resources.push(begin.elapsed());
         ensure!(
-            said.nodes.len() == WORKERS + 1,
+            response.nodes.len() == WORKERS + 1,
             "{} nodes",
-            said.nodes.len()
+            response.nodes.len()
         );
-        if self.resources.len() % OTHERS == 1 {
+        if self.resources.len() % LIST_QUERY_EVERY == 1 {
             let begin = Instant::now();
             server.client.nodes().list(&ListQuery::default()).await?;
             self.nodes.push(begin.elapsed());
             let begin = Instant::now();
-            server.client.ask(RawRequest::new(Op::ImageList)).await?;
+            server
+                .client
+                .request(RawRequest::new(Op::ImageList))
+                .await?;
             self.images.push(begin.elapsed());
         }
-        Ok(said.missing.into_iter().map(|n| n.name).collect())
+        Ok(response.missing.into_iter().map(|n| n.name).collect())
     }
 }
 
-/// Workers with a thread of their own, so that all of them can fall silent at once.
-struct Silent {
-    swallow: oneshot::Sender<()>,
-    end: mpsc::Sender<()>,
+/// Workers on a dedicated thread, so that they can all be frozen at once.
+struct FreezableWorkers {
+    freeze: oneshot::Sender<()>,
+    stop: mpsc::Sender<()>,
     thread: JoinHandle<Result<()>>,
 }
 
-/// They have.
-struct Swallowed {
-    end: mpsc::Sender<()>,
+/// Workers that have stopped responding.
+struct FrozenWorkers {
+    stop: mpsc::Sender<()>,
     thread: JoinHandle<Result<()>>,
 }
 
-impl Silent {
+impl FreezableWorkers {
     fn start(address: String, token: String) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        let (swallow, from_now) = oneshot::channel();
-        let (end, over) = mpsc::channel();
+        let (freeze, freeze_signal) = oneshot::channel();
+        let (stop, stop_signal) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let played = runtime.block_on(async {
-                let mut played = Played::at(&address, &token, WORKERS)?;
-                played.grow(SILENT, ABREAST).await?;
-                let _asked_or_gone = from_now.await;
-                anyhow::Ok(played)
+            let workers = runtime.block_on(async {
+                let mut workers = SimulatedWorkers::with_token(&address, &token, WORKERS)?;
+                workers.grow(SILENT, JOIN_CONCURRENCY).await?;
+                let _ = freeze_signal.await;
+                anyhow::Ok(workers)
             })?;
-            // Nobody drives this thread's connections any more; they stay open.
-            let _asked_or_gone = over.recv();
-            drop(played);
+            // The runtime is no longer polled, but its connections stay open.
+            let _ = stop_signal.recv();
+            drop(workers);
             Ok(())
         });
         Ok(Self {
-            swallow,
-            end,
+            freeze,
+            stop,
             thread,
         })
     }
 
-    /// From now on nothing is read or answered.
-    fn swallow(self) -> Result<Swallowed> {
-        let swallowed = Swallowed {
-            end: self.end,
+    /// Makes the workers stop reading and replying.
+    fn freeze(self) -> Result<FrozenWorkers> {
+        let frozen = FrozenWorkers {
+            stop: self.stop,
             thread: self.thread,
         };
-        match self.swallow.send(()) {
-            Ok(()) => Ok(swallowed),
-            Err(()) => swallowed
-                .end()
+        match self.freeze.send(()) {
+            Ok(()) => Ok(frozen),
+            Err(()) => frozen
+                .stop()
                 .and(Err(anyhow::anyhow!("they were gone before"))),
         }
     }
 }
 
-impl Swallowed {
-    fn end(self) -> Result<()> {
-        drop(self.end);
+impl FrozenWorkers {
+    fn stop(self) -> Result<()> {
+        drop(self.stop);
         let ended = self.thread.join();
         ended.ok().context("a played worker panicked")?
     }

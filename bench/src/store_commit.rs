@@ -17,12 +17,12 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::Scale;
 use crate::stats::{block_on, per_s, round};
 
-/// Bytes of each value.
-const VALUE: usize = 256;
-/// Keys that each caller writes in turn, so that the store does not grow without end.
-const KEYS: u64 = 64;
-/// Most time until other servers, or etcd, are there.
-const WAIT: Duration = Duration::from_secs(30);
+/// Size of each value, in bytes.
+const VALUE_BYTES: usize = 256;
+/// Number of keys that each caller cycles through, which bounds the store's size.
+const KEYS_PER_CALLER: u64 = 64;
+/// Time limit for the other servers or etcd to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn run(scale: Scale) -> Result<Value> {
     let time = scale.pick(Duration::from_secs(5), Duration::from_millis(200));
@@ -59,17 +59,17 @@ async fn measure(callers: u32, time: Duration) -> Result<f64> {
     Ok(rate)
 }
 
-/// Commits with so many callers for a while; answers how many were durable per second.
+/// Commits from `callers` concurrent tasks for `time`, and returns the durable commits per second.
 async fn rate(store: Arc<dyn Store>, fence: Fence, callers: u32, time: Duration) -> Result<f64> {
     let start = Instant::now();
-    let end = start + time;
+    let deadline = start + time;
     let mut tasks = Vec::new();
     for caller in 0..callers {
         tasks.push(tokio::spawn(commit_until(
             store.clone(),
             fence,
             caller,
-            end,
+            deadline,
         )));
     }
     let mut commits = 0;
@@ -79,28 +79,28 @@ async fn rate(store: Arc<dyn Store>, fence: Fence, callers: u32, time: Duration)
     Ok(per_s(commits, start.elapsed()))
 }
 
-/// Commits one value after the other until the time is over; answers how many are durable.
+/// Commits sequentially until the deadline, and returns the number of durable commits.
 async fn commit_until(
     store: Arc<dyn Store>,
     fence: Fence,
     caller: u32,
-    end: Instant,
+    deadline: Instant,
 ) -> Result<u64> {
     let mut done = 0u64;
-    while Instant::now() < end {
-        let key = format!("bench/{caller}/{}", done % KEYS).into_bytes();
-        let batch = Batch::new().put(key, vec![0x5a; VALUE]);
+    while Instant::now() < deadline {
+        let key = format!("bench/{caller}/{}", done % KEYS_PER_CALLER).into_bytes();
+        let batch = Batch::new().put(key, vec![0x5a; VALUE_BYTES]);
         store.commit(fence, batch).await?;
         done += 1;
     }
     Ok(done)
 }
 
-/// Three servers of this machine, each with a log of its own on its disk, that speak over TCP on loopback.
+/// Connects the three local servers over loopback TCP. Each has its own on-disk log.
 #[derive(Debug)]
-struct Tcp;
+struct TcpDialer;
 
-impl Dial for Tcp {
+impl Dial for TcpDialer {
     fn dial(&self, _: u64, address: &str) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
         let address = address.to_owned();
         Box::pin(async move {
@@ -115,14 +115,14 @@ async fn server(dir: &Path, number: u64) -> Result<(Arc<RaftStore>, String)> {
     let mut config = prism_raft::Config::new(dir.join(number.to_string()));
     config.server = number;
     config.bootstrap = number == 1;
-    config.dial = Some(Arc::new(Tcp));
+    config.dial = Some(Arc::new(TcpDialer));
     let store = prism_raft::open(config).await?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
     let serving = store.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let _best_effort = stream.set_nodelay(true);
+            let _ = stream.set_nodelay(true);
             let store = serving.clone();
             tokio::spawn(async move { store.serve(stream).await });
         }
@@ -132,20 +132,23 @@ async fn server(dir: &Path, number: u64) -> Result<(Arc<RaftStore>, String)> {
 
 async fn three_servers(time: Duration) -> Result<f64> {
     let dir = tempfile::tempdir()?;
-    let (first, at) = server(dir.path(), 1).await?;
-    first.readdress(1, &at).await?;
+    let (first, address) = server(dir.path(), 1).await?;
+    first.readdress(1, &address).await?;
     let fence = first.lead().await?.fence;
     first
         .commit(fence, Batch::new().put("bench", "begins"))
         .await?;
     let mut all = vec![first.clone()];
     for number in 2..=3 {
-        let (store, at) = server(dir.path(), number).await?;
-        first.add(number, &at).await?;
+        let (store, address) = server(dir.path(), number).await?;
+        first.add(number, &address).await?;
         let revision = first.status().revision;
-        let begin = Instant::now();
+        let start = Instant::now();
         while store.status().revision < revision {
-            ensure!(begin.elapsed() < WAIT, "server {number} does not learn");
+            ensure!(
+                start.elapsed() < READY_TIMEOUT,
+                "server {number} does not learn"
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         first.promote(number).await?;
@@ -158,18 +161,21 @@ async fn three_servers(time: Duration) -> Result<f64> {
     Ok(rate)
 }
 
-/// The same on an etcd of this machine, as its package starts it; `None` where there is none.
+/// Measures the commit rate of a local etcd with default settings. Returns `None` if etcd is not installed.
 async fn on_etcd(time: Duration) -> Result<Option<f64>> {
     let dir = tempfile::tempdir()?;
     let Some(mut etcd) = Etcd::start(dir.path())? else {
         return Ok(None);
     };
-    let begin = Instant::now();
+    let start = Instant::now();
     let store = loop {
         let config = prism_etcd::Config::new([etcd.client.clone()]);
         match prism_etcd::open(config).await {
             Ok(store) => break store,
-            Err(why) => ensure!(begin.elapsed() < WAIT, "etcd does not answer: {why}"),
+            Err(error) => ensure!(
+                start.elapsed() < READY_TIMEOUT,
+                "etcd does not answer: {error}"
+            ),
         }
         ensure!(etcd.child.try_wait()?.is_none(), "etcd has ended");
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -180,7 +186,7 @@ async fn on_etcd(time: Duration) -> Result<Option<f64>> {
     Ok(Some(rate))
 }
 
-/// An etcd of its own, ended with this value.
+/// A dedicated etcd process, killed on drop.
 struct Etcd {
     child: Child,
     client: String,
@@ -188,12 +194,12 @@ struct Etcd {
 
 impl Etcd {
     fn start(dir: &Path) -> Result<Option<Self>> {
-        let free = || -> Result<u16> {
+        let free_port = || -> Result<u16> {
             let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
             Ok(listener.local_addr()?.port())
         };
         let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let (client, peer) = (url(free()?), url(free()?));
+        let (client, peer) = (url(free_port()?), url(free_port()?));
         let child = Command::new("etcd")
             .args(["--name=bench", "--logger=zap", "--log-level=error"])
             .arg(format!("--data-dir={}", dir.join("etcd").display()))
@@ -224,7 +230,7 @@ impl Etcd {
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        let _gone_already = self.child.kill();
-        let _gone_already = self.child.wait();
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }

@@ -9,19 +9,19 @@ use serde_json::{Value, json};
 
 use crate::Scale;
 use crate::host::cpus;
-use crate::node::Bed;
+use crate::node::BenchNode;
 use crate::stats::{block_on, per_s, round};
 
-/// What every side runs.
+/// The program that every variant runs.
 const PROGRAM: &str = "/bin/true";
-/// Tasks before the measured ones, so that both sides are warm.
-const WARM: u64 = 50;
+/// Number of warm-up tasks for each variant.
+const WARM_UP_TASKS: u64 = 50;
 
-/// The sides are measured in turn, so many times: what else the machine does meets all of them.
+/// The variants alternate for this many rounds, so that background load affects all of them.
 const ROUNDS: u32 = 5;
 
-/// A side that goes through the product: isolation, processors that a task asks for, and its metric.
-const SIDES: [(&str, &str, &str); 4] = [
+/// The variants that run through Prism: isolation, CPU request per task, and metric name.
+const VARIANTS: [(&str, &str, &str); 4] = [
     ("none", "1", "plain_per_s"),
     ("sandbox", "1", "sandboxed_per_s"),
     ("none", "500m", "plain_per_s_500m"),
@@ -31,19 +31,19 @@ const SIDES: [(&str, &str, &str); 4] = [
 pub fn run(scale: Scale) -> Result<Value> {
     let rounds = scale.pick(ROUNDS, 1);
     let count = scale.pick(10_000, 60) / u64::from(rounds);
-    bare(WARM)?;
+    bare(WARM_UP_TASKS)?;
     let docker_per_s = docker(scale.pick(20, 2));
     block_on(async {
-        let bed = Bed::start(None).await?;
-        let measured = measure(&bed, count, rounds).await;
-        bed.stop().await;
-        let ([bare, xargs], sides) = measured?;
+        let node = BenchNode::start(None).await?;
+        let measured = measure(&node, count, rounds).await;
+        node.stop().await;
+        let ([bare, xargs], durations) = measured?;
         let tasks = count * u64::from(rounds);
         let bare_per_s = per_s(tasks, bare);
         let xargs_per_s = per_s(tasks, xargs);
         let mut metrics =
             json!({"tasks": tasks, "bare_per_s": bare_per_s, "xargs_per_s": xargs_per_s});
-        for ((isolation, cpu, name), took) in SIDES.iter().zip(sides) {
+        for ((isolation, cpu, name), took) in VARIANTS.iter().zip(durations) {
             let rate = per_s(tasks, took);
             eprintln!("isolation {isolation}, cpu {cpu}: {rate:.0}/s of {bare_per_s:.0}/s");
             metrics[*name] = json!(rate);
@@ -59,23 +59,27 @@ pub fn run(scale: Scale) -> Result<Value> {
 }
 
 /// Alternates the bare loop, `xargs`, and unsandboxed and sandboxed jobs with one and two tasks per CPU.
-async fn measure(bed: &Bed, count: u64, rounds: u32) -> Result<([Duration; 2], [Duration; 4])> {
+async fn measure(
+    node: &BenchNode,
+    count: u64,
+    rounds: u32,
+) -> Result<([Duration; 2], [Duration; 4])> {
     let body = |isolation: &str, cpu: &str, count: u64| {
         json!({
             "job": "true", "command": [PROGRAM], "array": count, "isolation": isolation,
             "resources": {"cpu": cpu, "memory": "32Mi"},
         })
     };
-    for (isolation, cpu, _) in SIDES {
-        bed.run_job(&body(isolation, cpu, WARM)).await?;
+    for (isolation, cpu, _) in VARIANTS {
+        node.run_job(&body(isolation, cpu, WARM_UP_TASKS)).await?;
     }
     let [mut bare_took, mut xargs_took] = [Duration::ZERO; 2];
     let mut took = [Duration::ZERO; 4];
     for _ in 0..rounds {
         bare_took += bare(count)?;
         xargs_took += xargs(count)?;
-        for (sum, (isolation, cpu, _)) in took.iter_mut().zip(SIDES) {
-            *sum += bed.run_job(&body(isolation, cpu, count)).await?;
+        for (sum, (isolation, cpu, _)) in took.iter_mut().zip(VARIANTS) {
+            *sum += node.run_job(&body(isolation, cpu, count)).await?;
         }
     }
     Ok(([bare_took, xargs_took], took))
@@ -94,12 +98,13 @@ fn xargs(count: u64) -> Result<Duration> {
     Ok(start.elapsed())
 }
 
-/// Starts the program and waits for it, `count` times in all, on a thread per processor. The standard library's spawn shares
-/// the parent's memory until the exec (as vfork does), which is the cheapest there is.
+/// Spawns and waits for the program `count` times in total, with one thread per CPU. The standard
+/// library's spawn shares the parent's memory until exec, like vfork, which is the cheapest method.
 fn bare(count: u64) -> Result<Duration> {
-    let left = AtomicU64::new(count);
+    let remaining = AtomicU64::new(count);
     let take = || {
-        left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
+        remaining
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
             .is_ok()
     };
     let start = Instant::now();
@@ -126,10 +131,10 @@ fn bare(count: u64) -> Result<Duration> {
     Ok(start.elapsed())
 }
 
-/// The image of a bench: this host's program and what it links to, nothing else. Nothing is pulled.
+/// A locally built image with only the host's program and its libraries, so nothing is pulled.
 const IMAGE: &str = "prism-bench:true";
 
-/// `docker run` of the same program, one after the other; `None` where no engine answers.
+/// Measures sequential `docker run` calls per second. Returns `None` if Docker is unavailable.
 fn docker(count: u64) -> Option<f64> {
     let docker = |args: &[&str]| {
         let out = Command::new("docker")
@@ -145,10 +150,10 @@ fn docker(count: u64) -> Option<f64> {
     let import = format!(
         "tar -chf - {PROGRAM} $(ldd {PROGRAM} | grep -o '/[^ ]*') 2>/dev/null | docker import - {IMAGE}"
     );
-    let made = Command::new("sh").args(["-c", &import]).output().ok()?;
-    if !made.status.success() {
-        let why = String::from_utf8_lossy(&made.stderr);
-        eprintln!("docker takes no image: {}", why.trim());
+    let imported = Command::new("sh").args(["-c", &import]).output().ok()?;
+    if !imported.status.success() {
+        let stderr = String::from_utf8_lossy(&imported.stderr);
+        eprintln!("docker takes no image: {}", stderr.trim());
         return None;
     }
     let run = || {
@@ -161,7 +166,7 @@ fn docker(count: u64) -> Option<f64> {
             IMAGE,
         ])
     };
-    // The first one fills caches.
+    // The first run warms the caches.
     if run().is_none() {
         eprintln!("docker does not run {IMAGE}, which was made of this host's {PROGRAM}");
         return None;
@@ -172,7 +177,7 @@ fn docker(count: u64) -> Option<f64> {
     }
     let rate = per_s(count, start.elapsed());
     eprintln!("docker run: {rate}/s");
-    // Only what was made here.
-    let _left_if_in_use = docker(&["rmi", IMAGE]);
+    // Remove only the image built here. Removal fails if it is in use.
+    let _ = docker(&["rmi", IMAGE]);
     Some(rate)
 }

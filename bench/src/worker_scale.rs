@@ -10,28 +10,28 @@ use serde_json::{Map, Value, json};
 
 use crate::Scale;
 use crate::plane::Plane;
-use crate::played::{ABREAST, HEARTBEAT, Played, there};
-use crate::procs::{self, Meter, raise_files};
+use crate::procs::{self, CpuMeter, raise_open_file_limit};
 use crate::servers::Server;
+use crate::simulated_workers::{HEARTBEAT, JOIN_CONCURRENCY, SimulatedWorkers, wait_for_workers};
 use crate::stats::{block_on, median, per_s, round};
 
-/// Lanes of all workers together, so that only their number changes.
-const LANES: u32 = 2048;
-/// Workers that join with one token at the same moment.
-const AT_ONCE: usize = 100;
-/// How often the list is asked for.
-const LISTS: usize = 20;
+/// Total concurrency slots, divided among the workers so that only the worker count varies.
+const TOTAL_SLOTS: u32 = 2048;
+/// Number of workers that join concurrently with one token.
+const CONCURRENT_JOINS: usize = 100;
+/// Number of latency samples for the node list.
+const LIST_SAMPLES: usize = 20;
 
 pub fn run(scale: Scale) -> Result<Value> {
     let mut metrics = Map::new();
     tasks(scale, &mut metrics)?;
     let sizes = scale.pick(vec![100, 1_000, 2_500, 5_000], vec![10, 20, 30]);
-    block_on(sessions(scale, sizes, &mut metrics))?;
+    block_on(measure_sessions(scale, sizes, &mut metrics))?;
     metrics.insert("quick".to_owned(), json!(scale.quick));
     Ok(Value::Object(metrics))
 }
 
-/// The rate of tasks with few and many workers.
+/// Measures task throughput at several worker counts.
 fn tasks(scale: Scale, metrics: &mut Map<String, Value>) -> Result<()> {
     let tasks = scale.pick(100_000, 1_000);
     for workers in [1, 8, 64] {
@@ -44,36 +44,40 @@ fn tasks(scale: Scale, metrics: &mut Map<String, Value>) -> Result<()> {
 
 async fn measure(workers: u32, tasks: u32) -> Result<f64> {
     let dir = tempfile::tempdir()?;
-    let plane = Plane::start(dir.path(), workers, LANES / workers).await?;
+    let plane = Plane::start(dir.path(), workers, TOTAL_SLOTS / workers).await?;
     let took = plane.run_job(tasks).await?;
-    plane.say_numbers();
+    plane.print_stats();
     plane.stop().await;
     Ok(per_s(u64::from(tasks), took))
 }
 
-/// Live sessions, more and more of them.
-async fn sessions(scale: Scale, sizes: Vec<usize>, metrics: &mut Map<String, Value>) -> Result<()> {
-    raise_files()?;
+/// Measures the cost of increasing numbers of worker sessions.
+async fn measure_sessions(
+    scale: Scale,
+    sizes: Vec<usize>,
+    metrics: &mut Map<String, Value>,
+) -> Result<()> {
+    raise_open_file_limit()?;
     let dir = tempfile::tempdir()?;
-    let mut server = Server::first(&dir.path().join("server")).await?;
+    let mut server = Server::bootstrap(&dir.path().join("server")).await?;
     let rss = procs::rss_kib(server.pid);
-    let mut played = Played::new(&server).await?;
+    let mut workers = SimulatedWorkers::new(&server).await?;
     let mut curve = Vec::new();
-    let quiet = scale.pick(Duration::from_secs(20), Duration::from_secs(2));
+    let idle_time = scale.pick(Duration::from_secs(20), Duration::from_secs(2));
     for size in sizes {
-        if played.live.is_empty() {
-            let (begin, many) = (Instant::now(), size.min(AT_ONCE));
-            let took = played.grow(many, AT_ONCE).await?;
-            there(&server, many).await?;
-            let all = begin.elapsed();
-            metrics.insert("joined_at_once".to_owned(), json!(many));
+        if workers.tasks.is_empty() {
+            let (start, count) = (Instant::now(), size.min(CONCURRENT_JOINS));
+            let took = workers.grow(count, CONCURRENT_JOINS).await?;
+            wait_for_workers(&server, count).await?;
+            let all = start.elapsed();
+            metrics.insert("joined_at_once".to_owned(), json!(count));
             metrics.insert("join_s".to_owned(), json!(round(took.as_secs_f64())));
-            // Until the server says that all of them are well, too.
+            // Includes the time until the server reports all workers as healthy.
             metrics.insert("join_100_s".to_owned(), json!(round(all.as_secs_f64())));
         }
-        played.grow(size, ABREAST).await?;
-        there(&server, size).await?;
-        let point = keep(&server, size, rss, quiet).await?;
+        workers.grow(size, JOIN_CONCURRENCY).await?;
+        wait_for_workers(&server, size).await?;
+        let point = measure_idle_cost(&server, size, rss, idle_time).await?;
         eprintln!("{point}");
         curve.push(point);
     }
@@ -88,27 +92,32 @@ async fn sessions(scale: Scale, sizes: Vec<usize>, metrics: &mut Map<String, Val
         metrics.insert(key.to_owned(), last[key].clone());
     }
     metrics.insert("curve".to_owned(), json!(curve));
-    drop(played);
+    drop(workers);
     server.stop()
 }
 
-/// What it takes to keep them.
-async fn keep(server: &Server, size: usize, rss: u64, quiet: Duration) -> Result<Value> {
-    // What joining left behind is not the cost of keeping.
+/// Measures the server's steady-state cost of `size` idle workers.
+async fn measure_idle_cost(
+    server: &Server,
+    size: usize,
+    rss: u64,
+    idle_time: Duration,
+) -> Result<Value> {
+    // Let the work caused by the joins finish first.
     tokio::time::sleep(HEARTBEAT * 2).await;
-    let meters = [server.pid, std::process::id()].map(Meter::start);
-    tokio::time::sleep(quiet).await;
-    let [cpu, own] = meters.map(|meter| meter.percent());
-    let grown = procs::rss_kib(server.pid).saturating_sub(rss);
+    let meters = [server.pid, std::process::id()].map(CpuMeter::start);
+    tokio::time::sleep(idle_time).await;
+    let [cpu, own_cpu] = meters.map(|meter| meter.percent());
+    let rss_growth = procs::rss_kib(server.pid).saturating_sub(rss);
     let (mut first, mut all) = (Vec::new(), Vec::new());
-    for _ in 0..LISTS {
-        let begin = Instant::now();
-        // As `prismctl node ls` asks.
+    for _ in 0..LIST_SAMPLES {
+        let start = Instant::now();
+        // The same request as `prismctl node ls`.
         server.client.nodes().list(&ListQuery::default()).await?;
-        first.push(begin.elapsed());
-        let begin = Instant::now();
+        first.push(start.elapsed());
+        let start = Instant::now();
         let nodes = server.client.nodes().all(ListQuery::default()).await?;
-        all.push(begin.elapsed());
+        all.push(start.elapsed());
         ensure!(
             nodes.len() > size,
             "{} of {size} workers are listed",
@@ -119,10 +128,10 @@ async fn keep(server: &Server, size: usize, rss: u64, quiet: Duration) -> Result
     Ok(json!({
         "workers": size,
         "heartbeat_cpu_percent": cpu,
-        // Of the played workers all together: none of it is the server's.
-        "played_cpu_percent": own,
+        // The total for the simulated workers, excluding the server.
+        "played_cpu_percent": own_cpu,
         "node_ls_ms": ms(first),
         "node_ls_all_ms": ms(all),
-        "kib_per_worker": round(grown as f64 / size as f64),
+        "kib_per_worker": round(rss_growth as f64 / size as f64),
     }))
 }

@@ -9,17 +9,17 @@ fn bench(args: &[&str]) -> Output {
     command.args(args).output().expect("the bench starts")
 }
 
-/// Runs a bench and checks its object; `may_be_null` are metrics of things that a machine may lack.
+/// Runs a benchmark and checks its JSON output. `may_be_null` lists the metrics that need optional software.
 #[track_caller]
 pub(crate) fn check(name: &str, metrics: &[&str], may_be_null: &[&str]) -> Value {
     let out = bench(&[name, "--quick", "--allow-unoptimised"]);
-    let (text, said) = (
+    let (text, stderr) = (
         String::from_utf8_lossy(&out.stdout),
         String::from_utf8_lossy(&out.stderr),
     );
-    assert!(out.status.success(), "{name}: {}\n{said}", out.status);
+    assert!(out.status.success(), "{name}: {}\n{stderr}", out.status);
     let object: Value =
-        serde_json::from_str(&text).unwrap_or_else(|e| panic!("{name}: {e}: {text}\n{said}"));
+        serde_json::from_str(&text).unwrap_or_else(|e| panic!("{name}: {e}: {text}\n{stderr}"));
     assert_eq!(object["name"], name);
     assert!(object["profile"]["prism-bench"].is_string(), "{text}");
     for metric in metrics {
@@ -219,7 +219,7 @@ fn worker_scale() {
     check("worker-scale", &metrics, &[]);
 }
 
-/// Needs `prismd`, as the next one.
+/// Needs `prismd`.
 #[test]
 fn slow_members() {
     let metrics = [
@@ -239,7 +239,7 @@ fn slow_members() {
     );
 }
 
-/// Seeded, and no time is in it.
+/// The results are deterministic: the searches are seeded and do not depend on timing.
 #[test]
 fn searches() {
     let metrics = &check("searches", &[], &[])["metrics"];
@@ -259,18 +259,18 @@ fn searches() {
 
 #[test]
 fn beside_xargs() {
-    let each = ["python_ratio", "openmp_ratio", "compile_ratio"];
-    check("beside-xargs", &each, &[]);
+    let metrics = ["python_ratio", "openmp_ratio", "compile_ratio"];
+    check("beside-xargs", &metrics, &[]);
 }
 
-/// Needs `prismd`: from `PRISM_BIN_DIR`, or where cargo put it beside the bench.
+/// Needs `prismd`, in `PRISM_BIN_DIR` or next to the benchmark binary.
 #[test]
 fn idle_footprint() {
     check("idle-footprint", &["rss_mib", "cpu_percent"], &[]);
 }
 
 #[test]
-fn the_benches_are_listed() {
+fn list_prints_the_benchmarks() {
     let out = bench(&["--list"]);
     let text = String::from_utf8_lossy(&out.stdout);
     assert!(out.status.success() && text.lines().count() >= 8, "{text}");
@@ -281,11 +281,14 @@ fn the_benches_are_listed() {
 }
 
 #[test]
-fn an_unknown_name_is_refused_with_the_nearest() {
+fn an_unknown_name_is_rejected_with_a_suggestion() {
     let out = bench(&["store-comit"]);
     assert_eq!(out.status.code(), Some(2));
     assert!(out.stdout.is_empty());
-    let said = String::from_utf8_lossy(&out.stderr);
-    assert!(said.contains("did you mean \"store-commit\"?"), "{said}");
+    let stderr = String::from_utf8_lossy(&out.stderr);
+    assert!(
+        stderr.contains("did you mean \"store-commit\"?"),
+        "{stderr}"
+    );
     assert_eq!(bench(&[]).status.code(), Some(2));
 }

@@ -13,7 +13,8 @@ fn main() -> ExitCode {
     prism_sandbox::maybe_supervise();
     prism_daemon::maybe_helper_process();
     prism_sys::init::stand_in_front();
-    let _the_old_one_holds = prism_sys::creds::raise_open_files();
+    // On failure, the previous limit still applies.
+    let _ = prism_sys::creds::raise_open_files();
     match armed {
         Ok(Some(faults)) => eprintln!(
             "prismctl: FAILPOINTS ARE ARMED ({faults}): failures will be injected; unset PRISM_FAULTS to disable them"

@@ -6,8 +6,8 @@ use anyhow::Result;
 
 use crate::repo::Repo;
 
-/// Runs it; `args` are its own (`--minutes`, `--seed`, `--parser`, `--input`).
+/// Runs the fuzzer with `args` (`--minutes`, `--seed`, `--parser`, `--input`).
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     let run = ["run", "--release", "--quiet", "-p", "prism-fuzz", "--"];
-    crate::pass_on(repo.cargo().args(run).args(args))
+    crate::run_foreground(repo.cargo().args(run).args(args))
 }

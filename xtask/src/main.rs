@@ -1,6 +1,6 @@
-//! `cargo xtask`: everything that is done to this repository, in one place and without installing anything.
+//! `cargo xtask`: all development tasks for this repository, with nothing to install.
 //!
-//! It calls cargo and the built binaries; nothing of Prism calls it.
+//! It runs cargo and the built binaries. No Prism crate depends on it.
 
 #![forbid(unsafe_code)]
 
@@ -73,9 +73,10 @@ fn run() -> Result<ExitCode> {
         Some("tidy") => tidy::main(&repo),
         Some("docs") => reference::write(&repo),
         Some("fuzz") => fuzz::main(&repo, &args[1..]),
-        Some("fix") => pass_on(repo.cargo().args(["fmt", "--all"])),
+        Some("fix") => run_foreground(repo.cargo().args(["fmt", "--all"])),
         Some("bench") => {
-            // One of them measures the real server, from where cargo puts it beside the bench. In one build they share their libraries.
+            // Some benchmarks run the real server, which they find next to the bench binary.
+            // Building them together shares the compiled libraries.
             let bench = std::env::current_exe()?.with_file_name("../release/prism-bench");
             let built = repo
                 .cargo()
@@ -95,7 +96,7 @@ fn run() -> Result<ExitCode> {
                 bail!("it does not build; nothing was measured");
             }
             let mut bench = std::process::Command::new(bench);
-            pass_on(bench.current_dir(&repo.root).args(&args[1..]))
+            run_foreground(bench.current_dir(&repo.root).args(&args[1..]))
         }
         Some("torture") => torture::main(&repo, &args[1..]),
         Some("chaos") => torture::chaos(&repo, &args[1..]),
@@ -114,8 +115,8 @@ fn run() -> Result<ExitCode> {
     }
 }
 
-/// Runs a command on this terminal and ends as it did.
-fn pass_on(command: &mut Command) -> Result<ExitCode> {
+/// Runs a command with inherited stdio and returns its exit code.
+fn run_foreground(command: &mut Command) -> Result<ExitCode> {
     let status = command.status().context("cargo could not be started")?;
     let code = status.code().and_then(|c| u8::try_from(c).ok());
     Ok(ExitCode::from(code.unwrap_or(1)))

@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// How a command ended.
+/// The result of running a command.
 pub struct CommandOutcome {
-    /// It ended with exit code 0 in time.
+    /// Whether the command exited with code 0 before the timeout.
     pub ok: bool,
-    /// What it printed, both streams in order.
+    /// Interleaved stdout and stderr.
     pub output: String,
-    /// How long it took.
-    pub took: Duration,
+    /// Elapsed wall time.
+    pub elapsed: Duration,
 }
 
 /// Runs a command without input; `scratch` is an existing directory for its output.
-pub fn run(command: &mut Command, scratch: &Path, limit: Duration) -> Result<CommandOutcome> {
+pub fn run(command: &mut Command, scratch: &Path, timeout: Duration) -> Result<CommandOutcome> {
     let path = scratch.join("output");
     let file = File::create(&path).with_context(|| format!("creating {path:?}"))?;
     let started = Instant::now();
@@ -30,36 +30,39 @@ pub fn run(command: &mut Command, scratch: &Path, limit: Duration) -> Result<Com
         .spawn()
         .with_context(|| format!("starting {:?}", command.get_program()))?;
     let pid = child.id();
-    let (sender, ended) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let waiter = std::thread::spawn(move || {
         // The receiver lives until this thread is joined below.
         let _ = sender.send(child.wait());
     });
-    let mut late = false;
-    let status = match ended.recv_timeout(limit) {
+    let mut timed_out = false;
+    let status = match receiver.recv_timeout(timeout) {
         Ok(status) => status,
         Err(_) => {
-            late = true;
+            timed_out = true;
             kill(&with_descendants(pid));
-            ended.recv().context("the waiting thread is gone")?
+            receiver.recv().context("the waiting thread is gone")?
         }
     }
     .context("waiting for it")?;
     waiter.join().ok().context("the waiting thread panicked")?;
     let mut output = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
-    if late {
-        output.push_str(&format!("\nkilled: not over after {} s\n", limit.as_secs()));
+    if timed_out {
+        output.push_str(&format!(
+            "\nkilled: not over after {} s\n",
+            timeout.as_secs()
+        ));
     } else if !status.success() && !output.contains("test result:") {
         output.push_str(&format!("\n{status}\n"));
     }
     Ok(CommandOutcome {
-        ok: status.success() && !late,
+        ok: status.success() && !timed_out,
         output,
-        took: started.elapsed(),
+        elapsed: started.elapsed(),
     })
 }
 
-/// A process and all that it started, as far as they still know their parents.
+/// Returns a process and its descendants, except those that have been reparented elsewhere.
 fn with_descendants(pid: u32) -> Vec<u32> {
     let mut parents = Vec::new();
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -71,7 +74,7 @@ fn with_descendants(pid: u32) -> Vec<u32> {
             continue;
         };
         let stat = fs::read_to_string(entry.path().join("stat")).unwrap_or_default();
-        // "pid (name) state parent ...", where the name may hold anything.
+        // The format is "pid (name) state parent ...", where the name may contain any character.
         let parent = stat.rsplit_once(") ").and_then(|(_, rest)| {
             let number = rest.split(' ').nth(1)?;
             number.parse::<u32>().ok()
@@ -98,6 +101,6 @@ fn with_descendants(pid: u32) -> Vec<u32> {
 fn kill(pids: &[u32]) {
     let mut command = Command::new("kill");
     command.arg("-KILL").args(pids.iter().map(u32::to_string));
-    // Some may be gone already, which is what is wanted.
+    // Some of the processes may have exited already.
     let _ = command.stderr(Stdio::null()).status();
 }

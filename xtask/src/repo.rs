@@ -7,20 +7,20 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-/// Directories that hold nothing of ours.
-const SKIPPED: &[&str] = &["target", ".git", "__pycache__", "node_modules"];
+/// Directories that contain no source files of this project.
+const SKIPPED_DIRS: &[&str] = &["target", ".git", "__pycache__", "node_modules"];
 
 /// The checkout that this xtask was built from.
 pub struct Repo {
-    /// Its root, absolute.
+    /// Absolute path of the repository root.
     pub root: PathBuf,
 }
 
 /// A text file of the checkout.
 pub struct TextFile {
-    /// Path from the root, with `/`.
+    /// Path relative to the root, with `/` separators.
     pub path: String,
-    /// What is in it.
+    /// The file's contents.
     pub text: String,
 }
 
@@ -34,7 +34,7 @@ fn cargo_program() -> std::ffi::OsString {
 }
 
 impl Repo {
-    /// Finds the root from where cargo says xtask's package is.
+    /// Locates the repository from xtask's manifest directory.
     pub fn find() -> Result<Self> {
         let package = std::env::var_os("CARGO_MANIFEST_DIR")
             .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")), PathBuf::from);
@@ -44,13 +44,13 @@ impl Repo {
         })
     }
 
-    /// `cargo`, to be run at the root.
+    /// Builds a `cargo` command that runs in the repository root.
     pub fn cargo(&self) -> Command {
         self.at_root(Command::new(cargo_program()))
     }
 
-    /// The same, with the processor time that others leave.
-    pub fn cargo_in_spare_time(&self) -> Command {
+    /// Like [`Self::cargo`], at the lowest CPU priority.
+    pub fn cargo_low_priority(&self) -> Command {
         let mut command = Command::new("nice");
         command.args(["-n", "19"]).arg(cargo_program());
         self.at_root(command)
@@ -77,7 +77,7 @@ impl Repo {
         command
     }
 
-    /// What `cargo metadata` says.
+    /// Runs `cargo metadata` and parses its output.
     pub fn metadata(&self, args: &[&str]) -> Result<Value> {
         let output = self
             .cargo()
@@ -95,15 +95,15 @@ impl Repo {
         serde_json::from_slice(&output.stdout).context("cargo metadata printed no JSON")
     }
 
-    /// Every text file whose name ends so (all when empty), by path.
-    pub fn texts(&self, endings: &[&str]) -> Result<Vec<TextFile>> {
+    /// Reads all UTF-8 files that end in one of `suffixes`, or all of them if it is empty. Sorted by path.
+    pub fn texts(&self, suffixes: &[&str]) -> Result<Vec<TextFile>> {
         let mut paths = Vec::new();
         walk(&self.root, &mut paths)?;
         paths.sort();
         let mut texts = Vec::new();
         for path in paths {
             let name = path.to_string_lossy();
-            if !endings.is_empty() && !endings.iter().any(|e| name.ends_with(e)) {
+            if !suffixes.is_empty() && !suffixes.iter().any(|e| name.ends_with(e)) {
                 continue;
             }
             let bytes = fs::read(&path).with_context(|| format!("reading {name}"))?;
@@ -118,7 +118,7 @@ impl Repo {
         Ok(texts)
     }
 
-    /// One file as text.
+    /// Reads a file, given its path relative to the root.
     pub fn read(&self, path: &str) -> Result<String> {
         fs::read_to_string(self.root.join(path)).with_context(|| format!("reading {path}"))
     }
@@ -131,7 +131,7 @@ pub fn walk(directory: &Path, into: &mut Vec<PathBuf>) -> Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         let kind = entry.file_type()?;
-        if kind.is_dir() && !SKIPPED.iter().any(|s| name == *s) {
+        if kind.is_dir() && !SKIPPED_DIRS.iter().any(|s| name == *s) {
             walk(&entry.path(), into)?;
         } else if kind.is_file() {
             into.push(entry.path());

@@ -4,22 +4,22 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 
-use crate::pass_on;
 use crate::repo::Repo;
+use crate::run_foreground;
 use crate::test::build;
 
-/// One node under load, kills and faults.
+/// Runs the single-node soak test, with load, kills and faults.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
-    long(repo, "prism-e2e", "torture", args)
+    build_and_run(repo, "prism-e2e", "torture", args)
 }
 
-/// Three servers and five workers under load and faults of machines and networks.
+/// Runs the cluster soak test: three servers and five workers under load, with machine and network faults.
 pub fn chaos(repo: &Repo, args: &[String]) -> Result<ExitCode> {
-    long(repo, "prism-chaos", "prism-chaos", args)
+    build_and_run(repo, "prism-chaos", "prism-chaos", args)
 }
 
-/// Builds and runs a program of a package; ends as it does.
-fn long(repo: &Repo, package: &str, program: &str, args: &[String]) -> Result<ExitCode> {
+/// Builds and runs a package's binary, and returns its exit code.
+fn build_and_run(repo: &Repo, package: &str, program: &str, args: &[String]) -> Result<ExitCode> {
     let output = repo
         .cargo()
         .args(["build", "--release", "--quiet", "--bins"])
@@ -36,11 +36,11 @@ fn long(repo: &Repo, package: &str, program: &str, args: &[String]) -> Result<Ex
     if !output.status.success() {
         bail!("it does not build; nothing was run");
     }
-    let built = build::read(&String::from_utf8_lossy(&output.stdout))?;
+    let built = build::parse_output(&String::from_utf8_lossy(&output.stdout))?;
     let mut command = std::process::Command::new(built.binaries.join(program));
     command
         .args(args)
         .env("PRISM_BIN_DIR", &built.binaries)
         .env("PRISM_REPO_DIR", &repo.root);
-    pass_on(&mut command)
+    run_foreground(&mut command)
 }

@@ -91,13 +91,13 @@ async fn add_sleeper(node: &AgentNode, kind: SleeperKind, name: String) -> Resul
         SleeperKind::External => {
             node.create(&name, json!({"external": true})).await?;
             let start = RawRequest::new(Op::AgentStart).at(&name).json(&json!({}));
-            let run = node.client.ask(start).await?;
+            let run = node.client.request(start).await?;
             sleep["wait"] = json!(false);
             let request = RawRequest::new(Op::AgentStep)
                 .at(&name)
                 .query("fence", &run["fence"])
                 .json(&sleep);
-            let step = node.client.ask(request).await?;
+            let step = node.client.request(request).await?;
             ensure!(
                 step["state"] == "WAITING",
                 "agent {name} is not sleeping: {step}"

@@ -66,7 +66,7 @@ impl AgentNode {
         let request = RawRequest::new(Op::AgentCallCreate)
             .at(name)
             .json(&json!({"method": method, "body": body}));
-        let mut call = self.client.ask(request.waiting(TIMEOUT)).await?;
+        let mut call = self.client.request(request.waiting(TIMEOUT)).await?;
         ensure!(
             call["state"] == "COMPLETED",
             "agent {name} did not answer {method}: {call}"
@@ -87,7 +87,7 @@ impl AgentNode {
                 .at(name)
                 .query("limit", 500)
                 .maybe("cursor", cursor);
-            let page = self.client.ask(request).await?;
+            let page = self.client.request(request).await?;
             let steps = page["items"].as_array().context("the page has no items")?;
             count += steps
                 .iter()
@@ -102,7 +102,7 @@ impl AgentNode {
 
     pub async fn cancel(&self, name: &str) -> Result<()> {
         self.client
-            .ask(RawRequest::new(Op::AgentCancel).at(name))
+            .request(RawRequest::new(Op::AgentCancel).at(name))
             .await?;
         self.wait_without_process(name, "CANCELLED").await
     }
@@ -113,7 +113,7 @@ impl AgentNode {
         loop {
             let agent = self
                 .client
-                .ask(RawRequest::new(Op::AgentGet).at(name))
+                .request(RawRequest::new(Op::AgentGet).at(name))
                 .await?;
             if agent["state"] == state && agent["instance"].is_null() {
                 return Ok(());

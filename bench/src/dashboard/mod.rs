@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 
-use crate::played::{ABREAST, Played, there};
 use crate::servers::{Server, token_of};
+use crate::simulated_workers::{JOIN_CONCURRENCY, SimulatedWorkers, wait_for_workers};
 use crate::stats::{block_on, percentile_ms, round};
 use crate::{Scale, procs};
 use visitor::Visitor;
@@ -26,11 +26,11 @@ const SMALL_JOBS: u32 = 60;
 const REQUESTS_PER_PAGE: usize = 11;
 
 pub fn run(scale: Scale) -> Result<Value> {
-    procs::raise_files()?;
+    procs::raise_open_file_limit()?;
     let temporary = tempfile::tempdir()?;
     let dir = temporary.path().join(SERVER);
     block_on(async {
-        let mut server = Server::first(&dir).await?;
+        let mut server = Server::bootstrap(&dir).await?;
         let token = token_of(&dir).context("prismd wrote no token")?;
         let measured = tokio::time::timeout(TIME_LIMIT, measure(&server, &token, scale)).await;
         server.stop()?;
@@ -43,11 +43,11 @@ async fn measure(server: &Server, token: &str, scale: Scale) -> Result<Value> {
     let began = Instant::now();
     let visitor = Visitor::log_in(&server.api, token).await?;
     // The server's own worker would really run its tasks.
-    there(server, 0).await?;
+    wait_for_workers(server, 0).await?;
     server.client.nodes().cordon(SERVER).await?;
-    let mut workers = Played::new(server).await?;
-    workers.grow(nodes, ABREAST).await?;
-    there(server, nodes).await?;
+    let mut workers = SimulatedWorkers::new(server).await?;
+    workers.grow(nodes, JOIN_CONCURRENCY).await?;
+    wait_for_workers(server, nodes).await?;
     eprintln!("{nodes} nodes joined after {:.1?}", began.elapsed());
     for number in 0..SMALL_JOBS {
         submit(server, &format!("small-{number}"), 1).await?;

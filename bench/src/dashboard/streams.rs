@@ -10,9 +10,9 @@ use tokio::time::Instant;
 
 use super::visitor::Visitor;
 use crate::Scale;
-use crate::played::HEARTBEAT;
-use crate::procs::Meter;
+use crate::procs::CpuMeter;
 use crate::servers::Server;
+use crate::simulated_workers::HEARTBEAT;
 use crate::stats::round;
 
 const STREAMS: usize = 20;
@@ -56,7 +56,10 @@ struct Load<'a> {
 
 impl Load<'_> {
     async fn cpu_percent(&self, streams: usize, refresh: Option<&str>) -> Result<f64> {
-        let (meter, end) = (Meter::start(self.server.pid), Instant::now() + self.period);
+        let (meter, end) = (
+            CpuMeter::start(self.server.pid),
+            Instant::now() + self.period,
+        );
         let readers = try_join_all((0..streams).map(|_| self.visitor.follow(end, refresh)));
         let (notices, ()) = try_join(readers, self.change_until(end)).await?;
         ensure!(

@@ -65,13 +65,16 @@ impl GuestNode {
             .query("wait", true)
             .json(&spec);
         let start = Instant::now();
-        let mut view = self.client.ask(request.patient(START_TIMEOUT)).await?;
+        let mut view = self
+            .client
+            .request(request.extra_timeout(START_TIMEOUT))
+            .await?;
         // The server waits only so long for a start.
         while view["status"] == "STARTING" && start.elapsed() < START_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(50)).await;
             let id = view["id"].as_str().context("the sandbox has no ID")?;
             let request = RawRequest::new(Op::SandboxGet).at(id);
-            view = self.client.ask(request).await?;
+            view = self.client.request(request).await?;
         }
         ensure!(
             view["status"] == "RUNNING",
@@ -91,7 +94,11 @@ impl GuestNode {
         let request = RawRequest::new(Op::SnapshotCreate)
             .at(&guest.id)
             .query("memory", true);
-        Ok(self.client.ask(request.patient(START_TIMEOUT)).await?["id"].take())
+        Ok(self
+            .client
+            .request(request.extra_timeout(START_TIMEOUT))
+            .await?["id"]
+            .take())
     }
 
     /// Removes the only guest and waits for its monitor to exit, so that it does not slow the next sample.
@@ -103,7 +110,7 @@ impl GuestNode {
             .any(super::memory::is_monitor)
         {
             ensure!(
-                start.elapsed() < servers::WAIT,
+                start.elapsed() < servers::PROCESS_TIMEOUT,
                 "the monitor of sandbox {} did not exit",
                 guest.id
             );

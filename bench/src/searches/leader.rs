@@ -37,7 +37,7 @@ impl Sweep {
             name: "bench".parse()?,
             labels: Labels::new(),
             offers: Default::default(),
-            capacity: crate::node::plenty(),
+            capacity: crate::node::ample_capacity(),
             allow_plain: true,
             facts: NodeFacts {
                 isolation: true,

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::kib_each;
 use crate::leaks::LeakCheck;
-use crate::node::{Bed, exec};
+use crate::node::{BenchNode, exec};
 use crate::stats::{median, round};
 use crate::{Scale, fleet, host, workloads};
 
@@ -77,7 +77,7 @@ pub async fn replicas(size: u32, env: &Labels, scale: Scale) -> Result<ReplicaBu
     spec["resources"] = json!({"cpu": "1", "memory": "16Mi"});
     spec["pids"] = json!(64);
     spec["env"] = json!(env);
-    let (bed, leaks) = LeakCheck::start(async |bed: &Bed| {
+    let (bed, leaks) = LeakCheck::start(async |bed: &BenchNode| {
         workloads::start(&bed.client, NAME, &spec).await?;
         workloads::remove(&bed.client, NAME).await
     })
@@ -131,7 +131,7 @@ pub async fn sandboxes(size: u32, env: &Labels, scale: Scale) -> Result<SandboxB
     let (bed, leaks) = LeakCheck::start(fleet::warm_up).await?;
     let measured = async {
         let available = available_memory(scale).await?;
-        let (ids, problem) = fleet::up(&bed.client, size as usize, BURST_TIMEOUT).await;
+        let (ids, problem) = fleet::create_many(&bed.client, size as usize, BURST_TIMEOUT).await;
         if let Some(problem) = problem {
             return Err(problem);
         }
@@ -143,11 +143,11 @@ pub async fn sandboxes(size: u32, env: &Labels, scale: Scale) -> Result<SandboxB
         let idle_bytes = available.saturating_sub(available_memory(scale).await?);
         iter(&ids)
             .map(|id| start_command(&bed.client, id, &command))
-            .buffer_unordered(fleet::ABREAST)
+            .buffer_unordered(fleet::CONCURRENCY)
             .try_collect::<()>()
             .await?;
         let running_bytes = available.saturating_sub(available_memory(scale).await?);
-        fleet::down(&bed.client, &ids).await?;
+        fleet::delete_all(&bed.client, &ids).await?;
         anyhow::Ok((idle_bytes, running_bytes))
     }
     .await;

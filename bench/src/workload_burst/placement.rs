@@ -10,7 +10,7 @@ use prism_scheduler::{Config, NodeView};
 use prism_state::{Command, NewInstance, Reply, State};
 use prism_types::{InstanceRole, NodeId, WorkloadId};
 
-use crate::placement::{BEGIN, carry_out, cluster};
+use crate::placement::{START_TIME, cluster, execute};
 use crate::stats::{median, round};
 use crate::workloads;
 
@@ -32,14 +32,14 @@ fn add_pending_instance(state: &mut State, number: u32) -> Result<()> {
     let spec = prism_spec::parse_workload_request(body.as_bytes(), &BTreeSet::new())?;
     // The scheduler seeds its sample of nodes with IDs, so they must be scattered like real ones.
     let entropy = u128::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
-    let id = WorkloadId::new(BEGIN.0, entropy);
+    let id = WorkloadId::new(START_TIME.0, entropy);
     let apply = Command::ApplyWorkload {
         id,
         spec: Arc::new(spec),
         expected: None,
         stopped: None,
     };
-    carry_out(state, &apply)?;
+    execute(state, &apply)?;
     let create = Command::CreateInstances {
         workload: id,
         instances: vec![NewInstance {
@@ -48,14 +48,14 @@ fn add_pending_instance(state: &mut State, number: u32) -> Result<()> {
             affinity: None,
         }],
     };
-    carry_out(state, &create).map(drop)
+    execute(state, &create).map(drop)
 }
 
 fn place(state: &mut State, views: &BTreeMap<NodeId, NodeView>) -> Result<Duration> {
     let config = Config::default();
     let began = Instant::now();
     let plan = prism_scheduler::plan(state, views, &config);
-    let reply = carry_out(state, &Command::Assign(plan))?;
+    let reply = execute(state, &Command::Assign(plan))?;
     let took = began.elapsed();
     ensure!(
         matches!(reply, Reply::Assigned { accepted: 1, .. }),

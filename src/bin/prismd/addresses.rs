@@ -4,19 +4,19 @@ use std::net::SocketAddr;
 
 use crate::settings::Mode;
 
-/// Where the API listens unless said otherwise.
-const API: &str = "127.0.0.1:8008";
+/// Default listen address of the API.
+const DEFAULT_API: &str = "127.0.0.1:8008";
 
-/// The address to listen on, and whether with TLS: off loopback nothing listens without.
+/// Returns the API's listen address and whether it uses TLS, which non-loopback addresses require.
 pub(crate) fn api(given: Option<&str>, mode: Mode) -> Result<(SocketAddr, bool), String> {
-    // A worker opens no port, and its variables may be shared with clients.
-    let is_for_clients = |text: &&str| std::env::var("PRISM_API").is_ok_and(|set| set == *text);
-    let given = given.filter(|text| mode != Mode::Worker || !is_for_clients(text));
-    let text = given.unwrap_or(API);
+    // Ignore `PRISM_API` on a worker: it opens no port, and may share its environment with clients.
+    let is_from_env = |text: &&str| std::env::var("PRISM_API").is_ok_and(|set| set == *text);
+    let given = given.filter(|text| mode != Mode::Worker || !is_from_env(text));
+    let text = given.unwrap_or(DEFAULT_API);
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     let address: Option<SocketAddr> = rest.trim_end_matches('/').parse().ok();
     let Some(address) = address.filter(|_| matches!(scheme, "" | "http" | "https")) else {
-        let from = match is_for_clients(&text) {
+        let from = match is_from_env(&text) {
             true => "PRISM_API (prismd's listen address)",
             false => "--api",
         };
@@ -24,20 +24,20 @@ pub(crate) fn api(given: Option<&str>, mode: Mode) -> Result<(SocketAddr, bool),
             "{from}: {text:?} is not an address: expected IP:PORT, such as 127.0.0.1:8008, 0.0.0.0:8008 or https://[::1]:8008"
         ));
     };
-    let open = !address.ip().is_loopback();
-    if open && scheme == "http" {
+    let is_exposed = !address.ip().is_loopback();
+    if is_exposed && scheme == "http" {
         return Err(format!(
             "--api: {address} is not a loopback address, so the API requires TLS; remove http://"
         ));
     }
-    let taken =
+    let is_port_taken =
         given.is_none() && mode == Mode::Dev && std::net::TcpListener::bind(address).is_err();
-    let address = if taken {
+    let address = if is_port_taken {
         SocketAddr::new(address.ip(), 0)
     } else {
         address
     };
-    Ok((address, open || scheme == "https"))
+    Ok((address, is_exposed || scheme == "https"))
 }
 
 /// The address of the gRPC node service.
@@ -53,12 +53,12 @@ pub(crate) fn grpc(
     if uses_vault {
         return Err("--grpc needs client certificates, which a cluster with --issuer=vault does not issue; use the HTTP API with a token".to_owned());
     }
-    let wrong =
+    let invalid =
         |_| format!("--grpc: {text:?} is not an address: expected IP:PORT, such as 0.0.0.0:50051");
-    text.parse().map(Some).map_err(wrong)
+    text.parse().map(Some).map_err(invalid)
 }
 
-/// Where members come to.
+/// The address on which a server accepts cluster members.
 pub(crate) fn serf(given: Option<&str>, mode: Mode) -> Result<Option<SocketAddr>, String> {
     let Some(text) = given else {
         return Ok(None);
@@ -69,12 +69,12 @@ pub(crate) fn serf(given: Option<&str>, mode: Mode) -> Result<Option<SocketAddr>
                 .to_owned(),
         );
     }
-    let wrong = |_| {
+    let invalid = |_| {
         format!(
             "--serf: {text:?} is not an address: expected IP:PORT, such as 0.0.0.0:4200 or [::]:4200"
         )
     };
-    text.parse().map(Some).map_err(wrong)
+    text.parse().map(Some).map_err(invalid)
 }
 
 /// The servers that a node joins.

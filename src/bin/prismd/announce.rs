@@ -13,20 +13,20 @@ use crate::caveats::caveats;
 use crate::settings::{Mode, Settings};
 use crate::{notify, output};
 
-/// The API's address, as those who use it from here write it.
-fn reached(node: &Node) -> String {
+/// The API URL for clients on this machine.
+fn local_url(node: &Node) -> String {
     let (ip, port) = (node.api.ip(), node.api.port());
     let scheme = if node.tls { "https" } else { "http" };
-    let here = match ip {
+    let local_ip = match ip {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        // Where IPv6 is switched off, `[::]` is still listened at, and reached by IPv4 only.
+        // With IPv6 disabled, binding `[::]` still succeeds, but only IPv4 reaches it.
         IpAddr::V6(ip) if ip.is_unspecified() => match UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)) {
             Ok(_) => Ipv6Addr::LOCALHOST.into(),
             Err(_) => Ipv4Addr::LOCALHOST.into(),
         },
         ip => ip,
     };
-    format!("{scheme}://{}", SocketAddr::new(here, port))
+    format!("{scheme}://{}", SocketAddr::new(local_ip, port))
 }
 
 fn context_of(api: &str, credentials: &Credentials) -> Context {
@@ -40,17 +40,18 @@ fn context_of(api: &str, credentials: &Credentials) -> Context {
     }
 }
 
-/// Answers which context `prismctl` used before, if it is to go on with that when a throw-away node ends. Only that one needs its context.
+/// Waits until the server is ready, then announces it. For a development node, returns the previous
+/// context to restore on exit. Failing to save a context is fatal only for that node.
 pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Name>, ContextError> {
     node.ready().await;
-    let api = reached(node);
+    let api = local_url(node);
     let mut credentials = node.credentials.clone();
     let own = context_of(&api, &credentials.borrow_and_update());
-    let add = context::note_how_to_add(&settings.data_dir, &node.name, &own);
-    let (saved, before) = match settings.mode {
+    let add_command = context::save_add_command(&settings.data_dir, &node.name, &own);
+    let (saved, previous) = match settings.mode {
         Mode::Dev => {
-            let (path, name, before) = context::save_dev(own.clone())?;
-            (Ok((path, name, true)), before)
+            let (path, name, previous) = context::save_dev(own.clone())?;
+            (Ok((path, name, true)), previous)
         }
         _ => {
             let name = settings.name.as_ref();
@@ -62,8 +63,8 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         }
     };
     let saved = saved.map_err(|e| e.to_string()).and_then(|saved| {
-        context::mark_told(&saved.0);
-        // A service that is kept out of the home, which people's `prismctl` is not.
+        context::mark_saved(&saved.0);
+        // The service cannot access the home directory, where the user's `prismctl` looks for contexts.
         match notify::is_service() && prism_cli::dirs::is_temporary(&saved.0) {
             true => Err("this service has no writable home directory".to_owned()),
             false => Ok(saved),
@@ -84,19 +85,19 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         ),
         Err(why) => {
             tracing::warn!("cannot save a prismctl context for this server: {why}");
-            format!("none; to create one, run: {add}")
+            format!("none; to create one, run: {add_command}")
         }
     };
-    tokio::spawn(follow(
+    tokio::spawn(sync_credentials(
         own,
         credentials,
         settings.data_dir.clone(),
         node.name.clone(),
     ));
     notify::ready();
-    let (data, ends) = (
+    let (data, footer) = (
         settings.data_dir.display(),
-        caveats(settings, node.lacking()),
+        caveats(settings, node.unsandboxed_tasks()),
     );
     let members = node.serf.as_ref().map_or_else(String::new, |address| {
         format!("\n  members  come to {address}; to add a node, run: prismctl server join-token")
@@ -105,9 +106,9 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         format!("\n  grpc     {address} (get a certificate: prismctl{flag} ca issue NAME)")
     });
     output::greet(&format!(
-        "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}{grpc}\n  try      prismctl{flag} info\n  {ends}"
+        "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}{grpc}\n  try      prismctl{flag} info\n  {footer}"
     ));
-    Ok(before)
+    Ok(previous)
 }
 
 /// Announces a worker that has joined its cluster.
@@ -117,11 +118,11 @@ pub(crate) fn worker(settings: &Settings, node: &WorkerNode) {
     let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());
     output::greet(&format!(
         "prismd is ready: worker {name} of cluster {cluster}\n  data     {data}\n  {}",
-        caveats(settings, node.lacking())
+        caveats(settings, node.unsandboxed_tasks())
     ));
 }
 
-async fn follow(
+async fn sync_credentials(
     mut old: Context,
     mut credentials: watch::Receiver<Credentials>,
     data: PathBuf,
@@ -129,8 +130,8 @@ async fn follow(
 ) {
     while credentials.changed().await.is_ok() {
         let new = context_of(&old.api, &credentials.borrow_and_update());
-        context::note_how_to_add(&data, &name, &new);
-        if let Err(why) = context::renew(&old, &new) {
+        context::save_add_command(&data, &name, &new);
+        if let Err(why) = context::update_credentials(&old, &new) {
             tracing::warn!(%why, pin = new.pin, "cannot save the new certificate pin or token in the local prismctl context");
         }
         old = new;

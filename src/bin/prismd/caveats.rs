@@ -1,21 +1,21 @@
 //! The last lines of the startup banner: this node's limitations, and what happens to its work when it stops.
 
-use prism_daemon::PlainInstead;
+use prism_daemon::UnsandboxedFallback;
 
 use crate::settings::{Mode, Settings};
 
-pub fn caveats(settings: &Settings, lacking: PlainInstead) -> String {
+pub fn caveats(settings: &Settings, lacking: UnsandboxedFallback) -> String {
     let cannot = match lacking {
-        PlainInstead::All => Some(
+        UnsandboxedFallback::All => Some(
             "warning: this node cannot create sandboxes, so sandboxed work will wait for another node; see: prismctl doctor",
         ),
-        PlainInstead::WithDisk if settings.mode == Mode::Dev => Some(
+        UnsandboxedFallback::WithDisk if settings.mode == Mode::Dev => Some(
             "warning: this data directory does not support sandbox disks, so sandboxes keep their files in memory, have no snapshots and lose their files when stopped; point --data-dir at a volume",
         ),
-        PlainInstead::WithDisk => Some(
+        UnsandboxedFallback::WithDisk => Some(
             "warning: this data directory does not support disk-backed sandboxes; point --data-dir at a volume or local disk; see: prismctl doctor",
         ),
-        PlainInstead::None => None,
+        UnsandboxedFallback::None => None,
     };
     let logout = (settings.mode != Mode::Dev && prism_sandbox::ends_at_logout()).then_some("warning: prismd and its work will be killed at this user's last logout; to prevent that, run: sudo loginctl enable-linger $(id -un)");
     let nameless = (settings.mode != Mode::Dev && prism_sandbox::goes_with_container(&settings.data_dir))

@@ -56,7 +56,7 @@ pub(crate) fn end(
         let runtime = only_to_end(data)?;
         let known = runtime.observe().map_err(|e| e.to_string())?;
         let live = known.iter().filter(|run| run.exited.is_none()).count();
-        let users = runtime.users();
+        let users = runtime.user_namespace();
         let files = Helpers::default();
         if removes {
             // Begins the helper, which has to come into the supervisor's namespace of users while there is one.
@@ -151,7 +151,7 @@ fn check_disk_owners(directories: &[PathBuf]) -> Result<(), String> {
 
 fn only_to_end(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {
     let mut config = Config::new(data.join("supervisor"), Box::new(|_| {}));
-    config.only_ends = true;
+    config.shutdown_only = true;
     ProcessRuntime::open(config).map_err(|e| e.to_string())
 }
 

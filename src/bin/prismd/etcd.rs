@@ -9,14 +9,14 @@ use serde::Deserialize;
 use crate::help;
 use crate::settings::{Mode, one_of};
 
-/// The password itself; never a flag, which others on the machine could read.
-const PASSWORD: &str = "PRISM_ETCD_PASSWORD";
-/// What all keys in etcd begin with, unless said otherwise.
-const PREFIX: &str = "/prism/";
-/// Longest prefix: etcd holds it once for every key.
+/// Environment variable with the password. There is no flag, because other users can read command lines.
+const PASSWORD_VAR: &str = "PRISM_ETCD_PASSWORD";
+/// Default prefix of all etcd keys.
+const DEFAULT_PREFIX: &str = "/prism/";
+/// Maximum prefix length, limited because etcd stores the prefix with every key.
 const PREFIX_MAX: usize = 128;
 
-/// Flags and their environment.
+/// Store flags and their environment variables.
 #[derive(Debug, Default, Args)]
 pub(crate) struct StoreArgs {
     /// Where to store the cluster state: `raft` (on the servers) or `etcd` (an existing etcd cluster) [default: raft]
@@ -62,7 +62,7 @@ pub(crate) struct StoreArgs {
     etcd_keep_history: bool,
 }
 
-/// The same in the configuration file.
+/// The store settings in the configuration file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct StoreFile {
@@ -77,7 +77,7 @@ pub(crate) struct StoreFile {
     etcd_keep_history: bool,
 }
 
-/// One text, as in the environment, or a list.
+/// A comma-separated string, as in the environment, or a list.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 enum Endpoints {
@@ -85,7 +85,7 @@ enum Endpoints {
     List(Vec<String>),
 }
 
-/// Keys of the file.
+/// The configuration file keys that this module reads.
 pub(crate) const FILE_KEYS: [&str; 9] = [
     "store",
     "etcd_endpoints",
@@ -98,14 +98,14 @@ pub(crate) const FILE_KEYS: [&str; 9] = [
     "etcd_keep_history",
 ];
 
-/// The etcd that keeps the state, if one is to.
+/// Resolves the etcd configuration. Returns `None` for the built-in Raft store.
 pub(crate) fn read(
     args: StoreArgs,
     file: StoreFile,
     mode: Mode,
 ) -> Result<Option<EtcdConfig>, String> {
     let store = args.store.or(file.store);
-    let password = std::env::var(PASSWORD).ok().filter(|p| !p.is_empty());
+    let password = std::env::var(PASSWORD_VAR).ok().filter(|p| !p.is_empty());
     let endpoints = args.etcd_endpoints.or(file.etcd_endpoints.map(|e| match e {
         Endpoints::Text(text) => text,
         Endpoints::List(list) => list.join(","),
@@ -125,11 +125,11 @@ pub(crate) fn read(
         ("--etcd-key", key.is_some()),
         ("--etcd-user", user.is_some()),
         ("--etcd-password-file", password_file.is_some()),
-        (PASSWORD, password.is_some()),
+        (PASSWORD_VAR, password.is_some()),
         ("--etcd-keep-history", keep_history),
     ];
-    let told = store.as_deref().unwrap_or("raft");
-    if one_of("--store", told, &["raft", "etcd"])? == "raft" {
+    let kind = store.as_deref().unwrap_or("raft");
+    if one_of("--store", kind, &["raft", "etcd"])? == "raft" {
         return match given.iter().find(|(_, given)| *given) {
             Some((name, _)) => Err(format!(
                 "{name} requires --store=etcd; by default, the servers store the cluster state themselves"
@@ -161,7 +161,7 @@ pub(crate) fn read(
     Ok(Some(etcd))
 }
 
-/// The client URLs, all of one kind.
+/// Parses the client URLs, which must all have the same scheme.
 fn urls(given: Option<&str>) -> Result<Vec<String>, String> {
     let all: Vec<String> = given
         .unwrap_or_default()
@@ -205,7 +205,7 @@ fn is_url(url: &str) -> bool {
         return false;
     };
     let (host, port) = match rest.rsplit_once(':') {
-        // Within brackets a colon is of the address.
+        // A colon inside brackets is part of an IPv6 address.
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
         _ => (rest, None),
     };
@@ -218,10 +218,10 @@ fn is_url(url: &str) -> bool {
 }
 
 fn prefix(given: Option<String>) -> Result<String, String> {
-    let prefix = given.unwrap_or_else(|| PREFIX.to_owned());
-    let well = prefix.len() > 1 && prefix.starts_with('/') && prefix.ends_with('/');
+    let prefix = given.unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
+    let has_slashes = prefix.len() > 1 && prefix.starts_with('/') && prefix.ends_with('/');
     let readable = prefix.chars().all(|c| c.is_ascii_graphic());
-    if well && readable && prefix.len() <= PREFIX_MAX {
+    if has_slashes && readable && prefix.len() <= PREFIX_MAX {
         return Ok(prefix);
     }
     Err(format!(
@@ -260,7 +260,7 @@ fn login(
     let password = match (file, password) {
         (Some(_), Some(_)) => {
             return Err(format!(
-                "--etcd-password-file and {PASSWORD} are both set; use only one"
+                "--etcd-password-file and {PASSWORD_VAR} are both set; use only one"
             ));
         }
         (Some(path), None) => {
@@ -284,7 +284,7 @@ fn login(
         (None, None) => Ok(None),
         (None, Some(_)) => Err("an etcd password needs --etcd-user".to_owned()),
         (Some(_), _) => Err(format!(
-            "--etcd-user needs a name and its password: --etcd-password-file FILE, or {PASSWORD} in the environment"
+            "--etcd-user needs a name and its password: --etcd-password-file FILE, or {PASSWORD_VAR} in the environment"
         )),
     }
 }
@@ -304,17 +304,17 @@ mod tests {
         args
     }
 
-    fn refused(change: impl FnOnce(&mut StoreArgs)) -> String {
+    fn error_with(change: impl FnOnce(&mut StoreArgs)) -> String {
         read(args(change), StoreFile::default(), Mode::Bootstrap).unwrap_err()
     }
 
     #[test]
-    fn what_does_not_go_together_is_said() {
+    fn conflicting_settings_are_rejected() {
         let none = read(StoreArgs::default(), StoreFile::default(), Mode::Dev);
         assert!(none.unwrap().is_none());
-        for (mode, says) in [(Mode::Worker, "is for servers"), (Mode::Dev, "--bootstrap")] {
-            let said = read(args(|_| {}), StoreFile::default(), mode).unwrap_err();
-            assert!(said.contains(says), "{said}");
+        for (mode, expected) in [(Mode::Worker, "is for servers"), (Mode::Dev, "--bootstrap")] {
+            let message = read(args(|_| {}), StoreFile::default(), mode).unwrap_err();
+            assert!(message.contains(expected), "{message}");
         }
         let path = || Some(PathBuf::from("f.pem"));
         type Change = fn(&mut StoreArgs);
@@ -343,17 +343,17 @@ mod tests {
                 a.etcd_prefix = Some("/prism".to_owned())
             }),
         ];
-        for (says, change) in cases {
-            let said = refused(change);
-            assert!(said.contains(says), "{said}");
+        for (expected, change) in cases {
+            let message = error_with(change);
+            assert!(message.contains(expected), "{message}");
         }
-        assert!(refused(|a| a.etcd_ca = path()).contains("begin with https"));
-        assert!(refused(|a| a.etcd_cert = path()).contains("needs --etcd-key"));
-        assert!(refused(|a| a.etcd_key = path()).contains("needs --etcd-cert"));
+        assert!(error_with(|a| a.etcd_ca = path()).contains("begin with https"));
+        assert!(error_with(|a| a.etcd_cert = path()).contains("needs --etcd-key"));
+        assert!(error_with(|a| a.etcd_key = path()).contains("needs --etcd-cert"));
     }
 
     #[test]
-    fn urls_and_prefixes_are_looked_at() {
+    fn urls_and_prefixes_are_validated() {
         for good in [
             "http://127.0.0.1:2379",
             "https://etcd-1.example:2379/",
@@ -398,13 +398,16 @@ mod tests {
         let user = || Some("prism".to_owned());
         let read = login(user(), file("secret\n"), None).unwrap().unwrap();
         assert_eq!((&*read.user, &*read.password), ("prism", "secret"));
-        let told = login(user(), None, Some("other".to_owned())).unwrap();
-        assert_eq!(told.unwrap().password, "other");
+        let from_env = login(user(), None, Some("other".to_owned())).unwrap();
+        assert_eq!(from_env.unwrap().password, "other");
         for wrong in ["", "\n", "a\nb\n"] {
             assert!(login(user(), file(wrong), None).is_err(), "{wrong:?}");
         }
         let both = login(user(), file("a"), Some("b".to_owned())).unwrap_err();
-        assert!(both.contains(PASSWORD) && !both.contains("\"a\""), "{both}");
+        assert!(
+            both.contains(PASSWORD_VAR) && !both.contains("\"a\""),
+            "{both}"
+        );
         assert!(
             login(None, file("a"), None)
                 .unwrap_err()

@@ -9,11 +9,11 @@ use serde::Deserialize;
 use crate::help;
 use crate::settings::{Mode, one_of};
 
-/// The mount and the role, unless said otherwise.
-const MOUNT: &str = "prism";
-const ROLE: &str = "prism-member";
+/// Default path of the Vault PKI mount.
+const DEFAULT_MOUNT: &str = "prism";
+const DEFAULT_ROLE: &str = "prism-member";
 
-/// Flags and their environment.
+/// Issuer flags and their environment variables.
 #[derive(Debug, Default, Args)]
 pub(crate) struct IssuerArgs {
     /// Issuer of node certificates: `prism` (the built-in certificate authority) or `vault` (a Vault or OpenBao PKI mount) [default: prism]
@@ -56,7 +56,7 @@ pub(crate) struct IssuerArgs {
     vault_namespace: Option<String>,
 }
 
-/// The same in the configuration file.
+/// The issuer settings in the configuration file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct IssuerFile {
@@ -69,7 +69,7 @@ pub(crate) struct IssuerFile {
     vault_namespace: Option<String>,
 }
 
-/// Keys of the file.
+/// The configuration file keys that this module reads.
 pub(crate) const FILE_KEYS: [&str; 7] = [
     "issuer",
     "vault_address",
@@ -100,16 +100,16 @@ pub(crate) fn read(
     let token_file = args.vault_token_file.or(file.vault_token_file);
     let ca = args.vault_ca.or(file.vault_ca);
     let namespace = args.vault_namespace.or(file.vault_namespace);
-    let told = issuer.as_deref().unwrap_or("prism");
-    let signs = one_of("--issuer", told, &["prism", "vault"])? == "vault";
-    if !signs && (mount.is_some() || role.is_some()) {
+    let kind = issuer.as_deref().unwrap_or("prism");
+    let vault_issues = one_of("--issuer", kind, &["prism", "vault"])? == "vault";
+    if !vault_issues && (mount.is_some() || role.is_some()) {
         let name = mount.map_or("--vault-role", |_| "--vault-mount");
         return Err(format!(
             "{name} requires --issuer=vault; by default, the cluster uses its built-in certificate authority"
         ));
     }
     let given = [
-        ("--issuer=vault", signs),
+        ("--issuer=vault", vault_issues),
         ("--vault-address", address.is_some()),
         ("--vault-token-file", token_file.is_some()),
         ("--vault-ca", ca.is_some()),
@@ -124,7 +124,7 @@ pub(crate) fn read(
                 "{flag} is for servers: workers never contact Vault"
             ));
         }
-        Mode::Dev if signs => {
+        Mode::Dev if vault_issues => {
             return Err("--issuer=vault cannot be used with `dev`; use --bootstrap, --bootstrap-expect or --join".to_owned());
         }
         Mode::Dev | Mode::Bootstrap | Mode::Join | Mode::Expect => {}
@@ -147,14 +147,14 @@ pub(crate) fn read(
     let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
     let config = VaultConfig {
         address,
-        mount: mount.unwrap_or_else(|| MOUNT.to_owned()),
-        role: role.unwrap_or_else(|| ROLE.to_owned()),
+        mount: mount.unwrap_or_else(|| DEFAULT_MOUNT.to_owned()),
+        role: role.unwrap_or_else(|| DEFAULT_ROLE.to_owned()),
         token_file: absolute(token_file),
         ca: ca.map(absolute),
         namespace,
     };
     Ok(VaultSettings {
-        issuer: signs.then(|| config.clone()),
+        issuer: vault_issues.then(|| config.clone()),
         secrets: Some(config),
     })
 }
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_go_together_is_said() {
+    fn conflicting_settings_are_rejected() {
         let none = read(IssuerArgs::default(), IssuerFile::default(), Mode::Dev);
         assert_eq!(none.unwrap(), VaultSettings::default());
         type Change = fn(&mut IssuerArgs);
@@ -210,13 +210,13 @@ mod tests {
                 a.vault_address = Some("http://127.0.0.1:8200".to_owned());
             }),
         ];
-        for (mode, says, change) in cases {
-            let said = read(args(change), IssuerFile::default(), mode).unwrap_err();
-            assert!(said.contains(says), "{said}");
+        for (mode, expected, change) in cases {
+            let message = read(args(change), IssuerFile::default(), mode).unwrap_err();
+            assert!(message.contains(expected), "{message}");
         }
         let all = read(args(|_| {}), IssuerFile::default(), Mode::Bootstrap);
         let all = all.unwrap().issuer.unwrap();
-        assert_eq!((&*all.mount, &*all.role), (MOUNT, ROLE));
+        assert_eq!((&*all.mount, &*all.role), (DEFAULT_MOUNT, DEFAULT_ROLE));
         assert!(all.token_file.is_absolute());
     }
 }

@@ -47,7 +47,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// The configuration cannot be used.
+/// Exit code for an invalid configuration.
 const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
@@ -57,9 +57,10 @@ fn main() -> ExitCode {
     prism_sandbox::maybe_supervise();
     prism_server::maybe_service_process();
     container_init::stand_in_front();
-    prism_sys::memory::give_back_early();
-    let _the_old_one_holds = prism_sys::creds::raise_open_files();
-    if std::env::var_os(prism_faults::VARIABLE).is_some_and(|v| v == "list") {
+    prism_sys::memory::tune_allocator();
+    // On failure, the previous limit still applies.
+    let _ = prism_sys::creds::raise_open_files();
+    if std::env::var_os(prism_faults::FAULTS_ENV).is_some_and(|v| v == "list") {
         print!("{}", prism_faults::list());
         return ExitCode::SUCCESS;
     }
@@ -68,23 +69,25 @@ fn main() -> ExitCode {
         .and_then(|m| Args::read(&m));
     let args = match args {
         Ok(args) => args,
-        Err(e) => return prism_cli::wrong_line(&e),
+        Err(e) => return prism_cli::report_usage_error(&e),
     };
-    if let Some(done) = without_server(&args) {
+    if let Some(done) = run_offline_command(&args) {
         return done;
     }
-    let unread = places::unread_settings(&args);
+    let unread_config = places::unread_config_warning(&args);
     let settings = match Settings::read(args) {
         Ok(settings) => settings,
         Err(message) => {
-            let unread = unread.map(|why| format!("; {why}")).unwrap_or_default();
-            let message = format!("{message}{unread}; nothing was started");
+            let unread_config = unread_config
+                .map(|why| format!("; {why}"))
+                .unwrap_or_default();
+            let message = format!("{message}{unread_config}; nothing was started");
             let code = Fault::Usage.as_code();
             return fail(code, EXIT_USAGE, &message, Some("prismd --help"));
         }
     };
     start_logging(&settings);
-    if let Some(why) = unread {
+    if let Some(why) = unread_config {
         tracing::warn!("{why}");
     }
     match armed {
@@ -101,7 +104,7 @@ fn main() -> ExitCode {
     run(settings)
 }
 
-/// Serves until it is asked to end, or fails.
+/// Runs the node until a shutdown signal or a fatal error.
 fn run(settings: Settings) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -114,14 +117,14 @@ fn run(settings: Settings) -> ExitCode {
         }
     };
     let data = settings.data_dir.clone();
-    let absent = settings.absent_token_file.clone();
-    let ends_proxy = ends_external_work(&settings);
+    let missing_token_file = settings.absent_token_file.clone();
+    let stops_proxy = stops_external_work(&settings);
     let served = runtime.block_on(serve(settings));
     trace::flush();
     match served {
         Ok(()) => {
-            // The node leaves a proxy running that has its own container.
-            if ends_proxy && let Err(why) = prism_daemon::end_proxy(&data) {
+            // The node does not stop a proxy that runs in its own container.
+            if stops_proxy && let Err(why) = prism_daemon::end_proxy(&data) {
                 tracing::warn!("{why}");
             }
             runs_beside::wait();
@@ -129,12 +132,12 @@ fn run(settings: Settings) -> ExitCode {
         }
         Err(failed)
             if failed.code == Fault::Usage.as_code()
-                && let Some(file) = absent =>
+                && let Some(file) = missing_token_file =>
         {
             let message = format!("{} does not exist: {}", file.display(), failed.message);
             fail(failed.code, 1, &message, failed.next)
         }
-        Err(failed) => match places::taken(failed.code, &data) {
+        Err(failed) => match places::diagnose_data_dir(failed.code, &data) {
             Some((message, next)) => fail(failed.code, 1, &message, Some(&next)),
             None => fail(failed.code, 1, &failed.message, failed.next),
         },
@@ -142,33 +145,33 @@ fn run(settings: Settings) -> ExitCode {
 }
 
 /// Whether Docker containers and libvirt VMs stop with the daemon.
-fn ends_external_work(settings: &Settings) -> bool {
+fn stops_external_work(settings: &Settings) -> bool {
     settings.mode == Mode::Dev
         && (settings.drivers.docker_host.is_some() || settings.guests.libvirt_uri.is_some())
 }
 
-/// Tells why the server ends, and systemd too: not every account may read its journal.
+/// Prints a fatal error and also sets it as the systemd status, because not every account can read the journal.
 fn fail(code: &'static str, exit: u8, message: &str, next: Option<&str>) -> ExitCode {
     notify::status(message);
     prism_cli::fail(code, exit, message, next)
 }
 
-/// Does what starts no server, if that is asked for.
-fn without_server(args: &Args) -> Option<ExitCode> {
-    let wrong = |why: &str| prism_cli::fail(Fault::Usage.as_code(), EXIT_USAGE, why, None);
-    if let Some(asked) = args.recover() {
-        return Some(match asked {
+/// Runs the subcommands that start no node. Returns `None` if a node should start.
+fn run_offline_command(args: &Args) -> Option<ExitCode> {
+    let usage_error = |why: &str| prism_cli::fail(Fault::Usage.as_code(), EXIT_USAGE, why, None);
+    if let Some(request) = args.recover() {
+        return Some(match request {
             Ok((data, yes)) => {
                 let code = Fault::DataInUse.as_code();
                 match prism_daemon::is_running(&data)
-                    .then(|| places::taken(code, &data))
+                    .then(|| places::diagnose_data_dir(code, &data))
                     .flatten()
                 {
                     Some((message, next)) => prism_cli::fail(code, 1, &message, Some(&next)),
                     None => prism_cli::recover(&data, yes),
                 }
             }
-            Err(why) => wrong(&why),
+            Err(why) => usage_error(&why),
         });
     }
     if let Some(into) = args.manual() {
@@ -183,21 +186,21 @@ fn without_server(args: &Args) -> Option<ExitCode> {
     }
     let directories = match args.end()? {
         Ok(directories) => directories,
-        Err(why) => return Some(wrong(&why)),
+        Err(why) => return Some(usage_error(&why)),
     };
     let removes = matches!(
         args.command,
         Some(args::DaemonCommand::End { remove_files: true })
     );
-    let ended = prism_sandbox::reaping_supervisors(|| match args.command {
+    let result = prism_sandbox::reaping_supervisors(|| match args.command {
         Some(args::DaemonCommand::Purge { yes }) => purge::purge(&directories, yes),
         _ => end::end(&directories, removes)
             .map(|runs| format!("tasks and sandboxes stopped: {runs}")),
     });
-    Some(match ended {
-        Ok(told) => {
-            // Whoever asked may not listen any more; that is no reason to fail.
-            let _ = writeln!(std::io::stdout(), "{told}");
+    Some(match result {
+        Ok(summary) => {
+            // A closed standard output is not a failure.
+            let _ = writeln!(std::io::stdout(), "{summary}");
             ExitCode::SUCCESS
         }
         Err(end::NotEnded::Served(why)) => {
@@ -207,7 +210,7 @@ fn without_server(args: &Args) -> Option<ExitCode> {
     })
 }
 
-/// Why the daemon ends: the code of its page, what failed, and the command to run next.
+/// An error that stops the daemon: its code, message and suggested next command.
 struct FatalError {
     code: &'static str,
     message: String,
@@ -225,14 +228,15 @@ impl From<NodeError> for FatalError {
 }
 
 fn start_logging(settings: &Settings) {
-    // The consensus library tells its whole life at `info`.
+    // `openraft` is very noisy at `info`.
     let level = settings.log_level.parse().unwrap_or(LevelFilter::INFO);
     let filter = Targets::new()
         .with_default(level)
         .with_target("openraft", level.min(LevelFilter::WARN));
     let log = tracing_subscriber::fmt::layer()
         .with_writer(journal::Stderr::new(settings.log_json))
-        // Told to standard error itself, which panics where that cannot be written, such as a file on a full disk.
+        // Logging errors would go to standard error too, which panics if it is unwritable, such as
+        // a file on a full disk.
         .log_internal_errors(false);
     let registry = tracing_subscriber::registry();
     if settings.log_json {
@@ -246,7 +250,7 @@ fn start_logging(settings: &Settings) {
     }
 }
 
-/// What the node is told, whatever it is.
+/// Builds the node configuration that all roles share.
 fn node_config(settings: &Settings) -> NodeConfig {
     let mut config = NodeConfig::new(settings.data_dir.clone());
     config.name = settings.name.clone();
@@ -263,7 +267,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
         e2b: settings.e2b.clone(),
         history: settings.history.clone(),
         acme: settings.services.acme.clone(),
-        ends_external_work: ends_external_work(settings),
+        ends_external_work: stops_external_work(settings),
         hurry: (settings.mode == Mode::Dev).then_some(&signals::HURRY),
     }));
     config.retention = settings.retention;
@@ -287,25 +291,25 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config
 }
 
-/// Warns of what else this machine has of Prism, and lets that be found from here.
-fn look_around(settings: &Settings) {
-    if let Ok(usual) = places::default_data_dirs() {
-        end::warn_of_others(&settings.data_dir, &usual);
+/// Warns about other Prism data on this machine, and records where a service stores its data.
+fn check_other_data(settings: &Settings) {
+    if let Ok(defaults) = places::default_data_dirs() {
+        end::warn_of_others(&settings.data_dir, &defaults);
     }
     if notify::is_service() {
-        places::note_service(&settings.data_dir);
+        places::link_service_data(&settings.data_dir);
     }
     if settings.mode == Mode::Bootstrap {
-        places::note_worker_beside(&settings.data_dir);
+        places::warn_of_worker_data(&settings.data_dir);
     }
 }
 
 async fn serve(settings: Settings) -> Result<(), FatalError> {
-    look_around(&settings);
+    check_other_data(&settings);
     telemetry::start(&settings.telemetry).await?;
     let is_dev = settings.mode == Mode::Dev;
     if !is_dev {
-        signals::outlive_hangups();
+        signals::ignore_hangups();
     }
     let mut config = node_config(&settings);
     config.token_name = match settings.mode {
@@ -316,25 +320,25 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
             config.expect = settings.expect;
             None
         }
-        Mode::Worker => return work(config, settings).await,
+        Mode::Worker => return run_worker(config, settings).await,
     };
     let mut node = prism_daemon::start(config).await.inspect_err(|e| {
-        if let NodeError::TakenOut(_) = e {
+        if let NodeError::Removed(_) = e {
             end::after_removal(&settings.data_dir);
         }
     })?;
     trace::set_node_name(node.name.as_str());
-    // Before anybody is told that it is ready: whoever knows may end it at once, and then it ends in order.
-    let mut end = ShutdownSignals::listen(is_dev);
-    let told = tokio::select! {
-        told = announce::server(&settings, &node) => told,
-        () = end.asked() => {
+    // Install the handlers before announcing readiness, so that an immediate signal still causes a graceful shutdown.
+    let mut shutdown = ShutdownSignals::listen(is_dev);
+    let announced = tokio::select! {
+        announced = announce::server(&settings, &node) => announced,
+        () = shutdown.requested() => {
             node.stop().await;
             return Ok(());
         }
     };
-    let before = match told {
-        Ok(before) => before,
+    let previous_context = match announced {
+        Ok(previous_context) => previous_context,
         Err(message) => {
             node.stop().await;
             return Err(FatalError {
@@ -351,15 +355,15 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
             node.stop().await;
             return Err(address_moved(why));
         }
-        () = end.asked() => None,
+        () = shutdown.requested() => None,
     };
-    if let Some(before) = before
-        && let Err(e) = prism_cli::context::leave_dev(before)
+    if let Some(previous_context) = previous_context
+        && let Err(e) = prism_cli::context::restore_after_dev(previous_context)
     {
         tracing::warn!(error = %e, "cannot restore the previous prismctl context");
     }
     if let Some(Err(e)) = failed {
-        if let prism_daemon::ControlError::TakenOut(_) = e {
+        if let prism_daemon::ControlError::Removed(_) = e {
             node.stop().await;
             end::after_removal(&settings.data_dir);
         }
@@ -378,9 +382,9 @@ fn address_moved(why: impl std::fmt::Display) -> FatalError {
     }
 }
 
-/// Why a server ends that could not go on.
+/// Converts a control plane failure into the daemon's fatal error.
 fn leader_stopped(e: prism_daemon::ControlError, on_etcd: bool) -> FatalError {
-    if let prism_daemon::ControlError::TakenOut(_) = &e {
+    if let prism_daemon::ControlError::Removed(_) = &e {
         return NodeError::Control(e).into();
     }
     let cause = std::error::Error::source(&e)
@@ -400,22 +404,22 @@ fn leader_stopped(e: prism_daemon::ControlError, on_etcd: bool) -> FatalError {
     }
 }
 
-/// The life of a node that runs work for a server.
-async fn work(config: NodeConfig, settings: Settings) -> Result<(), FatalError> {
+/// Runs a worker node until shutdown.
+async fn run_worker(config: NodeConfig, settings: Settings) -> Result<(), FatalError> {
     if let Some(options) = settings.borrowed.clone() {
         return borrowed::run(config, &settings, options).await;
     }
     let node = prism_daemon::start_worker(config, settings.join.clone()).await?;
-    let mut end = ShutdownSignals::listen(false);
-    // A package starts a server first, and the machine is made a worker later.
+    let mut shutdown = ShutdownSignals::listen(false);
+    // The package starts a server first, so a machine that became a worker later may have a stale context.
     if let Ok(token) =
         std::fs::read_to_string(settings.data_dir.with_file_name("server").join("token"))
-        && let Err(why) = prism_cli::context::leave_server(token.trim_end())
+        && let Err(why) = prism_cli::context::deselect_stopped_server(token.trim_end())
     {
         tracing::warn!(%why, "prismctl still uses the context of this machine's former server");
     }
     announce::worker(&settings, &node);
-    end.asked().await;
+    shutdown.requested().await;
     tracing::info!("stopping");
     node.stop().await;
     Ok(())

@@ -16,7 +16,7 @@ pub(crate) async fn watch(chosen: Option<SocketAddr>) -> String {
     let (mut before, mut told) = (None, None);
     loop {
         tokio::time::sleep(LOOK).await;
-        let now = prism_daemon::moved_from(chosen);
+        let now = prism_daemon::replacement_address(chosen);
         // Twice the same: the old one may be gone only while it is renewed.
         let settled = now.filter(|_| before == now);
         before = now;

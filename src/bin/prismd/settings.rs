@@ -19,7 +19,7 @@ use crate::args::Args;
 use crate::places::data_dir;
 use crate::{etcd, issuer, keep};
 use file::read_file;
-use mode::strict;
+use mode::check_strict_join;
 use values::{
     expect_config, join_config, labels, log_json, log_level, origins, public_url, threshold,
     time_or_never, tls_files,
@@ -74,10 +74,10 @@ impl Settings {
     pub(crate) fn read(args: Args) -> Result<Self, String> {
         let file = args.config.as_deref().map(read_file).transpose()?;
         let file = file.unwrap_or_default();
-        let (mode, servers) = args.how(&file)?;
+        let (mode, servers) = args.resolve_mode(&file)?;
         let expected = args.bootstrap_expect.or(file.bootstrap_expect);
         let strict_join = args.strict_join || file.strict_join.unwrap_or(false);
-        strict(strict_join, mode)?;
+        check_strict_join(strict_join, mode)?;
         let token_file = args.token_file.or(file.token_file);
         let join = join_config(servers, token_file.as_deref(), mode)?;
         let labels = labels(file.labels, args.labels.as_deref())?;

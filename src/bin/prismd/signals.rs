@@ -27,8 +27,8 @@ fn listen(kind: SignalKind) -> Option<Signal> {
     signal(kind).inspect_err(warn).ok()
 }
 
-/// SIGHUP, as logrotate sends it, ends nothing from now on.
-pub(crate) fn outlive_hangups() {
+/// Ignores SIGHUP from now on, because tools such as logrotate send it.
+pub(crate) fn ignore_hangups() {
     let Some(mut hangups) = listen(SignalKind::hangup()) else {
         return;
     };
@@ -41,11 +41,12 @@ pub(crate) fn outlive_hangups() {
     });
 }
 
-/// Signals that ask for the end; what comes from the moment it listens is not lost.
+/// The signals that request shutdown. None is lost once this value exists.
 pub(crate) struct ShutdownSignals([Option<Signal>; 3]);
 
 impl ShutdownSignals {
-    /// `with_terminal`: it ends when its terminal is closed too, unless that is ignored, as under `nohup`.
+    /// Installs the handlers. With `with_terminal`, SIGHUP also requests shutdown, unless it is
+    /// ignored as under `nohup`.
     pub(crate) fn listen(with_terminal: bool) -> Self {
         let hangup =
             (with_terminal && !prism_cli::signals::is_hangup_ignored()).then(SignalKind::hangup);
@@ -56,16 +57,16 @@ impl ShutdownSignals {
         ])
     }
 
-    pub(crate) async fn asked(&mut self) {
-        let one = async |signal: &mut Option<Signal>| match signal {
+    pub(crate) async fn requested(&mut self) {
+        let receive = async |signal: &mut Option<Signal>| match signal {
             Some(signal) => drop(signal.recv().await),
             None => std::future::pending().await,
         };
         let [interrupt, terminate, hangup] = &mut self.0;
         tokio::select! {
-            () = one(interrupt) => {}
-            () = one(terminate) => {}
-            () = one(hangup) => {}
+            () = receive(interrupt) => {}
+            () = receive(terminate) => {}
+            () = receive(hangup) => {}
         }
         tokio::spawn(hurry_on_interrupt());
         crate::runs_beside::signal();

@@ -6,94 +6,94 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::fault::Fault;
-use crate::jobs::Recorded;
+use crate::jobs::JobTotals;
 
-/// Share of calls that must have been answered, percent: less shows nothing.
-const ENOUGH: u64 = 40;
-/// Texts of errors that are kept.
-const TEXTS: usize = 60;
+/// Minimum percentage of calls with a definite response for a run to be meaningful.
+const ANSWERED_PERCENT_MIN: u64 = 40;
+/// Maximum number of distinct error messages to store.
+const ERROR_TEXTS_MAX: usize = 60;
 
-/// What is known of a call.
+/// The outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Ended {
-    /// It was done, or refused by what the register holds.
+pub enum CallOutcome {
+    /// The call succeeded, or was rejected because of the register's state.
     Known,
-    /// It was certainly not done.
-    Undone,
-    /// Nobody knows.
+    /// The call was definitely not applied.
+    NotApplied,
+    /// The call may or may not have been applied.
     Unknown,
 }
 
-/// Calls of a kind: known, not done, unknown.
-type Three = [u64; 3];
+/// Call counts by outcome: known, not applied, unknown.
+type OutcomeCounts = [u64; 3];
 
-/// What a fault came to.
+/// Statistics for one kind of fault.
 #[derive(Clone, Copy, Debug, Default)]
-struct Met {
+struct FaultStats {
     applied: u64,
-    /// The longest time until every server took a write again.
-    longest: Duration,
+    /// The longest time until every server accepted writes again.
+    longest_recovery: Duration,
 }
 
-/// What happened so far.
+/// Statistics of the run so far.
 #[derive(Debug, Default)]
 pub struct Counts {
     seed: u64,
-    /// The kinds of fault that belong to the run.
-    wanted: &'static [Fault],
-    calls: BTreeMap<&'static str, Three>,
+    /// The kinds of fault that the run must inject.
+    required: &'static [Fault],
+    calls: BTreeMap<&'static str, OutcomeCounts>,
     errors: BTreeMap<String, u64>,
-    faults: BTreeMap<Fault, Met>,
-    took: Duration,
+    faults: BTreeMap<Fault, FaultStats>,
+    duration: Duration,
     registers: u64,
     checked: u64,
-    silence: Duration,
-    recorded: Recorded,
+    write_gap: Duration,
+    recorded: JobTotals,
     data: Value,
-    wrong: Option<String>,
+    violation: Option<String>,
 }
 
 impl Counts {
-    /// Nothing yet, of a run of which these kinds of fault are to be given.
-    pub fn new(seed: u64, wanted: &'static [Fault]) -> Self {
+    /// Creates empty counters for a run that must inject the given faults.
+    pub fn new(seed: u64, required: &'static [Fault]) -> Self {
         Self {
             seed,
-            wanted,
+            required,
             ..Self::default()
         }
     }
 
-    /// A call has ended, maybe with this error.
-    pub fn call(&mut self, kind: &'static str, ended: Ended, error: Option<String>) {
-        self.calls.entry(kind).or_default()[ended as usize] += 1;
-        if ended == Ended::Known {
+    /// Records a finished call and its error, if any.
+    pub fn record_call(&mut self, kind: &'static str, outcome: CallOutcome, error: Option<String>) {
+        self.calls.entry(kind).or_default()[outcome as usize] += 1;
+        if outcome == CallOutcome::Known {
             return;
         }
         let Some(error) = error else { return };
-        // What differs from call to call is left out: numbers and ids.
+        // Strip digits, so that errors that differ only in numbers and IDs are grouped.
         let mut text: String = error.chars().take(160).collect();
         text.retain(|c| !c.is_ascii_digit());
-        if self.errors.len() < TEXTS || self.errors.contains_key(&text) {
+        if self.errors.len() < ERROR_TEXTS_MAX || self.errors.contains_key(&text) {
             *self.errors.entry(text).or_default() += 1;
         }
     }
 
-    /// A fault was given, and all servers took writes again after so long.
-    pub fn survived(&mut self, fault: Fault, after: Duration) {
-        let met = self.faults.entry(fault).or_default();
-        met.applied += 1;
-        met.longest = met.longest.max(after);
+    /// Records an injected fault and the time until all servers accepted writes again.
+    pub fn record_recovery(&mut self, fault: Fault, after: Duration) {
+        let stats = self.faults.entry(fault).or_default();
+        stats.applied += 1;
+        stats.longest_recovery = stats.longest_recovery.max(after);
     }
 
-    /// Histories were checked: registers, calls, and the longest time without a write that was acknowledged.
-    pub fn checked(&mut self, registers: u64, calls: u64, silence: Duration) {
+    /// Records how many registers and calls were checked, and the longest gap between acknowledged writes.
+    pub fn checked(&mut self, registers: u64, calls: u64, write_gap: Duration) {
         self.registers = registers;
         self.checked = calls;
-        self.silence = silence;
+        self.write_gap = write_gap;
     }
 
-    /// What the jobs came to.
-    pub fn recorded(&mut self, recorded: Recorded) {
+    /// Records the job totals.
+    pub fn recorded(&mut self, recorded: JobTotals) {
         self.recorded = recorded;
     }
 
@@ -102,89 +102,92 @@ impl Counts {
         self.data = report;
     }
 
-    /// How long it took.
-    pub fn took(&mut self, time: Duration) {
-        self.took = time;
+    /// Records the run's duration.
+    pub fn duration(&mut self, time: Duration) {
+        self.duration = time;
     }
 
-    /// Something is not as it must be; the first is kept.
-    pub fn wrong(&mut self, what: String) {
-        self.wrong.get_or_insert(what);
+    /// Records an invariant violation. Only the first is retained.
+    pub fn violation(&mut self, message: String) {
+        self.violation.get_or_insert(message);
     }
 
-    /// Faults that were given.
+    /// Total number of injected faults.
     pub fn faults(&self) -> u64 {
         self.faults.values().map(|m| m.applied).sum()
     }
 
-    fn percent(&self) -> u64 {
+    fn answered_percent(&self) -> u64 {
         let all: u64 = self.calls.values().flatten().sum();
-        let known: u64 = self.calls.values().map(|of| of[0]).sum();
+        let known: u64 = self.calls.values().map(|counts| counts[0]).sum();
         (known * 100).checked_div(all).unwrap_or(0)
     }
 
-    /// Why the run fails, if it does: something was wrong, or it shows nothing.
-    pub fn complaint(&self) -> Option<String> {
-        if self.wrong.is_some() {
-            return self.wrong.clone();
+    /// Why the run fails, if it does: a violation or insufficient coverage.
+    pub fn failure_reason(&self) -> Option<String> {
+        if self.violation.is_some() {
+            return self.violation.clone();
         }
-        if let Some(fault) = self.wanted.iter().find(|f| !self.faults.contains_key(f)) {
+        if let Some(fault) = self.required.iter().find(|f| !self.faults.contains_key(f)) {
             return Some(format!("{} was never applied", fault.name()));
         }
-        let percent = self.percent();
-        if percent < ENOUGH {
-            return Some(format!("only {percent} % of the calls were answered"));
+        let answered_percent = self.answered_percent();
+        if answered_percent < ANSWERED_PERCENT_MIN {
+            return Some(format!(
+                "only {answered_percent} % of the calls were answered"
+            ));
         }
         let kinds = ["put", "create", "set", "remove", "get", "submit"];
         if let Some(kind) = kinds
             .iter()
-            .find(|k| self.calls.get(**k).is_none_or(|of| of[0] == 0))
+            .find(|k| self.calls.get(**k).is_none_or(|counts| counts[0] == 0))
         {
             return Some(format!("no {kind} was ever answered"));
         }
-        let nothing = self.checked == 0 || self.recorded.tasks == 0;
-        nothing.then(|| "no history was checked, or no task recorded".to_owned())
+        let nothing_checked = self.checked == 0 || self.recorded.tasks == 0;
+        nothing_checked.then(|| "no history was checked, or no task recorded".to_owned())
     }
 
-    /// A line for each minute.
-    pub fn line(&self) -> String {
+    /// The progress line printed each minute.
+    pub fn progress_line(&self) -> String {
         let all: u64 = self.calls.values().flatten().sum();
         format!(
             "{all} calls, {} % answered; {} faults",
-            self.percent(),
+            self.answered_percent(),
             self.faults()
         )
     }
 
-    /// All of it.
+    /// The full report as JSON.
     pub fn json(&self) -> Value {
         let calls: serde_json::Map<_, _> = self
             .calls
             .iter()
-            .map(|(kind, [known, undone, unknown])| {
-                let of = json!({"answered": known, "not_done": undone, "unknown": unknown});
-                ((*kind).to_owned(), of)
+            .map(|(kind, [known, not_applied, unknown])| {
+                let counts =
+                    json!({"answered": known, "not_done": not_applied, "unknown": unknown});
+                ((*kind).to_owned(), counts)
             })
             .collect();
         let faults: serde_json::Map<_, _> = self
-            .wanted
+            .required
             .iter()
             .map(|fault| {
-                let met = self.faults.get(fault).copied().unwrap_or_default();
-                let ms = u64::try_from(met.longest.as_millis()).unwrap_or(u64::MAX);
-                let of = json!({"applied": met.applied, "writes_again_ms_max": ms});
-                (fault.name().to_owned(), of)
+                let stats = self.faults.get(fault).copied().unwrap_or_default();
+                let ms = u64::try_from(stats.longest_recovery.as_millis()).unwrap_or(u64::MAX);
+                let counts = json!({"applied": stats.applied, "writes_again_ms_max": ms});
+                (fault.name().to_owned(), counts)
             })
             .collect();
         json!({
-            "seed": self.seed, "seconds": self.took.as_secs(),
-            "calls": calls, "answered_percent": self.percent(),
+            "seed": self.seed, "seconds": self.duration.as_secs(),
+            "calls": calls, "answered_percent": self.answered_percent(),
             "faults": faults, "faults_applied": self.faults(),
             "registers_checked": self.registers, "calls_checked": self.checked,
-            "longest_without_a_write_ms": u64::try_from(self.silence.as_millis()).unwrap_or(u64::MAX),
+            "longest_without_a_write_ms": u64::try_from(self.write_gap.as_millis()).unwrap_or(u64::MAX),
             "jobs": self.recorded.jobs, "tasks_recorded_once": self.recorded.tasks,
             "submissions_repeated": self.recorded.repeated, "attempts_beyond_the_first": self.recorded.attempts,
-            "data": self.data, "errors": self.errors, "complaint": self.complaint(),
+            "data": self.data, "errors": self.errors, "complaint": self.failure_reason(),
         })
     }
 }

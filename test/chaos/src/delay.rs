@@ -5,23 +5,23 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use prism_e2e::net::wire;
-use prism_e2e::{Place, Running, until_within};
+use prism_e2e::net::connect_machines;
+use prism_e2e::{Running, TestEnv, until_within};
 use rustix::process::Signal;
 
-/// How long the program may take to begin and to end.
-const WAIT: Duration = Duration::from_secs(30);
+/// Timeout for the forwarder to start or stop.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What came of it.
+/// The forwarder's statistics.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Delayed {
-    /// Frames that were carried.
+pub struct DelayStats {
+    /// Number of frames forwarded.
     pub frames: u64,
-    /// Those of them that another one overtook.
+    /// Number of frames that a later frame overtook.
     pub overtaken: u64,
 }
 
-/// A machine whose packets are delayed. Ended when it is dropped, but not put back on the bridge.
+/// An active delay on one node. Dropping it stops the forwarder, but does not reattach the node to the bridge.
 #[derive(Debug)]
 pub struct Delay {
     running: Running,
@@ -29,16 +29,16 @@ pub struct Delay {
 }
 
 impl Delay {
-    /// Delays what a place on the bridge gets and sends, by so many milliseconds.
+    /// Delays a bridge port's traffic in both directions, within the given range of milliseconds.
     ///
     /// # Errors
-    /// When the program does not build or begin, or a device cannot be changed.
-    pub fn begin(place: &Place, port: usize, (least, most): (u64, u64)) -> Result<Self> {
+    /// Fails if the forwarder cannot be built or started, or a device cannot be configured.
+    pub fn start(place: &TestEnv, port: usize, (min_ms, max_ms): (u64, u64)) -> Result<Self> {
         let program = place.path().join("delay");
         if !program.exists() {
             build(&program)?;
         }
-        wire(
+        connect_machines(
             &[],
             &format!(
                 "ip link set v{port} nomaster arp off
@@ -50,32 +50,35 @@ impl Delay {
         let mut command = Command::new(&program);
         command
             .args([format!("v{port}"), format!("d{port}")])
-            .args([least.to_string(), most.to_string()])
+            .args([min_ms.to_string(), max_ms.to_string()])
             .env("PLACE", place.path());
         let mut running = place.launch(command);
-        until_within(WAIT, "the delay to begin", || {
-            (running.is_over() || running.stdout().contains("ready")).then_some(())
+        until_within(TIMEOUT, "the delay to begin", || {
+            (running.has_exited() || running.stdout().contains("ready")).then_some(())
         });
-        let said = running.stderr();
-        ensure!(!running.is_over(), "the delay has ended by itself: {said}");
+        let stderr = running.stderr();
+        ensure!(
+            !running.has_exited(),
+            "the delay has ended by itself: {stderr}"
+        );
         Ok(Self { running, port })
     }
 
-    /// Ends it; what came of it.
+    /// Stops the delay, reattaches the node and returns the statistics.
     ///
     /// # Errors
-    /// When it had ended by itself, or the machine does not come back on the bridge.
-    pub fn end(self) -> Result<Delayed> {
+    /// Fails if the forwarder had already exited, or the node cannot be reattached.
+    pub fn stop(self) -> Result<DelayStats> {
         let port = self.port;
         self.running.signal(Signal::TERM);
-        let output = self.running.wait(WAIT);
-        wire(
+        let output = self.running.wait(TIMEOUT);
+        connect_machines(
             &[],
             &format!("ip link set v{port} arp on master br0; ip link del d{port}"),
         )?;
-        let (code, said) = (output.code, &output.stderr);
-        ensure!(code == Some(0), "the delay ended with {code:?}: {said}");
-        counts(&output.stdout).with_context(|| format!("the delay said {:?}", output.stdout))
+        let (code, stderr) = (output.code, &output.stderr);
+        ensure!(code == Some(0), "the delay ended with {code:?}: {stderr}");
+        parse_stats(&output.stdout).with_context(|| format!("the delay said {:?}", output.stdout))
     }
 }
 
@@ -83,22 +86,22 @@ fn build(program: &std::path::Path) -> Result<()> {
     let output = Command::new("cc")
         .args(["-O1", "-o"])
         .arg(program)
-        .arg(Place::repo("test/shim/delay.c"))
+        .arg(TestEnv::repo("test/shim/delay.c"))
         .output()
         .context("starting cc")?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "cc: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "cc: {stderr}");
     Ok(())
 }
 
-fn counts(said: &str) -> Option<Delayed> {
-    let line = said.lines().find(|l| l.starts_with("delayed "))?;
+fn parse_stats(stdout: &str) -> Option<DelayStats> {
+    let line = stdout.lines().find(|l| l.starts_with("delayed "))?;
     let words: Vec<&str> = line.split(' ').collect();
     let after = |name: &str| -> Option<u64> {
         let at = words.iter().position(|w| *w == name)?;
         words.get(at + 1)?.parse().ok()
     };
-    Some(Delayed {
+    Some(DelayStats {
         frames: after("delayed")?,
         overtaken: after("overtaken")?,
     })

@@ -3,17 +3,17 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 use prism_e2e::net::Machine;
 
 use crate::program::Program;
 
-/// Members of the etcd.
+/// Number of etcd members.
 pub const MEMBERS: usize = 3;
-/// How long it may take to begin.
-const WAIT: Duration = Duration::from_secs(60);
+/// Timeout for etcd to become healthy.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Where a member is.
+/// The IP address of member `n`.
 pub fn address(n: usize) -> String {
     format!("10.73.0.{}", 21 + n)
 }
@@ -27,66 +27,70 @@ fn endpoints(all: &[Etcd]) -> String {
     urls.join(",")
 }
 
-/// What a server is told of the etcd that keeps its state; nothing when none does.
+/// The `prismd` flags that select this etcd. Empty if there are no members.
 pub fn arguments(all: &[Etcd]) -> Vec<String> {
     if all.is_empty() {
         return Vec::new();
     }
-    let at = format!("--etcd-endpoints={}", endpoints(all));
+    let endpoints_flag = format!("--etcd-endpoints={}", endpoints(all));
     vec![
         "--store=etcd".to_owned(),
-        at,
+        endpoints_flag,
         "--etcd-prefix=/chaos/".to_owned(),
     ]
 }
 
-/// Starts all members, and waits until they have found each other.
+/// Starts all members and waits until they are healthy.
 ///
 /// # Errors
-/// When they do not.
-pub fn begin(all: &mut [Etcd]) -> Result<()> {
+/// Fails if a member exits or the wait times out.
+pub fn start_all(all: &mut [Etcd]) -> Result<()> {
     for etcd in all.iter_mut() {
         etcd.start()?;
     }
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        let asked = std::process::Command::new("etcdctl")
+        let health = std::process::Command::new("etcdctl")
             .env("ETCDCTL_API", "3")
             .arg(format!("--endpoints={}", endpoints(all)))
             .args(["endpoint", "health"])
             .output();
-        let asked = asked.context("starting etcdctl; scripts/setup-test-host installs it")?;
-        if asked.status.success() {
+        let health = health.context("starting etcdctl; scripts/setup-test-host installs it")?;
+        if health.status.success() {
             return Ok(());
         }
-        all.iter_mut().try_for_each(|e| e.program.assert_runs())?;
-        let said = String::from_utf8_lossy(&asked.stderr);
-        ensure!(began.elapsed() < WAIT, "the etcd does not begin: {said}");
+        all.iter_mut()
+            .try_for_each(|e| e.program.ensure_running())?;
+        let stderr = String::from_utf8_lossy(&health.stderr);
+        ensure!(
+            started.elapsed() < START_TIMEOUT,
+            "the etcd does not begin: {stderr}"
+        );
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-/// A member of the etcd.
+/// One etcd member.
 #[derive(Debug)]
 pub struct Etcd {
     // Dropped in this order.
-    /// Its process.
+    /// The etcd process.
     pub program: Program,
-    place: Place,
-    /// Its network.
+    place: TestEnv,
+    /// The member's network namespace.
     pub machine: Machine,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Where it is reached.
+    /// The member's IP address.
     pub address: String,
 }
 
 impl Etcd {
-    /// One that does not run yet.
+    /// Creates a member without starting it.
     pub fn new(n: usize, machine: Machine) -> Self {
         Self {
             program: Program::new(name(n)),
-            place: Place::new(),
+            place: TestEnv::new(),
             machine,
             name: name(n),
             address: address(n),
@@ -97,22 +101,22 @@ impl Etcd {
         format!("http://{}:2379", self.address)
     }
 
-    /// Starts it, with the data that it has.
+    /// Starts the member with its existing data.
     ///
     /// # Errors
-    /// When it runs already.
+    /// Fails if it is already running.
     pub fn start(&mut self) -> Result<()> {
         let peer = |n: usize| format!("{}=http://{}:2380", name(n), address(n));
         let cluster: Vec<String> = (0..MEMBERS).map(peer).collect();
-        let own = format!("http://{}:2380", self.address);
+        let peer_url = format!("http://{}:2380", self.address);
         let mut command = self.machine.command("etcd");
         command
             .arg(format!("--name={}", self.name))
             .arg(format!("--data-dir={}", self.place.data().display()))
             .arg(format!("--listen-client-urls={}", self.url()))
             .arg(format!("--advertise-client-urls={}", self.url()))
-            .arg(format!("--listen-peer-urls={own}"))
-            .arg(format!("--initial-advertise-peer-urls={own}"))
+            .arg(format!("--listen-peer-urls={peer_url}"))
+            .arg(format!("--initial-advertise-peer-urls={peer_url}"))
             .arg(format!("--initial-cluster={}", cluster.join(",")))
             .args(["--logger=zap", "--log-level=warn"]);
         self.program.start(&self.place, command)

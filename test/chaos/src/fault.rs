@@ -11,62 +11,62 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::database::DatabaseFault;
 use crate::etcd::MEMBERS;
 use crate::member::Kind;
-use crate::site::{Keeper, SERVERS, Site};
+use crate::site::{SERVERS, StoreBackend, TestCluster};
 use crate::stateful::StatefulLoad;
 
-/// What a server ends with after a sync that failed.
-const DISK_FAILED: i32 = 70;
-/// How long a fault may take to show.
-const SHOWS: Duration = Duration::from_secs(30);
+/// Exit code of a server after a failed fsync.
+const EXIT_DISK_FAILED: i32 = 70;
+/// Timeout for evidence that a fault has taken effect.
+const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// `kill -9` of a server, which is started again.
+    /// Kills a server with SIGKILL and restarts it.
     KillServer,
-    /// The same of the one that leads.
+    /// Kills the leader and restarts it.
     KillLeader,
-    /// The same of a worker.
+    /// Kills a worker and restarts it.
     KillWorker,
-    /// A server is stopped for a while, and goes on where it was.
+    /// Suspends a server with SIGSTOP, then resumes it.
     PauseServer,
-    /// The same of the one that leads.
+    /// Suspends the leader, then resumes it.
     PauseLeader,
-    /// The same of a worker.
+    /// Suspends a worker, then resumes it.
     PauseWorker,
-    /// Nothing goes between two parts of the cluster, of which one has one server and some workers.
+    /// Partitions one server and some workers from the rest of the cluster.
     Partition,
-    /// Nothing goes between the leader and all other members; clients still reach it.
+    /// Partitions the leader from all other members. Clients can still reach it.
     IsolateLeader,
-    /// A server hears nobody, or nobody hears it.
+    /// Drops either all incoming or all outgoing cluster traffic of a server.
     OneWay,
-    /// A server is cut off and not, in turn.
+    /// Repeatedly disconnects and reconnects a server.
     Flapping,
-    /// A worker is cut off.
+    /// Partitions a worker from the cluster.
     CutWorker,
-    /// The router in front of two workers forgets whom it translates for, and comes back with another address.
+    /// Restarts the NAT router in front of two workers, which loses its mappings and gets a new address.
     RouterRestart,
-    /// The disk of a server is full to the last byte.
+    /// Fills a server's disk completely.
     FullDisk,
-    /// A sync of a server's log fails: it has to end, and is started again.
+    /// Fails an fsync of a server's log. The server must exit, and is then restarted.
     SyncFails,
-    /// Packets from and to a server or a member of the etcd take longer, each a time of its own, so that they overtake each other.
+    /// Delays each packet to and from a server or etcd member independently, which also reorders them.
     Delay,
-    /// `kill -9` of a member of the etcd, which is started again.
+    /// Kills an etcd member with SIGKILL and restarts it.
     KillEtcd,
-    /// The same of two of its three members: nothing can be committed meanwhile.
+    /// Kills two of the three etcd members, so that nothing commits until they restart.
     KillEtcds,
-    /// A member of the etcd is stopped for a while.
+    /// Suspends an etcd member, then resumes it.
     PauseEtcd,
-    /// All members are: who asks gets no answer, and what was under way may be done later.
+    /// Suspends all etcd members. Requests get no response, and in-flight writes may be applied later.
     PauseEtcds,
-    /// A member of the etcd is cut off from everything.
+    /// Partitions an etcd member from everything else.
     CutEtcd,
     /// A fault that targets the database.
     Database(DatabaseFault),
 }
 
-/// Those that need nothing but members.
+/// The faults that apply to either store, plus the given ones.
 macro_rules! all_and {
     ($($more:ident),*) => {
         &[
@@ -98,7 +98,7 @@ macro_rules! all_and {
     };
 }
 
-/// The kinds of the shortest run.
+/// The faults of a one-minute run, plus one that is specific to the store.
 macro_rules! sample_and {
     ($store:ident) => {
         &[
@@ -119,16 +119,18 @@ macro_rules! sample_and {
 impl Fault {
     /// The kinds that a run must inject. A fault takes about eight seconds, so a one-minute run has a fixed sample.
     /// With etcd, the servers have no log whose sync could fail.
-    pub const fn of(keeper: Keeper, minutes: u64) -> &'static [Self] {
-        match (keeper, minutes) {
-            (Keeper::Raft, 1) => sample_and![SyncFails],
-            (Keeper::Etcd, 1) => sample_and![KillEtcd],
-            (Keeper::Raft, _) => all_and![SyncFails],
-            (Keeper::Etcd, _) => all_and![KillEtcd, KillEtcds, PauseEtcd, PauseEtcds, CutEtcd],
+    pub const fn required_for(store: StoreBackend, minutes: u64) -> &'static [Self] {
+        match (store, minutes) {
+            (StoreBackend::Raft, 1) => sample_and![SyncFails],
+            (StoreBackend::Etcd, 1) => sample_and![KillEtcd],
+            (StoreBackend::Raft, _) => all_and![SyncFails],
+            (StoreBackend::Etcd, _) => {
+                all_and![KillEtcd, KillEtcds, PauseEtcd, PauseEtcds, CutEtcd]
+            }
         }
     }
 
-    /// Its name in the report.
+    /// The fault's name in the report.
     pub const fn name(self) -> &'static str {
         match self {
             Self::KillServer => "kill_server",
@@ -163,32 +165,37 @@ impl Fault {
         }
     }
 
-    /// Gives it, holds it, takes it back; on whom.
+    /// Injects the fault, holds it and reverts it. Returns the name of its target.
     ///
     /// # Errors
-    /// When it left no trace, or something that must not end has ended.
-    pub fn give(self, site: &mut Site, load: &StatefulLoad, random: &mut Random) -> Result<String> {
-        let at = match self {
+    /// Fails if the fault had no observable effect, or a process exited unexpectedly.
+    pub fn inject(
+        self,
+        site: &mut TestCluster,
+        load: &StatefulLoad,
+        random: &mut Random,
+    ) -> Result<String> {
+        let index = match self {
             Self::KillLeader | Self::PauseLeader | Self::IsolateLeader => leader(site)?,
             Self::KillWorker | Self::PauseWorker | Self::CutWorker => worker(site, random),
             _ => random.below(SERVERS as u64) as usize,
         };
         match self {
-            Self::KillServer | Self::KillLeader | Self::KillWorker => kill(site, random, at)?,
+            Self::KillServer | Self::KillLeader | Self::KillWorker => kill(site, random, index)?,
             Self::PauseServer | Self::PauseLeader | Self::PauseWorker => {
-                let member = &site.members[at];
+                let member = &site.members[index];
                 pause(&[(&member.name, member.program.pid())], random)?;
             }
-            Self::Partition => partition(site, random, at)?,
-            Self::IsolateLeader | Self::CutWorker => isolate(site, random, at)?,
-            Self::OneWay => one_way(site, random, at)?,
-            Self::Flapping => flapping(site, random, at)?,
+            Self::Partition => partition(site, random, index)?,
+            Self::IsolateLeader | Self::CutWorker => isolate(site, random, index)?,
+            Self::OneWay => one_way(site, random, index)?,
+            Self::Flapping => flapping(site, random, index)?,
             Self::RouterRestart => {
-                site.restart_router(Duration::from_millis(200) + random.moment(6_000))?;
+                site.restart_router(Duration::from_millis(200) + random.duration_below(6_000))?;
                 return Ok("the router".to_owned());
             }
-            Self::FullDisk => full_disk(site, random, at)?,
-            Self::SyncFails => sync_fails(site, random, at)?,
+            Self::FullDisk => full_disk(site, random, index)?,
+            Self::SyncFails => sync_fails(site, random, index)?,
             Self::Database(fault) => return fault.inject(site, load, random),
             Self::Delay => return delay(site, random),
             Self::KillEtcd => return kill_etcds(site, random, 1),
@@ -198,35 +205,38 @@ impl Fault {
             Self::CutEtcd => {
                 let which = random.below(MEMBERS as u64) as usize;
                 isolate(site, random, site.members.len() + which)?;
-                return Ok(site.etcds[which].name.clone());
+                return Ok(site.start_etcd[which].name.clone());
             }
         }
-        Ok(site.members[at].name.clone())
+        Ok(site.members[index].name.clone())
     }
 }
 
-pub fn leader(site: &Site) -> Result<usize> {
-    let began = Instant::now();
+pub fn leader(site: &TestCluster) -> Result<usize> {
+    let started = Instant::now();
     loop {
-        if let Some(at) = site.leader() {
-            return Ok(at);
+        if let Some(index) = site.leader() {
+            return Ok(index);
         }
-        ensure!(began.elapsed() < SHOWS, "nobody says who leads");
+        ensure!(
+            started.elapsed() < EVIDENCE_TIMEOUT,
+            "nobody says who leads"
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-fn worker(site: &Site, random: &mut Random) -> usize {
+fn worker(site: &TestCluster, random: &mut Random) -> usize {
     SERVERS + random.below((site.members.len() - SERVERS) as u64) as usize
 }
 
 /// Holds a fault for 0.5 to 8 seconds.
 pub fn hold(random: &mut Random) {
-    std::thread::sleep(Duration::from_millis(500) + random.moment(7_500));
+    std::thread::sleep(Duration::from_millis(500) + random.duration_below(7_500));
 }
 
-pub fn kill(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
-    let member = &mut site.members[at];
+pub fn kill(site: &mut TestCluster, random: &mut Random, index: usize) -> Result<()> {
+    let member = &mut site.members[index];
     ensure!(member.program.kill(), "{} did not run", member.name);
     hold(random);
     member.start(&[])
@@ -244,146 +254,159 @@ fn signal(pid: Option<u32>, signal: Signal) -> Result<()> {
     Ok(kill_process(pid, signal)?)
 }
 
-/// Stops programs for 0.2 to 20 seconds, short times as often as long ones.
-fn pause(who: &[(&str, Option<u32>)], random: &mut Random) -> Result<()> {
-    for (name, pid) in who {
+/// Suspends processes for 0.2 to 20 seconds, with a log-uniform distribution.
+fn pause(targets: &[(&str, Option<u32>)], random: &mut Random) -> Result<()> {
+    for (name, pid) in targets {
         signal(*pid, Signal::STOP).with_context(|| format!("stopping {name}"))?;
     }
-    let began = Instant::now();
-    for (name, pid) in who {
+    let started = Instant::now();
+    for (name, pid) in targets {
         while state(*pid) != Some('T') {
-            ensure!(began.elapsed() < SHOWS, "{name} does not stop");
+            ensure!(started.elapsed() < EVIDENCE_TIMEOUT, "{name} does not stop");
             std::thread::sleep(Duration::from_millis(1));
         }
     }
-    let doubled = random.moment(6_600).as_secs_f64();
-    std::thread::sleep(Duration::from_secs_f64(0.2 * doubled.exp2()));
-    for (name, pid) in who {
+    let exponent = random.duration_below(6_600).as_secs_f64();
+    std::thread::sleep(Duration::from_secs_f64(0.2 * exponent.exp2()));
+    for (name, pid) in targets {
         ensure!(state(*pid) == Some('T'), "{name} went on by itself");
         signal(*pid, Signal::CONT).with_context(|| format!("continuing {name}"))?;
     }
     Ok(())
 }
 
-/// So many members of the etcd, one beside the other.
+/// Picks `count` consecutive etcd members, starting at a random one.
 fn etcds(random: &mut Random, count: usize) -> Vec<usize> {
     let first = random.below(MEMBERS as u64) as usize;
     (0..count).map(|n| (first + n) % MEMBERS).collect()
 }
 
-fn named(site: &Site, etcds: &[usize]) -> String {
-    let names = etcds.iter().map(|at| site.etcds[*at].name.as_str());
+fn etcd_names(site: &TestCluster, etcds: &[usize]) -> String {
+    let names = etcds
+        .iter()
+        .map(|index| site.start_etcd[*index].name.as_str());
     names.collect::<Vec<_>>().join(", ")
 }
 
-fn kill_etcds(site: &mut Site, random: &mut Random, count: usize) -> Result<String> {
-    let these = etcds(random, count);
-    for at in &these {
-        let etcd = &mut site.etcds[*at];
+fn kill_etcds(site: &mut TestCluster, random: &mut Random, count: usize) -> Result<String> {
+    let chosen = etcds(random, count);
+    for index in &chosen {
+        let etcd = &mut site.start_etcd[*index];
         ensure!(etcd.program.kill(), "{} did not run", etcd.name);
     }
     hold(random);
-    for at in &these {
-        site.etcds[*at].start()?;
+    for index in &chosen {
+        site.start_etcd[*index].start()?;
     }
-    Ok(named(site, &these))
+    Ok(etcd_names(site, &chosen))
 }
 
-fn pause_etcds(site: &Site, random: &mut Random, count: usize) -> Result<String> {
-    let these = etcds(random, count);
-    let who = these.iter().map(|at| &site.etcds[*at]);
-    let who: Vec<_> = who.map(|e| (e.name.as_str(), e.program.pid())).collect();
-    pause(&who, random)?;
-    Ok(named(site, &these))
+fn pause_etcds(site: &TestCluster, random: &mut Random, count: usize) -> Result<String> {
+    let chosen = etcds(random, count);
+    let targets = chosen.iter().map(|index| &site.start_etcd[*index]);
+    let targets: Vec<_> = targets
+        .map(|e| (e.name.as_str(), e.program.pid()))
+        .collect();
+    pause(&targets, random)?;
+    Ok(etcd_names(site, &chosen))
 }
 
-/// A server's packets, or those of a member of the etcd, take up to 20 to 320 ms longer each way: from what a long line costs to what
-/// lets elections be lost.
-fn delay(site: &mut Site, random: &mut Random) -> Result<String> {
-    let which = random.below((SERVERS + site.etcds.len()) as u64) as usize;
-    let (at, name) = match which.checked_sub(SERVERS) {
-        Some(etcd) => (site.members.len() + etcd, &site.etcds[etcd].name),
+/// Delays the packets of a server or etcd member in both directions. The maximum delay ranges from
+/// 20 ms, like a long-distance link, to 320 ms, enough to lose elections.
+fn delay(site: &mut TestCluster, random: &mut Random) -> Result<String> {
+    let which = random.below((SERVERS + site.start_etcd.len()) as u64) as usize;
+    let (index, name) = match which.checked_sub(SERVERS) {
+        Some(etcd) => (site.members.len() + etcd, &site.start_etcd[etcd].name),
         None => (which, &site.members[which].name),
     };
     let name = name.clone();
-    let most = 20 << random.below(5);
-    site.delay(at, (most / 10, most))?;
+    let max_ms = 20 << random.below(5);
+    site.delay(index, (max_ms / 10, max_ms))?;
     std::thread::sleep(Duration::from_secs(2));
     hold(random);
-    let done = site.prompt()?;
-    ensure!(done.frames > 0, "no packet of {name} was delayed");
-    ensure!(done.overtaken > 0, "no packet of {name} was overtaken");
-    let (frames, overtaken) = (done.frames, done.overtaken);
+    let stats = site.remove_delay()?;
+    ensure!(stats.frames > 0, "no packet of {name} was delayed");
+    ensure!(stats.overtaken > 0, "no packet of {name} was overtaken");
+    let (frames, overtaken) = (stats.frames, stats.overtaken);
     Ok(format!(
-        "{name} ({frames} packets by up to {most} ms, {overtaken} overtaken)"
+        "{name} ({frames} packets by up to {max_ms} ms, {overtaken} overtaken)"
     ))
 }
 
-/// Takes a cut back, not before it met a packet: an idle worker is silent for seconds, and longer when it waits to dial again.
-pub fn mended(site: &Site) -> Result<()> {
-    let began = Instant::now();
+/// Heals a partition once it has dropped a packet. An idle worker can be silent for seconds, and
+/// longer during reconnect backoff.
+pub fn heal_after_drop(site: &TestCluster) -> Result<()> {
+    let started = Instant::now();
     while site.dropped()? == 0 {
-        ensure!(began.elapsed() < SHOWS, "no packet was dropped");
+        ensure!(
+            started.elapsed() < EVIDENCE_TIMEOUT,
+            "no packet was dropped"
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
-    site.mend()
+    site.restore_links()
 }
 
-fn partition(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
-    let mut these = vec![at];
-    // Those behind the router are on one side.
-    let far_too = random.below(2) == 0;
-    these.extend(
-        (SERVERS..site.members.len()).filter(|at| match site.members[*at].kind {
-            Kind::Far => far_too,
+fn partition(site: &mut TestCluster, random: &mut Random, index: usize) -> Result<()> {
+    let mut chosen = vec![index];
+    // Workers behind the router are always on the same side.
+    let includes_nat = random.below(2) == 0;
+    chosen.extend(
+        (SERVERS..site.members.len()).filter(|index| match site.members[*index].kind {
+            Kind::NatWorker => includes_nat,
             Kind::Server | Kind::Worker => random.below(2) == 0,
         }),
     );
-    // On either side there may be a majority of the etcd, or none of it.
-    these.extend((site.members.len()..site.ends()).filter(|_| random.below(2) == 0));
-    site.split(&these)?;
+    // Either side may get a majority of the etcd members, or none of them.
+    chosen.extend((site.members.len()..site.endpoint_count()).filter(|_| random.below(2) == 0));
+    site.partition(&chosen)?;
     hold(random);
-    mended(site)
+    heal_after_drop(site)
 }
 
-fn isolate(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
-    let mut these = vec![at];
-    if site.members.get(at).is_some_and(|m| m.kind == Kind::Far) {
-        let far = (0..site.members.len()).filter(|other| site.members[*other].kind == Kind::Far);
-        these = far.collect();
+fn isolate(site: &mut TestCluster, random: &mut Random, index: usize) -> Result<()> {
+    let mut chosen = vec![index];
+    if site
+        .members
+        .get(index)
+        .is_some_and(|m| m.kind == Kind::NatWorker)
+    {
+        let behind_nat =
+            (0..site.members.len()).filter(|other| site.members[*other].kind == Kind::NatWorker);
+        chosen = behind_nat.collect();
     }
-    site.split(&these)?;
+    site.partition(&chosen)?;
     hold(random);
-    mended(site)
+    heal_after_drop(site)
 }
 
-fn one_way(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
-    let deaf = random.below(2) == 0;
-    for other in (0..site.ends()).filter(|other| *other != at) {
-        match deaf {
-            true => site.cut(other, at)?,
-            false => site.cut(at, other)?,
+fn one_way(site: &mut TestCluster, random: &mut Random, index: usize) -> Result<()> {
+    let drops_incoming = random.below(2) == 0;
+    for other in (0..site.endpoint_count()).filter(|other| *other != index) {
+        match drops_incoming {
+            true => site.cut(other, index)?,
+            false => site.cut(index, other)?,
         }
     }
     hold(random);
-    mended(site)
+    heal_after_drop(site)
 }
 
-fn flapping(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
+fn flapping(site: &mut TestCluster, random: &mut Random, index: usize) -> Result<()> {
     let mut dropped = 0;
     for _ in 0..4 + random.below(5) {
-        site.split(&[at])?;
-        std::thread::sleep(Duration::from_millis(200) + random.moment(1_300));
+        site.partition(&[index])?;
+        std::thread::sleep(Duration::from_millis(200) + random.duration_below(1_300));
         dropped += site.dropped()?;
-        site.mend()?;
-        std::thread::sleep(Duration::from_millis(100) + random.moment(900));
+        site.restore_links()?;
+        std::thread::sleep(Duration::from_millis(100) + random.duration_below(900));
     }
     ensure!(dropped > 0, "no packet was dropped");
     Ok(())
 }
 
-fn full_disk(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
-    let member = &mut site.members[at];
+fn full_disk(site: &mut TestCluster, random: &mut Random, index: usize) -> Result<()> {
+    let member = &mut site.members[index];
     member.disk.fill();
     let free = rustix::fs::statvfs(member.disk.path()).context("asking for the free space")?;
     ensure!(
@@ -394,32 +417,36 @@ fn full_disk(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
     );
     hold(random);
     member.disk.free();
-    // It waits for room, and ends for nothing.
-    member.program.assert_runs()
+    // The server must wait for free space instead of exiting.
+    member.program.ensure_running()
 }
 
-fn sync_fails(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
-    let member = &mut site.members[at];
+fn sync_fails(site: &mut TestCluster, random: &mut Random, index: usize) -> Result<()> {
+    let member = &mut site.members[index];
     let log = member.data().join("store/log");
     let shim = member.shim.as_ref().context("a server has a shim")?;
-    let given = shim.given();
+    let injected = shim.injected_count();
     let after = u32::try_from(random.below(20))?;
     shim.fail("sync", &log, Errno::IO, after);
-    let began = Instant::now();
+    let started = Instant::now();
     while member.program.is_up() {
         ensure!(
-            began.elapsed() < SHOWS,
+            started.elapsed() < EVIDENCE_TIMEOUT,
             "{} goes on although a sync of its log failed",
             member.name
         );
         std::thread::sleep(Duration::from_millis(5));
     }
     let shim = member.shim.as_ref().context("a server has a shim")?;
-    ensure!(shim.given() > given, "no sync failed at {}", member.name);
-    shim.set("");
-    let output = member.ended().context("it has ended")?;
     ensure!(
-        output.code == Some(DISK_FAILED),
+        shim.injected_count() > injected,
+        "no sync failed at {}",
+        member.name
+    );
+    shim.set("");
+    let output = member.exit_output().context("it has ended")?;
+    ensure!(
+        output.code == Some(EXIT_DISK_FAILED),
         "{} ended with {:?} after a sync of its log failed: {}",
         member.name,
         output.code,

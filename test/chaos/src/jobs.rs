@@ -12,26 +12,26 @@ use prism_client::RawRequest;
 use prism_e2e::chaos::Random;
 use serde_json::{Value, json};
 
-use crate::counts::{Counts, Ended};
-use crate::desk::{Access, Desk};
+use crate::cluster_client::{Access, ClusterClient};
+use crate::counts::{CallOutcome, Counts};
 
-/// How long a try to submit may take.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// The longest pause between two jobs, ms.
-const PAUSE_MS: u64 = 3_000;
-/// Most jobs of a run.
-const MOST: usize = 2_000;
-/// How long all jobs may take to end when all is well again.
-const ALL_OVER: Duration = Duration::from_secs(240);
+/// Timeout for one submission attempt.
+const SUBMIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum pause between two jobs, in milliseconds.
+const PAUSE_MAX_MS: u64 = 3_000;
+/// Maximum number of jobs per run.
+const JOBS_MAX: usize = 2_000;
+/// Timeout for all jobs to finish once the faults have stopped.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// A job that was asked for.
+/// A job that the client has tried to submit.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// Its name, and the key under which it is asked for.
+    /// The job's name, also used as its idempotency key.
     pub name: String,
     tasks: u64,
     id: Option<String>,
-    /// Tries without an answer.
+    /// Number of attempts with an unknown outcome.
     unanswered: u64,
 }
 
@@ -44,22 +44,22 @@ impl Job {
         })
     }
 
-    /// Asks for it once.
-    fn submit(&mut self, desk: &Desk, server: usize, counts: &Mutex<Counts>) -> Result<()> {
-        let ask = RawRequest::new(Op::JobSubmit)
+    /// Makes one submission attempt.
+    fn submit(&mut self, api: &ClusterClient, server: usize, counts: &Mutex<Counts>) -> Result<()> {
+        let request = RawRequest::new(Op::JobSubmit)
             .key(&*self.name)
             .json(&self.body());
-        let answered = desk.ask(server, ask);
-        let ended = match &answered {
-            Ok(_) => Ended::Known,
-            Err(e) if e.outcome() == prism_types::Outcome::NotApplied => Ended::Undone,
-            Err(_) => Ended::Unknown,
+        let response = api.request(server, request);
+        let outcome = match &response {
+            Ok(_) => CallOutcome::Known,
+            Err(e) if e.outcome() == prism_types::Outcome::NotApplied => CallOutcome::NotApplied,
+            Err(_) => CallOutcome::Unknown,
         };
         let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
-        let said = answered.as_ref().err().map(ToString::to_string);
-        counts.call("submit", ended, said);
+        let error = response.as_ref().err().map(ToString::to_string);
+        counts.record_call("submit", outcome, error);
         drop(counts);
-        if let Ok(view) = answered {
+        if let Ok(view) = response {
             let id = view["id"].as_str().context("a job has an id")?.to_owned();
             let known = self.id.get_or_insert_with(|| id.clone());
             ensure!(
@@ -68,39 +68,39 @@ impl Job {
                 self.name
             );
         } else {
-            self.unanswered += u64::from(ended == Ended::Unknown);
+            self.unanswered += u64::from(outcome == CallOutcome::Unknown);
         }
         Ok(())
     }
 }
 
-/// What the jobs came to.
+/// Totals over all checked jobs.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Recorded {
-    /// Jobs.
+pub struct JobTotals {
+    /// Number of jobs.
     pub jobs: u64,
-    /// Results.
+    /// Number of task results.
     pub tasks: u64,
-    /// Tries to submit that had no answer, and were made again.
+    /// Number of submissions retried after an unknown outcome.
     pub repeated: u64,
-    /// Attempts beyond the first of a task.
+    /// Number of task attempts beyond each task's first.
     pub attempts: u64,
 }
 
-/// Submits jobs until it is told to stop; what it has asked for.
+/// Submits jobs until `stop` is set, and returns them.
 ///
 /// # Errors
-/// When one key became two jobs.
+/// Fails if one idempotency key produces two jobs.
 pub fn client(
     access: &Access,
     counts: &Mutex<Counts>,
     mut random: Random,
     stop: &AtomicBool,
 ) -> Result<Vec<Job>> {
-    let desk = Desk::patient(access, PATIENCE)?;
+    let api = ClusterClient::with_timeout(access, SUBMIT_TIMEOUT)?;
     let mut jobs: Vec<Job> = Vec::new();
     while !stop.load(Ordering::Relaxed) {
-        if jobs.last().is_none_or(|job| job.id.is_some()) && jobs.len() < MOST {
+        if jobs.last().is_none_or(|job| job.id.is_some()) && jobs.len() < JOBS_MAX {
             jobs.push(Job {
                 name: format!("j{}-{:x}", jobs.len(), random.seed() & 0xffff),
                 tasks: 5 + random.below(20),
@@ -108,72 +108,72 @@ pub fn client(
                 unanswered: 0,
             });
         }
-        let server = random.below(desk.servers() as u64) as usize;
+        let server = random.below(api.servers() as u64) as usize;
         if let Some(job) = jobs.last_mut().filter(|job| job.id.is_none()) {
-            job.submit(&desk, server, counts)?;
-            // Once more now and then, although it was acknowledged: it is the same job.
+            job.submit(&api, server, counts)?;
+            // Sometimes resubmit an acknowledged job, to check that the same job is returned.
             if job.id.is_some() && random.below(4) == 0 {
-                let other = random.below(desk.servers() as u64) as usize;
-                job.submit(&desk, other, counts)?;
+                let other = random.below(api.servers() as u64) as usize;
+                job.submit(&api, other, counts)?;
             }
         }
-        std::thread::sleep(random.moment(PAUSE_MS));
+        std::thread::sleep(random.duration_below(PAUSE_MAX_MS));
     }
     Ok(jobs)
 }
 
-/// Asks for what was never acknowledged, waits for the end of all jobs, and looks at all of their results.
+/// Resubmits unacknowledged jobs, waits for all jobs to finish and checks their results.
 ///
 /// # Errors
-/// What is not there once.
-pub fn check(access: &Access, counts: &Mutex<Counts>, jobs: &mut [Job]) -> Result<Recorded> {
-    let desk = Desk::patient(access, Duration::from_secs(20))?;
-    let mut recorded = Recorded::default();
+/// Fails if a job does not complete, or a job or result does not exist exactly once.
+pub fn check(access: &Access, counts: &Mutex<Counts>, jobs: &mut [Job]) -> Result<JobTotals> {
+    let api = ClusterClient::with_timeout(access, Duration::from_secs(20))?;
+    let mut totals = JobTotals::default();
     for (at, job) in jobs.iter_mut().enumerate() {
         if job.id.is_none() {
-            job.submit(&desk, at % desk.servers(), counts)?;
+            job.submit(&api, at % api.servers(), counts)?;
         }
         ensure!(job.id.is_some(), "job {} is not taken in the end", job.name);
-        recorded.repeated += job.unanswered;
+        totals.repeated += job.unanswered;
     }
-    let began = Instant::now();
+    let started = Instant::now();
     for (at, job) in jobs.iter().enumerate() {
-        let server = at % desk.servers();
+        let server = at % api.servers();
         let view = loop {
-            let view = desk.ask(server, RawRequest::new(Op::JobGet).at(id(job)))?;
+            let view = api.request(server, RawRequest::new(Op::JobGet).at(id(job)))?;
             if !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING")) {
                 break view;
             }
             ensure!(
-                began.elapsed() < ALL_OVER,
+                started.elapsed() < FINISH_TIMEOUT,
                 "job {} is not over after {} s: {view}",
                 job.name,
-                ALL_OVER.as_secs()
+                FINISH_TIMEOUT.as_secs()
             );
             std::thread::sleep(Duration::from_millis(100));
         };
         ensure!(view["status"] == "COMPLETED", "job {}: {view}", job.name);
-        recorded.attempts += results(&desk, server, job)?;
-        recorded.jobs += 1;
-        recorded.tasks += job.tasks;
+        totals.attempts += check_results(&api, server, job)?;
+        totals.jobs += 1;
+        totals.tasks += job.tasks;
     }
-    once(&desk, jobs)?;
-    Ok(recorded)
+    check_unique(&api, jobs)?;
+    Ok(totals)
 }
 
 fn id(job: &Job) -> &str {
     job.id.as_deref().unwrap_or_default()
 }
 
-/// Every task has one result, and it is its own. Attempts beyond the first of each.
-fn results(desk: &Desk, server: usize, job: &Job) -> Result<u64> {
-    let lines = desk.lines(server, id(job))?;
+/// Checks that each task has exactly one result, its own. Returns the number of extra attempts.
+fn check_results(api: &ClusterClient, server: usize, job: &Job) -> Result<u64> {
+    let lines = api.results(server, id(job))?;
     let mut indices = Vec::new();
     let mut attempts = 0;
     for task in &lines {
         ensure!(task["status"] == "COMPLETED", "job {}: {task}", job.name);
-        let own = task["result"]["index"] == task["index"] && task["result"]["job"] == *job.name;
-        ensure!(own, "job {}: the result of another: {task}", job.name);
+        let is_own = task["result"]["index"] == task["index"] && task["result"]["job"] == *job.name;
+        ensure!(is_own, "job {}: the result of another: {task}", job.name);
         indices.extend(task["index"].as_u64());
         attempts += task["attempt"].as_u64().unwrap_or(1).saturating_sub(1);
     }
@@ -187,15 +187,15 @@ fn results(desk: &Desk, server: usize, job: &Job) -> Result<u64> {
     Ok(attempts)
 }
 
-/// No job is there twice.
-fn once(desk: &Desk, jobs: &[Job]) -> Result<()> {
+/// Checks that each job exists exactly once, and that there are no others.
+fn check_unique(api: &ClusterClient, jobs: &[Job]) -> Result<()> {
     let mut names: BTreeMap<String, u32> = BTreeMap::new();
     let mut cursor: Option<String> = None;
     loop {
-        let ask = RawRequest::new(Op::JobList)
+        let request = RawRequest::new(Op::JobList)
             .query("limit", 1_000)
             .maybe("cursor", cursor.take());
-        let page = desk.ask(0, ask)?;
+        let page = api.request(0, request)?;
         for job in page["items"].as_array().into_iter().flatten() {
             let name = job["name"].as_str().unwrap_or_default();
             *names.entry(name.to_owned()).or_default() += 1;

@@ -5,15 +5,16 @@
 
 #![forbid(unsafe_code)]
 
+mod cluster_client;
 mod counts;
 pub mod database;
 mod delay;
-mod desk;
 mod etcd;
 mod fault;
 mod jobs;
 pub mod ledger;
 pub mod linear;
+mod links;
 mod load;
 mod member;
 mod operator;
@@ -23,7 +24,6 @@ mod run;
 mod sandbox;
 mod site;
 mod stateful;
-mod ways;
 
 pub use run::run;
-pub use site::Keeper;
+pub use site::StoreBackend;

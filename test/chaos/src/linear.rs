@@ -9,81 +9,81 @@ use std::collections::HashSet;
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// What one object does.
+/// The sequential specification of an object.
 pub trait Model {
-    /// What it holds.
+    /// The object's state.
     type State: Clone + Eq + Hash + Debug;
-    /// A call with its answer.
+    /// A request together with its response.
     type Call: Debug;
 
-    /// What it holds at first.
+    /// Returns the initial state.
     fn start(&self) -> Self::State;
 
-    /// What it holds after a call, if it can have given that answer.
+    /// Returns the state after `call`, or `None` if its response is impossible in `state`.
     fn step(&self, state: &Self::State, call: &Self::Call) -> Option<Self::State>;
 }
 
-/// A call between two moments, in nanoseconds of one clock that never goes back.
+/// A call with its start and end times, in nanoseconds of one monotonic clock.
 #[derive(Clone, Debug)]
 pub struct Span<C> {
-    /// What was asked for, and answered.
+    /// The request and its response.
     pub call: C,
-    /// When it began.
+    /// Invocation time.
     pub from: u64,
-    /// When its answer was there; `None` when it is not known whether it counted.
+    /// Response time, or `None` if the outcome is unknown.
     pub to: Option<u64>,
 }
 
-/// What a search found.
+/// The result of the search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is such an order.
+    /// A valid order exists.
     Linearizable,
-    /// There is none. At most so many calls can be put in order, and then this one, by its place in the history, has no place.
-    Not {
-        /// Calls of the longest order.
+    /// No valid order exists.
+    NotLinearizable {
+        /// Number of calls in the longest valid prefix.
         placed: usize,
-        /// The first that ended and found no place then.
+        /// History index of the first completed call that could not extend that prefix.
         stuck: usize,
     },
-    /// The search was given up after so many steps.
+    /// The search reached its step limit.
     Undecided,
 }
 
-/// A begin or an end in the list.
+/// An invocation or a response in the event list.
 #[derive(Clone, Copy)]
 struct Entry {
     call: usize,
-    /// The place of its end; `None` when this is one.
+    /// For an invocation, the index of its response. `None` for a response.
     end: Option<usize>,
     before: usize,
     after: usize,
 }
 
-/// The head of the list, and what stands behind its last.
+/// Index of the list's sentinel head. [`NONE`] marks the end.
 const HEAD: usize = 0;
 const NONE: usize = usize::MAX;
 
-/// Begins and ends in order of time; calls can be lifted out and put back.
-struct List(Vec<Entry>);
+/// A doubly linked list of invocations and responses in time order. Calls can be removed and reinserted.
+struct EventList(Vec<Entry>);
 
-impl List {
+impl EventList {
     fn new<C>(history: &[Span<C>]) -> Self {
-        let mut moments: Vec<(u64, bool, usize)> = Vec::with_capacity(history.len() * 2);
+        let mut events: Vec<(u64, bool, usize)> = Vec::with_capacity(history.len() * 2);
         for (at, span) in history.iter().enumerate() {
-            moments.push((span.from, false, at));
-            // A begin at the very moment of an end is before it: that forbids less.
-            moments.push((span.to.unwrap_or(u64::MAX), true, at));
+            events.push((span.from, false, at));
+            // On a tie, invocations sort before responses, which permits more orders.
+            events.push((span.to.unwrap_or(u64::MAX), true, at));
         }
-        moments.sort_unstable();
+        events.sort_unstable();
         let mut entries = vec![Entry {
             call: NONE,
             end: None,
             before: NONE,
             after: NONE,
         }];
-        let mut begins = vec![NONE; history.len()];
-        for (_, is_end, call) in moments {
+        let mut invocations = vec![NONE; history.len()];
+        for (_, is_end, call) in events {
             let at = entries.len();
             entries[at - 1].after = at;
             entries.push(Entry {
@@ -93,9 +93,9 @@ impl List {
                 after: NONE,
             });
             if is_end {
-                entries[begins[call]].end = Some(at);
+                entries[invocations[call]].end = Some(at);
             } else {
-                begins[call] = at;
+                invocations[call] = at;
             }
         }
         Self(entries)
@@ -105,7 +105,7 @@ impl List {
         self.0[HEAD].after
     }
 
-    fn take(&mut self, at: usize) {
+    fn unlink(&mut self, at: usize) {
         let Entry { before, after, .. } = self.0[at];
         self.0[before].after = after;
         if after != NONE {
@@ -113,7 +113,7 @@ impl List {
         }
     }
 
-    fn put_back(&mut self, at: usize) {
+    fn relink(&mut self, at: usize) {
         let Entry { before, after, .. } = self.0[at];
         self.0[before].after = at;
         if after != NONE {
@@ -121,27 +121,27 @@ impl List {
         }
     }
 
-    /// Lifts a call out, begin and end.
-    fn lift(&mut self, begin: usize) {
-        self.take(begin);
-        if let Some(end) = self.0[begin].end {
-            self.take(end);
+    /// Removes a call's invocation and response from the list.
+    fn lift(&mut self, invocation: usize) {
+        self.unlink(invocation);
+        if let Some(end) = self.0[invocation].end {
+            self.unlink(end);
         }
     }
 
-    fn unlift(&mut self, begin: usize) {
-        if let Some(end) = self.0[begin].end {
-            self.put_back(end);
+    fn unlift(&mut self, invocation: usize) {
+        if let Some(end) = self.0[invocation].end {
+            self.relink(end);
         }
-        self.put_back(begin);
+        self.relink(invocation);
     }
 }
 
-/// A set of calls.
+/// A bit set of call indices.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Bits(Vec<u64>);
+struct CallSet(Vec<u64>);
 
-impl Bits {
+impl CallSet {
     fn set(&mut self, at: usize, on: bool) {
         let bit = 1 << (at % 64);
         match on {
@@ -151,35 +151,35 @@ impl Bits {
     }
 }
 
-/// Searches for an order, with at most so many steps.
+/// Searches for a linearization in at most `steps` steps.
 pub fn check<M: Model>(model: &M, history: &[Span<M::Call>], steps: u64) -> Verdict {
-    let mut list = List::new(history);
-    let mut placed = Bits(vec![0; history.len().div_ceil(64)]);
+    let mut list = EventList::new(history);
+    let mut placed = CallSet(vec![0; history.len().div_ceil(64)]);
     let mut seen = HashSet::new();
-    let mut done: Vec<(usize, M::State)> = Vec::new();
+    let mut stack: Vec<(usize, M::State)> = Vec::new();
     let mut state = model.start();
     let mut at = list.first();
-    // Calls with an end that have no moment yet: when there are none, the rest may never have counted.
-    let mut owed = history.iter().filter(|s| s.to.is_some()).count();
+    // Completed calls that are not linearized yet. At zero, the remaining calls may never have taken effect.
+    let mut pending = history.iter().filter(|s| s.to.is_some()).count();
     let mut longest = (0, NONE);
-    let mut left = steps;
-    while owed > 0 {
-        left -= 1;
-        if left == 0 {
+    let mut steps_left = steps;
+    while pending > 0 {
+        steps_left -= 1;
+        if steps_left == 0 {
             return Verdict::Undecided;
         }
         let Entry {
             call, end, after, ..
         } = list.0[at];
-        let ends = usize::from(history[call].to.is_some());
+        let completed = usize::from(history[call].to.is_some());
         if end.is_some() {
             let next = model.step(&state, &history[call].call);
             placed.set(call, true);
             match next.filter(|next| seen.insert((placed.clone(), next.clone()))) {
                 Some(next) => {
-                    done.push((at, std::mem::replace(&mut state, next)));
+                    stack.push((at, std::mem::replace(&mut state, next)));
                     list.lift(at);
-                    owed -= ends;
+                    pending -= completed;
                     at = list.first();
                 }
                 None => {
@@ -189,22 +189,22 @@ pub fn check<M: Model>(model: &M, history: &[Span<M::Call>], steps: u64) -> Verd
             }
             continue;
         }
-        if done.len() >= longest.0 || longest.1 == NONE {
-            longest = (done.len(), call);
+        if stack.len() >= longest.0 || longest.1 == NONE {
+            longest = (stack.len(), call);
         }
-        // This call is over, so nothing after it may come before it: what was placed last was wrong.
-        let Some((begin, before)) = done.pop() else {
-            return Verdict::Not {
+        // Reached the response of a call that is not linearized. No later call can precede it, so backtrack.
+        let Some((invocation, before)) = stack.pop() else {
+            return Verdict::NotLinearizable {
                 placed: longest.0,
                 stuck: longest.1,
             };
         };
         state = before;
-        let call = list.0[begin].call;
+        let call = list.0[invocation].call;
         placed.set(call, false);
-        owed += usize::from(history[call].to.is_some());
-        list.unlift(begin);
-        at = list.0[begin].after;
+        pending += usize::from(history[call].to.is_some());
+        list.unlift(invocation);
+        at = list.0[invocation].after;
     }
     Verdict::Linearizable
 }

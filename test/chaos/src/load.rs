@@ -11,70 +11,70 @@ use prism_e2e::chaos::Random;
 use prism_types::{Outcome, Reason};
 use serde_json::{Value, json};
 
-use crate::counts::{Counts, Ended};
-use crate::desk::{Access, Desk};
+use crate::cluster_client::{Access, ClusterClient};
+use crate::counts::{CallOutcome, Counts};
 use crate::linear::Span;
-use crate::register::{Answer, Ask, Call};
+use crate::register::{Answer, Call, Operation};
 
-/// Registers that are in use at once.
-const OPEN: usize = 3;
-/// Calls after which a register is left for a new one: the search gets longer with them.
-const CALLS: usize = 240;
-/// The same for calls of which nobody knows what became of them.
-const UNKNOWN: usize = 6;
-/// Most registers; the cluster has room for a thousand namespaces.
-const REGISTERS: usize = 900;
-/// How long a client waits for an answer, all its repetitions included.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// The longest pause between two calls of a client, ms.
-const PAUSE_MS: u64 = 60;
+/// Number of registers in use at a time.
+const ACTIVE_REGISTERS: usize = 3;
+/// A register is retired after this many calls, because the search time grows with them.
+const CALLS_MAX: usize = 240;
+/// A register is also retired after this many calls with an unknown outcome.
+const UNKNOWN_CALLS_MAX: usize = 6;
+/// Maximum number of registers. The cluster allows a thousand namespaces.
+const REGISTERS_MAX: usize = 900;
+/// Timeout for a call, including its retries.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum pause between two calls of a client, in milliseconds.
+const PAUSE_MAX_MS: u64 = 60;
 
-/// What one register was asked for.
+/// The call history of one register.
 #[derive(Debug, Default)]
 pub struct Register {
-    /// Its name.
+    /// The name of the register's namespace.
     pub name: String,
-    /// Calls, in the order of their ends.
+    /// The calls, in order of completion.
     pub calls: Vec<Span<Call>>,
-    begun: usize,
+    calls_started: usize,
     unknown: usize,
 }
 
 #[derive(Debug, Default)]
 struct Registers {
     all: Vec<Register>,
-    open: Vec<usize>,
+    active: Vec<usize>,
 }
 
 impl Registers {
-    fn fresh(&mut self, seed: u64) -> usize {
-        let at = self.all.len();
+    fn add(&mut self, seed: u64) -> usize {
+        let index = self.all.len();
         self.all.push(Register {
-            name: format!("r{at}-{:x}", seed & 0xffff),
+            name: format!("r{index}-{:x}", seed & 0xffff),
             ..Register::default()
         });
-        at
+        index
     }
 }
 
 /// All registers, and the clock of their histories.
 #[derive(Debug)]
 pub struct Histories {
-    began: Instant,
+    started: Instant,
     seed: u64,
     registers: Mutex<Registers>,
 }
 
 impl Histories {
-    /// Of registers of which none was asked for anything yet.
+    /// Creates empty histories.
     pub fn new(seed: u64) -> Self {
         let mut registers = Registers::default();
-        for _ in 0..OPEN {
-            let at = registers.fresh(seed);
-            registers.open.push(at);
+        for _ in 0..ACTIVE_REGISTERS {
+            let index = registers.add(seed);
+            registers.active.push(index);
         }
         Self {
-            began: Instant::now(),
+            started: Instant::now(),
             seed,
             registers: Mutex::new(registers),
         }
@@ -86,138 +86,152 @@ impl Histories {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Nanoseconds since the begin.
+    /// Nanoseconds since the histories were created.
     pub fn now(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
+        u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// What to do next, and to which register.
-    fn draw(&self, random: &mut Random) -> (usize, String, Ask) {
+    /// Picks a random register and operation.
+    fn next_operation(&self, random: &mut Random) -> (usize, String, Operation) {
         let mut registers = self.registers();
-        let slot = random.below(OPEN as u64) as usize;
-        let mut at = registers.open[slot];
-        let of = &registers.all[at];
-        if (of.begun >= CALLS || of.unknown >= UNKNOWN) && registers.all.len() < REGISTERS {
-            at = registers.fresh(self.seed);
-            registers.open[slot] = at;
+        let slot = random.below(ACTIVE_REGISTERS as u64) as usize;
+        let mut index = registers.active[slot];
+        let current = &registers.all[index];
+        if (current.calls_started >= CALLS_MAX || current.unknown >= UNKNOWN_CALLS_MAX)
+            && registers.all.len() < REGISTERS_MAX
+        {
+            index = registers.add(self.seed);
+            registers.active[slot] = index;
         }
-        let register = &mut registers.all[at];
-        register.begun += 1;
+        let register = &mut registers.all[index];
+        register.calls_started += 1;
         // Each value is written once.
-        let v = u32::try_from(register.begun).unwrap_or(u32::MAX);
-        let ask = match random.below(20) {
-            0..6 => Ask::Put(v),
-            6..8 => Ask::Create(v),
-            8..10 => Ask::Set(v),
-            10 => Ask::Remove,
-            _ => Ask::Get,
+        let v = u32::try_from(register.calls_started).unwrap_or(u32::MAX);
+        let op = match random.below(20) {
+            0..6 => Operation::Put(v),
+            6..8 => Operation::Create(v),
+            8..10 => Operation::Set(v),
+            10 => Operation::Remove,
+            _ => Operation::Get,
         };
-        (at, register.name.clone(), ask)
+        (index, register.name.clone(), op)
     }
 
-    fn note(&self, at: usize, span: Span<Call>) {
+    fn record(&self, index: usize, span: Span<Call>) {
         let mut registers = self.registers();
-        let register = &mut registers.all[at];
+        let register = &mut registers.all[index];
         register.unknown += usize::from(span.to.is_none());
         register.calls.push(span);
     }
 
-    /// Reads every register once more, at one server after the other: what was acknowledged is in the end still there.
+    /// Reads each register a final time, rotating through the servers, to check that acknowledged writes survived.
     ///
     /// # Errors
-    /// When one cannot be read although all is well.
+    /// Fails if a register is unreadable although no fault is active.
     pub fn read_all(&self, access: &Access, counts: &Mutex<Counts>) -> Result<()> {
-        let desk = Desk::patient(access, Duration::from_secs(20))?;
+        let api = ClusterClient::with_timeout(access, Duration::from_secs(20))?;
         let names: Vec<String> = self
             .registers()
             .all
             .iter()
             .map(|r| r.name.clone())
             .collect();
-        for (at, name) in names.iter().enumerate() {
-            let ended = self.call(&desk, at % desk.servers(), (at, name, Ask::Get), counts);
-            anyhow::ensure!(ended == Ended::Known, "{name} cannot be read in the end");
+        for (index, name) in names.iter().enumerate() {
+            let outcome = self.call(
+                &api,
+                index % api.servers(),
+                (index, name, Operation::Get),
+                counts,
+            );
+            anyhow::ensure!(
+                outcome == CallOutcome::Known,
+                "{name} cannot be read in the end"
+            );
         }
         Ok(())
     }
 
-    /// One call, written down.
+    /// Performs one call and records it.
     fn call(
         &self,
-        desk: &Desk,
+        api: &ClusterClient,
         server: usize,
-        (at, name, ask): (usize, &str, Ask),
+        (index, name, op): (usize, &str, Operation),
         counts: &Mutex<Counts>,
-    ) -> Ended {
+    ) -> CallOutcome {
         let from = self.now();
-        let answered = desk.ask(server, request(name, ask));
+        let response = api.request(server, request(name, op));
         let to = self.now();
-        let (answer, ended) = known(ask, &answered);
+        let (answer, outcome) = classify(op, &response);
         let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
-        counts.call(ask.kind(), ended, answered.err().map(|e| e.to_string()));
+        counts.record_call(op.kind(), outcome, response.err().map(|e| e.to_string()));
         drop(counts);
         let span = |to| Span {
-            call: Call { ask, answer },
+            call: Call {
+                operation: op,
+                outcome: answer,
+            },
             from,
             to,
         };
-        match ended {
-            Ended::Known => self.note(at, span(Some(to))),
-            // A read that has no answer says nothing.
-            Ended::Unknown if ask != Ask::Get => self.note(at, span(None)),
-            Ended::Unknown | Ended::Undone => {}
+        match outcome {
+            CallOutcome::Known => self.record(index, span(Some(to))),
+            // A read without a response carries no information.
+            CallOutcome::Unknown if op != Operation::Get => self.record(index, span(None)),
+            CallOutcome::Unknown | CallOutcome::NotApplied => {}
         }
-        ended
+        outcome
     }
 
-    /// All that was written down.
+    /// Returns all recorded histories.
     pub fn all(self) -> Vec<Register> {
         let registers = self.registers.into_inner();
         registers.unwrap_or_else(PoisonError::into_inner).all
     }
 }
 
-/// How a client asks for it.
-fn request(name: &str, ask: Ask) -> Request {
+/// Builds the API request for a register operation.
+fn request(name: &str, op: Operation) -> Request {
     let put = |v: u32| {
         let quota = json!({"instances": v});
         Request::new(Op::NamespacePut).at(name).json(&quota)
     };
-    match ask {
-        Ask::Put(v) => put(v),
-        Ask::Create(v) => put(v).query("new", true),
-        Ask::Set(v) => put(v).query("new", false),
-        Ask::Remove => Request::new(Op::NamespaceRemove).at(name),
-        Ask::Get => Request::new(Op::NamespaceGet).at(name),
+    match op {
+        Operation::Put(v) => put(v),
+        Operation::Create(v) => put(v).query("new", true),
+        Operation::Set(v) => put(v).query("new", false),
+        Operation::Remove => Request::new(Op::NamespaceRemove).at(name),
+        Operation::Get => Request::new(Op::NamespaceGet).at(name),
     }
 }
 
-/// What is known of what became of a call.
-fn known(ask: Ask, answered: &Result<Value, ClientError>) -> (Answer, Ended) {
-    let error = match answered {
-        Ok(view) if ask == Ask::Get => {
-            let held = view["quota"]["instances"].as_u64();
-            let held = held.and_then(|v| u32::try_from(v).ok());
-            // Every register holds a number: an answer without one is none of it, and no history has it.
-            return (Answer::Holds(held.unwrap_or(u32::MAX)), Ended::Known);
+/// Classifies a call's response and outcome.
+fn classify(op: Operation, response: &Result<Value, ClientError>) -> (Answer, CallOutcome) {
+    let error = match response {
+        Ok(view) if op == Operation::Get => {
+            let value = view["quota"]["instances"].as_u64();
+            let value = value.and_then(|v| u32::try_from(v).ok());
+            // Every register holds a number. Map a missing one to a value that is never written, so
+            // that the check fails.
+            return (Answer::Value(value.unwrap_or(u32::MAX)), CallOutcome::Known);
         }
-        Ok(_) => return (Answer::Done, Ended::Known),
+        Ok(_) => return (Answer::Done, CallOutcome::Known),
         Err(error) => error,
     };
     match (error.reason(), error.outcome()) {
         (Some(Reason::Conflict | Reason::NotFound), Outcome::NotApplied) => {
-            (Answer::Refused, Ended::Known)
+            (Answer::Rejected, CallOutcome::Known)
         }
-        (_, Outcome::NotApplied) => (Answer::Unknown, Ended::Undone),
-        (_, Outcome::Applied) if ask != Ask::Get => (Answer::Done, Ended::Known),
-        (_, Outcome::Applied | Outcome::Unknown) => (Answer::Unknown, Ended::Unknown),
+        (_, Outcome::NotApplied) => (Answer::Unknown, CallOutcome::NotApplied),
+        (_, Outcome::Applied) if op != Operation::Get => (Answer::Done, CallOutcome::Known),
+        (_, Outcome::Applied | Outcome::Unknown) => (Answer::Unknown, CallOutcome::Unknown),
     }
 }
 
-/// A client: asks until it is told to stop.
+/// Runs random operations until `stop` is set.
 ///
 /// # Errors
-/// When it cannot be one.
+/// Fails if the API client cannot be created.
 pub fn client(
     access: &Access,
     histories: &Histories,
@@ -225,12 +239,12 @@ pub fn client(
     mut random: Random,
     stop: &AtomicBool,
 ) -> Result<()> {
-    let desk = Desk::patient(access, PATIENCE)?;
+    let api = ClusterClient::with_timeout(access, CALL_TIMEOUT)?;
     while !stop.load(Ordering::Relaxed) {
-        let (at, name, ask) = histories.draw(&mut random);
-        let server = random.below(desk.servers() as u64) as usize;
-        histories.call(&desk, server, (at, &name, ask), counts);
-        std::thread::sleep(random.moment(PAUSE_MS));
+        let (index, name, op) = histories.next_operation(&mut random);
+        let server = random.below(api.servers() as u64) as usize;
+        histories.call(&api, server, (index, &name, op), counts);
+        std::thread::sleep(random.duration_below(PAUSE_MAX_MS));
     }
     Ok(())
 }

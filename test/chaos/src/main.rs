@@ -7,16 +7,16 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result, ensure};
-use prism_chaos::{Keeper, run};
-use prism_e2e::chaos::Wanted;
+use prism_chaos::{StoreBackend, run};
+use prism_e2e::chaos::SoakOptions;
 
-/// Set for the process inside of the namespace.
-const INSIDE: &str = "PRISM_CHAOS_INSIDE";
+/// Environment variable set for the process inside the network namespace.
+const IN_NAMESPACE_VAR: &str = "PRISM_CHAOS_INSIDE";
 
 fn main() -> ExitCode {
-    match inside()
-        .and_then(|()| wanted())
-        .and_then(|(wanted, keeper)| run(&wanted, keeper))
+    match enter_namespace()
+        .and_then(|()| parse_args())
+        .and_then(|(options, backend)| run(&options, backend))
     {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -27,30 +27,31 @@ fn main() -> ExitCode {
     }
 }
 
-/// Becomes the same program in a network namespace of its own, unless it is that already.
-fn inside() -> Result<()> {
-    if std::env::var_os(INSIDE).is_some() {
+/// Re-executes this program in a new network namespace, unless it is already in one.
+fn enter_namespace() -> Result<()> {
+    if std::env::var_os(IN_NAMESPACE_VAR).is_some() {
         return Ok(());
     }
-    // What is wrong with the arguments is said before.
-    wanted()?;
+    // Report invalid arguments first.
+    parse_args()?;
     ensure!(
         rustix::process::geteuid().is_root(),
         "it makes network namespaces and small disks, which root may: run it as root"
     );
-    let me = std::env::current_exe().context("where this program is")?;
+    let executable = std::env::current_exe().context("where this program is")?;
     let error = Command::new("unshare")
         .arg("--net")
-        .arg(me)
+        .arg(executable)
         .args(std::env::args_os().skip(1))
-        .env(INSIDE, "1")
+        .env(IN_NAMESPACE_VAR, "1")
         .exec();
     Err(error).context("starting unshare")
 }
 
-/// Ten minutes unless told otherwise, and longer until each kind of fault was given once; and what keeps the state (`--store`).
-fn wanted() -> Result<(Wanted, Keeper)> {
-    let mut keeper = Keeper::Raft;
+/// Parses the run options and `--store`. A run lasts ten minutes by default, and continues until
+/// each kind of fault has been injected.
+fn parse_args() -> Result<(SoakOptions, StoreBackend)> {
+    let mut backend = StoreBackend::Raft;
     let mut rest = Vec::new();
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
@@ -63,8 +64,8 @@ fn wanted() -> Result<(Wanted, Keeper)> {
             }
         };
         let store = store.unwrap_or_default();
-        keeper = Keeper::named(&store)
+        backend = StoreBackend::from_name(&store)
             .with_context(|| format!("--store: expected raft or etcd, found {store:?}"))?;
     }
-    Ok((Wanted::of(rest, 10)?, keeper))
+    Ok((SoakOptions::parse(rest, 10)?, backend))
 }

@@ -6,70 +6,71 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use prism_e2e::chaos::{Shim, Tmpfs};
 use prism_e2e::net::Machine;
-use prism_e2e::{Leftovers, Output, Place, until};
+use prism_e2e::{Leftovers, Output, TestEnv, until};
 use rustix::process::Signal;
 
 use crate::program::Program;
 
 /// Size of a disk, MiB.
-const DISK: u32 = 96;
+const DISK_MIB: u32 = 96;
 /// Size of the disk of a worker that may hold the database, MiB.
-const DATABASE_DISK: u32 = 384;
+const DATABASE_DISK_MIB: u32 = 384;
 
-/// What a member is, and where.
+/// A member's role and network location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// One of the servers.
     Server,
     /// A worker on the bridge.
     Worker,
-    /// A worker behind the router.
-    Far,
+    /// A worker behind the NAT router.
+    NatWorker,
 }
 
 /// A server or a worker.
 #[derive(Debug)]
 pub struct Member {
     // Dropped in this order.
-    /// Its process.
+    /// The `prismd` process.
     pub program: Program,
-    /// Its faults of disk; servers have it.
+    /// Injects disk faults. Only servers have one.
     pub shim: Option<Shim>,
-    /// Its disk.
+    /// The tmpfs that holds the member's data.
     pub disk: Tmpfs,
-    /// Where it lives.
-    pub place: Place,
+    /// The member's test directory and process tracking.
+    pub place: TestEnv,
     leftovers: Leftovers,
-    /// Its network.
+    /// The member's network namespace.
     pub machine: Machine,
-    /// What it is.
+    /// The member's role and location.
     pub kind: Kind,
-    /// Its name.
+    /// The node name.
     pub name: String,
-    /// Where its packets seem to come from; the first is where it is reached.
+    /// The source addresses that other members see. The first is also where the member is reached.
     pub addresses: Vec<String>,
-    /// What it is told at each start of what keeps the cluster's state.
-    pub store: Vec<String>,
+    /// Flags that select the state store, passed on every start.
+    pub store_args: Vec<String>,
 }
 
 impl Member {
-    /// One that does not run yet.
+    /// Creates a member without starting it.
     ///
     /// # Errors
-    /// When it cannot have its disk.
+    /// Fails if its disk cannot be created.
     pub fn new(kind: Kind, name: String, addresses: Vec<String>, machine: Machine) -> Result<Self> {
-        let place = Place::new();
+        let place = TestEnv::new();
         let shim = match kind {
             Kind::Server => Some(Shim::new()?),
-            Kind::Worker | Kind::Far => None,
+            Kind::Worker | Kind::NatWorker => None,
         };
         Ok(Self {
             program: Program::new(name.clone()),
             shim,
-            // Not beneath the place: whoever has a copy of the mounts would be taken for a process of it.
+            // Mount outside the test directory, or any process with a copy of the mounts would
+            // count as one of its processes.
             disk: Tmpfs::new(match kind {
-                Kind::Worker => DATABASE_DISK,
-                Kind::Server | Kind::Far => DISK,
+                Kind::Worker => DATABASE_DISK_MIB,
+                Kind::Server | Kind::NatWorker => DISK_MIB,
             })?,
             place,
             leftovers: Leftovers::default(),
@@ -77,43 +78,46 @@ impl Member {
             kind,
             name,
             addresses,
-            store: Vec::new(),
+            store_args: Vec::new(),
         })
     }
 
-    /// Where it keeps its data.
+    /// The member's data directory.
     pub fn data(&self) -> PathBuf {
         self.disk.path().join("d")
     }
 
-    /// Where its API is.
+    /// The member's API URL.
     pub fn url(&self) -> String {
         format!("https://{}:8008", self.addresses[0])
     }
 
-    /// Starts it, with these arguments more at the first time.
+    /// Starts the daemon. `extra_args` holds the flags needed only on the first start.
     ///
     /// # Errors
-    /// When it runs already.
-    pub fn start(&mut self, first: &[&str]) -> Result<()> {
+    /// Fails if it is already running.
+    pub fn start(&mut self, extra_args: &[&str]) -> Result<()> {
         let mut command = self.machine.prism(&self.place, "prismd");
         command
             .arg(format!("--name={}", self.name))
             .arg(format!("--data-dir={}", self.data().display()))
-            .args(&self.store)
-            .args(first);
+            .args(&self.store_args)
+            .args(extra_args);
         match self.kind {
             Kind::Server => {
-                let at = &self.addresses[0];
-                command.args([format!("--api={at}:8008"), format!("--serf={at}:4200")]);
+                let address = &self.addresses[0];
+                command.args([
+                    format!("--api={address}:8008"),
+                    format!("--serf={address}:4200"),
+                ]);
             }
-            Kind::Worker | Kind::Far => {
+            Kind::Worker | Kind::NatWorker => {
                 command.arg("--role=worker");
             }
         }
-        // Whoever has joined finds the others by itself, and the one that founds joins nobody.
-        let founds = self.name == "s1";
-        command.args(match founds {
+        // The founding server joins nobody. After joining, a member discovers the others by itself.
+        let is_founder = self.name == "s1";
+        command.args(match is_founder {
             true => ["--bootstrap"].as_slice(),
             false => &["--join=10.73.0.1:4200,10.73.0.2:4200,10.73.0.3:4200"],
         });
@@ -133,22 +137,22 @@ impl Member {
         Ok(())
     }
 
-    /// What it said at its end, when it has ended by itself.
-    pub fn ended(&mut self) -> Option<Output> {
+    /// Returns the daemon's output if it has exited.
+    pub fn exit_output(&mut self) -> Option<Output> {
         if self.program.is_up() {
             return None;
         }
-        self.program.end()
+        self.program.wait()
     }
 
-    /// Stops it in order; it has to end well.
+    /// Stops the daemon gracefully.
     ///
     /// # Errors
-    /// When it does not, or does not run.
+    /// Fails if it was not running or exits with a non-zero status.
     pub fn stop(&mut self) -> Result<()> {
-        self.leftovers.note(&self.place);
+        self.leftovers.record(&self.place);
         self.program.signal(Signal::TERM);
-        let output = self.program.end().context("it runs")?;
+        let output = self.program.wait().context("it runs")?;
         ensure!(
             output.code == Some(0),
             "{} ended with {:?}: {}",
@@ -159,21 +163,21 @@ impl Member {
         Ok(())
     }
 
-    /// No process, mount or control group of it is left, and it never panicked.
+    /// Checks that the member never panicked and left no process, mount or cgroup behind.
     ///
     /// # Errors
-    /// What it printed with a panic, or a mount that stays.
+    /// Fails if the log contains a panic or the disk is still mounted.
     ///
     /// # Panics
-    /// When something of it stays.
+    /// Panics on any other leftover.
     pub fn assert_nothing_left(self) -> Result<()> {
-        let printed = self.printed();
-        let panicked = printed.find("panicked at");
-        let around = panicked.map(|at| {
-            let (from, to) = (at.saturating_sub(200), printed.len().min(at + 1_000));
-            String::from_utf8_lossy(&printed.as_bytes()[from..to]).into_owned()
+        let logs = self.logs();
+        let panicked = logs.find("panicked at");
+        let excerpt = panicked.map(|address| {
+            let (from, to) = (address.saturating_sub(200), logs.len().min(address + 1_000));
+            String::from_utf8_lossy(&logs.as_bytes()[from..to]).into_owned()
         });
-        ensure!(around.is_none(), "{} panicked: {around:?}", self.name);
+        ensure!(excerpt.is_none(), "{} panicked: {excerpt:?}", self.name);
         // Its supervisor ends by itself when it has nothing to do, and needs its directory for that.
         until("its supervisor to end", || {
             self.place.processes().is_empty().then_some(())
@@ -182,13 +186,18 @@ impl Member {
         drop(self.disk);
         self.leftovers.assert_none(&self.place);
         let mounts = fs::read_to_string("/proc/self/mounts")?;
-        let still = mounts.contains(&*disk.to_string_lossy());
-        ensure!(!still, "{} left a mount on {}", self.name, disk.display());
+        let is_mounted = mounts.contains(&*disk.to_string_lossy());
+        ensure!(
+            !is_mounted,
+            "{} left a mount on {}",
+            self.name,
+            disk.display()
+        );
         Ok(())
     }
 
-    /// All that it has printed, at all of its starts.
-    pub fn printed(&self) -> String {
+    /// The daemon's standard error from all its starts.
+    pub fn logs(&self) -> String {
         let directory = self.place.path().join("logs");
         let mut files: Vec<PathBuf> = fs::read_dir(directory)
             .into_iter()

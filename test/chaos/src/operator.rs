@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 use serde_json::Value;
 
-use crate::desk::Access;
+use crate::cluster_client::Access;
 
 /// The longest wait for a recovery. A crashed service's restart backoff alone can take a minute.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(240);
@@ -28,7 +28,7 @@ pub fn eventually<T>(goal: &str, mut attempt: impl FnMut() -> Result<T>) -> Resu
 /// An administrator's command line, which uses the servers in turn.
 #[derive(Debug)]
 pub struct Operator {
-    pub place: Place,
+    pub place: TestEnv,
     access: Access,
     commands: AtomicUsize,
 }
@@ -36,7 +36,7 @@ pub struct Operator {
 impl Operator {
     pub fn new(access: &Access) -> Self {
         Self {
-            place: Place::new(),
+            place: TestEnv::new(),
             access: access.clone(),
             commands: AtomicUsize::new(0),
         }
@@ -53,7 +53,7 @@ impl Operator {
             .env("PRISM_TOKEN", &self.access.token);
         let mut running = self.place.launch(command);
         let started = Instant::now();
-        while !running.is_over() {
+        while !running.has_exited() {
             ensure!(
                 started.elapsed() < COMMAND_LIMIT,
                 "prismctl {args:?} timed out: {}",

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use prism_e2e::{Place, Process, Running, kill};
+use prism_e2e::{Process, Running, TestEnv, kill};
 use rustix::process::Signal;
 
-/// How long a process may take to end.
-const WAIT: Duration = Duration::from_secs(60);
+/// How long to wait for a process to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A program under the name of its member.
+/// The process of one cluster member, labelled with the member's name.
 #[derive(Debug)]
 pub struct Program {
     running: Option<Running>,
@@ -17,7 +17,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// One that does not run yet.
+    /// Creates the handle without starting a process.
     pub fn new(name: String) -> Self {
         Self {
             running: None,
@@ -25,69 +25,69 @@ impl Program {
         }
     }
 
-    /// Starts it.
+    /// Starts the process.
     ///
     /// # Errors
-    /// When it runs already.
-    pub fn start(&mut self, place: &Place, command: std::process::Command) -> Result<()> {
+    /// Fails if it is already running.
+    pub fn start(&mut self, place: &TestEnv, command: std::process::Command) -> Result<()> {
         ensure!(!self.is_up(), "{} runs already", self.name);
         self.running = Some(place.launch(command));
         Ok(())
     }
 
-    /// Its process.
+    /// The process ID, if started.
     pub fn pid(&self) -> Option<u32> {
         self.running.as_ref().map(Running::pid)
     }
 
-    /// Whether it runs.
+    /// Whether the process is running.
     pub fn is_up(&mut self) -> bool {
-        self.running.as_mut().is_some_and(|r| !r.is_over())
+        self.running.as_mut().is_some_and(|r| !r.has_exited())
     }
 
-    /// Complains when it has ended by itself.
+    /// Checks that the process has not exited unexpectedly.
     ///
     /// # Errors
-    /// Then, with what it said.
-    pub fn assert_runs(&mut self) -> Result<()> {
+    /// The error includes the tail of its stderr.
+    pub fn ensure_running(&mut self) -> Result<()> {
         if self.running.is_none() || self.is_up() {
             return Ok(());
         }
-        let said = self.printed();
-        let tail = said.get(said.len().saturating_sub(2_000)..);
+        let stderr = self.stderr();
+        let tail = stderr.get(stderr.len().saturating_sub(2_000)..);
         bail!(
             "{} has ended by itself:\n{}",
             self.name,
-            tail.unwrap_or(&said)
+            tail.unwrap_or(&stderr)
         )
     }
 
-    /// Sends it a signal, if it runs.
+    /// Sends a signal to the process, if it is running.
     pub fn signal(&self, signal: Signal) {
         if let Some(running) = &self.running {
             running.signal(signal);
         }
     }
 
-    /// `kill -9`, of the process alone; whether it ran.
+    /// Sends SIGKILL to the process but not its children. Returns whether it was running.
     pub fn kill(&mut self) -> bool {
         let Some(running) = self.running.take() else {
             return false;
         };
-        let there = Process::of(running.pid()).is_some();
+        let was_running = Process::from_pid(running.pid()).is_some();
         kill(running.pid());
-        running.wait(WAIT);
-        there
+        running.wait(EXIT_TIMEOUT);
+        was_running
     }
 
-    /// Takes its end: what it said until then. `None` when it was not started.
-    pub fn end(&mut self) -> Option<prism_e2e::Output> {
-        Some(self.running.take()?.wait(WAIT))
+    /// Waits for the process to exit and returns its output, or `None` if it was not started.
+    pub fn wait(&mut self) -> Option<prism_e2e::Output> {
+        Some(self.running.take()?.wait(EXIT_TIMEOUT))
     }
 
-    /// What it has printed on standard error since its last start.
-    pub fn printed(&self) -> String {
-        let said = self.running.as_ref().map(Running::stderr);
-        said.unwrap_or_default()
+    /// Standard error output since the last start.
+    pub fn stderr(&self) -> String {
+        let stderr = self.running.as_ref().map(Running::stderr);
+        stderr.unwrap_or_default()
     }
 }

@@ -5,45 +5,45 @@ use std::fmt;
 
 use crate::linear::Model;
 
-/// What a client asks for.
+/// An operation on the register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Ask {
-    /// It is to hold this, whether it was there or not.
+pub enum Operation {
+    /// Stores the value, creating the register if necessary.
     Put(u32),
-    /// It is to be made, and to hold this; refused when it is there.
+    /// Creates the register with the value. Rejected if it exists.
     Create(u32),
-    /// It is to hold this; refused when it is not there.
+    /// Updates the value. Rejected if the register does not exist.
     Set(u32),
-    /// It is to go; refused when it is not there.
+    /// Deletes the register. Rejected if it does not exist.
     Remove,
-    /// What it holds; refused when it is not there.
+    /// Reads the value. Rejected if the register does not exist.
     Get,
 }
 
-/// What is known of the answer.
+/// The outcome of an operation, as observed by the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It was done.
+    /// The write succeeded.
     Done,
-    /// It holds this.
-    Holds(u32),
-    /// It was refused, because it is there, or because it is not.
-    Refused,
-    /// Nobody knows.
+    /// The read returned this value.
+    Value(u32),
+    /// The operation was rejected because the register already exists or is missing.
+    Rejected,
+    /// The operation may or may not have been applied.
     Unknown,
 }
 
-/// A call: what was asked for, and answered.
+/// An operation and its outcome.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Call {
-    /// What was asked for.
-    pub ask: Ask,
-    /// What is known of the answer.
-    pub answer: Answer,
+    /// The requested operation.
+    pub operation: Operation,
+    /// The outcome that the client observed.
+    pub outcome: Answer,
 }
 
-impl Ask {
-    /// Its kind, for counting.
+impl Operation {
+    /// The operation's name in statistics.
     pub const fn kind(self) -> &'static str {
         match self {
             Self::Put(_) => "put",
@@ -57,11 +57,11 @@ impl Ask {
 
 impl fmt::Debug for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} -> {:?}", self.ask, self.answer)
+        write!(f, "{:?} -> {:?}", self.operation, self.outcome)
     }
 }
 
-/// The register.
+/// Sequential model of the register, for the linearizability checker.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Register;
 
@@ -74,18 +74,20 @@ impl Model for Register {
     }
 
     fn step(&self, state: &Option<u32>, call: &Call) -> Option<Option<u32>> {
-        // What it does by itself, and whether that is a refusal.
-        let (next, refused) = match (call.ask, *state) {
-            (Ask::Put(v), _) | (Ask::Create(v), None) | (Ask::Set(v), Some(_)) => (Some(v), false),
-            (Ask::Create(_), Some(_)) => (*state, true),
-            (Ask::Remove, Some(_)) => (None, false),
-            (Ask::Set(_) | Ask::Remove | Ask::Get, None) => (None, true),
-            (Ask::Get, Some(_)) => (*state, false),
+        // The model's next state, and whether the model rejects the operation.
+        let (next, rejected) = match (call.operation, *state) {
+            (Operation::Put(v), _)
+            | (Operation::Create(v), None)
+            | (Operation::Set(v), Some(_)) => (Some(v), false),
+            (Operation::Create(_), Some(_)) => (*state, true),
+            (Operation::Remove, Some(_)) => (None, false),
+            (Operation::Set(_) | Operation::Remove | Operation::Get, None) => (None, true),
+            (Operation::Get, Some(_)) => (*state, false),
         };
-        let possible = match call.answer {
-            Answer::Done => !refused,
-            Answer::Holds(v) => call.ask == Ask::Get && *state == Some(v),
-            Answer::Refused => refused,
+        let possible = match call.outcome {
+            Answer::Done => !rejected,
+            Answer::Value(v) => call.operation == Operation::Get && *state == Some(v),
+            Answer::Rejected => rejected,
             Answer::Unknown => true,
         };
         possible.then_some(next)

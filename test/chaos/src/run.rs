@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
-use prism_e2e::chaos::{Random, Wanted};
+use prism_e2e::chaos::{Random, SoakOptions};
 
 use crate::counts::Counts;
 use crate::database::service;
@@ -14,67 +14,67 @@ use crate::fault::Fault;
 use crate::jobs::{self, Job};
 use crate::linear::{Span, Verdict, check};
 use crate::load::{self, Histories, Register};
-use crate::register::{Answer, Ask, Call};
-use crate::site::{Keeper, Site};
+use crate::register::{Answer, Call, Operation};
+use crate::site::{StoreBackend, TestCluster};
 use crate::stateful::{self, StatefulLoad};
 
-/// Clients of the registers.
+/// Number of concurrent register clients.
 const CLIENTS: usize = 4;
-/// Steps of the search for each register.
-const STEPS: u64 = 3_000_000;
-/// Calls that are shown around one that has no place.
-const AROUND: usize = 12;
+/// Step limit of the linearizability search, per register.
+const SEARCH_STEPS_MAX: u64 = 3_000_000;
+/// Number of calls printed on each side of a call that cannot be linearized.
+const CONTEXT_CALLS: usize = 12;
 
-fn held(counts: &Mutex<Counts>) -> MutexGuard<'_, Counts> {
+fn lock(counts: &Mutex<Counts>) -> MutexGuard<'_, Counts> {
     counts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Runs it; whether all was well.
+/// Runs the chaos test and returns whether it passed.
 ///
 /// # Errors
-/// When the cluster cannot be made here.
-pub fn run(wanted: &Wanted, keeper: Keeper) -> Result<bool> {
+/// Fails if the cluster cannot be created on this machine.
+pub fn run(options: &SoakOptions, store: StoreBackend) -> Result<bool> {
     service::programs()?;
-    let mut random = wanted.random("chaos");
+    let mut random = options.random("chaos");
     let seed = random.seed();
-    let minutes = wanted.minutes;
-    println!("chaos: {minutes} minutes on {}, seed {seed}", keeper.name());
-    let began = Instant::now();
-    let counts = Mutex::new(Counts::new(seed, Fault::of(keeper, minutes)));
-    let mut site = Site::new(keeper).context("the cluster does not come about")?;
-    println!("{:>4} s  all are there", began.elapsed().as_secs());
-    let done = catch_unwind(AssertUnwindSafe(|| {
-        everything(wanted, &mut site, &mut random, &counts)
+    let minutes = options.minutes;
+    println!("chaos: {minutes} minutes on {}, seed {seed}", store.name());
+    let started = Instant::now();
+    let counts = Mutex::new(Counts::new(seed, Fault::required_for(store, minutes)));
+    let mut site = TestCluster::new(store).context("the cluster does not come about")?;
+    println!("{:>4} s  all are there", started.elapsed().as_secs());
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        run_scenario(options, &mut site, &mut random, &counts)
     }));
-    let done = done.unwrap_or_else(|_| Err(anyhow!("see the panic above")));
+    let result = result.unwrap_or_else(|_| Err(anyhow!("see the panic above")));
     let mut logs = site.logs();
-    if done.is_err() {
+    if result.is_err() {
         logs.extend(stateful::diagnostics(&site));
     }
-    let ended = match &done {
-        Ok(()) => catch_unwind(AssertUnwindSafe(|| site.end()))
+    let shutdown = match &result {
+        Ok(()) => catch_unwind(AssertUnwindSafe(|| site.shutdown()))
             .unwrap_or_else(|_| Err(anyhow!("see the panic above"))),
         Err(_) => Ok(()),
     };
     let mut counts = counts.into_inner().unwrap_or_else(PoisonError::into_inner);
-    for e in [done.err(), ended.err()].into_iter().flatten() {
-        counts.wrong(format!("{e:#}"));
+    for e in [result.err(), shutdown.err()].into_iter().flatten() {
+        counts.violation(format!("{e:#}"));
     }
-    counts.took(began.elapsed());
+    counts.duration(started.elapsed());
     println!("{}", counts.json());
-    let Some(complaint) = counts.complaint() else {
+    let Some(failure) = counts.failure_reason() else {
         return Ok(true);
     };
-    let kept = keep(seed, &logs)?;
+    let log_dir = save_logs(seed, &logs)?;
     println!(
-        "chaos: FAILED: {complaint}\nlogs: {kept}\nagain: cargo xtask chaos --store {} --minutes {minutes} --seed {seed}",
-        keeper.name()
+        "chaos: FAILED: {failure}\nlogs: {log_dir}\nagain: cargo xtask chaos --store {} --minutes {minutes} --seed {seed}",
+        store.name()
     );
     Ok(false)
 }
 
-/// Writes the logs of a failed run to where they stay.
-fn keep(seed: u64, logs: &[(String, String)]) -> Result<String> {
+/// Saves the logs of a failed run and returns their directory.
+fn save_logs(seed: u64, logs: &[(String, String)]) -> Result<String> {
     let directory = std::env::temp_dir().join(format!("prism-chaos-{seed}"));
     std::fs::create_dir_all(&directory)?;
     for (name, text) in logs {
@@ -83,10 +83,10 @@ fn keep(seed: u64, logs: &[(String, String)]) -> Result<String> {
     Ok(directory.display().to_string())
 }
 
-/// All of it but the cluster's begin and end.
-fn everything(
-    wanted: &Wanted,
-    site: &mut Site,
+/// Runs the load, faults and checks on a started cluster.
+fn run_scenario(
+    options: &SoakOptions,
+    site: &mut TestCluster,
     random: &mut Random,
     counts: &Mutex<Counts>,
 ) -> Result<()> {
@@ -94,130 +94,139 @@ fn everything(
     let histories = Histories::new(random.seed());
     let stop = AtomicBool::new(false);
     let access = site.access.clone();
-    let (faults, mut jobs) = std::thread::scope(|scope| {
+    let (fault_result, mut jobs) = std::thread::scope(|scope| {
         scope.spawn(|| data.rows.write_until(&stop));
         scope.spawn(|| data.write_files_until(&stop));
         let mut clients = Vec::new();
         for _ in 0..CLIENTS {
-            let own = Random::of("client", random.number());
+            let rng = Random::with_seed("client", random.next_u64());
             let (access, histories, stop) = (&access, &histories, &stop);
-            clients.push(scope.spawn(move || load::client(access, histories, counts, own, stop)));
+            clients.push(scope.spawn(move || load::client(access, histories, counts, rng, stop)));
         }
-        let own = Random::of("jobs", random.number());
-        let submits = scope.spawn(|| jobs::client(&access, counts, own, &stop));
-        let faults = catch_unwind(AssertUnwindSafe(|| {
-            faults(wanted, site, &data, random, counts)
+        let rng = Random::with_seed("jobs", random.next_u64());
+        let submits = scope.spawn(|| jobs::client(&access, counts, rng, &stop));
+        let fault_result = catch_unwind(AssertUnwindSafe(|| {
+            inject_faults(options, site, &data, random, counts)
         }));
         stop.store(true, Ordering::Relaxed);
-        let faults = faults.unwrap_or_else(|_| Err(anyhow!("see the panic above")));
-        let mut ended = Ok(());
+        let fault_result = fault_result.unwrap_or_else(|_| Err(anyhow!("see the panic above")));
+        let mut client_result = Ok(());
         for client in clients {
             let client = client
                 .join()
                 .unwrap_or_else(|_| Err(anyhow!("a client panicked")));
-            ended = ended.and(client);
+            client_result = client_result.and(client);
         }
         let jobs = submits
             .join()
             .unwrap_or_else(|_| Err(anyhow!("a client panicked")));
-        (faults.and(ended), jobs)
+        (fault_result.and(client_result), jobs)
     });
-    // What was seen is checked also when something else went wrong: it may be the reason.
-    let healed = faults.and_then(|()| healed(site, counts, &histories, &mut jobs));
-    let healed = healed.and_then(|()| data.finish());
-    held(counts).set_data(data.report());
-    let linear = histories_of(histories, counts);
-    healed.and(linear)
+    // Check the histories even after another failure, because they may reveal its cause.
+    let recovery = fault_result.and_then(|()| heal_and_verify(site, counts, &histories, &mut jobs));
+    let recovery = recovery.and_then(|()| data.finish());
+    lock(counts).set_data(data.report());
+    let linear = check_histories(histories, counts);
+    recovery.and(linear)
 }
 
-/// One fault after the other: each kind once in an order of the seed, then at random until the time is over.
-fn faults(
-    wanted: &Wanted,
-    site: &mut Site,
+/// Injects each kind of fault once, in seeded order, then random faults until the time is up.
+fn inject_faults(
+    options: &SoakOptions,
+    site: &mut TestCluster,
     data: &StatefulLoad,
     random: &mut Random,
     counts: &Mutex<Counts>,
 ) -> Result<()> {
-    let began = Instant::now();
-    let all = Fault::of(site.keeper(), wanted.minutes);
-    let mut first: Vec<Fault> = all.to_vec();
-    while !first.is_empty() || began.elapsed() < Duration::from_secs(wanted.minutes * 60) {
-        let fault = match first.len() as u64 {
-            0 => *random.of_these(all),
-            n => first.swap_remove(random.below(n) as usize),
+    let started = Instant::now();
+    let all = Fault::required_for(site.backend(), options.minutes);
+    let mut untried: Vec<Fault> = all.to_vec();
+    while !untried.is_empty() || started.elapsed() < Duration::from_secs(options.minutes * 60) {
+        let fault = match untried.len() as u64 {
+            0 => *random.choose(all),
+            n => untried.swap_remove(random.below(n) as usize),
         };
         let baseline = data.before_fault(fault.database())?;
-        std::thread::sleep(Duration::from_millis(500) + random.moment(2_500));
-        let given = Instant::now();
-        let whom = fault
-            .give(site, data, random)
+        std::thread::sleep(Duration::from_millis(500) + random.duration_below(2_500));
+        let injected_at = Instant::now();
+        let target = fault
+            .inject(site, data, random)
             .with_context(|| format!("{} was not given", fault.name()))?;
-        let took = given.elapsed();
+        let took = injected_at.elapsed();
         let after = site
-            .takes_writes()
-            .with_context(|| format!("after {} of {whom}", fault.name()))?;
-        site.assert_runs()
+            .wait_until_writable()
+            .with_context(|| format!("after {} of {target}", fault.name()))?;
+        site.ensure_running()
             .and_then(|()| data.after_fault(fault.database(), &baseline))
-            .with_context(|| format!("after {} of {whom}", fault.name()))?;
-        let mut counts = held(counts);
-        counts.survived(fault, after);
+            .with_context(|| format!("after {} of {target}", fault.name()))?;
+        let mut counts = lock(counts);
+        counts.record_recovery(fault, after);
         println!(
-            "{:>4} s  {} of {whom} for {:.1} s; writes at every server after {:.1} s more; {} rows; {}",
-            began.elapsed().as_secs(),
+            "{:>4} s  {} of {target} for {:.1} s; writes at every server after {:.1} s more; {} rows; {}",
+            started.elapsed().as_secs(),
             fault.name(),
             took.as_secs_f64(),
             after.as_secs_f64(),
             data.rows.ledger.count(),
-            counts.line()
+            counts.progress_line()
         );
     }
     Ok(())
 }
 
-/// All is healed: the cluster converges, each job has its results once, each register is read once more.
-fn healed(
-    site: &mut Site,
+/// Heals the cluster, waits for it to converge, checks that job results were recorded exactly once
+/// and reads every register a final time.
+fn heal_and_verify(
+    site: &mut TestCluster,
     counts: &Mutex<Counts>,
     histories: &Histories,
     jobs: &mut Result<Vec<Job>>,
 ) -> Result<()> {
     site.heal()?;
-    site.takes_writes()?;
-    let took = site.all_there()?;
+    site.wait_until_writable()?;
+    let took = site.wait_until_ready()?;
     println!("all are there again after {:.1} s", took.as_secs_f64());
     let jobs = match jobs {
         Ok(jobs) => jobs,
         Err(e) => bail!("the client of jobs: {e:#}"),
     };
     let recorded = jobs::check(&site.access, counts, jobs)?;
-    held(counts).recorded(recorded);
+    lock(counts).recorded(recorded);
     histories.read_all(&site.access, counts)
 }
 
-/// Checks every history.
-fn histories_of(histories: Histories, counts: &Mutex<Counts>) -> Result<()> {
+/// Checks that every register's history is linearizable.
+fn check_histories(histories: Histories, counts: &Mutex<Counts>) -> Result<()> {
     let registers = histories.all();
     let calls: usize = registers.iter().map(|r| r.calls.len()).sum();
-    let silence = silence(&registers);
-    held(counts).checked(registers.len() as u64, calls as u64, silence);
+    let write_gap = longest_write_gap(&registers);
+    lock(counts).checked(registers.len() as u64, calls as u64, write_gap);
     for register in &registers {
-        match check(&crate::register::Register, &register.calls, STEPS) {
+        match check(
+            &crate::register::Register,
+            &register.calls,
+            SEARCH_STEPS_MAX,
+        ) {
             Verdict::Linearizable => {}
-            Verdict::Undecided => bail!("{} is not decided within {STEPS} steps", register.name),
-            Verdict::Not { placed, stuck } => bail!(
+            Verdict::Undecided => bail!(
+                "{} is not decided within {SEARCH_STEPS_MAX} steps",
+                register.name
+            ),
+            Verdict::NotLinearizable { placed, stuck } => bail!(
                 "the history of {} is not linearizable: {placed} of its {} calls can be put in order, then this has no place:\n{}",
                 register.name,
                 register.calls.len(),
-                around(&register.calls, stuck)
+                format_context(&register.calls, stuck)
             ),
         }
     }
     Ok(())
 }
 
-/// The longest time between two writes that were acknowledged, whatever the register.
-fn silence(registers: &[Register]) -> Duration {
-    let write = |s: &&Span<Call>| s.call.ask != Ask::Get && s.call.answer == Answer::Done;
+/// The longest gap between two acknowledged writes, across all registers.
+fn longest_write_gap(registers: &[Register]) -> Duration {
+    let write =
+        |s: &&Span<Call>| s.call.operation != Operation::Get && s.call.outcome == Answer::Done;
     let calls = registers.iter().flat_map(|r| &r.calls);
     let mut ends: Vec<u64> = calls.filter(write).filter_map(|s| s.to).collect();
     ends.sort_unstable();
@@ -225,22 +234,22 @@ fn silence(registers: &[Register]) -> Duration {
     Duration::from_nanos(longest.unwrap_or(0))
 }
 
-/// The calls around one, in order of their begins, with times in milliseconds.
-fn around(calls: &[Span<Call>], stuck: usize) -> String {
+/// Formats the calls around `stuck` in order of start time, with times in milliseconds.
+fn format_context(calls: &[Span<Call>], stuck: usize) -> String {
     let mut order: Vec<usize> = (0..calls.len()).collect();
-    order.sort_by_key(|at| calls[*at].from);
-    let place = order.iter().position(|at| *at == stuck).unwrap_or(0);
+    order.sort_by_key(|index| calls[*index].from);
+    let position = order.iter().position(|index| *index == stuck).unwrap_or(0);
     let shown = order
         .iter()
-        .skip(place.saturating_sub(AROUND))
-        .take(2 * AROUND);
-    let line = |at: &usize| {
-        let span = &calls[*at];
+        .skip(position.saturating_sub(CONTEXT_CALLS))
+        .take(2 * CONTEXT_CALLS);
+    let line = |index: &usize| {
+        let span = &calls[*index];
         let ms = |t: u64| t as f64 / 1e6;
         let to = span
             .to
             .map_or_else(|| "?".to_owned(), |t| format!("{:.1}", ms(t)));
-        let mark = if *at == stuck { ">" } else { " " };
+        let mark = if *index == stuck { ">" } else { " " };
         format!("{mark} {:.1} to {to} ms: {:?}", ms(span.from), span.call)
     };
     shown.map(line).collect::<Vec<_>>().join("\n")

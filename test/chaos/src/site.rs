@@ -5,53 +5,53 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use prism_api::{NodeCounts, PeerView};
-use prism_e2e::Place;
-use prism_e2e::net::{Machine, wire};
+use prism_e2e::TestEnv;
+use prism_e2e::net::{Machine, connect_machines};
 use rustix::process::Signal;
 
+use crate::cluster_client::{Access, ClusterClient};
 use crate::delay::Delay;
-use crate::desk::{Access, Desk};
 use crate::etcd::{self, Etcd};
 use crate::member::{Kind, Member};
 
-/// Servers, workers on the bridge, and workers behind the router.
+/// Number of servers.
 pub const SERVERS: usize = 3;
-/// See [`SERVERS`].
-pub const NEAR: usize = 3;
-/// See [`SERVERS`].
-pub const FAR: usize = 2;
+/// Number of workers attached directly to the bridge.
+pub const DIRECT_WORKERS: usize = 3;
+/// Number of workers behind the NAT router.
+pub const NAT_WORKERS: usize = 2;
 
-/// The number of the router's place on the bridge; those of members are their own, those of the etcd's come after it.
-pub(crate) const ROUTER_PORT: usize = SERVERS + NEAR;
+/// The router's bridge port. Members use their own index as port, and etcd members follow the router.
+pub(crate) const ROUTER_PORT: usize = SERVERS + DIRECT_WORKERS;
 
-/// The longest time in which a cluster has to take writes again after a fault is over; generous, for a busy machine.
-pub const WELL_AGAIN: Duration = Duration::from_secs(60);
-/// The longest time that the machines may take to be all there.
-const ALL_THERE: Duration = Duration::from_secs(180);
+/// How soon after a fault the cluster must accept writes again. Generous, to allow for a busy machine.
+pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long to wait for all nodes to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The addresses that the router may have towards the bridge; it changes between them when it is restarted.
-const ROUTER: [&str; 2] = ["10.73.0.100", "10.73.0.101"];
+/// The router's addresses on the bridge. It switches to the other one on each restart.
+const ROUTER_ADDRESSES: [&str; 2] = ["10.73.0.100", "10.73.0.101"];
 
-/// What each machine can be told to drop: a chain of its own, before its programs and before what it passes on.
-const CHAIN: &str =
+/// Creates the iptables chain that holds a machine's drop rules, for both incoming and forwarded packets.
+const CHAIN_SETUP: &str =
     "iptables -w -N chaos; iptables -w -A INPUT -j chaos; iptables -w -A FORWARD -j chaos";
 
-const BRIDGE: &str = "ip link set lo up
+const BRIDGE_SETUP: &str = "ip link set lo up
 ip link add br0 type bridge
 ip addr add 10.73.0.254/24 dev br0
 ip link set br0 up";
 
-/// What keeps the cluster's state.
+/// The backend that stores the cluster state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keeper {
-    /// The servers.
+pub enum StoreBackend {
+    /// The servers' built-in Raft store.
     Raft,
-    /// An etcd of three members.
+    /// A three-member etcd cluster.
     Etcd,
 }
 
-impl Keeper {
-    /// As it is named on the command line.
+impl StoreBackend {
+    /// The name used on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Raft => "raft",
@@ -59,48 +59,48 @@ impl Keeper {
         }
     }
 
-    /// The one of this name.
-    pub fn named(name: &str) -> Option<Self> {
+    /// Parses a command-line name.
+    pub fn from_name(name: &str) -> Option<Self> {
         [Self::Raft, Self::Etcd]
             .into_iter()
             .find(|k| k.name() == name)
     }
 }
 
-/// The cluster.
+/// The cluster under test and its network.
 #[derive(Debug)]
-pub struct Site {
-    // The first to go: it needs the devices of the others.
+pub struct TestCluster {
+    // Dropped first, because it needs the network devices of the other fields.
     pub(crate) delay: Option<Delay>,
     /// Servers first, then workers on the bridge, then those behind the router.
     pub members: Vec<Member>,
-    /// Members of the etcd that keeps the state, if one does.
-    pub etcds: Vec<Etcd>,
-    /// The router.
+    /// The etcd members. Empty with the Raft backend.
+    pub start_etcd: Vec<Etcd>,
+    /// The NAT router.
     pub router: Machine,
-    /// Which of its addresses the router has.
-    at: usize,
-    /// How its servers are reached.
+    /// Index of the router's current address.
+    router_address_index: usize,
+    /// URLs and credentials of the servers.
     pub access: Access,
-    // The last to go: its processes hold the namespaces.
-    pub(crate) holders: Place,
+    // Dropped last, because its processes keep the network namespaces alive.
+    pub(crate) holders: TestEnv,
 }
 
-/// A machine on the bridge.
-fn on_bridge(holders: &Place, number: usize, address: &str) -> Result<Machine> {
+/// Creates a machine attached to the bridge.
+fn on_bridge(holders: &TestEnv, number: usize, address: &str) -> Result<Machine> {
     let machine = Machine::new(holders);
     let line = format!(
         "ip link add v{number} type veth peer name eth0 netns $m; ip link set v{number} master br0 up"
     );
-    wire(&[("m", &machine)], &line)?;
+    connect_machines(&[("m", &machine)], &line)?;
     machine.shell(&format!(
-        "ip link set lo up; ip addr add {address}/24 dev eth0; ip link set eth0 up; {CHAIN}"
+        "ip link set lo up; ip addr add {address}/24 dev eth0; ip link set eth0 up; {CHAIN_SETUP}"
     ))?;
     Ok(machine)
 }
 
-/// A machine behind the router, on a wire of its own.
-fn behind(holders: &Place, router: &Machine, number: usize) -> Result<Machine> {
+/// Creates a machine behind the router, with its own veth pair.
+fn behind_router(holders: &TestEnv, router: &Machine, number: usize) -> Result<Machine> {
     let machine = Machine::new(holders);
     let net = format!("192.168.{}", 73 + number);
     let line = format!(
@@ -108,36 +108,36 @@ fn behind(holders: &Place, router: &Machine, number: usize) -> Result<Machine> {
          nsenter -t $r -n ip addr add {net}.1/24 dev in{number}
          nsenter -t $r -n ip link set in{number} up"
     );
-    wire(&[("r", router), ("m", &machine)], &line)?;
+    connect_machines(&[("r", router), ("m", &machine)], &line)?;
     machine.shell(&format!(
         "ip link set lo up; ip addr add {net}.2/24 dev eth0; ip link set eth0 up
-         ip route add default via {net}.1; {CHAIN}"
+         ip route add default via {net}.1; {CHAIN_SETUP}"
     ))?;
     Ok(machine)
 }
 
-/// The members of an etcd, which has begun.
-fn etcds(holders: &Place) -> Result<Vec<Etcd>> {
+/// Starts an etcd cluster and returns its members.
+fn start_etcd(holders: &TestEnv) -> Result<Vec<Etcd>> {
     let mut all = Vec::new();
     for n in 0..etcd::MEMBERS {
         let machine = on_bridge(holders, ROUTER_PORT + 1 + n, &etcd::address(n))?;
         all.push(Etcd::new(n, machine));
     }
-    etcd::begin(&mut all)?;
+    etcd::start_all(&mut all)?;
     Ok(all)
 }
 
-impl Site {
-    /// Makes the network, founds the cluster and waits until all are there.
+impl TestCluster {
+    /// Creates the network, bootstraps the cluster and waits until all nodes are ready.
     ///
     /// # Errors
-    /// When the machine does not allow it, or the cluster does not come about.
-    pub fn new(keeper: Keeper) -> Result<Self> {
-        wire(&[], BRIDGE)?;
-        let holders = Place::new();
-        let etcds = match keeper {
-            Keeper::Raft => Vec::new(),
-            Keeper::Etcd => etcds(&holders)?,
+    /// Fails if the host does not permit the setup or the cluster does not form.
+    pub fn new(backend: StoreBackend) -> Result<Self> {
+        connect_machines(&[], BRIDGE_SETUP)?;
+        let holders = TestEnv::new();
+        let etcds = match backend {
+            StoreBackend::Raft => Vec::new(),
+            StoreBackend::Etcd => start_etcd(&holders)?,
         };
         let mut members = Vec::new();
         for n in 0..SERVERS {
@@ -145,48 +145,48 @@ impl Site {
             let machine = on_bridge(&holders, n, &address)?;
             let name = format!("s{}", n + 1);
             let mut server = Member::new(Kind::Server, name, vec![address], machine)?;
-            server.store = etcd::arguments(&etcds);
+            server.store_args = etcd::arguments(&etcds);
             members.push(server);
         }
-        for n in 0..NEAR {
+        for n in 0..DIRECT_WORKERS {
             let address = format!("10.73.0.{}", n + 11);
             let machine = on_bridge(&holders, SERVERS + n, &address)?;
             let name = format!("w{}", n + 1);
             members.push(Member::new(Kind::Worker, name, vec![address], machine)?);
         }
-        let router = on_bridge(&holders, ROUTER_PORT, ROUTER[0])?;
+        let router = on_bridge(&holders, ROUTER_PORT, ROUTER_ADDRESSES[0])?;
         router.shell(
             "echo 1 > /proc/sys/net/ipv4/ip_forward; iptables -w -t nat -A POSTROUTING -o eth0 -j MASQUERADE",
         )?;
-        for n in 0..FAR {
-            let machine = behind(&holders, &router, n)?;
-            let name = format!("w{}", NEAR + n + 1);
-            let addresses = ROUTER.iter().map(|a| (*a).to_owned()).collect();
-            members.push(Member::new(Kind::Far, name, addresses, machine)?);
+        for n in 0..NAT_WORKERS {
+            let machine = behind_router(&holders, &router, n)?;
+            let name = format!("w{}", DIRECT_WORKERS + n + 1);
+            let addresses = ROUTER_ADDRESSES.iter().map(|a| (*a).to_owned()).collect();
+            members.push(Member::new(Kind::NatWorker, name, addresses, machine)?);
         }
-        let mut site = Self {
+        let mut cluster = Self {
             delay: None,
             members,
-            etcds,
+            start_etcd: etcds,
             router,
-            at: 0,
+            router_address_index: 0,
             access: Access::default(),
             holders,
         };
-        site.found()?;
-        Ok(site)
+        cluster.bootstrap()?;
+        Ok(cluster)
     }
 
-    /// What keeps its state.
-    pub fn keeper(&self) -> Keeper {
-        match self.etcds.is_empty() {
-            true => Keeper::Raft,
-            false => Keeper::Etcd,
+    /// The backend that stores this cluster's state.
+    pub fn backend(&self) -> StoreBackend {
+        match self.start_etcd.is_empty() {
+            true => StoreBackend::Raft,
+            false => StoreBackend::Etcd,
         }
     }
 
-    /// The first server founds the cluster, the others join it.
-    fn found(&mut self) -> Result<()> {
+    /// Bootstraps the first server and joins the other members to it.
+    fn bootstrap(&mut self) -> Result<()> {
         self.members[0].start(&[])?;
         let context = self.members[0]
             .place
@@ -194,10 +194,10 @@ impl Site {
             .join("config/prism/contexts.toml");
         let mut pin = String::new();
         prism_e2e::until("the first server to say how it is reached", || {
-            // There is nothing to wait for then, and it has said why.
+            // Fail early, with the server's stderr, if it has exited.
             self.members[0]
                 .program
-                .assert_runs()
+                .ensure_running()
                 .expect("the first server runs");
             let text = std::fs::read_to_string(&context).ok()?;
             let line = text.lines().find_map(|l| l.strip_prefix("pin"))?;
@@ -205,11 +205,11 @@ impl Site {
                 .trim_start_matches([' ', '='])
                 .trim_matches('"')
                 .to_owned();
-            let done = self.members[0].place.ctl(&["info"]);
-            (done.code == Some(0)).then_some(())
+            let output = self.members[0].place.ctl(&["info"]);
+            (output.code == Some(0)).then_some(())
         });
-        // The token of a server's own context ends when it is started again.
-        let made = self.members[0]
+        // The token in a server's own context becomes invalid on restart, so create a separate one.
+        let created = self.members[0]
             .place
             .ctl(&[
                 "token",
@@ -223,145 +223,144 @@ impl Site {
             ])
             .expect(0)
             .json();
-        let token = made["token"].as_str().context("a token")?.to_owned();
+        let token = created["token"].as_str().context("a token")?.to_owned();
         let urls = self.members[..SERVERS].iter().map(Member::url).collect();
         self.access = Access { urls, pin, token };
         for n in 1..self.members.len() {
             let role = match self.members[n].kind {
                 Kind::Server => "server",
-                Kind::Worker | Kind::Far => "worker",
+                Kind::Worker | Kind::NatWorker => "worker",
             };
-            let made = self.members[0]
+            let created = self.members[0]
                 .place
                 .ctl(&["server", "join-token", "--role", role, "-o", "json"])
                 .expect(0)
                 .json();
-            let token = made["token"].as_str().context("a token")?;
+            let token = created["token"].as_str().context("a token")?;
             let file = self.members[n].place.write("token", token);
             self.members[n].start(&["--token-file", &file])?;
         }
-        self.all_there()?;
-        let desk = Desk::new(&self.access)?;
+        self.wait_until_ready()?;
+        let client = ClusterClient::new(&self.access)?;
         for server in &self.members[..SERVERS] {
-            desk.cordon(&server.name)?;
+            client.cordon(&server.name)?;
         }
         Ok(())
     }
 
-    /// Waits until every server votes and every node is well; how long it took.
+    /// Waits until every server is a full member and every node is healthy. Returns the time taken.
     ///
     /// # Errors
-    /// What is missing after a long time.
-    pub fn all_there(&mut self) -> Result<Duration> {
-        let desk = Desk::new(&self.access)?;
-        let began = Instant::now();
+    /// Reports the server and node counts on timeout.
+    pub fn wait_until_ready(&mut self) -> Result<Duration> {
+        let client = ClusterClient::new(&self.access)?;
+        let started = Instant::now();
         let total = u32::try_from(self.members.len())?;
         loop {
-            let servers = desk.peers().map(|all| self.settled(&all));
-            let nodes = desk.nodes();
-            let is_well =
+            let servers = client.peers().map(|all| self.ready_servers(&all));
+            let nodes = client.nodes();
+            let is_healthy =
                 |n: &NodeCounts| n.healthy + n.cordoned >= total && n.offline + n.suspect == 0;
-            if matches!(servers, Ok(SERVERS)) && nodes.as_ref().is_ok_and(is_well) {
-                return Ok(began.elapsed());
+            if matches!(servers, Ok(SERVERS)) && nodes.as_ref().is_ok_and(is_healthy) {
+                return Ok(started.elapsed());
             }
-            self.assert_runs()?;
+            self.ensure_running()?;
             ensure!(
-                began.elapsed() < ALL_THERE,
+                started.elapsed() < READY_TIMEOUT,
                 "not all are there after {} s: servers {servers:?}, nodes {nodes:?}",
-                ALL_THERE.as_secs()
+                READY_TIMEOUT.as_secs()
             );
             std::thread::sleep(Duration::from_millis(100));
         }
     }
 
-    /// Servers that are all that they are to be: they vote, or an etcd does that and one of them leads.
-    fn settled(&self, all: &[PeerView]) -> usize {
-        match self.etcds.is_empty() {
+    /// Counts the fully joined servers: voters with Raft, or with etcd all servers once one of them leads.
+    fn ready_servers(&self, all: &[PeerView]) -> usize {
+        match self.start_etcd.is_empty() {
             true => all.iter().filter(|p| p.voter).count(),
             false if all.iter().any(|p| p.leader) => all.len(),
             false => 0,
         }
     }
 
-    /// Complains when a program has ended by itself.
+    /// Checks that no process has exited unexpectedly.
     ///
     /// # Errors
-    /// Then, with what it said.
-    pub fn assert_runs(&mut self) -> Result<()> {
+    /// The error includes the stderr of the process.
+    pub fn ensure_running(&mut self) -> Result<()> {
         for member in &mut self.members {
-            member.program.assert_runs()?;
+            member.program.ensure_running()?;
         }
-        self.etcds
+        self.start_etcd
             .iter_mut()
-            .try_for_each(|e| e.program.assert_runs())
+            .try_for_each(|e| e.program.ensure_running())
     }
 
-    /// Waits until a write is taken at every server; how long it took.
+    /// Waits until every server accepts a write, and returns the time taken.
     ///
     /// # Errors
-    /// When one does not take any for a long time, with what the servers say of themselves.
-    pub fn takes_writes(&self) -> Result<Duration> {
-        let desk = Desk::new(&self.access)?;
-        let began = Instant::now();
-        let mut open: Vec<usize> = (0..SERVERS).collect();
-        while !open.is_empty() {
-            let mut said = Vec::new();
-            open.retain(|at| match desk.probe(*at) {
+    /// Reports the servers' health on timeout.
+    pub fn wait_until_writable(&self) -> Result<Duration> {
+        let client = ClusterClient::new(&self.access)?;
+        let started = Instant::now();
+        let mut pending: Vec<usize> = (0..SERVERS).collect();
+        while !pending.is_empty() {
+            let mut errors = Vec::new();
+            pending.retain(|index| match client.probe(*index) {
                 Ok(()) => false,
                 Err(e) => {
-                    said.push(format!("{e:#}"));
+                    errors.push(format!("{e:#}"));
                     true
                 }
             });
-            if began.elapsed() > WELL_AGAIN {
+            if started.elapsed() > RECOVERY_TIMEOUT {
                 bail!(
                     "{} s after the fault was over no write is taken by {}: {}\n{}",
-                    WELL_AGAIN.as_secs(),
-                    open.iter()
-                        .map(|at| self.members[*at].name.as_str())
+                    RECOVERY_TIMEOUT.as_secs(),
+                    pending
+                        .iter()
+                        .map(|index| self.members[*index].name.as_str())
                         .collect::<Vec<_>>()
                         .join(", "),
-                    said.join("; "),
-                    desk.health().join("\n")
+                    errors.join("; "),
+                    client.health().join("\n")
                 );
             }
             std::thread::sleep(Duration::from_millis(50));
         }
-        Ok(began.elapsed())
+        Ok(started.elapsed())
     }
 
-    /// Which server leads, as most of them say.
+    /// Index of the server that the cluster reports as leader.
     pub fn leader(&self) -> Option<usize> {
         let leads = |p: &PeerView| p.leader;
-        let all = Desk::new(&self.access).ok()?.peers().ok()?;
+        let all = ClusterClient::new(&self.access).ok()?.peers().ok()?;
         let name = all.into_iter().find(leads)?.name?;
         self.members.iter().position(|m| m.name == name.as_str())
     }
 
-    /// The router forgets whom it translates for and is away for so long; then it has another address.
+    /// Simulates a router restart: it loses its NAT mappings, stays down for `downtime` and returns
+    /// with another address.
     ///
     /// # Errors
-    /// When its device cannot be changed.
-    pub fn restart_router(&mut self, away: Duration) -> Result<()> {
+    /// Fails if its network device cannot be reconfigured.
+    pub fn restart_router(&mut self, downtime: Duration) -> Result<()> {
         self.router
             .shell("ip link set eth0 down; ip addr flush dev eth0")?;
-        std::thread::sleep(away);
-        self.at = (self.at + 1) % ROUTER.len();
-        let address = ROUTER[self.at];
+        std::thread::sleep(downtime);
+        self.router_address_index = (self.router_address_index + 1) % ROUTER_ADDRESSES.len();
+        let address = ROUTER_ADDRESSES[self.router_address_index];
         self.router.shell(&format!(
             "ip addr add {address}/24 dev eth0; ip link set eth0 up"
         ))?;
         Ok(())
     }
 
-    /// Lets all that is stopped or cut go on, and all that has ended run again, whatever the last fault was.
-    ///
-    /// # Errors
-    /// When something cannot be undone.
+    /// Undoes every kind of fault: restores links and disks, resumes stopped processes and restarts dead ones.
     pub fn heal(&mut self) -> Result<()> {
-        self.mend()?;
-        self.prompt()?;
-        for etcd in &mut self.etcds {
+        self.restore_links()?;
+        self.remove_delay()?;
+        for etcd in &mut self.start_etcd {
             etcd.program.signal(Signal::CONT);
             if !etcd.program.is_up() {
                 etcd.start()?;
@@ -380,18 +379,18 @@ impl Site {
         Ok(())
     }
 
-    /// Stops all of them in order, workers first; then nothing of them is left.
+    /// Stops all members gracefully, workers first.
     ///
     /// # Errors
-    /// What did not end well, or what is left.
-    pub fn end(mut self) -> Result<()> {
+    /// Fails if a member exits uncleanly or leaks resources.
+    pub fn shutdown(mut self) -> Result<()> {
         for member in self.members.iter_mut().rev() {
             member.stop()?;
         }
         for member in self.members.drain(..) {
             member.assert_nothing_left()?;
         }
-        for mut etcd in self.etcds.drain(..) {
+        for mut etcd in self.start_etcd.drain(..) {
             ensure!(etcd.program.kill(), "{} did not run", etcd.name);
         }
         drop(self.router);
@@ -404,14 +403,14 @@ impl Site {
         Ok(())
     }
 
-    /// What every program printed, for the file of a failed run.
+    /// The name and output of every process, to be saved when a run fails.
     pub fn logs(&self) -> Vec<(String, String)> {
         let all = self.members.iter();
-        let all = all.map(|m| (m.name.clone(), m.printed()));
+        let all = all.map(|m| (m.name.clone(), m.logs()));
         let etcds = self
-            .etcds
+            .start_etcd
             .iter()
-            .map(|e| (e.name.clone(), e.program.printed()));
+            .map(|e| (e.name.clone(), e.program.stderr()));
         all.chain(etcds).collect()
     }
 }

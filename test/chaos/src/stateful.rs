@@ -13,7 +13,7 @@ use crate::database::{DatabaseFault, FaultEffect, VolumeEvents, service};
 use crate::ledger;
 use crate::operator::{Operator, eventually};
 use crate::sandbox::{SandboxState, TestSandbox};
-use crate::site::{SERVERS, Site};
+use crate::site::{SERVERS, TestCluster};
 
 #[derive(Debug)]
 pub struct StatefulLoad {
@@ -36,7 +36,7 @@ pub struct CountersBeforeFault {
 }
 
 impl StatefulLoad {
-    pub fn deploy(site: &Site) -> Result<Self> {
+    pub fn deploy(site: &TestCluster) -> Result<Self> {
         let operator = Operator::new(&site.access);
         service::apply(&operator, 0)?;
         let name = eventually("the database to start", || service::ready_node(&operator))?;
@@ -183,7 +183,7 @@ impl StatefulLoad {
 }
 
 /// Returns named logs that help to explain a failed run.
-pub fn diagnostics(site: &Site) -> Vec<(String, String)> {
+pub fn diagnostics(site: &TestCluster) -> Vec<(String, String)> {
     let operator = Operator::new(&site.access);
     let log = |name: &str, args: &[&str]| {
         let text = operator

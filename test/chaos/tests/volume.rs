@@ -4,13 +4,13 @@ use std::fs;
 use std::process::Command;
 
 use prism_chaos::database::{START_SCRIPT, VolumeEvents, VolumeViolation};
-use prism_e2e::{LIMIT, Place};
+use prism_e2e::{TIMEOUT, TestEnv};
 
-struct FakeNode(Place);
+struct FakeNode(TestEnv);
 
 impl FakeNode {
     fn new() -> Self {
-        Self(Place::new())
+        Self(TestEnv::new())
     }
 
     /// Runs the entrypoint to its end, with the shell command `server` in place of PostgreSQL.
@@ -22,7 +22,7 @@ impl FakeNode {
         );
         let mut command = Command::new("sh");
         command.args(["-c", &script, "start"]).arg(volume);
-        self.0.launch(command).wait(LIMIT);
+        self.0.launch(command).wait(TIMEOUT);
         events.collect(&self.0.data());
     }
 }

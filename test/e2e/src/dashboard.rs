@@ -1,6 +1,6 @@
 //! Uses the dashboard over HTTP, like a browser without JavaScript.
 
-use crate::{Answer, Api};
+use crate::{Api, Response};
 
 /// A dashboard user.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl Visitor {
 
     /// A visitor with the cookie that a response sets.
     #[track_caller]
-    pub fn after(api: &Api, login: &Answer) -> Self {
+    pub fn after(api: &Api, login: &Response) -> Self {
         let cookie = login
             .header("set-cookie")
             .and_then(|text| text.split(';').next());
@@ -44,20 +44,20 @@ impl Visitor {
 
     /// Loads a page.
     #[track_caller]
-    pub fn get(&self, path: &str) -> Answer {
+    pub fn get(&self, path: &str) -> Response {
         self.send("GET", path, &[], "")
     }
 
     /// Sends a URL-encoded form from the dashboard's own origin.
     #[track_caller]
-    pub fn post(&self, path: &str, form: &str) -> Answer {
+    pub fn post(&self, path: &str, form: &str) -> Response {
         let origin = format!("http://{}", self.api.address);
         self.send("POST", path, &[("origin", origin.as_str())], form)
     }
 
     /// Sends a multipart form from the dashboard's own origin.
     #[track_caller]
-    pub fn post_multipart(&self, path: &str, boundary: &str, form: &str) -> Answer {
+    pub fn post_multipart(&self, path: &str, boundary: &str, form: &str) -> Response {
         let origin = format!("http://{}", self.api.address);
         let content_type = format!("multipart/form-data; boundary={boundary}");
         let headers = [("origin", &*origin), ("content-type", &*content_type)];
@@ -66,7 +66,7 @@ impl Visitor {
 
     /// Sends a request whose `headers` override the defaults.
     #[track_caller]
-    pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+    pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
         let mut all = vec![
             ("accept", "text/html"),
             ("content-type", "application/x-www-form-urlencoded"),

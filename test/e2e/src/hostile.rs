@@ -3,63 +3,63 @@
 use anyhow::Result;
 use serde_json::Value;
 
-use crate::http::{Answer, Api};
+use crate::http::{Api, Response};
 use crate::server::Server;
 
-/// Lists that together show all that a request could change.
-const LISTS: &[&str] = &[
+/// List endpoints that together cover all state a request could change.
+const STATE_ENDPOINTS: &[&str] = &[
     "/api/v1/jobs?limit=1000",
     "/api/v1/sandboxes?all=true&limit=1000",
     "/api/v1/tokens?limit=1000",
     "/api/v1/images?limit=1000",
 ];
 
-/// Runs cases against a server and keeps what went wrong, so that one run shows everything.
+/// Runs cases against a server and collects failures, so that one run reports them all.
 #[derive(Debug)]
-pub struct Trial<'s> {
+pub struct RejectionChecker<'s> {
     server: &'s Server,
     before: String,
     count: usize,
-    wrong: Vec<String>,
+    failures: Vec<String>,
 }
 
-impl<'s> Trial<'s> {
-    /// Notes what there is before the first case.
+impl<'s> RejectionChecker<'s> {
+    /// Snapshots the server's state before the first case.
     pub fn new(server: &'s Server) -> Self {
         Self {
             server,
-            before: state(server.api()),
+            before: snapshot(server.api()),
             count: 0,
-            wrong: Vec::new(),
+            failures: Vec::new(),
         }
     }
 
-    /// A request with JSON, if any, that is refused with this status and these words.
-    pub fn refused(&mut self, method: &str, path: &str, body: &[u8], status: u16, says: &str) {
+    /// Sends a request with an optional JSON body. Expects a rejection with `status` that contains `expected`.
+    pub fn rejects(&mut self, method: &str, path: &str, body: &[u8], status: u16, expected: &str) {
         let headers: &[(&str, &str)] = match body.is_empty() {
             true => &[],
             false => &[("content-type", "application/json")],
         };
-        self.with(method, path, headers, body, status, says);
+        self.rejects_with(method, path, headers, body, status, expected);
     }
 
-    /// The same with headers.
-    pub fn with(
+    /// Like [`Self::rejects`], with custom headers.
+    pub fn rejects_with(
         &mut self,
         method: &str,
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
         status: u16,
-        says: &str,
+        expected: &str,
     ) {
         let api = self.server.api().clone();
-        self.asked(&api, method, path, headers, body, status, says);
+        self.rejects_as(&api, method, path, headers, body, status, expected);
     }
 
-    /// The same as somebody else.
+    /// Like [`Self::rejects_with`], using another client's credentials.
     #[expect(clippy::too_many_arguments, reason = "a row of a table")]
-    pub fn asked(
+    pub fn rejects_as(
         &mut self,
         api: &Api,
         method: &str,
@@ -67,45 +67,45 @@ impl<'s> Trial<'s> {
         headers: &[(&str, &str)],
         body: &[u8],
         status: u16,
-        says: &str,
+        expected: &str,
     ) {
-        let shown = format!(
+        let label = format!(
             "{method} {} {}",
-            short(path),
-            short(&String::from_utf8_lossy(body))
+            truncate(path),
+            truncate(&String::from_utf8_lossy(body))
         );
-        let answer = api.try_send(method, path, headers, body);
-        let fault = match answer {
-            Ok(answer) => refusal(&answer, status, says).err(),
+        let response = api.try_send(method, path, headers, body);
+        let fault = match response {
+            Ok(response) => check_rejection(&response, status, expected).err(),
             Err(e) => Some(format!("no answer: {e:#}")),
         };
-        self.judge(&shown, fault);
+        self.record(&label, fault);
     }
 
-    /// Bytes as they are, after which the connection ends or a 4xx comes; with `status`, exactly that one.
-    pub fn raw(&mut self, what: &str, bytes: &[u8], status: Option<u16>) {
+    /// Sends raw bytes. Expects `status` if given, and otherwise any 4xx status or a closed connection.
+    pub fn raw(&mut self, label: &str, bytes: &[u8], status: Option<u16>) {
         let fault = match (self.server.api().raw(bytes), status) {
-            (Ok(answer), Some(status)) if answer.status != status => Some(format!(
+            (Ok(response), Some(status)) if response.status != status => Some(format!(
                 "status {}: {}",
-                answer.status,
-                short(&answer.text())
+                response.status,
+                truncate(&response.text())
             )),
-            (Ok(answer), None) if !(400..500).contains(&answer.status) => Some(format!(
+            (Ok(response), None) if !(400..500).contains(&response.status) => Some(format!(
                 "status {}: {}",
-                answer.status,
-                short(&answer.text())
+                response.status,
+                truncate(&response.text())
             )),
             (Err(e), Some(_)) => Some(format!("no answer: {e:#}")),
             _ => None,
         };
-        self.judge(what, fault);
+        self.record(label, fault);
     }
 
-    /// Counts a case: what was wrong with it, or with what it left behind.
-    pub fn judge(&mut self, shown: &str, fault: Option<String>) {
+    /// Records a case. It fails if `fault` is set or the server's state has changed.
+    pub fn record(&mut self, label: &str, fault: Option<String>) {
         self.count += 1;
         let fault = fault.or_else(|| {
-            let after = state(self.server.api());
+            let after = snapshot(self.server.api());
             (after != self.before).then(|| {
                 let change = format!("something changed: {} -> {after}", self.before);
                 self.before = after;
@@ -113,23 +113,23 @@ impl<'s> Trial<'s> {
             })
         });
         if let Some(fault) = fault {
-            self.wrong.push(format!("{shown}\n    {fault}"));
+            self.failures.push(format!("{label}\n    {fault}"));
         }
     }
 
-    /// All must have gone well, and there must have been this many.
+    /// Asserts that at least `count` cases ran, all passed and the server is healthy.
     ///
     /// # Panics
-    /// Otherwise.
+    /// If any of these checks fails.
     #[track_caller]
-    pub fn end(self, count: usize) {
-        let Self { wrong, .. } = &self;
+    pub fn finish(self, count: usize) {
+        let Self { failures, .. } = &self;
         assert!(
-            wrong.is_empty(),
+            failures.is_empty(),
             "{} of {}:\n{}",
-            wrong.len(),
+            failures.len(),
             self.count,
-            wrong.join("\n")
+            failures.join("\n")
         );
         assert!(self.count >= count, "only {} cases", self.count);
         self.server.api().get("/health").expect(200);
@@ -137,21 +137,21 @@ impl<'s> Trial<'s> {
     }
 }
 
-/// What is true of every refusal.
+/// Checks that a response is a well-formed rejection with the given status and text.
 ///
 /// # Errors
-/// What is not.
-pub fn refusal(answer: &Answer, status: u16, says: &str) -> Result<(), String> {
-    let text = answer.text();
-    if answer.status != status {
+/// Describes the first violation.
+pub fn check_rejection(response: &Response, status: u16, expected: &str) -> Result<(), String> {
+    let text = response.text();
+    if response.status != status {
         return Err(format!(
             "status {}, not {status}: {}",
-            answer.status,
-            short(&text)
+            response.status,
+            truncate(&text)
         ));
     }
     let body: Value =
-        serde_json::from_slice(&answer.body).map_err(|e| format!("{e}: {}", short(&text)))?;
+        serde_json::from_slice(&response.body).map_err(|e| format!("{e}: {}", truncate(&text)))?;
     for field in [
         "code",
         "message",
@@ -162,29 +162,29 @@ pub fn refusal(answer: &Answer, status: u16, says: &str) -> Result<(), String> {
         "details",
     ] {
         if body[field].is_null() {
-            return Err(format!("no {field} in {}", short(&text)));
+            return Err(format!("no {field} in {}", truncate(&text)));
         }
     }
     let message = body["message"].as_str().unwrap_or_default();
     if body["outcome"] != "not_applied" || message.is_empty() || message.len() > 2_000 {
-        return Err(format!("not a refusal: {}", short(&text)));
+        return Err(format!("not a refusal: {}", truncate(&text)));
     }
     if message.chars().any(|c| c.is_control()) {
         return Err(format!("control characters in {message:?}"));
     }
-    match message.contains(says) || body["details"].to_string().contains(says) {
+    match message.contains(expected) || body["details"].to_string().contains(expected) {
         true => Ok(()),
-        false => Err(format!("does not say {says:?}: {}", short(&text))),
+        false => Err(format!("does not say {expected:?}: {}", truncate(&text))),
     }
 }
 
-fn state(api: &Api) -> String {
-    LISTS
+fn snapshot(api: &Api) -> String {
+    STATE_ENDPOINTS
         .iter()
         .map(|path| api.get(path).expect(200).text())
         .collect()
 }
 
-fn short(text: &str) -> String {
+fn truncate(text: &str) -> String {
     text.chars().take(240).collect()
 }

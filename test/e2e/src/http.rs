@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-/// Longest silence of a server.
-const SILENCE: Duration = Duration::from_secs(60);
+/// Socket read and write timeout.
+const IO_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A server's API with the token to show it.
+/// A client for a server's API.
 #[derive(Clone, Debug)]
 pub struct Api {
     /// Host and port.
@@ -19,9 +19,9 @@ pub struct Api {
     pub token: Option<String>,
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct Response {
     /// The status.
     pub status: u16,
     /// Headers, with names in lower case.
@@ -29,21 +29,21 @@ pub struct Answer {
     /// The whole body.
     pub body: Vec<u8>,
     /// Whether the connection closed before the body was complete.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
-/// The lines of an answer that goes on, as they come.
+/// Iterates over the lines of a streaming response as they arrive.
 #[derive(Debug)]
 pub struct Lines {
     reader: BufReader<TcpStream>,
     chunked: bool,
-    chunk: usize,
+    chunk_remaining: usize,
     has_last_chunk: bool,
     line: Vec<u8>,
 }
 
 impl Api {
-    /// The same without a token, or with another.
+    /// Returns a copy of the client with another token, or none.
     #[must_use]
     pub fn with_token(&self, token: Option<&str>) -> Self {
         Self {
@@ -52,55 +52,61 @@ impl Api {
         }
     }
 
-    /// `GET`.
+    /// Sends a `GET` request.
     ///
     /// # Panics
-    /// When there is no answer.
+    /// If there is no response.
     #[track_caller]
-    pub fn get(&self, path: &str) -> Answer {
+    pub fn get(&self, path: &str) -> Response {
         self.send("GET", path, &[], b"")
     }
 
-    /// `POST` with JSON.
+    /// Sends a `POST` request with a JSON body.
     ///
     /// # Panics
-    /// When there is no answer.
+    /// If there is no response.
     #[track_caller]
-    pub fn post(&self, path: &str, body: &Value) -> Answer {
+    pub fn post(&self, path: &str, body: &Value) -> Response {
         let headers = [("content-type", "application/json")];
         self.send("POST", path, &headers, body.to_string().as_bytes())
     }
 
-    /// `DELETE`.
+    /// Sends a `DELETE` request.
     ///
     /// # Panics
-    /// When there is no answer.
+    /// If there is no response.
     #[track_caller]
-    pub fn delete(&self, path: &str) -> Answer {
+    pub fn delete(&self, path: &str) -> Response {
         self.send("DELETE", path, &[], b"")
     }
 
-    /// Any request.
+    /// Sends a request.
     ///
     /// # Panics
-    /// When there is no answer.
+    /// If there is no response.
     #[track_caller]
-    pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    pub fn send(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Response {
         self.try_send(method, path, headers, body)
             .unwrap_or_else(|e| panic!("{method} {path}: {e:#}"))
     }
 
-    /// Any request.
+    /// Sends a request.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// Fails if there is no response.
     pub fn try_send(
         &self,
         method: &str,
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Result<Answer> {
+    ) -> Result<Response> {
         self.raw(
             &[
                 self.head(method, path, headers, body.len()).as_bytes(),
@@ -110,10 +116,10 @@ impl Api {
         )
     }
 
-    /// Repeats a request while a leader change refuses it or cuts the response, as clients do.
+    /// Retries a request that is rejected or truncated by a leader change, as real clients do.
     ///
     /// # Panics
-    /// When there is no answer.
+    /// If there is no response.
     #[track_caller]
     pub fn send_with_retries(
         &self,
@@ -121,48 +127,49 @@ impl Api {
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Answer {
+    ) -> Response {
         crate::wait::until(&format!("a whole response to {method} {path}"), || {
-            let answer = self.send(method, path, headers, body);
-            let is_transient = answer.is_cut || matches!(answer.status, 503 | 504);
-            (!is_transient).then_some(answer)
+            let response = self.send(method, path, headers, body);
+            let is_transient = response.is_truncated || matches!(response.status, 503 | 504);
+            (!is_transient).then_some(response)
         })
     }
 
-    /// Sends bytes as they are and reads an answer.
+    /// Sends raw bytes and reads the response.
     ///
     /// # Errors
-    /// When there is none.
-    pub fn raw(&self, bytes: &[u8]) -> Result<Answer> {
+    /// Fails if there is no response.
+    pub fn raw(&self, bytes: &[u8]) -> Result<Response> {
         let mut stream = self.connect()?;
-        // A server may refuse before it has read everything; then its answer is there all the same.
+        // The server may reject the request before reading all of it, so read the response even if the write fails.
         let sent = stream.write_all(bytes);
         let mut reader = BufReader::new(stream);
         let head = head(&mut reader).with_context(|| format!("no answer (sent: {sent:?})"))?;
         let mut lines = Lines::new(reader, &head.1);
         let mut body = Vec::new();
-        let is_cut = match header(&head.1, "content-length").and_then(|l| l.parse::<u64>().ok()) {
-            Some(length) => {
-                lines.reader.take(length).read_to_end(&mut body)?;
-                (body.len() as u64) < length
-            }
-            None => {
-                while lines.fill(&mut body)? {}
-                lines.chunked && !lines.has_last_chunk
-            }
-        };
-        Ok(Answer {
+        let is_truncated =
+            match header(&head.1, "content-length").and_then(|l| l.parse::<u64>().ok()) {
+                Some(length) => {
+                    lines.reader.take(length).read_to_end(&mut body)?;
+                    (body.len() as u64) < length
+                }
+                None => {
+                    while lines.fill(&mut body)? {}
+                    lines.chunked && !lines.has_last_chunk
+                }
+            };
+        Ok(Response {
             status: head.0,
             headers: head.1,
             body,
-            is_cut,
+            is_truncated,
         })
     }
 
-    /// `GET` of an answer that goes on.
+    /// Sends a `GET` request and streams the response.
     ///
     /// # Errors
-    /// When there is no answer, or not status 200.
+    /// Fails if there is no response or the status is not 200.
     pub fn follow(&self, path: &str, headers: &[(&str, &str)]) -> Result<Lines> {
         let mut stream = self.connect()?;
         stream.write_all(self.head("GET", path, headers, 0).as_bytes())?;
@@ -177,8 +184,8 @@ impl Api {
     fn connect(&self) -> Result<TcpStream> {
         let stream = TcpStream::connect(&self.address)
             .with_context(|| format!("connecting to {}", self.address))?;
-        stream.set_read_timeout(Some(SILENCE))?;
-        stream.set_write_timeout(Some(SILENCE))?;
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         Ok(stream)
     }
 
@@ -198,8 +205,8 @@ impl Api {
     }
 }
 
-impl Answer {
-    /// A header.
+impl Response {
+    /// Looks up a header by its lower-case name.
     pub fn header(&self, name: &str) -> Option<&str> {
         header(&self.headers, name)
     }
@@ -209,20 +216,20 @@ impl Answer {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The same, when it has this status.
+    /// Asserts the status and returns the response.
     ///
     /// # Panics
-    /// When it has not; the body is in the message.
+    /// If the status differs. The message includes the body.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
         assert_eq!(self.status, status, "{}", self.text());
         self
     }
 
-    /// The body as JSON.
+    /// Parses the body as JSON.
     ///
     /// # Panics
-    /// When it is not.
+    /// If it is not valid JSON.
     #[track_caller]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body)
@@ -235,37 +242,37 @@ impl Lines {
         Self {
             reader,
             chunked: header(headers, "transfer-encoding") == Some("chunked"),
-            chunk: 0,
+            chunk_remaining: 0,
             has_last_chunk: false,
             line: Vec::new(),
         }
     }
 
-    /// Adds what comes next to `into`; `false` at the end.
+    /// Appends the next bytes of the body to `into`. Returns `false` at the end.
     fn fill(&mut self, into: &mut Vec<u8>) -> io::Result<bool> {
-        if self.chunked && self.chunk == 0 {
+        if self.chunked && self.chunk_remaining == 0 {
             let mut size = String::new();
             self.reader.read_line(&mut size)?;
             if size.trim().is_empty() {
                 size.clear();
                 self.reader.read_line(&mut size)?;
             }
-            self.chunk = usize::from_str_radix(size.trim(), 16).unwrap_or(0);
-            if self.chunk == 0 {
+            self.chunk_remaining = usize::from_str_radix(size.trim(), 16).unwrap_or(0);
+            if self.chunk_remaining == 0 {
                 self.has_last_chunk = size.trim() == "0";
                 return Ok(false);
             }
         }
-        let some = self.reader.fill_buf()?;
+        let buffered = self.reader.fill_buf()?;
         let taken = if self.chunked {
-            some.len().min(self.chunk)
+            buffered.len().min(self.chunk_remaining)
         } else {
-            some.len()
+            buffered.len()
         };
-        into.extend_from_slice(&some[..taken]);
+        into.extend_from_slice(&buffered[..taken]);
         self.reader.consume(taken);
         if self.chunked {
-            self.chunk -= taken;
+            self.chunk_remaining -= taken;
         }
         Ok(taken > 0)
     }
@@ -274,7 +281,7 @@ impl Lines {
 impl Iterator for Lines {
     type Item = String;
 
-    /// The next line; `None` at the end, or after a long silence.
+    /// Returns `None` at the end of the body or after a read timeout.
     fn next(&mut self) -> Option<String> {
         loop {
             if let Some(end) = self.line.iter().position(|b| *b == b'\n') {
@@ -297,7 +304,7 @@ fn header<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h str> {
         .map(|(_, v)| v.as_str())
 }
 
-/// Status and headers.
+/// Reads the status line and headers.
 fn head(reader: &mut impl BufRead) -> Result<(u16, Vec<(String, String)>)> {
     let mut line = String::new();
     reader.read_line(&mut line)?;

@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::place::Place;
+use crate::test_env::TestEnv;
 use crate::wait::until;
 
-/// The control groups of a place, by name, noted while its processes live.
+/// Names of a test environment's cgroups, recorded while its processes are running.
 #[derive(Clone, Debug, Default)]
 pub struct Leftovers {
     groups: BTreeSet<String>,
 }
 
 impl Leftovers {
-    /// Notes the groups `prism/NAME` that processes of a place are in now.
-    pub fn note(&mut self, place: &Place) {
+    /// Records the `prism/NAME` cgroups that the environment's processes are currently in.
+    pub fn record(&mut self, place: &TestEnv) {
         for process in place.processes() {
             let pid = process.split(' ').next().unwrap_or_default();
             let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
@@ -26,35 +26,31 @@ impl Leftovers {
         }
     }
 
-    /// Waits until nothing is left.
+    /// Waits until no processes, mounts or cgroups remain.
     ///
     /// # Panics
-    /// When something stays.
+    /// If any are leaked.
     #[track_caller]
-    pub fn assert_none(&self, place: &Place) {
+    pub fn assert_none(&self, place: &TestEnv) {
         until("its processes to end", || {
             place.processes().is_empty().then_some(())
         });
-        assert_eq!(mounts_beneath(place.path()), Vec::<String>::new());
+        assert_eq!(mounts_under(place.path()), Vec::<String>::new());
         until("its control groups to go", || {
             cgroups(&self.groups).is_empty().then_some(())
         });
     }
 }
 
-fn mounts_beneath(directory: &Path) -> Vec<String> {
+fn mounts_under(directory: &Path) -> Vec<String> {
     let mounts = fs::read_to_string("/proc/self/mounts").expect("this is Linux");
     let prefix = directory.to_string_lossy().into_owned();
-    let is_beneath = |l: &&str| {
+    let is_under = |l: &&str| {
         l.split(' ')
             .nth(1)
             .is_some_and(|target| target.starts_with(&prefix))
     };
-    mounts
-        .lines()
-        .filter(is_beneath)
-        .map(str::to_owned)
-        .collect()
+    mounts.lines().filter(is_under).map(str::to_owned).collect()
 }
 
 /// Every control group with one of these names.

@@ -12,23 +12,23 @@ mod http;
 mod leftovers;
 pub mod net;
 mod oracle;
-mod place;
 mod procs;
 mod program;
 mod server;
 mod shell;
+mod test_env;
 mod wait;
 
-pub use hostile::{Trial, refusal};
-pub use http::{Answer, Api, Lines};
+pub use hostile::{RejectionChecker, check_rejection};
+pub use http::{Api, Lines, Response};
 pub use leftovers::Leftovers;
-pub use oracle::{Acknowledged, Oracle, Sandboxes};
-pub use place::Place;
-pub use procs::{Process, alive, beneath, kill, kill_group, supervisor};
+pub use oracle::{Acknowledged, ExpectedSandboxes, Oracle};
+pub use procs::{Process, alive, descendants, kill, kill_group, supervisor};
 pub use program::{Output, Running};
-pub use server::{Server, Shared};
+pub use server::{Server, SharedServer};
 pub use shell::SHELL_WORDS;
-pub use wait::{LIMIT, until, until_within};
+pub use test_env::TestEnv;
+pub use wait::{TIMEOUT, until, until_within};
 
 /// Whether tests run at full size, as `cargo xtask test --long` asks.
 pub fn is_long() -> bool {

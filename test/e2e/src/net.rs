@@ -7,38 +7,39 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::place::Place;
 use crate::program::Running;
+use crate::test_env::TestEnv;
 use crate::wait::until;
 
-/// Set, to the name of the test, for the process that a test is again in a namespace of its own.
-const INSIDE: &str = "PRISM_TEST_INSIDE";
+/// Set to the test's name in the child process that reruns it in a new network namespace.
+const REEXEC_VAR: &str = "PRISM_TEST_INSIDE";
 
-/// What the test of this name does in a network namespace of its own, in which nothing is up: it is run again there, by itself, and `inside`
-/// answers its last words, which have to be heard here.
+/// Reruns the test `name` alone in a new network namespace with no interfaces up, and calls
+/// `inside` there. The child prints the summary that `inside` returns, which proves to the parent
+/// that it ran.
 ///
 /// # Panics
-/// When it fails there, or is not run.
-pub fn inside_one(name: &str, inside: impl FnOnce() -> String) {
-    const LAST: &str = "the test has come to its end: ";
-    if std::env::var_os(INSIDE).is_some_and(|told| told == name) {
-        println!("{LAST}{}", inside());
+/// If the test fails or does not run in the child.
+pub fn run_in_netns(name: &str, inside: impl FnOnce() -> String) {
+    const END_MARKER: &str = "the test has come to its end: ";
+    if std::env::var_os(REEXEC_VAR).is_some_and(|value| value == name) {
+        println!("{END_MARKER}{}", inside());
         return;
     }
-    let me = std::env::current_exe().expect("this test is a program");
-    let done = Command::new("unshare")
+    let test_binary = std::env::current_exe().expect("this test is a program");
+    let output = Command::new("unshare")
         .arg("--net")
-        .arg(me)
+        .arg(test_binary)
         .args(["--exact", name, "--nocapture"])
-        .env(INSIDE, name)
+        .env(REEXEC_VAR, name)
         .output()
         .expect("unshare is part of every Debian");
-    let out = String::from_utf8_lossy(&done.stdout);
-    let err = String::from_utf8_lossy(&done.stderr);
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(
-        done.status.success() && out.contains(LAST),
+        output.status.success() && out.contains(END_MARKER),
         "{}: {out}{err}",
-        done.status
+        output.status
     );
     print!("{out}");
 }
@@ -50,11 +51,12 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// One without any device but its loopback, which is down. It ends with its place, or with the thread that made it.
+    /// Creates a namespace with only a loopback device, which is down. It is destroyed with `place`
+    /// or when the creating thread exits.
     ///
     /// # Panics
-    /// When there can be none.
-    pub fn new(place: &Place) -> Self {
+    /// If the namespace cannot be created.
+    pub fn new(place: &TestEnv) -> Self {
         let mut command = Command::new("unshare");
         command
             .args(["--net", "setpriv", "--pdeathsig", "KILL"])
@@ -69,12 +71,12 @@ impl Machine {
         Self { holder }
     }
 
-    /// The process that holds it.
+    /// ID of the process that keeps the namespace alive.
     pub fn pid(&self) -> u32 {
         self.holder.pid()
     }
 
-    /// A command that is run in it, without an environment of its own.
+    /// Builds a command that runs in the namespace with the caller's environment.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["-t", &self.pid().to_string(), "-n", "--"]);
@@ -82,8 +84,8 @@ impl Machine {
         command
     }
 
-    /// A program of Prism in it, which sees only this place.
-    pub fn prism(&self, place: &Place, program: &str) -> Command {
+    /// Builds a command for a Prism binary that runs in the namespace with the directories of `place`.
+    pub fn prism(&self, place: &TestEnv, program: &str) -> Command {
         let inner = place.command(program);
         let mut command = self.command(inner.get_program());
         command
@@ -99,33 +101,33 @@ impl Machine {
         command
     }
 
-    /// Runs lines of shell in it; what they print.
+    /// Runs a shell script in the namespace and returns its stdout.
     ///
     /// # Errors
-    /// When one of them fails.
-    pub fn shell(&self, lines: &str) -> Result<String> {
+    /// Fails if any command fails.
+    pub fn shell(&self, script: &str) -> Result<String> {
         let mut command = self.command("sh");
-        command.args(["-euc", lines]);
-        ended(command, lines)
+        command.args(["-euc", script]);
+        run_checked(command, script)
     }
 }
 
-/// Runs lines of shell outside of the machines, with the process of each machine as a variable.
+/// Runs a shell script in the caller's namespace, with each machine's PID in the named variable.
 ///
 /// # Errors
-/// When one of them fails.
-pub fn wire(machines: &[(&str, &Machine)], lines: &str) -> Result<String> {
+/// Fails if any command fails.
+pub fn connect_machines(machines: &[(&str, &Machine)], script: &str) -> Result<String> {
     let mut command = Command::new("sh");
-    command.args(["-euc", lines]);
+    command.args(["-euc", script]);
     for (name, machine) in machines {
         command.env(name, machine.pid().to_string());
     }
-    ended(command, lines)
+    run_checked(command, script)
 }
 
-fn ended(mut command: Command, lines: &str) -> Result<String> {
-    let done = command.output().context("there is a shell")?;
-    let said = String::from_utf8_lossy(&done.stderr);
-    ensure!(done.status.success(), "{lines}: {said}");
-    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+fn run_checked(mut command: Command, script: &str) -> Result<String> {
+    let output = command.output().context("there is a shell")?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{script}: {stderr}");
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

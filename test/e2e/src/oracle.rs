@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
-use crate::http::{Answer, Api};
+use crate::http::{Api, Response};
 use crate::wait::until;
 
-/// What a sandbox of these tests needs.
+/// Resource requests of the oracle's sandboxes and tasks.
 const RESOURCES: [(&str, &str); 2] = [("cpu", "50m"), ("memory", "32Mi")];
 
-/// A submission, and its id once it was acknowledged.
+/// A submitted job. `id` is set once the server acknowledges it.
 #[derive(Clone, Debug)]
 struct Job {
     key: String,
@@ -23,7 +23,7 @@ struct Job {
     id: Option<String>,
 }
 
-/// A sandbox that was acknowledged, with the files that were acknowledged in it.
+/// An acknowledged sandbox, with its acknowledged files and execs.
 #[derive(Clone, Debug, Default)]
 struct Sandbox {
     id: String,
@@ -31,7 +31,7 @@ struct Sandbox {
     execs: Vec<String>,
 }
 
-/// A snapshot that was acknowledged, with what it must hold.
+/// An acknowledged snapshot and the files it must contain.
 #[derive(Clone, Debug)]
 struct Snapshot {
     id: String,
@@ -39,35 +39,35 @@ struct Snapshot {
     files: BTreeMap<String, Vec<u8>>,
 }
 
-/// How much was acknowledged.
+/// Counts of the items that the server acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Acknowledged {
-    /// Jobs.
+    /// Jobs submitted.
     pub jobs: u64,
-    /// Their tasks.
+    /// Total tasks in those jobs.
     pub tasks: u64,
-    /// Sandboxes.
+    /// Sandboxes created.
     pub sandboxes: u64,
-    /// Programs that were run in sandboxes to their end.
+    /// Sandbox commands that ran to completion.
     pub execs: u64,
     /// Files that were written into sandboxes.
     pub files: u64,
-    /// Snapshots.
+    /// Snapshots taken.
     pub snapshots: u64,
-    /// Images.
+    /// Images loaded.
     pub images: u64,
 }
 
-/// What became of sandboxes, as far as the test knows.
+/// The expected state of sandboxes after a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sandboxes {
-    /// Their supervisor lived on: each runs, with its files.
+pub enum ExpectedSandboxes {
+    /// The supervisor survived, so every sandbox must be running with its files.
     Live,
-    /// Their supervisor may have died: each is known, and either runs with its files or says why it does not.
+    /// The supervisor may have died. Every sandbox must exist, and either run with its files or report why it stopped.
     MayBeLost,
 }
 
-/// The memory of one test. It outlives the servers that it asks.
+/// Records the acknowledged work of one test, across server restarts.
 #[derive(Clone, Debug)]
 pub struct Oracle {
     name: String,
@@ -80,20 +80,20 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// Makes a token for itself. `name` is in the names of all that it asks for.
+    /// Creates an oracle with its own token. `name` prefixes its job names and idempotency keys.
     ///
     /// # Errors
-    /// When the server does not make one.
+    /// Fails if the token cannot be created.
     pub fn new(api: &Api, name: &str) -> Result<Self> {
         let body = json!({"name": format!("oracle-{name}"), "role": "admin"});
-        let answer = post(api, "/api/v1/tokens", &body, None)?;
+        let response = post(api, "/api/v1/tokens", &body, None)?;
         ensure!(
-            answer.status == 201,
+            response.status == 201,
             "a token: {} {}",
-            answer.status,
-            answer.text()
+            response.status,
+            response.text()
         );
-        let token = answer.json()["token"].as_str().map(str::to_owned);
+        let token = response.json()["token"].as_str().map(str::to_owned);
         Ok(Self {
             name: name.to_owned(),
             token: token.context("the answer holds a token")?,
@@ -105,12 +105,12 @@ impl Oracle {
         })
     }
 
-    /// The server with this oracle's token.
+    /// Returns a client for `server` that uses the oracle's token.
     pub fn api(&self, server: &Api) -> Api {
         server.with_token(Some(&self.token))
     }
 
-    /// How much was acknowledged so far.
+    /// Counts the items acknowledged so far.
     pub fn acknowledged(&self) -> Acknowledged {
         let known = || self.jobs.iter().filter(|j| j.id.is_some());
         Acknowledged {
@@ -129,19 +129,19 @@ impl Oracle {
         self.count
     }
 
-    /// Submits an array of quick tasks that print a line; its id if that was acknowledged.
+    /// Submits an array of short tasks that each print a line, and returns the job ID.
     ///
     /// # Errors
-    /// When there was no acknowledgement. The submission is asked for again by [`Oracle::check`].
+    /// Fails if the job is not acknowledged. [`Oracle::check`] retries it.
     pub fn submit(&mut self, server: &Api, tasks: u64) -> Result<String> {
         let spec = json!({"command": ["echo", "ok"], "resources": resources()});
         self.submit_spec(server, spec, tasks)
     }
 
-    /// The same with a spec of the test's own; its name and size are filled in. Its tasks must succeed.
+    /// Submits a custom spec, filling in its name and array size. Its tasks must succeed.
     ///
     /// # Errors
-    /// As [`Oracle::submit`].
+    /// See [`Oracle::submit`].
     pub fn submit_spec(&mut self, server: &Api, mut spec: Value, tasks: u64) -> Result<String> {
         let number = self.next();
         let key = format!("{}-{number}", self.name);
@@ -158,13 +158,13 @@ impl Oracle {
         submit(&api, job)
     }
 
-    /// Makes a sandbox; its number here, for the other calls, if that was acknowledged.
+    /// Creates a sandbox and returns its index for use with the other methods.
     ///
     /// # Errors
-    /// When there was no acknowledgement.
+    /// Fails if the request is not acknowledged.
     pub fn sandbox(&mut self, server: &Api) -> Result<usize> {
         let body = json!({"resources": resources(), "timeout": "0"});
-        let id = self.make_sandbox(server, body)?;
+        let id = self.create_sandbox(server, body)?;
         self.sandboxes.push(Sandbox {
             id,
             ..Sandbox::default()
@@ -172,15 +172,15 @@ impl Oracle {
         Ok(self.sandboxes.len() - 1)
     }
 
-    /// Makes a sandbox of the latest snapshot and looks for the files that it must hold.
+    /// Creates a sandbox from the latest snapshot and verifies its files.
     ///
     /// # Errors
-    /// When there was no acknowledgement, or something is missing.
+    /// Fails if the request is not acknowledged or a file is missing.
     pub fn restore(&mut self, server: &Api) -> Result<usize> {
         let snapshot = self.snapshots.last().context("there is a snapshot")?;
         let (snapshot, files) = (snapshot.id.clone(), snapshot.files.clone());
         let body = json!({"resources": resources(), "timeout": "0", "snapshot": snapshot});
-        let id = self.make_sandbox(server, body)?;
+        let id = self.create_sandbox(server, body)?;
         self.sandboxes.push(Sandbox {
             id,
             files,
@@ -191,16 +191,16 @@ impl Oracle {
         Ok(last)
     }
 
-    fn make_sandbox(&mut self, server: &Api, body: Value) -> Result<String> {
+    fn create_sandbox(&mut self, server: &Api, body: Value) -> Result<String> {
         let number = self.next();
         let key = format!("{}-s{number}", self.name);
-        let answer = post(&self.api(server), "/api/v1/sandboxes", &body, Some(&key))?;
-        let view = acknowledged(answer, 201)?;
+        let response = post(&self.api(server), "/api/v1/sandboxes", &body, Some(&key))?;
+        let view = acknowledged(response, 201)?;
         let id = text(&view, "id")?;
         if view["status"] != "RUNNING" {
             let path = format!("/api/v1/explain/{id}");
-            let why = self.api(server).try_send("GET", &path, &[], b"")?;
-            bail!("it does not run: {view}: {}", why.text());
+            let explanation = self.api(server).try_send("GET", &path, &[], b"")?;
+            bail!("it does not run: {view}: {}", explanation.text());
         }
         Ok(id)
     }
@@ -208,35 +208,35 @@ impl Oracle {
     /// Writes a file into a sandbox.
     ///
     /// # Errors
-    /// When there was no acknowledgement.
-    pub fn file(&mut self, server: &Api, sandbox: usize, content: &[u8]) -> Result<()> {
+    /// Fails if the write is not acknowledged.
+    pub fn write_file(&mut self, server: &Api, sandbox: usize, content: &[u8]) -> Result<()> {
         let path = format!("/work/f{}", self.next());
-        let at = format!(
+        let url = format!(
             "/api/v1/sandboxes/{}/files?path={path}",
             self.sandboxes[sandbox].id
         );
-        let answer = self.api(server).try_send("PUT", &at, &[], content)?;
+        let response = self.api(server).try_send("PUT", &url, &[], content)?;
         ensure!(
-            answer.status < 300,
+            response.status < 300,
             "not written: {} {}",
-            answer.status,
-            answer.text()
+            response.status,
+            response.text()
         );
         self.sandboxes[sandbox].files.insert(path, content.to_vec());
         Ok(())
     }
 
-    /// Runs a program in a sandbox to its end, which must be a good one.
+    /// Runs a command in a sandbox and waits for it to exit.
     ///
     /// # Errors
-    /// When there was no acknowledgement.
+    /// Fails if the request is not acknowledged or the exit code is not 0.
     pub fn exec(&mut self, server: &Api, sandbox: usize, argv: &[&str]) -> Result<()> {
         let id = format!("x{}", self.next());
         let base = format!("/api/v1/sandboxes/{}", self.sandboxes[sandbox].id);
         let api = self.api(server);
         let body = json!({"id": id, "argv": argv});
-        let answer = post(&api, &format!("{base}/exec"), &body, None)?;
-        acknowledged(answer, 200)?;
+        let response = post(&api, &format!("{base}/exec"), &body, None)?;
+        acknowledged(response, 200)?;
         let path = format!("{base}/execs/{id}?wait=60");
         let view = acknowledged(api.try_send("GET", &path, &[], b"")?, 200)?;
         ensure!(view["exit"]["code"] == 0, "it did not end well: {view}");
@@ -244,15 +244,15 @@ impl Oracle {
         Ok(())
     }
 
-    /// Saves a sandbox.
+    /// Takes a snapshot of a sandbox.
     ///
     /// # Errors
-    /// When there was no acknowledgement.
+    /// Fails if the request is not acknowledged.
     pub fn snapshot(&mut self, server: &Api, sandbox: usize) -> Result<()> {
         let from = &self.sandboxes[sandbox];
         let path = format!("/api/v1/sandboxes/{}/snapshots", from.id);
-        let answer = post(&self.api(server), &path, &json!({}), None)?;
-        let view = acknowledged(answer, 201)?;
+        let response = post(&self.api(server), &path, &json!({}), None)?;
+        let view = acknowledged(response, 201)?;
         self.snapshots.push(Snapshot {
             id: text(&view, "id")?,
             sandbox: from.id.clone(),
@@ -264,21 +264,22 @@ impl Oracle {
     /// Loads an image from an archive on this host.
     ///
     /// # Errors
-    /// When there was no acknowledgement.
+    /// Fails if the request is not acknowledged.
     pub fn image(&mut self, server: &Api, archive: &str, name: &str) -> Result<()> {
         let body = json!({"path": archive, "name": name});
-        let answer = post(&self.api(server), "/api/v1/images", &body, None)?;
-        let view = acknowledged(answer, 201)?;
+        let response = post(&self.api(server), "/api/v1/images", &body, None)?;
+        let view = acknowledged(response, 201)?;
         self.images.push(text(&view, "name")?);
         Ok(())
     }
 
-    /// Checks that everything that was acknowledged is there: every job, each of its tasks with one good result and counts that
-    /// add up; sandboxes, their files and execs; snapshots; images. Submissions without an answer are sent again with their keys.
+    /// Verifies every acknowledged job, sandbox, file, exec, snapshot and image. Each task must
+    /// have exactly one successful result, and job counts must add up. Unanswered submissions are
+    /// retried with their idempotency keys.
     ///
     /// # Errors
-    /// The first thing that is not as it must be.
-    pub fn check(&mut self, server: &Api, sandboxes: Sandboxes) -> Result<()> {
+    /// Returns the first violation.
+    pub fn check(&mut self, server: &Api, sandboxes: ExpectedSandboxes) -> Result<()> {
         let api = self.api(server);
         for job in &mut self.jobs {
             submit(&api, job).with_context(|| format!("submitting {} again", job.key))?;
@@ -286,7 +287,7 @@ impl Oracle {
         for job in &self.jobs {
             check_job(&api, job).with_context(|| format!("job {}", job.key))?;
         }
-        self.check_once(&api)?;
+        self.check_no_duplicates(&api)?;
         for sandbox in &self.sandboxes {
             check_sandbox(&api, sandbox, sandboxes)
                 .with_context(|| format!("sandbox {}", sandbox.id))?;
@@ -294,19 +295,19 @@ impl Oracle {
         for snapshot in &self.snapshots {
             let path = format!("/api/v1/sandboxes/{}/snapshots", snapshot.sandbox);
             let list = acknowledged(api.try_send("GET", &path, &[], b"")?, 200)?;
-            let there = items(&list).any(|s| s["id"] == snapshot.id.as_str());
-            ensure!(there, "snapshot {} is gone: {list}", snapshot.id);
+            let exists = items(&list).any(|s| s["id"] == snapshot.id.as_str());
+            ensure!(exists, "snapshot {} is gone: {list}", snapshot.id);
         }
         let images = acknowledged(api.try_send("GET", "/api/v1/images", &[], b"")?, 200)?;
         for image in &self.images {
-            let there = items(&images).any(|i| i["name"] == image.as_str());
-            ensure!(there, "image {image} is gone: {images}");
+            let exists = items(&images).any(|i| i["name"] == image.as_str());
+            ensure!(exists, "image {image} is gone: {images}");
         }
         Ok(())
     }
 
-    /// No submission became two jobs.
-    fn check_once(&self, api: &Api) -> Result<()> {
+    /// Checks that each submission created exactly one job.
+    fn check_no_duplicates(&self, api: &Api) -> Result<()> {
         let mut names = Vec::new();
         let mut cursor = String::new();
         loop {
@@ -330,27 +331,27 @@ fn resources() -> Value {
     RESOURCES.iter().map(|(k, v)| (*k, json!(v))).collect()
 }
 
-fn post(api: &Api, path: &str, body: &Value, key: Option<&str>) -> Result<Answer> {
+fn post(api: &Api, path: &str, body: &Value, key: Option<&str>) -> Result<Response> {
     let mut headers = vec![("content-type", "application/json")];
     headers.extend(key.map(|key| ("idempotency-key", key)));
     api.try_send("POST", path, &headers, body.to_string().as_bytes())
 }
 
-/// Sends a submission with its key. Sent twice it must be the same job.
+/// Submits a job with its idempotency key. A repeated submission must return the same ID.
 fn submit(api: &Api, job: &mut Job) -> Result<String> {
-    let answer = post(api, "/api/v1/jobs", &job.spec, Some(&job.key))?;
-    let id = text(&acknowledged(answer, 201)?, "id")?;
+    let response = post(api, "/api/v1/jobs", &job.spec, Some(&job.key))?;
+    let id = text(&acknowledged(response, 201)?, "id")?;
     let known = job.id.get_or_insert_with(|| id.clone());
     ensure!(*known == id, "it was job {known} and is now job {id}");
     Ok(id)
 }
 
-/// The answer's JSON, if it says that the thing was done. A repeated request may be answered with 200.
-fn acknowledged(answer: Answer, status: u16) -> Result<Value> {
-    if answer.status != status && answer.status != 200 {
-        bail!("status {}: {}", answer.status, answer.text());
+/// Parses a successful response. Status 200 is also accepted, because a repeated request may return it.
+fn acknowledged(response: Response, status: u16) -> Result<Value> {
+    if response.status != status && response.status != 200 {
+        bail!("status {}: {}", response.status, response.text());
     }
-    serde_json::from_slice(&answer.body).with_context(|| format!("no JSON: {}", answer.text()))
+    serde_json::from_slice(&response.body).with_context(|| format!("no JSON: {}", response.text()))
 }
 
 fn text(view: &Value, key: &str) -> Result<String> {
@@ -362,16 +363,16 @@ fn items(page: &Value) -> impl Iterator<Item = &Value> {
     page["items"].as_array().into_iter().flatten()
 }
 
-/// Waits for the end of a job; each task must have one good result, and the counts must add up.
+/// Waits for a job to finish. Each task must have exactly one successful result, and the counts must add up.
 fn check_job(api: &Api, job: &Job) -> Result<()> {
     let id = job.id.as_deref().context("it has an id by now")?;
     let path = format!("/api/v1/jobs/{id}");
     let mut view = Value::Null;
     until(&format!("the end of job {}", job.key), || {
-        let answer = api.try_send("GET", &path, &[], b"").ok()?;
-        view = serde_json::from_slice(&answer.body).ok()?;
-        let over = !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING"));
-        over.then_some(())
+        let response = api.try_send("GET", &path, &[], b"").ok()?;
+        view = serde_json::from_slice(&response.body).ok()?;
+        let is_finished = !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING"));
+        is_finished.then_some(())
     });
     ensure!(view["status"] == "COMPLETED", "{view}");
     let counts = view["counts"].as_object().context("it has counts")?;
@@ -385,9 +386,9 @@ fn check_job(api: &Api, job: &Job) -> Result<()> {
         "counts: {view}"
     );
     ensure!(counts["completed"] == job.tasks, "counts: {view}");
-    let answer = api.try_send("GET", &format!("{path}/results"), &[], b"")?;
-    ensure!(answer.status == 200, "results: {}", answer.text());
-    let text = answer.text();
+    let response = api.try_send("GET", &format!("{path}/results"), &[], b"")?;
+    ensure!(response.status == 200, "results: {}", response.text());
+    let text = response.text();
     let mut indices = Vec::new();
     for line in text.lines() {
         let result: Value = serde_json::from_str(line).context("a result is JSON")?;
@@ -402,52 +403,55 @@ fn check_job(api: &Api, job: &Job) -> Result<()> {
     Ok(())
 }
 
-fn check_sandbox(api: &Api, sandbox: &Sandbox, expected: Sandboxes) -> Result<()> {
+fn check_sandbox(api: &Api, sandbox: &Sandbox, expected: ExpectedSandboxes) -> Result<()> {
     let path = format!("/api/v1/sandboxes/{}", sandbox.id);
     let mut view = Value::Null;
-    // After a restart the node tells of its sandboxes a moment after it takes work.
+    // After a restart, the node reports its sandboxes shortly after it becomes ready.
     until("the sandbox's state", || {
-        let answer = api.try_send("GET", &path, &[], b"").ok()?;
-        view = serde_json::from_slice(&answer.body).ok()?;
-        (answer.status != 200 || view["status"] != "STARTING").then_some(())
+        let response = api.try_send("GET", &path, &[], b"").ok()?;
+        view = serde_json::from_slice(&response.body).ok()?;
+        (response.status != 200 || view["status"] != "STARTING").then_some(())
     });
     if view["status"] != "RUNNING" {
         ensure!(view["id"] == sandbox.id.as_str(), "it is gone: {view}");
         ensure!(
-            expected == Sandboxes::MayBeLost,
+            expected == ExpectedSandboxes::MayBeLost,
             "it does not run any more: {view}"
         );
         ensure!(view["reason"].is_string(), "it says no reason: {view}");
         return Ok(());
     }
     match check_files(api, sandbox).and_then(|()| check_execs(api, sandbox)) {
-        // It may be found lost just now, after its state was asked for.
-        Err(_) if expected == Sandboxes::MayBeLost && is_over(api, &path) => Ok(()),
+        // The sandbox may have been marked as lost since its status was read.
+        Err(_) if expected == ExpectedSandboxes::MayBeLost && has_stopped(api, &path) => Ok(()),
         other => other,
     }
 }
 
-fn is_over(api: &Api, path: &str) -> bool {
-    let answer = api.try_send("GET", path, &[], b"");
-    answer.is_ok_and(|a| a.status == 200 && a.json()["status"] != "RUNNING")
+fn has_stopped(api: &Api, path: &str) -> bool {
+    let response = api.try_send("GET", path, &[], b"");
+    response.is_ok_and(|a| a.status == 200 && a.json()["status"] != "RUNNING")
 }
 
 fn check_files(api: &Api, sandbox: &Sandbox) -> Result<()> {
     for (path, content) in &sandbox.files {
-        let at = format!("/api/v1/sandboxes/{}/files?path={path}", sandbox.id);
-        let answer = api.try_send("GET", &at, &[], b"")?;
-        ensure!(answer.status == 200, "file {path}: {}", answer.text());
-        ensure!(answer.body == *content, "file {path} holds something else");
+        let url = format!("/api/v1/sandboxes/{}/files?path={path}", sandbox.id);
+        let response = api.try_send("GET", &url, &[], b"")?;
+        ensure!(response.status == 200, "file {path}: {}", response.text());
+        ensure!(
+            response.body == *content,
+            "file {path} holds something else"
+        );
     }
     Ok(())
 }
 
 fn check_execs(api: &Api, sandbox: &Sandbox) -> Result<()> {
     for exec in &sandbox.execs {
-        let at = format!("/api/v1/sandboxes/{}/execs/{exec}", sandbox.id);
-        let answer = api.try_send("GET", &at, &[], b"")?;
-        ensure!(answer.status == 200, "exec {exec}: {}", answer.text());
-        let view = answer.json();
+        let url = format!("/api/v1/sandboxes/{}/execs/{exec}", sandbox.id);
+        let response = api.try_send("GET", &url, &[], b"")?;
+        ensure!(response.status == 200, "exec {exec}: {}", response.text());
+        let view = response.json();
         ensure!(view["exit"]["code"] == 0, "exec {exec}: {view}");
     }
     Ok(())

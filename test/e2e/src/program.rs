@@ -19,13 +19,13 @@ pub struct Running {
     name: String,
     stdout: PathBuf,
     stderr: PathBuf,
-    over: Option<ExitStatus>,
+    exit_status: Option<ExitStatus>,
 }
 
-/// How a program ended, and what it printed.
+/// The exit code and output of a finished program.
 #[derive(Clone, Debug)]
 pub struct Output {
-    /// What was run.
+    /// The command line.
     pub name: String,
     /// Exit code: 130 after SIGINT, as in a shell, and `None` after another signal.
     pub code: Option<i32>,
@@ -36,17 +36,17 @@ pub struct Output {
 }
 
 impl Running {
-    /// Starts it; `files` is a path that `.out` and `.err` are added to.
-    ///
-    /// # Errors
-    /// When it cannot be started.
-    pub fn start(mut command: Command, files: PathBuf) -> Result<Self> {
+    /// Spawns the command. Output goes to `log_prefix` with the extensions `.out` and `.err`.
+    pub fn start(mut command: Command, log_prefix: PathBuf) -> Result<Self> {
         let name = std::iter::once(command.get_program())
             .chain(command.get_args())
             .map(|word| word.to_string_lossy().chars().take(200).collect::<String>())
             .collect::<Vec<_>>()
             .join(" ");
-        let (stdout, stderr) = (files.with_extension("out"), files.with_extension("err"));
+        let (stdout, stderr) = (
+            log_prefix.with_extension("out"),
+            log_prefix.with_extension("err"),
+        );
         let child = command
             .stdout(File::create(&stdout)?)
             .stderr(File::create(&stderr)?)
@@ -58,65 +58,65 @@ impl Running {
             name,
             stdout,
             stderr,
-            over: None,
+            exit_status: None,
         })
     }
 
-    /// Its process id, which is also its group's.
+    /// The process ID, which is also the process group ID.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Whether it has ended.
+    /// Whether the process has exited.
     ///
     /// # Panics
-    /// When the kernel does not say.
-    pub fn is_over(&mut self) -> bool {
-        if self.over.is_none() {
-            self.over = self
+    /// If waiting for the child fails.
+    pub fn has_exited(&mut self) -> bool {
+        if self.exit_status.is_none() {
+            self.exit_status = self
                 .child
                 .try_wait()
                 .expect("our own child can be waited for");
         }
-        self.over.is_some()
+        self.exit_status.is_some()
     }
 
-    /// What it has printed on standard output so far.
+    /// Standard output so far.
     pub fn stdout(&self) -> String {
-        text(&self.stdout)
+        read_lossy(&self.stdout)
     }
 
-    /// What it has printed on standard error so far.
+    /// Standard error so far.
     pub fn stderr(&self) -> String {
-        text(&self.stderr)
+        read_lossy(&self.stderr)
     }
 
-    /// Kills its process group at once and waits for it.
+    /// Sends SIGKILL to the process group and waits for the process to exit.
     ///
     /// # Panics
-    /// When it does not end.
+    /// On timeout.
     pub fn kill_group(&mut self) {
         procs::kill_group(self.pid());
-        self.waited(Duration::from_secs(30));
+        self.wait_for_status(Duration::from_secs(30));
     }
 
-    /// Asks it to end, as Ctrl-C or a service manager does.
+    /// Sends a signal to the process.
     pub fn signal(&self, signal: rustix::process::Signal) {
         if let Some(pid) = i32::try_from(self.pid())
             .ok()
             .and_then(rustix::process::Pid::from_raw)
         {
-            // It may have ended by itself meanwhile.
+            // The process may have exited already.
             let _ = rustix::process::kill_process(pid, signal);
         }
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     ///
     /// # Panics
-    /// When it does not end in time; its output is in the message.
-    pub fn wait(mut self, limit: Duration) -> Output {
-        let status = self.waited(limit);
+    /// On timeout. The message includes its output.
+    pub fn wait(mut self, timeout: Duration) -> Output {
+        let status = self.wait_for_status(timeout);
         let is_interrupted = status.signal() == Some(rustix::process::Signal::INT.as_raw());
         Output {
             name: self.name.clone(),
@@ -126,14 +126,14 @@ impl Running {
         }
     }
 
-    fn waited(&mut self, limit: Duration) -> ExitStatus {
+    fn wait_for_status(&mut self, timeout: Duration) -> ExitStatus {
         let what = format!("the end of {}", self.name);
-        let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            until_within(limit, &what, || {
-                self.is_over().then_some(self.over).flatten()
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            until_within(timeout, &what, || {
+                self.has_exited().then_some(self.exit_status).flatten()
             })
         }));
-        ended.unwrap_or_else(|_| {
+        result.unwrap_or_else(|_| {
             panic!(
                 "{what} did not come; it printed\n{}\n{}",
                 self.stdout(),
@@ -145,19 +145,19 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        if !self.is_over() {
+        if !self.has_exited() {
             procs::kill_group(self.pid());
-            // Nothing is left to do about a child that cannot be waited for.
+            // A failed wait cannot be handled in a destructor.
             let _ = self.child.wait();
         }
     }
 }
 
 impl Output {
-    /// The same, when it ended with this code.
+    /// Asserts the exit code and returns the output.
     ///
     /// # Panics
-    /// When it did not; all it printed is in the message.
+    /// If the code differs. The message includes stdout and stderr.
     #[track_caller]
     pub fn expect(self, code: i32) -> Self {
         let Self {
@@ -170,10 +170,10 @@ impl Output {
         self
     }
 
-    /// Its standard output as JSON.
+    /// Parses stdout as JSON.
     ///
     /// # Panics
-    /// When it is not.
+    /// If it is not valid JSON.
     #[track_caller]
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|e| {
@@ -184,10 +184,10 @@ impl Output {
         })
     }
 
-    /// Its standard output as JSON values, one or many.
+    /// Parses stdout as a sequence of JSON values.
     ///
     /// # Panics
-    /// When it is not.
+    /// If it is not valid JSON.
     #[track_caller]
     pub fn json_or_lines(&self) -> Vec<Value> {
         serde_json::Deserializer::from_str(&self.stdout)
@@ -197,6 +197,6 @@ impl Output {
     }
 }
 
-fn text(path: &PathBuf) -> String {
+fn read_lossy(path: &PathBuf) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }

@@ -10,192 +10,192 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::http::Api;
-use crate::place::Place;
 use crate::program::{Output, Running};
-use crate::wait::{LIMIT, until};
+use crate::test_env::TestEnv;
+use crate::wait::{TIMEOUT, until};
 
-/// A server, and the place where it and its `prismctl` live.
+/// A `prismd` server and the test environment that it shares with `prismctl`.
 #[derive(Debug)]
 pub struct Server {
-    // Dropped first, so that the place is quiet when it is removed.
+    // Dropped first, so that the process stops before its directory is removed.
     running: Option<Running>,
     api: Api,
-    /// How it is started: `dev`, unless it is a server that lives as those do that keep their work.
-    how: Vec<String>,
-    /// Where it lives.
-    pub place: Place,
+    /// Arguments for every start. Defaults to `dev`.
+    args: Vec<String>,
+    /// The server's test environment.
+    pub place: TestEnv,
 }
 
 impl Server {
-    /// Starts `prismd dev` and waits until it takes work.
+    /// Starts `prismd dev` and waits until it is ready.
     ///
     /// # Panics
-    /// When it does not in time.
+    /// On timeout.
     pub fn start() -> Self {
         Self::start_with(&[])
     }
 
-    /// The same with more arguments.
+    /// Starts `prismd dev` with extra arguments and waits until it is ready.
     ///
     /// # Panics
-    /// When it does not take work in time.
+    /// On timeout.
     pub fn start_with(args: &[&str]) -> Self {
-        let mut server = Self::not_started(Place::new());
+        let mut server = Self::not_started(TestEnv::new());
         server.restart_with(args);
         server
     }
 
-    /// One that does not run yet, in a place that may hold the data of another.
-    pub fn not_started(place: Place) -> Self {
+    /// Creates a server without starting it. `place` may contain the data of an earlier server.
+    pub fn not_started(place: TestEnv) -> Self {
         Self {
             running: None,
             api: Api {
                 address: String::new(),
                 token: None,
             },
-            how: vec!["dev".to_owned()],
+            args: vec!["dev".to_owned()],
             place,
         }
     }
 
-    /// One that does not run yet, and is started with these arguments and not as `dev`.
-    pub fn started_as(how: &[&str]) -> Self {
-        let mut server = Self::not_started(Place::new());
-        server.how = how.iter().map(|arg| (*arg).to_owned()).collect();
+    /// Creates a server that will run with `args` instead of `dev`. Does not start it.
+    pub fn with_args(args: &[&str]) -> Self {
+        let mut server = Self::not_started(TestEnv::new());
+        server.args = args.iter().map(|arg| (*arg).to_owned()).collect();
         server
     }
 
-    /// The same in a place that there is.
-    pub fn started_in(place: Place, how: &[&str]) -> Self {
+    /// Like [`Self::with_args`], in an existing environment.
+    pub fn with_args_in(place: TestEnv, args: &[&str]) -> Self {
         let mut server = Self::not_started(place);
-        server.how = how.iter().map(|arg| (*arg).to_owned()).collect();
+        server.args = args.iter().map(|arg| (*arg).to_owned()).collect();
         server
     }
 
-    /// The arguments with which it is started.
-    pub fn how(&self) -> &[String] {
-        &self.how
+    /// The arguments used for every start.
+    pub fn args(&self) -> &[String] {
+        &self.args
     }
 
-    /// Starts it again after it was killed or stopped.
+    /// Starts a server that is not running, and waits until it is ready.
     ///
     /// # Panics
-    /// When it does not take work in time.
+    /// If it exits or is not ready in time.
     pub fn restart(&mut self) {
         self.restart_with(&[]);
     }
 
     fn restart_with(&mut self, args: &[&str]) {
-        if let Err(ended) = self.try_start(args, &[]) {
-            panic!("prismd ended:\n{}\n{}", ended.stdout, ended.stderr);
+        if let Err(output) = self.try_start(args, &[]) {
+            panic!("prismd ended:\n{}\n{}", output.stdout, output.stderr);
         }
     }
 
-    /// Starts it with more arguments and variables, and waits until it takes work.
+    /// Starts the server with extra arguments and environment variables, and waits until it is ready.
     ///
     /// # Errors
-    /// What it printed, when it ended before.
+    /// Returns its output if it exits first.
     ///
     /// # Panics
-    /// When it does neither in time.
+    /// On timeout.
     pub fn try_start(&mut self, args: &[&str], env: &[(&str, &str)]) -> Result<(), Output> {
         let contexts = self.place.path().join("config/prism/contexts.toml");
-        // What an earlier one wrote is of no use any more.
+        // Remove the stale context of the previous start.
         let _ = fs::remove_file(&contexts);
         let mut command: Command = self.place.command("prismd");
         let api = |arg: &&str| arg.starts_with("--api=");
-        let how = self.how.iter().map(String::as_str);
-        if !how.chain(args.iter().copied()).any(|arg| api(&arg)) {
+        let base_args = self.args.iter().map(String::as_str);
+        if !base_args.chain(args.iter().copied()).any(|arg| api(&arg)) {
             command.arg("--api=127.0.0.1:0");
         }
         command
-            .args(&self.how)
+            .args(&self.args)
             .arg("--data-dir")
             .arg(self.place.data())
             .args(args)
             .envs(env.iter().copied());
         let mut running = self.place.launch(command);
         let api = until("prismd to take work", || {
-            if running.is_over() {
+            if running.has_exited() {
                 return Some(None);
             }
-            let api = api_of(&fs::read_to_string(&contexts).ok()?)?;
+            let api = api_from_context(&fs::read_to_string(&contexts).ok()?)?;
             let health = api.try_send("GET", "/health", &[], b"").ok()?;
             let ready = serde_json::from_slice::<Value>(&health.body).ok()?;
             (health.status == 200 && ready["ready"] == true).then_some(Some(api))
         });
         let Some(api) = api else {
-            return Err(running.wait(LIMIT));
+            return Err(running.wait(TIMEOUT));
         };
         self.api = api;
         self.running = Some(running);
         Ok(())
     }
 
-    /// Whether it has ended by itself, or was never started.
-    pub fn is_over(&mut self) -> bool {
-        self.running.as_mut().is_none_or(Running::is_over)
+    /// Whether the server has exited or was never started.
+    pub fn has_exited(&mut self) -> bool {
+        self.running.as_mut().is_none_or(Running::has_exited)
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits for the server to exit on its own.
     ///
     /// # Panics
-    /// When it does not in time, or does not run.
-    pub fn ended(&mut self) -> Output {
+    /// On timeout, or if it was not started.
+    pub fn wait_for_exit(&mut self) -> Output {
         let running = self.running.take().expect("it runs");
-        running.wait(LIMIT)
+        running.wait(TIMEOUT)
     }
 
-    /// Its API, with the token of the context that it wrote.
+    /// An API client with the token from the server's context file.
     pub fn api(&self) -> &Api {
         &self.api
     }
 
-    /// What it has said so far.
+    /// Standard error output so far.
     pub fn log(&self) -> String {
         self.running
             .as_ref()
             .map_or_else(String::new, Running::stderr)
     }
 
-    /// Its process id; 0 while it does not run.
+    /// The process ID, or 0 if the server is not running.
     pub fn pid(&self) -> u32 {
         self.running.as_ref().map_or(0, Running::pid)
     }
 
-    /// `kill -9` of `prismd` alone; supervisors and what they run stay.
+    /// Sends SIGKILL to `prismd` only. Supervisors and their workloads keep running.
     pub fn kill(&mut self) {
         if let Some(running) = &mut self.running {
             crate::procs::kill(running.pid());
         }
         if let Some(running) = self.running.take() {
-            running.wait(LIMIT);
+            running.wait(TIMEOUT);
         }
     }
 
-    /// Asks it to end and waits for that.
+    /// Sends SIGTERM and waits for the server to exit.
     ///
     /// # Panics
-    /// When it does not end, or was not running.
+    /// On timeout, or if it was not running.
     pub fn stop(&mut self) -> Output {
         let running = self.running.take().expect("it runs");
         running.signal(Signal::TERM);
         running.wait(Duration::from_secs(60))
     }
 
-    /// `prismctl` against it.
+    /// Runs `prismctl` against this server.
     ///
     /// # Panics
-    /// When it does not end in time.
+    /// On timeout.
     #[track_caller]
     pub fn ctl(&self, args: &[&str]) -> Output {
         self.place.ctl(args)
     }
 
-    /// Waits until a job or sweep is over and answers it.
+    /// Waits for a job or sweep to finish and returns its final state.
     ///
     /// # Panics
-    /// When it is not in time.
+    /// On timeout.
     #[track_caller]
     pub fn finished(&self, job: &str) -> Value {
         until(&format!("the end of job {job}"), || {
@@ -204,15 +204,15 @@ impl Server {
                 .send_with_retries("GET", &format!("/api/v1/jobs/{job}"), &[], b"")
                 .expect(200)
                 .json();
-            let over = !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING"));
-            over.then_some(view)
+            let is_finished = !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING"));
+            is_finished.then_some(view)
         })
     }
 
-    /// Creates a sandbox with every default and answers its id.
+    /// Creates a sandbox with default settings and returns its ID.
     ///
     /// # Panics
-    /// When it is refused.
+    /// If the request is rejected.
     #[track_caller]
     pub fn sandbox(&self) -> String {
         let view = self.api.post("/api/v1/sandboxes", &serde_json::json!({}));
@@ -220,10 +220,10 @@ impl Server {
         view["id"].as_str().expect("a sandbox has an id").to_owned()
     }
 
-    /// Submits a job and answers its id.
+    /// Submits a job and returns its ID.
     ///
     /// # Panics
-    /// When it is refused.
+    /// If the job is rejected.
     #[track_caller]
     pub fn submit(&self, spec: &Value) -> String {
         let body = spec.to_string();
@@ -232,11 +232,11 @@ impl Server {
             ("content-type", "application/json"),
             ("idempotency-key", &key),
         ];
-        let answer = self
-            .api
-            .send_with_retries("POST", "/api/v1/jobs", &headers, body.as_bytes());
-        assert!(matches!(answer.status, 200 | 201), "{}", answer.text());
-        let view = answer.json();
+        let response =
+            self.api
+                .send_with_retries("POST", "/api/v1/jobs", &headers, body.as_bytes());
+        assert!(matches!(response.status, 200 | 201), "{}", response.text());
+        let view = response.json();
         view["id"].as_str().expect("a job has an id").to_owned()
     }
 
@@ -246,31 +246,31 @@ impl Server {
     /// When they cannot be read.
     #[track_caller]
     pub fn results(&self, job: &str) -> Vec<Value> {
-        let answer = self
+        let response = self
             .api
             .send_with_retries("GET", &format!("/api/v1/jobs/{job}/results"), &[], b"")
             .expect(200);
-        let text = answer.text();
+        let text = response.text();
         text.lines()
             .map(|l| serde_json::from_str(l).unwrap_or_else(|e| panic!("no JSON ({e}): {l}")))
             .collect()
     }
 }
 
-/// A server that the tests of a file share: started by the first, ended with the last.
+/// A server shared by the tests of a file. It starts on first use and stops when the last user drops it.
 #[derive(Debug)]
-pub struct Shared(Mutex<Weak<Server>>);
+pub struct SharedServer(Mutex<Weak<Server>>);
 
-impl Shared {
-    /// None yet.
+impl SharedServer {
+    /// Creates the slot without starting a server.
     pub const fn new() -> Self {
         Self(Mutex::new(Weak::new()))
     }
 
-    /// The server.
+    /// Returns the server, starting it if necessary.
     ///
     /// # Panics
-    /// When it does not start.
+    /// If it does not start.
     pub fn get(&self) -> Arc<Server> {
         self.get_with(&[])
     }
@@ -289,14 +289,14 @@ impl Shared {
     }
 }
 
-impl Default for Shared {
+impl Default for SharedServer {
     fn default() -> Self {
         Self::new()
     }
 }
 
-/// The address and token of the one context in the file.
-pub(crate) fn api_of(contexts: &str) -> Option<Api> {
+/// Builds an API client from the only context in a `contexts.toml`.
+pub(crate) fn api_from_context(contexts: &str) -> Option<Api> {
     let value = |key: &str| {
         contexts.lines().find_map(|l| {
             let rest = l.strip_prefix(key)?.trim_start().strip_prefix('=')?;

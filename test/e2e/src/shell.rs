@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use prism_test_kit::{Requirement, report_skip};
 
-use crate::{Place, Server};
+use crate::{Server, TestEnv};
 
 /// Stops at the first line that fails, and has a few words for what is expected.
 ///
@@ -35,7 +35,7 @@ impl Server {
     }
 }
 
-impl Place {
+impl TestEnv {
     /// Runs lines that see only this place.
     ///
     /// # Panics

@@ -2,35 +2,39 @@
 
 use std::time::{Duration, Instant};
 
-/// Longest wait for anything that should take seconds; generous, because it only ends tests that fail anyway.
-pub const LIMIT: Duration = Duration::from_secs(120);
+/// Default timeout for operations that should take seconds. It is generous because only failing tests reach it.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long to leave the machine to what is waited for, between two looks.
-const PAUSE: Duration = Duration::from_millis(20);
+/// Delay between polls, which leaves CPU time to the programs under test.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Waits until `look` finds something, at most [`LIMIT`].
+/// Calls `poll` until it returns `Some`.
 ///
 /// # Panics
-/// When it does not in time.
-pub fn until<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
-    until_within(LIMIT, what, look)
+/// After [`TIMEOUT`].
+pub fn until<T>(description: &str, poll: impl FnMut() -> Option<T>) -> T {
+    until_within(TIMEOUT, description, poll)
 }
 
-/// Waits until `look` finds something, at most `limit`.
+/// Calls `poll` until it returns `Some`.
 ///
 /// # Panics
-/// When it does not in time.
-pub fn until_within<T>(limit: Duration, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+/// After `timeout`.
+pub fn until_within<T>(
+    timeout: Duration,
+    description: &str,
+    mut poll: impl FnMut() -> Option<T>,
+) -> T {
     let started = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
         assert!(
-            started.elapsed() < limit,
-            "not within {} s: {what}",
-            limit.as_secs()
+            started.elapsed() < timeout,
+            "not within {} s: {description}",
+            timeout.as_secs()
         );
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use prism_e2e::{Server, Shared, until};
+use prism_e2e::{Server, SharedServer, until};
 use serde_json::{Value, json};
 
-static SERVER: Shared = Shared::new();
+static SERVER: SharedServer = SharedServer::new();
 
 fn token(server: &Server, role: &str) -> (String, String) {
     let view = server
@@ -27,16 +27,16 @@ fn small_job(name: &str) -> Value {
 }
 
 #[test]
-fn requests_without_a_good_token_are_refused_with_the_reason() {
+fn requests_without_a_valid_token_are_rejected() {
     let server = SERVER.get();
-    let good = server.api().token.clone().expect("dev writes a token");
-    let last = if good.ends_with('0') { "1" } else { "0" };
-    let forged = format!("{}{last}", &good[..good.len() - 1]);
+    let valid = server.api().token.clone().expect("dev writes a token");
+    let last = if valid.ends_with('0') { "1" } else { "0" };
+    let forged = format!("{}{last}", &valid[..valid.len() - 1]);
     for bad in [None, Some("x"), Some(""), Some(forged.as_str())] {
         let api = server.api().with_token(bad);
         for path in ["/api/v1/cluster", "/api/v1/jobs", "/api/v1/tokens"] {
-            let answer = api.get(path).expect(401);
-            let body = answer.json();
+            let response = api.get(path).expect(401);
+            let body = response.json();
             assert_eq!(body["reason"], "unauthenticated", "{body}");
             assert_eq!(body["outcome"], "not_applied");
             assert!(
@@ -52,9 +52,9 @@ fn requests_without_a_good_token_are_refused_with_the_reason() {
 }
 
 #[test]
-fn each_role_may_do_what_it_says_and_no_more() {
+fn each_role_has_only_its_own_permissions() {
     let server = SERVER.get();
-    let may = |role: &str| {
+    let statuses_for = |role: &str| {
         let api = server.api().with_token(Some(&token(&server, role).1));
         [
             api.get("/api/v1/jobs").status,
@@ -63,14 +63,14 @@ fn each_role_may_do_what_it_says_and_no_more() {
             api.get("/api/v1/tokens").status,
         ]
     };
-    assert_eq!(may("viewer"), [200, 403, 403, 403]);
-    assert_eq!(may("submitter"), [200, 201, 403, 403]);
-    assert_eq!(may("operator"), [200, 201, 404, 403]);
-    assert_eq!(may("admin"), [200, 201, 404, 200]);
+    assert_eq!(statuses_for("viewer"), [200, 403, 403, 403]);
+    assert_eq!(statuses_for("submitter"), [200, 201, 403, 403]);
+    assert_eq!(statuses_for("operator"), [200, 201, 404, 403]);
+    assert_eq!(statuses_for("admin"), [200, 201, 404, 200]);
 }
 
 #[test]
-fn a_revoked_token_is_of_no_use_and_secrets_never_come_back() {
+fn revoked_tokens_are_rejected_and_secrets_are_never_exposed() {
     let server = SERVER.get();
     let (id, text) = token(&server, "submitter");
     let api = server.api().with_token(Some(&text));
@@ -104,7 +104,7 @@ fn a_server_whose_last_token_is_revoked_refuses_everything() {
 }
 
 #[test]
-fn the_same_change_under_the_same_key_is_done_once() {
+fn a_request_with_an_idempotency_key_applies_once() {
     let server = SERVER.get();
     let api = server.api();
     let send = |key: &str, spec: &Value| {
@@ -134,14 +134,14 @@ fn the_same_change_under_the_same_key_is_done_once() {
 }
 
 #[test]
-fn a_key_holds_after_the_server_was_killed() {
+fn idempotency_keys_survive_a_server_kill() {
     let mut server = Server::start();
     let headers = [
         ("content-type", "application/json"),
         ("idempotency-key", "kept"),
     ];
     let body = small_job("kept").to_string();
-    // A key is its token's, and this one stays over a restart.
+    // Idempotency keys are scoped to a token, so use one that survives the restart.
     let token = token(&server, "submitter").1;
     let send = |server: &Server| {
         let api = server.api().with_token(Some(&token));
@@ -160,7 +160,7 @@ fn a_key_holds_after_the_server_was_killed() {
 #[test]
 fn lists_are_read_page_by_page_without_a_gap_or_repeat() {
     let server = SERVER.get();
-    let made: BTreeSet<String> = (0..7)
+    let created: BTreeSet<String> = (0..7)
         .map(|n| {
             let mut spec = small_job(&format!("page-{n}"));
             spec["labels"] = json!({"set": "pages"});
@@ -189,11 +189,11 @@ fn lists_are_read_page_by_page_without_a_gap_or_repeat() {
     }
     assert_eq!(pages, 3);
     assert_eq!(seen.len(), 7);
-    assert_eq!(seen.into_iter().collect::<BTreeSet<_>>(), made);
+    assert_eq!(seen.into_iter().collect::<BTreeSet<_>>(), created);
 }
 
 #[test]
-fn events_come_as_they_happen_and_from_where_one_stood() {
+fn events_stream_live_and_resume_from_last_event_id() {
     let server = SERVER.get();
     let follow = |since: &str| {
         server
@@ -220,23 +220,23 @@ fn events_come_as_they_happen_and_from_where_one_stood() {
         items.iter().find(|e| e["kind"] == "job.completed").cloned()
     });
     let before = last["seq"].as_u64().expect("a number") - 1;
-    let again = follow(&before.to_string())
+    let resumed = follow(&before.to_string())
         .filter_map(|l| serde_json::from_str::<Value>(l.strip_prefix("data:")?.trim()).ok())
         .next()
         .expect("it goes on after the last one seen");
-    assert_eq!(again["seq"], last["seq"]);
+    assert_eq!(resumed["seq"], last["seq"]);
 }
 
-/// The text of a token for one namespace.
+/// Creates a token scoped to one namespace and returns its secret.
 fn team_token(server: &Server, namespace: &str, role: &str) -> String {
     let args = ["token", "create", "lead", "--role", role];
     let scope = ["--namespace", namespace, "--expires-in", "1h"];
-    let made = server.ctl(&[&args[..], &scope[..]].concat()).expect(0);
-    made.stdout.trim().to_owned()
+    let created = server.ctl(&[&args[..], &scope[..]].concat()).expect(0);
+    created.stdout.trim().to_owned()
 }
 
 #[test]
-fn a_namespace_keeps_to_itself_and_to_its_quota() {
+fn namespaces_are_isolated_and_enforce_quotas() {
     let mut server = Server::start();
     server
         .ctl(&[
@@ -258,27 +258,31 @@ fn a_namespace_keeps_to_itself_and_to_its_quota() {
     job["array"] = json!(6);
     let id = team.post("/api/v1/jobs", &job).expect(201).json()["id"].clone();
     let id = id.as_str().expect("an id").to_owned();
-    // Two tasks of 50m each at once; the others say what they wait for.
-    let said = until("the quota is used up", || {
-        let said = team
+    // The quota fits two 50m tasks at a time. `explain` reports why the rest wait.
+    let explanation = until("the quota is used up", || {
+        let explanation = team
             .get(&format!("/api/v1/explain/{id}"))
             .expect(200)
             .json();
-        let summary = said["summary"].as_str()?.to_owned();
+        let summary = explanation["summary"].as_str()?.to_owned();
         summary
             .contains("quota of namespace team")
             .then_some(summary)
     });
     assert!(
-        said.contains("cpu 0.1 of 0.1 in use") || said.contains("cpu 100m of 100m in use"),
-        "{said}"
+        explanation.contains("cpu 0.1 of 0.1 in use")
+            || explanation.contains("cpu 100m of 100m in use"),
+        "{explanation}"
     );
-    let shown = server
+    let namespace = server
         .api()
         .get("/api/v1/namespaces/team")
         .expect(200)
         .json();
-    assert!(shown["used"]["instances"].as_u64() <= Some(2), "{shown}");
+    assert!(
+        namespace["used"]["instances"].as_u64() <= Some(2),
+        "{namespace}"
+    );
     for path in ["jobs", "explain"] {
         team.get(&format!("/api/v1/{path}/{own}")).expect(404);
         team.get(&format!("/api/v1/{path}/mine")).expect(404);
@@ -290,27 +294,27 @@ fn a_namespace_keeps_to_itself_and_to_its_quota() {
     );
     let mut large = job.clone();
     large["resources"]["cpu"] = json!("1");
-    let why = team.post("/api/v1/jobs", &large).expect(400).json();
-    let message = why["message"].as_str().unwrap_or_default();
+    let error = team.post("/api/v1/jobs", &large).expect(400).json();
+    let message = error["message"].as_str().unwrap_or_default();
     assert!(message.contains("quota of namespace team"), "{message}");
-    // All of it holds after the server was killed.
+    // Isolation and quota accounting survive a kill.
     server.kill();
     server.restart();
     assert_eq!(server.finished(&id)["status"], "COMPLETED");
     let team = server.api().with_token(Some(&token));
     team.get(&format!("/api/v1/jobs/{own}")).expect(404);
-    let shown = server
+    let namespace = server
         .api()
         .get("/api/v1/namespaces/team")
         .expect(200)
         .json();
-    assert_eq!(shown["used"]["instances"], 0, "{shown}");
+    assert_eq!(namespace["used"]["instances"], 0, "{namespace}");
     server.ctl(&["namespace", "rm", "team"]).expect(1);
     server.ctl(&["namespace", "ls"]).expect(0);
 }
 
 #[test]
-fn every_change_is_told_with_who_made_it_and_the_chain_holds_over_a_kill() {
+fn audit_events_name_the_actor_and_verify_after_a_kill() {
     let mut server = Server::start();
     let (_, token) = token(&server, "submitter");
     let api = server.api().with_token(Some(&token));
@@ -323,10 +327,10 @@ fn every_change_is_told_with_who_made_it_and_the_chain_holds_over_a_kill() {
         .expect(201);
     api.get("/api/v1/events?kind=audit").expect(403);
     let events = |server: &Server| {
-        let said = server
+        let output = server
             .ctl(&["events", "--kind", "audit", "-o", "ndjson"])
             .expect(0);
-        let lines = said
+        let lines = output
             .stdout
             .lines()
             .map(|l| serde_json::from_str::<Value>(l).expect("JSON"));
@@ -350,7 +354,7 @@ fn every_change_is_told_with_who_made_it_and_the_chain_holds_over_a_kill() {
 }
 
 #[test]
-fn a_stream_that_is_open_ends_when_its_token_is_revoked() {
+fn revoking_a_token_closes_its_open_streams() {
     let server = SERVER.get();
     let (id, text) = token(&server, "viewer");
     let api = server.api().with_token(Some(&text));
@@ -359,10 +363,13 @@ fn a_stream_that_is_open_ends_when_its_token_is_revoked() {
         .expect("events can be followed");
     lines.next().expect("a first line");
     assert!(server.api().delete(&format!("/api/v1/tokens/{id}")).status < 300);
-    let began = std::time::Instant::now();
-    // It ends by itself, or this test would go on until its limit.
-    let left = lines
-        .take_while(|_| began.elapsed() < prism_e2e::LIMIT)
+    let started = std::time::Instant::now();
+    // The server must close the stream before the timeout.
+    let extra_lines = lines
+        .take_while(|_| started.elapsed() < prism_e2e::TIMEOUT)
         .count();
-    assert!(began.elapsed() < prism_e2e::LIMIT, "{left} more lines came");
+    assert!(
+        started.elapsed() < prism_e2e::TIMEOUT,
+        "{extra_lines} more lines came"
+    );
 }

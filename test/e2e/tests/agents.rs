@@ -5,14 +5,14 @@
 mod python;
 mod replay;
 
-use prism_e2e::{Place, is_long};
+use prism_e2e::{TestEnv, is_long};
 
 use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
 
 /// Runs a script of `agents/shell`, given with its arguments.
 fn run(account: &str, script: &str) {
     // The ordinary account may be unable to read the checkout.
-    let tests = Place::repo("test/e2e/tests");
+    let tests = TestEnv::repo("test/e2e/tests");
     let prepare = format!("cp '{tests}'/{{operations/machines.sh,agents/shell/*.*}} .");
     let lines = format!(". ./machines.sh; . ./helpers.sh; . ./{script}; shut_down");
     on_machine_as(account, &prepare, &lines);

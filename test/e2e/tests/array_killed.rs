@@ -1,13 +1,13 @@
-//! Tests that each of a job's 100,000 tasks is recorded exactly once when `prismd` is killed mid-run. Uses a fifth of the tasks
-//! without `--long`.
+//! Tests that each of a job's 100,000 tasks is recorded exactly once when `prismd` is killed
+//! mid-run. Uses a tenth of the tasks without `--long`.
 
 use std::time::Duration;
 
 use prism_e2e::{Server, until_within};
 use serde_json::Value;
 
-/// Longest time of the whole array.
-const ARRAY: Duration = Duration::from_secs(1_200);
+/// Timeout for the whole array job.
+const ARRAY_TIMEOUT: Duration = Duration::from_secs(1_200);
 
 fn completed(server: &Server, job: &str) -> u64 {
     let view = server
@@ -21,15 +21,19 @@ fn completed(server: &Server, job: &str) -> u64 {
 
 #[test]
 fn every_task_of_a_large_array_is_recorded_once_though_prismd_is_killed_twice() {
-    // Root's are plain processes, which are started faster; the smaller array of an ordinary user is one of sandboxes.
-    let (mut server, isolation, all) = if rustix::process::geteuid().is_root() {
-        let mut server = Server::started_as(&["dev", "--allow-plain"]);
+    // As root, use unsandboxed processes, which start faster. Other users run a smaller array in sandboxes.
+    let (mut server, isolation, full_count) = if rustix::process::geteuid().is_root() {
+        let mut server = Server::with_args(&["dev", "--allow-plain"]);
         server.restart();
         (server, "none", 100_000)
     } else {
         (Server::start(), "sandbox", 20_000)
     };
-    let count: u64 = if prism_e2e::is_long() { all } else { all / 10 };
+    let count: u64 = if prism_e2e::is_long() {
+        full_count
+    } else {
+        full_count / 10
+    };
     let file = server.place.write(
         "array.yaml",
         format!(
@@ -41,14 +45,14 @@ fn every_task_of_a_large_array_is_recorded_once_though_prismd_is_killed_twice() 
         .expect(0)
         .json();
     let job = job["id"].as_str().expect("a job has an id").to_owned();
-    for part in [10, 3] {
-        until_within(ARRAY, "tasks to complete", || {
-            (completed(&server, &job) >= count / part).then_some(())
+    for divisor in [10, 3] {
+        until_within(ARRAY_TIMEOUT, "tasks to complete", || {
+            (completed(&server, &job) >= count / divisor).then_some(())
         });
         server.kill();
         server.restart();
     }
-    until_within(ARRAY, "all tasks to complete", || {
+    until_within(ARRAY_TIMEOUT, "all tasks to complete", || {
         (completed(&server, &job) == count).then_some(())
     });
     let results = server.results(&job);

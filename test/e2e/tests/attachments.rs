@@ -8,7 +8,7 @@ mod network;
 mod rule_changes;
 mod workloads;
 
-use prism_e2e::{Place, SHELL_WORDS};
+use prism_e2e::{SHELL_WORDS, TestEnv};
 
 /// A `/dev` as distributions have it, to which stand-ins can be added.
 const MACHINE: &str = r#"ip link set lo up
@@ -31,7 +31,7 @@ fn on_machine(prepare: &str, lines: &str) {
 
 /// Runs the lines once. `who` is [`AS_ROOT`] or [`AS_ACCOUNT`].
 pub(crate) fn on_machine_as(who: &str, prepare: &str, lines: &str) {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("world.py", include_str!("attachments/world.py"));
     place.write(
         "lines.sh",

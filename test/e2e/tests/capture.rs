@@ -4,11 +4,11 @@
 use std::fs;
 
 use prism_e2e::cluster::{nodes, state, token};
-use prism_e2e::net::{Machine, inside_one, wire};
-use prism_e2e::{Place, Running, Server, until};
+use prism_e2e::net::{Machine, connect_machines, run_in_netns};
+use prism_e2e::{Running, Server, TestEnv, until};
 use serde_json::json;
 
-/// Everything that a network device sees, appended to a file, with the words `listening` on standard output when it begins.
+/// Python script that writes all packets on a network device to a file. Prints `listening` once it is ready.
 const SNIFFER: &str = r#"
 import socket, sys
 sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.ntohs(3))
@@ -20,17 +20,18 @@ with open(sys.argv[2], "wb", buffering=0) as out:
         out.write(sock.recv(65535))
 "#;
 
-/// What must not be found on the way, in any of the places where people put things.
+/// Marker placed in every kind of user data. It must never appear in the capture.
 const CANARY: &str = "canary-f3a91c";
 
 #[test]
-fn a_worker_behind_nat_works_and_nobody_on_the_way_reads_along() {
-    let name = "capture::a_worker_behind_nat_works_and_nobody_on_the_way_reads_along";
-    inside_one(name, inside);
+fn a_worker_behind_nat_works_and_its_traffic_is_encrypted() {
+    let name = "capture::a_worker_behind_nat_works_and_its_traffic_is_encrypted";
+    run_in_netns(name, capture_and_check);
 }
 
-/// server 10.71.0.1 — 10.71.0.2 router 192.168.71.1 — 192.168.71.2 worker; the server knows no way to the worker.
-const WIRES: &str = "
+/// Topology: server 10.71.0.1 — 10.71.0.2 router 192.168.71.1 — 192.168.71.2 worker. The server has
+/// no route to the worker.
+const NETWORK_SETUP: &str = "
 ip link set lo up
 ip link add tor type veth peer name tos netns $r
 ip addr add 10.71.0.1/24 dev tor
@@ -50,26 +51,30 @@ in_w ip addr add 192.168.71.2/24 dev out
 in_w ip link set out up
 in_w ip route add default via 192.168.71.1";
 
-fn inside() -> String {
-    let place = Place::new();
+fn capture_and_check() -> String {
+    let place = TestEnv::new();
     let (router, worker) = (Machine::new(&place), Machine::new(&place));
-    wire(&[("r", &router), ("w", &worker)], WIRES).expect("a network");
+    connect_machines(&[("r", &router), ("w", &worker)], NETWORK_SETUP).expect("a network");
     let server = Server::start_with(&["--serf=10.71.0.1:4200"]);
     let sniffer = place.write("sniff.py", SNIFFER);
-    let seen = place.work().join("seen");
+    let capture = place.work().join("seen");
     let mut command = router.command("python3");
     command
         .args([&sniffer, "tow"])
-        .arg(&seen)
+        .arg(&capture)
         .env("PLACE", place.path());
     let sniffing = place.launch(command);
     until("the sniffer", || {
         sniffing.stdout().contains("listening").then_some(())
     });
-    work(&server, &place, &worker, &router);
-    let seen = fs::read(&seen).expect("the sniffer wrote it");
-    // The contents of a file of 300 KiB went over it, both ways.
-    assert!(seen.len() > 600 << 10, "{} bytes were seen", seen.len());
+    run_workload(&server, &place, &worker, &router);
+    let capture = fs::read(&capture).expect("the sniffer wrote it");
+    // A 300 KiB file crossed the router in both directions.
+    assert!(
+        capture.len() > 600 << 10,
+        "{} bytes were seen",
+        capture.len()
+    );
     for secret in [
         CANARY,
         "Bearer",
@@ -78,21 +83,21 @@ fn inside() -> String {
         "/bin/sh",
         "node.json",
     ] {
-        let at = seen
+        let offset = capture
             .windows(secret.len())
             .position(|w| w == secret.as_bytes());
-        assert_eq!(at, None, "{secret} was seen on the way");
+        assert_eq!(offset, None, "{secret} was seen on the way");
     }
-    // The check can fail: addresses are not hidden.
+    // Positive control: IP addresses are not encrypted, so the search must find them.
     let addresses = [192, 168, 71, 2];
-    assert!(seen.windows(4).any(|w| w == addresses));
+    assert!(capture.windows(4).any(|w| w == addresses));
     server.place.assert_no_panic();
     place.assert_no_panic();
-    format!("nothing of ours was seen in {} bytes", seen.len())
+    format!("nothing of ours was seen in {} bytes", capture.len())
 }
 
-/// A worker that joins from behind the router; all new work goes there.
-fn join(server: &Server, place: &Place, worker: &Machine) -> Running {
+/// Joins a worker from behind the router, and cordons the server so that all new work runs on the worker.
+fn join(server: &Server, place: &TestEnv, worker: &Machine) -> Running {
     let (token, _) = token(server, &[]);
     let file = place.write("token", token);
     let mut command = worker.prism(place, "prismd");
@@ -101,7 +106,9 @@ fn join(server: &Server, place: &Place, worker: &Machine) -> Running {
         .args(["--token-file", &file, "--data-dir"])
         .arg(place.data());
     let running = place.launch(command);
-    until("the worker to come", || is_there(server).then_some(()));
+    until("the worker to come", || {
+        is_worker_healthy(server).then_some(())
+    });
     let all = nodes(server);
     let own = all
         .iter()
@@ -112,31 +119,31 @@ fn join(server: &Server, place: &Place, worker: &Machine) -> Running {
     running
 }
 
-fn is_there(server: &Server) -> bool {
+fn is_worker_healthy(server: &Server) -> bool {
     state(server, "far").as_deref() == Some("HEALTHY")
 }
 
-/// Gives the worker behind the router work that is full of canaries.
-fn work(server: &Server, place: &Place, worker: &Machine, router: &Machine) {
+/// Runs work that contains the canary on the worker behind the router.
+fn run_workload(server: &Server, place: &TestEnv, worker: &Machine, router: &Machine) {
     let running = join(server, place, worker);
     let small = json!({"cpu": "100m", "memory": "32Mi"});
     let body = json!({"name": "box", "resources": small, "env": {"SECRET": CANARY}});
     server.api().post("/api/v1/sandboxes", &body).expect(201);
     let line = format!("echo {CANARY}; echo {CANARY} >&2; echo {CANARY} > /work/{CANARY}");
-    let said = server
+    let output = server
         .ctl(&["sandbox", "exec", "box", "--", "/bin/sh", "-c", &line])
         .expect(0);
-    assert_eq!(said.stdout.trim(), CANARY);
+    assert_eq!(output.stdout.trim(), CANARY);
     let big = server.place.write("big", CANARY.repeat(25_000));
     server
         .ctl(&["sandbox", "cp", &big, "box:/work/big"])
         .expect(0);
-    let back = server.place.work().join("back");
-    let back = back.to_string_lossy();
+    let downloaded = server.place.work().join("back");
+    let downloaded = downloaded.to_string_lossy();
     server
-        .ctl(&["sandbox", "cp", "box:/work/big", &back])
+        .ctl(&["sandbox", "cp", "box:/work/big", &downloaded])
         .expect(0);
-    let copied = fs::read_to_string(&*back).expect("it came back");
+    let copied = fs::read_to_string(&*downloaded).expect("it came back");
     assert_eq!(copied.len(), CANARY.len() * 25_000);
     let submit = |name: &str| {
         server.submit(&json!({
@@ -147,15 +154,17 @@ fn work(server: &Server, place: &Place, worker: &Machine, router: &Machine) {
     let job = submit("before");
     assert_eq!(server.finished(&job)["status"], "COMPLETED");
     assert_eq!(server.results(&job)[0]["result"]["secret"], CANARY);
-    // The router forgets whom it translates for, as one that was restarted does: the worker comes again by itself.
-    let again = "ip link set tos down
+    // Drop the NAT mappings, as a router restart does. The worker must reconnect on its own.
+    let restart_script = "ip link set tos down
          ip addr flush dev tos
          ip addr add 10.71.0.3/24 dev tos
          ip link set tos up";
-    router.shell(again).expect("a router that starts again");
+    router
+        .shell(restart_script)
+        .expect("a router that starts again");
     let job = submit("after");
     assert_eq!(server.finished(&job)["status"], "COMPLETED");
-    assert!(is_there(server));
+    assert!(is_worker_healthy(server));
     running.signal(rustix::process::Signal::TERM);
     running.wait(std::time::Duration::from_secs(60)).expect(0);
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use prism_e2e::chaos::{Daemon, Shim};
-use prism_e2e::{Oracle, Sandboxes, until};
+use prism_e2e::{ExpectedSandboxes, Oracle, until};
 use serde_json::{Value, json};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -12,19 +12,19 @@ fn resources() -> Value {
     json!({"cpu": "50m", "memory": "16Mi"})
 }
 
-/// Work that depends on time, begun before a step: its ids.
-struct Timed {
+/// IDs of time-dependent work that is started before a clock step.
+struct TimedWork {
     limited: String,
     long: String,
     retried: String,
     idle: String,
 }
 
-impl Timed {
-    fn begin(api: &prism_e2e::Api, step: i64) -> Self {
-        let job = |name: &str, command: &str, more: Value| {
+impl TimedWork {
+    fn start(api: &prism_e2e::Api, step: i64) -> Self {
+        let job = |name: &str, command: &str, overrides: Value| {
             let mut spec = json!({"job": format!("{name}-{step}"), "command": ["sh", "-c", command], "resources": resources()});
-            for (key, value) in more.as_object().expect("an object") {
+            for (key, value) in overrides.as_object().expect("an object") {
                 spec[key] = value.clone();
             }
             let view = api.post("/api/v1/jobs", &spec).expect(201).json();
@@ -44,9 +44,9 @@ impl Timed {
         }
     }
 
-    /// How each must come out, whatever the clock says.
+    /// Asserts the outcomes, which must not depend on the wall clock.
     fn check(&self, api: &prism_e2e::Api) {
-        let over = |id: &str| {
+        let wait_for_result = |id: &str| {
             until("the end of a job", || {
                 let view = api.get(&format!("/api/v1/jobs/{id}")).expect(200).json();
                 (!matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING"))).then_some(view)
@@ -57,11 +57,11 @@ impl Timed {
                 .text();
             serde_json::from_str::<Value>(text.lines().next().expect("a result")).expect("JSON")
         };
-        let limited = over(&self.limited);
+        let limited = wait_for_result(&self.limited);
         assert_eq!(limited["reason"], "timeout", "{limited}");
-        let long = over(&self.long);
+        let long = wait_for_result(&self.long);
         assert_eq!(long["status"], "COMPLETED", "{long}");
-        let retried = over(&self.retried);
+        let retried = wait_for_result(&self.retried);
         assert_eq!(retried["reason"], "exit_code", "{retried}");
         assert_eq!(retried["attempt"], 3, "{retried}");
         for result in [&limited, &long] {
@@ -74,7 +74,7 @@ impl Timed {
 }
 
 #[test]
-fn steps_of_an_hour_in_both_directions_change_nothing() {
+fn one_hour_clock_steps_do_not_affect_work() {
     let shim = Shim::new().expect("a shim");
     let [preload, control] = shim.env();
     let mut daemon = Daemon::new()
@@ -82,26 +82,26 @@ fn steps_of_an_hour_in_both_directions_change_nothing() {
         .with_env(control.0, control.1);
     daemon.start().expect("it starts");
     let mut oracle = Oracle::new(daemon.api(), "clock").expect("an oracle");
-    let began = Instant::now();
+    let started = Instant::now();
     for step in [HOUR_MS, -HOUR_MS, 0] {
         let api = oracle.api(daemon.api());
-        let timed = Timed::begin(&api, step);
+        let timed = TimedWork::start(&api, step);
         oracle.submit(daemon.api(), 20).expect("a job");
-        shim.clock(step);
+        shim.offset_clock(step);
         oracle.submit(daemon.api(), 20).expect("a job");
         let nodes = api.get("/api/v1/nodes").expect(200).json();
         assert_eq!(nodes["items"][0]["state"], "HEALTHY", "{nodes}");
         timed.check(&api);
         oracle
-            .check(daemon.api(), Sandboxes::Live)
+            .check(daemon.api(), ExpectedSandboxes::Live)
             .expect("all is there");
     }
-    assert!(shim.given() > 0, "nobody looked at the clock");
-    assert!(began.elapsed() < Duration::from_secs(600), "nothing hung");
+    assert!(shim.injected_count() > 0, "nobody looked at the clock");
+    assert!(started.elapsed() < Duration::from_secs(600), "nothing hung");
 }
 
 #[test]
-fn a_restart_with_another_time_of_day_loses_nothing() {
+fn a_restart_after_a_clock_step_loses_nothing() {
     let shim = Shim::new().expect("a shim");
     let [preload, control] = shim.env();
     let mut daemon = Daemon::new()
@@ -111,14 +111,16 @@ fn a_restart_with_another_time_of_day_loses_nothing() {
     let mut oracle = Oracle::new(daemon.api(), "restart").expect("an oracle");
     let sandbox = oracle.sandbox(daemon.api()).expect("a sandbox");
     for step in [HOUR_MS, -HOUR_MS, 0] {
-        oracle.file(daemon.api(), sandbox, b"kept").expect("a file");
+        oracle
+            .write_file(daemon.api(), sandbox, b"kept")
+            .expect("a file");
         oracle.submit(daemon.api(), 60).expect("a job");
-        shim.clock(step);
+        shim.offset_clock(step);
         daemon.kill();
         daemon.start().expect("it starts again");
         oracle.submit(daemon.api(), 10).expect("a job");
         oracle
-            .check(daemon.api(), Sandboxes::Live)
+            .check(daemon.api(), ExpectedSandboxes::Live)
             .expect("all is there");
     }
     daemon.stop().expect("it runs").expect(0);

@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use prism_e2e::{LIMIT, Output, Place};
+use prism_e2e::{Output, TIMEOUT, TestEnv};
 use serde_json::Value;
 
 use crate::workloads::on_one_node;
 
 /// Runs `stack config` with the arguments that Docker Compose got for `expected.json`.
-fn config(place: &Place, directory: &Path) -> Output {
+fn config(place: &TestEnv, directory: &Path) -> Output {
     let mut command = place.command("prismctl");
     command
         .current_dir(directory)
@@ -30,17 +30,17 @@ fn config(place: &Place, directory: &Path) -> Output {
             command.args(["-f", &file]);
         }
     }
-    place.launch(command).wait(LIMIT)
+    place.launch(command).wait(TIMEOUT)
 }
 
 #[test]
 fn config_agrees_with_compose_on_real_stacks() {
     // The files belong to other projects, so they are kept outside the repository.
-    let corpus = Place::repo("../shared/data/compose");
+    let corpus = TestEnv::repo("../shared/data/compose");
     let Ok(entries) = fs::read_dir(&corpus) else {
         prism_test_kit::skip_optional!("{corpus} is absent");
     };
-    let place = Place::new();
+    let place = TestEnv::new();
     let paths = entries.map(|entry| entry.unwrap().path());
     let directories: Vec<_> = paths.filter(|path| path.is_dir()).collect();
     assert!(!directories.is_empty());
@@ -58,7 +58,7 @@ fn config_agrees_with_compose_on_real_stacks() {
 
 #[test]
 fn windows_encodings_give_the_same_config_and_others_are_named() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"save() {
     printf "$2services:$3  web:$3    image: app$3    environment: [WORD]$3" | iconv -f UTF-8 -t $1 > compose.yaml
     printf "$2WORD=café$3" | iconv -f UTF-8 -t $1 > .env

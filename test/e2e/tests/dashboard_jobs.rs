@@ -1,10 +1,10 @@
 //! Tests the job, log and submit pages without JavaScript.
 
 use prism_e2e::dashboard::Visitor;
-use prism_e2e::{Shared, until};
+use prism_e2e::{SharedServer, until};
 use serde_json::json;
 
-static SERVER: Shared = Shared::new();
+static SERVER: SharedServer = SharedServer::new();
 
 /// Posts the spec form and returns the status and the page.
 fn submit(visitor: &Visitor, spec: &str, script: &str) -> (u16, String) {

@@ -2,11 +2,11 @@
 //! work continues, and the store stops immediately if its on-disk state is uncertain.
 
 use prism_e2e::chaos::{Daemon, Shim, Tmpfs};
-use prism_e2e::{Oracle, Sandboxes, until};
+use prism_e2e::{ExpectedSandboxes, Oracle, until};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
-fn shimmed(shim: &Shim) -> Daemon {
+fn daemon_with_shim(shim: &Shim) -> Daemon {
     let [preload, control] = shim.env();
     Daemon::new()
         .with_env(preload.0, preload.1)
@@ -18,10 +18,10 @@ fn job(name: &str, command: &str, array: u64) -> Value {
         "resources": {"cpu": "50m", "memory": "16Mi", "disk": "64Ki"}})
 }
 
-/// What a refused submission must say.
-fn assert_refused_for_space(answer: &prism_e2e::Answer) {
-    assert_eq!(answer.status, 507, "{}", answer.text());
-    let body = answer.json();
+/// Asserts that the response is a retryable rejection that names the full disk.
+fn assert_refused_for_space(response: &prism_e2e::Response) {
+    assert_eq!(response.status, 507, "{}", response.text());
+    let body = response.json();
     assert_eq!(body["reason"], "pressure", "{body}");
     assert_eq!(body["outcome"], "not_applied", "{body}");
     assert_eq!(body["retryable"], true, "{body}");
@@ -31,9 +31,9 @@ fn assert_refused_for_space(answer: &prism_e2e::Answer) {
 }
 
 #[test]
-fn a_full_disk_refuses_new_work_and_what_runs_goes_on() {
+fn a_full_disk_rejects_new_work_and_running_work_continues() {
     if !rustix::process::geteuid().is_root() {
-        // Only root can mount a disk to fill; the tests below show the same errors to anybody.
+        // Only root can mount a disk to fill. The tests below inject the same errors for any user.
         prism_test_kit::skip_optional!("needs root");
     }
     let disk = Tmpfs::new(16).expect("a small disk");
@@ -45,73 +45,75 @@ fn a_full_disk_refuses_new_work_and_what_runs_goes_on() {
     let running = job("running", "while [ ! -e /tmp/x ]; do sleep 0.2; done", 1);
     let running = api.post("/api/v1/jobs", &running).expect(201).json();
     let running = running["id"].as_str().expect("an id").to_owned();
-    let status = || {
+    let running_count = || {
         let view = api
             .get(&format!("/api/v1/jobs/{running}"))
             .expect(200)
             .json();
         view["counts"]["running"].as_u64().unwrap_or(0)
     };
-    until("the job to run", || (status() == 1).then_some(()));
+    until("the job to run", || (running_count() == 1).then_some(()));
 
     disk.fill();
     assert_refused_for_space(&api.post("/api/v1/jobs", &job("more", "true", 1)));
     assert_refused_for_space(&api.post("/api/v1/sandboxes", &json!({})));
-    assert_eq!(status(), 1, "what runs goes on");
-    // What ends work needs no more room than is kept for it.
+    assert_eq!(running_count(), 1, "what runs goes on");
+    // Cancelling must fit in the reserved disk space.
     api.post(&format!("/api/v1/jobs/{running}/cancel"), &json!({}))
         .expect(200);
-    until("the end of the job", || (status() == 0).then_some(()));
+    until("the end of the job", || {
+        (running_count() == 0).then_some(())
+    });
 
     disk.free();
     until("work to be taken again", || {
         oracle.submit(daemon.api(), 5).ok()
     });
     oracle
-        .check(daemon.api(), Sandboxes::Live)
+        .check(daemon.api(), ExpectedSandboxes::Live)
         .expect("all is there");
     daemon.kill();
     daemon.start().expect("it starts again");
     oracle
-        .check(daemon.api(), Sandboxes::Live)
+        .check(daemon.api(), ExpectedSandboxes::Live)
         .expect("all is there");
     daemon.place.assert_no_panic();
     daemon.stop().expect("it runs").expect(0);
 }
 
 #[test]
-fn the_supervisor_goes_on_when_its_journal_cannot_be_written() {
+fn the_supervisor_survives_journal_write_failures() {
     let shim = Shim::new().expect("a shim");
-    let mut daemon = shimmed(&shim);
+    let mut daemon = daemon_with_shim(&shim);
     daemon.start().expect("it starts");
     let mut oracle = Oracle::new(daemon.api(), "journal").expect("an oracle");
     oracle.submit(daemon.api(), 50).expect("a job");
     let supervisor = daemon.supervisor();
-    // Its log as well: it must not end for having nowhere to complain.
+    // Fail writes to its log file too: the supervisor must survive being unable to log.
     let files = daemon.data().join("supervisor");
     shim.fail("write", &files, Errno::NOSPC, 0);
     oracle.submit(daemon.api(), 50).expect("a job");
     oracle
-        .check(daemon.api(), Sandboxes::Live)
+        .check(daemon.api(), ExpectedSandboxes::Live)
         .expect("all is recorded");
-    assert!(shim.given() > 0, "the fault was never given");
+    assert!(shim.injected_count() > 0, "the fault was never given");
     shim.set("");
     oracle.submit(daemon.api(), 50).expect("a job");
     oracle
-        .check(daemon.api(), Sandboxes::Live)
+        .check(daemon.api(), ExpectedSandboxes::Live)
         .expect("all is recorded");
     assert_eq!(daemon.supervisor(), supervisor, "it never died");
 }
 
 #[test]
-fn a_failed_sync_ends_prismd_at_once_and_nothing_acknowledged_is_lost() {
-    for (call, error, words) in [
+fn a_failed_sync_stops_prismd_without_losing_acknowledged_work() {
+    for (call, error, expected) in [
         ("sync", Errno::IO, "cannot sync"),
         ("write", Errno::IO, "cannot write"),
         ("write", Errno::ROFS, "cannot write"),
     ] {
         let shim = Shim::new().expect("a shim");
-        let mut daemon = shimmed(&shim);
+        let mut daemon = daemon_with_shim(&shim);
         daemon.start().expect("it starts");
         let mut oracle = Oracle::new(daemon.api(), "sync").expect("an oracle");
         oracle.submit(daemon.api(), 40).expect("a job");
@@ -119,43 +121,45 @@ fn a_failed_sync_ends_prismd_at_once_and_nothing_acknowledged_is_lost() {
         shim.fail(call, &log, error, 3);
         let mut sent = 0;
         while daemon.is_up() && sent < 50 {
-            // The one that meets the fault has no answer.
+            // The request that triggers the fault gets no response.
             let _ = oracle.submit(daemon.api(), 3);
             sent += 1;
         }
-        let output = daemon.ended();
+        let output = daemon.wait_for_exit();
         assert_eq!(output.code, Some(70), "{}", output.stderr);
-        let said = &output.stderr;
+        let stderr = &output.stderr;
         assert!(
-            said.contains(words) && said.contains(&*log.to_string_lossy()),
-            "{said}"
+            stderr.contains(expected) && stderr.contains(&*log.to_string_lossy()),
+            "{stderr}"
         );
-        assert!(said.contains("the store is stopping"), "{said}");
-        assert!(said.contains("prismctl explain PRISM-D004"), "{said}");
-        assert_eq!(shim.given(), 1, "it was never tried again");
+        assert!(stderr.contains("the store is stopping"), "{stderr}");
+        assert!(stderr.contains("prismctl explain PRISM-D004"), "{stderr}");
+        assert_eq!(shim.injected_count(), 1, "it was never tried again");
         shim.set("");
         daemon.start().expect("it starts again");
         oracle
-            .check(daemon.api(), Sandboxes::Live)
+            .check(daemon.api(), ExpectedSandboxes::Live)
             .expect("all is there");
     }
 }
 
 #[test]
-fn a_slow_disk_makes_it_slow_and_it_says_so() {
+fn a_slow_disk_is_tolerated_and_logged() {
     let shim = Shim::new().expect("a shim");
-    let mut daemon = shimmed(&shim);
+    let mut daemon = daemon_with_shim(&shim);
     daemon.start().expect("it starts");
     let mut oracle = Oracle::new(daemon.api(), "slow").expect("an oracle");
     shim.slow("sync", &daemon.data().join("store"), 1_100);
     oracle.submit(daemon.api(), 10).expect("a job");
     let sandbox = oracle.sandbox(daemon.api()).expect("a sandbox");
-    oracle.file(daemon.api(), sandbox, b"slow").expect("a file");
+    oracle
+        .write_file(daemon.api(), sandbox, b"slow")
+        .expect("a file");
     shim.set("");
     oracle
-        .check(daemon.api(), Sandboxes::Live)
+        .check(daemon.api(), ExpectedSandboxes::Live)
         .expect("all is there");
-    assert!(shim.given() > 0, "the fault was never given");
+    assert!(shim.injected_count() > 0, "the fault was never given");
     assert!(
         daemon.stderr().contains("the disk is slow"),
         "{}",
@@ -164,27 +168,30 @@ fn a_slow_disk_makes_it_slow_and_it_says_so() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_written_is_refused_by_name() {
+fn an_unwritable_directory_fails_startup_with_its_path() {
     let shim = Shim::new().expect("a shim");
-    for (call, beneath, error, words) in [
+    for (call, subpath, error, expected) in [
         ("open", "store", Errno::ROFS, "Read-only file system"),
         ("open", "store", Errno::NOSPC, "No space left on device"),
         ("open", "store/lock", Errno::IO, "Input/output error"),
     ] {
-        let daemon = shimmed(&shim);
-        shim.fail(call, &daemon.data().join(beneath), error, 0);
-        let output = daemon.start_refused();
-        let said = &output.stderr;
-        assert_ne!(output.code, Some(0), "{said}");
-        assert!(said.contains(words), "{said}");
-        assert!(said.contains(&*daemon.data().to_string_lossy()), "{said}");
-        assert!(said.contains("PRISM-D00"), "{said}");
+        let daemon = daemon_with_shim(&shim);
+        shim.fail(call, &daemon.data().join(subpath), error, 0);
+        let output = daemon.start_expecting_failure();
+        let stderr = &output.stderr;
+        assert_ne!(output.code, Some(0), "{stderr}");
+        assert!(stderr.contains(expected), "{stderr}");
+        assert!(
+            stderr.contains(&*daemon.data().to_string_lossy()),
+            "{stderr}"
+        );
+        assert!(stderr.contains("PRISM-D00"), "{stderr}");
         shim.set("");
     }
 }
 
-/// A copy of a data directory, as it was left.
-fn copy_of(data: &std::path::Path, to: &std::path::Path) {
+/// Copies a data directory, preserving attributes and holes.
+fn copy_dir(data: &std::path::Path, to: &std::path::Path) {
     let copied = std::process::Command::new("cp")
         .args(["-a", "--sparse=always", "--"])
         .args([data, to])
@@ -193,8 +200,8 @@ fn copy_of(data: &std::path::Path, to: &std::path::Path) {
     assert!(copied.success(), "the copy failed");
 }
 
-/// The durable files of a node, and at how many places each is damaged.
-fn durable(data: &std::path::Path) -> Vec<(std::path::PathBuf, u64)> {
+/// Lists a node's durable files, each with the number of corruptions to try.
+fn durable_files(data: &std::path::Path) -> Vec<(std::path::PathBuf, u64)> {
     let mut files = vec![
         (data.join("node.json"), 4),
         (data.join("supervisor/journal"), 6),
@@ -216,68 +223,73 @@ fn durable(data: &std::path::Path) -> Vec<(std::path::PathBuf, u64)> {
 }
 
 #[test]
-fn damaged_files_are_refused_by_name_and_place_or_change_nothing() {
+fn corruption_is_reported_with_file_and_offset_or_is_harmless() {
     let mut daemon = Daemon::new();
     daemon.start().expect("it starts");
     let mut oracle = Oracle::new(daemon.api(), "damage").expect("an oracle");
     let sandbox = oracle.sandbox(daemon.api()).expect("a sandbox");
-    oracle.file(daemon.api(), sandbox, b"kept").expect("a file");
+    oracle
+        .write_file(daemon.api(), sandbox, b"kept")
+        .expect("a file");
     oracle
         .exec(daemon.api(), sandbox, &["true"])
         .expect("an exec");
     oracle.snapshot(daemon.api(), sandbox).expect("a snapshot");
     oracle.submit(daemon.api(), 100).expect("a job");
     oracle
-        .check(daemon.api(), Sandboxes::Live)
+        .check(daemon.api(), ExpectedSandboxes::Live)
         .expect("all is there");
     daemon.kill();
     daemon.kill_supervisor();
     let mut random = prism_e2e::chaos::Random::new("damaged files");
-    let mut refused = 0;
-    for (file, places) in durable(daemon.data()) {
+    let mut detected = 0;
+    for (file, trials) in durable_files(daemon.data()) {
         let name = file.strip_prefix(daemon.data()).expect("it is beneath");
-        for place in 0..places {
-            let mut again = Daemon::new();
-            let data = again.place.path().join("copy");
-            copy_of(daemon.data(), &data);
-            again = again.with_data(&data);
+        for trial in 0..trials {
+            let mut restarted = Daemon::new();
+            let data = restarted.place.path().join("copy");
+            copy_dir(daemon.data(), &data);
+            restarted = restarted.with_data(&data);
             let mut bytes = std::fs::read(data.join(name)).expect("it can be read");
-            // Behind the entries a segment holds zeros.
+            // A segment is padded with zeros after its last entry.
             let used = bytes
                 .iter()
                 .rposition(|b| *b != 0)
                 .expect("it holds something")
                 + 1;
-            let at = usize::try_from(random.below(used as u64)).expect("a size fits");
-            let what = if place % 3 == 2 {
-                bytes.truncate(at);
-                format!("{} cut at {at}", name.display())
+            let offset = usize::try_from(random.below(used as u64)).expect("a size fits");
+            let damage = if trial % 3 == 2 {
+                bytes.truncate(offset);
+                format!("{} cut at {offset}", name.display())
             } else {
-                bytes[at] ^= 1 << (at % 8);
-                format!("{} flipped at {at}", name.display())
+                bytes[offset] ^= 1 << (offset % 8);
+                format!("{} flipped at {offset}", name.display())
             };
             std::fs::write(data.join(name), bytes).expect("it can be written");
             let file_name = name.to_string_lossy();
-            let told = |said: &str| {
-                said.contains(&*file_name) && (said.contains("byte") || said.contains("offset"))
+            let locates_damage = |error: &str| {
+                error.contains(&*file_name) && (error.contains("byte") || error.contains("offset"))
             };
-            match again.start() {
+            match restarted.start() {
                 Ok(()) => {
-                    // Its snapshots may be what is damaged: then asking for them is refused.
-                    if let Err(e) = oracle.clone().check(again.api(), Sandboxes::MayBeLost) {
-                        let said = format!("{e:?}");
-                        assert!(told(&said), "{what}: {said}");
-                        refused += 1;
+                    // A damaged snapshot record does not prevent startup, but requests for it fail.
+                    if let Err(e) = oracle
+                        .clone()
+                        .check(restarted.api(), ExpectedSandboxes::MayBeLost)
+                    {
+                        let error = format!("{e:?}");
+                        assert!(locates_damage(&error), "{damage}: {error}");
+                        detected += 1;
                     }
                 }
                 Err(e) => {
-                    let said = format!("{e:?}");
-                    assert!(told(&said), "{what}: {said}");
-                    refused += 1;
+                    let error = format!("{e:?}");
+                    assert!(locates_damage(&error), "{damage}: {error}");
+                    detected += 1;
                 }
             }
-            again.place.assert_no_panic();
+            restarted.place.assert_no_panic();
         }
     }
-    assert!(refused >= 10, "only {refused} were noticed");
+    assert!(detected >= 10, "only {detected} were noticed");
 }

@@ -5,7 +5,7 @@ mod outages;
 mod packaging;
 
 use prism_driver_kit::docker::DockerEngine;
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
 use crate::workloads::{assert_clean_stop, script};
 
@@ -23,7 +23,7 @@ pub(crate) fn engine_with_registry() -> DockerEngine {
 }
 
 /// Runs a script in the engine's network namespace, with the workload helpers.
-pub(crate) fn bash_beside(engine: &DockerEngine, place: &Place, lines: &str) {
+pub(crate) fn bash_beside(engine: &DockerEngine, place: &TestEnv, lines: &str) {
     let (host, registry) = (engine.host(), DockerEngine::REGISTRY);
     let variables =
         format!("export DOCKER_HOST={host} registry={registry} busybox={registry}/busybox:1.37\n");
@@ -40,8 +40,7 @@ impl DockerNode {
     fn start() -> Self {
         let engine = engine_with_registry();
         let host = format!("--docker-host={}", engine.host());
-        let mut server =
-            Server::started_as(&["dev", "--name=box", "--pressure-threshold=1", &host]);
+        let mut server = Server::with_args(&["dev", "--name=box", "--pressure-threshold=1", &host]);
         engine.in_network(|| server.restart());
         Self { server, engine }
     }

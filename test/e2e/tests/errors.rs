@@ -8,60 +8,61 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
-use prism_e2e::{LIMIT, Output, Place, Server, Shared};
+use prism_e2e::{Output, Server, SharedServer, TIMEOUT, TestEnv};
 use serde_json::json;
 
-static SERVER: Shared = Shared::new();
+static SERVER: SharedServer = SharedServer::new();
 
-/// What differs from run to run, by its name.
-fn steady(text: &str, place: &Place) -> String {
+/// Replaces values that vary between runs with placeholders.
+fn normalize(text: &str, place: &TestEnv) -> String {
     let text = text.replace(&*place.path().to_string_lossy(), "DIR");
-    let text = replaced(&text, "request ", 26, "ID");
-    let text = replaced(&text, "--key ", 32, "KEY");
-    let text = replaced(&text, "sandbox ", 26, "ID");
-    let text = replaced(&text, "job ", 26, "ID");
-    let text = replaced(&text, "127.0.0.1:", 0, "PORT");
-    replaced(&text, "process ", 0, "PID")
+    let text = mask_after(&text, "request ", 26, "ID");
+    let text = mask_after(&text, "--key ", 32, "KEY");
+    let text = mask_after(&text, "sandbox ", 26, "ID");
+    let text = mask_after(&text, "job ", 26, "ID");
+    let text = mask_after(&text, "127.0.0.1:", 0, "PORT");
+    mask_after(&text, "process ", 0, "PID")
 }
 
-/// The letters and digits after a word, when there are so many (digits, when any number will do).
-fn replaced(text: &str, word: &str, len: usize, with: &str) -> String {
+/// Replaces each run of exactly `len` alphanumeric characters after `prefix`. If `len` is 0,
+/// replaces any run of digits.
+fn mask_after(text: &str, prefix: &str, len: usize, placeholder: &str) -> String {
     let mut out = String::new();
     let mut rest = text;
-    while let Some((before, after)) = rest.split_once(word) {
-        let is = |c: &char| match len {
+    while let Some((before, after)) = rest.split_once(prefix) {
+        let is_masked = |c: &char| match len {
             0 => c.is_ascii_digit(),
             _ => c.is_ascii_alphanumeric(),
         };
-        let found = after.chars().take_while(is).count();
+        let found = after.chars().take_while(is_masked).count();
         out.push_str(before);
-        out.push_str(word);
+        out.push_str(prefix);
         rest = after;
         if found > 0 && (len == 0 || found == len) {
-            out.push_str(with);
+            out.push_str(placeholder);
             rest = &after[found..];
         }
     }
     out + rest
 }
 
-/// Fails unless the program ended so and printed exactly this error, which has the form that all have.
+/// Asserts the exit code and exact error text, and that the error follows the standard format.
 #[track_caller]
-fn golden(place: &Place, output: Output, exit: i32, text: &str) {
+fn assert_error(place: &TestEnv, output: Output, exit: i32, text: &str) {
     let output = output.expect(exit);
-    let shown = steady(&output.stderr, place);
-    let last: Vec<&str> = shown.trim_end().lines().rev().take(4).collect();
-    let at = last.iter().position(|l| l.starts_with("error: "));
+    let stderr = normalize(&output.stderr, place);
+    let last: Vec<&str> = stderr.trim_end().lines().rev().take(4).collect();
+    let start = last.iter().position(|l| l.starts_with("error: "));
     let error: Vec<&str> = last
-        [..=at.unwrap_or_else(|| panic!("no error of at most 4 lines: {shown}"))]
+        [..=start.unwrap_or_else(|| panic!("no error of at most 4 lines: {stderr}"))]
         .iter()
         .rev()
         .copied()
         .collect();
     assert_eq!(error.join("\n"), text, "{}", output.name);
     assert!(
-        !shown.contains("os error") && !shown.contains("pt_0"),
-        "{shown}"
+        !stderr.contains("os error") && !stderr.contains("pt_0"),
+        "{stderr}"
     );
     let code = error
         .last()
@@ -74,9 +75,9 @@ fn golden(place: &Place, output: Output, exit: i32, text: &str) {
 }
 
 #[test]
-fn a_command_line_that_is_wrong() {
-    let place = Place::new();
-    golden(
+fn command_line_errors() {
+    let place = TestEnv::new();
+    assert_error(
         &place,
         place.ctl(&["job", "sumbit", "x"]),
         2,
@@ -84,14 +85,14 @@ fn a_command_line_that_is_wrong() {
          next: prismctl job [OPTIONS] <COMMAND>; see prismctl job --help\n  \
          more: prismctl explain PRISM-C001",
     );
-    golden(
+    assert_error(
         &place,
         place.ctl(&["run", "nofile.yaml"]),
         2,
         "error: cannot read nofile.yaml: No such file or directory\n  \
          more: prismctl explain PRISM-C006",
     );
-    golden(
+    assert_error(
         &place,
         place.ctl(&["--context", "lab", "info"]),
         2,
@@ -100,7 +101,7 @@ fn a_command_line_that_is_wrong() {
          more: prismctl explain PRISM-C008",
     );
     let bad = place.write("bad.yaml", "job: x\ncommnd: [true]\n");
-    golden(
+    assert_error(
         &place,
         place.ctl(&["run", &bad]),
         2,
@@ -109,18 +110,18 @@ fn a_command_line_that_is_wrong() {
     );
     let full = OpenOptions::new().write(true).open("/dev/full");
     let mut command = place.command("prismctl");
-    let ended = command
+    let result = command
         .args(["explain", "PRISM-C007"])
         .stdout(full.expect("Linux has it"))
         .output()
         .expect("prismctl starts");
     let output = Output {
         name: "prismctl explain > /dev/full".to_owned(),
-        code: ended.status.code(),
+        code: result.status.code(),
         stdout: String::new(),
-        stderr: String::from_utf8_lossy(&ended.stderr).into_owned(),
+        stderr: String::from_utf8_lossy(&result.stderr).into_owned(),
     };
-    golden(
+    assert_error(
         &place,
         output,
         1,
@@ -130,9 +131,9 @@ fn a_command_line_that_is_wrong() {
 }
 
 #[test]
-fn a_server_that_is_not_there_or_is_none() {
-    let place = Place::new();
-    golden(
+fn unreachable_or_foreign_server_errors() {
+    let place = TestEnv::new();
+    assert_error(
         &place,
         place.ctl(&["info"]),
         4,
@@ -140,7 +141,7 @@ fn a_server_that_is_not_there_or_is_none() {
          next: start one here with `prismd dev`, or select one with --api or `prismctl context add`\n  \
          more: prismctl explain PRISM-C002",
     );
-    golden(
+    assert_error(
         &place,
         place.ctl(&["info", "--api", "http://127.0.0.1:9"]),
         4,
@@ -148,8 +149,8 @@ fn a_server_that_is_not_there_or_is_none() {
          next: restart the server, for example with `prismd --bootstrap`, or select another with --api or --context\n  \
          more: prismctl explain PRISM-C003",
     );
-    let lost = peer(b"");
-    golden(
+    let lost = fake_server(b"");
+    assert_error(
         &place,
         place.ctl(&["node", "cordon", "n1", "--timeout", "1s", "--api", &lost]),
         4,
@@ -158,8 +159,8 @@ fn a_server_that_is_not_there_or_is_none() {
          next: check with: prismctl events; a `job submit` is safe to repeat with --key KEY\n  \
          more: prismctl explain PRISM-C004",
     );
-    let other = peer(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi");
-    golden(
+    let other = fake_server(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi");
+    assert_error(
         &place,
         place.ctl(&["info", "--api", &other]),
         2,
@@ -170,26 +171,26 @@ fn a_server_that_is_not_there_or_is_none() {
     );
 }
 
-/// Something that listens, reads a request, and answers this to whoever asks; it ends with the test.
-fn peer(answer: &'static [u8]) -> String {
+/// Starts a fake server that replies to every request with `response`, and returns its URL.
+fn fake_server(response: &'static [u8]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("it has an address");
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let Ok(mut stream) = stream else { return };
-            // Whoever does not read or write to the end is none of this test's concern.
+            // I/O errors from clients that disconnect early are irrelevant here.
             let _ = stream.read(&mut [0; 8192]);
-            let _ = stream.write_all(answer);
+            let _ = stream.write_all(response);
         }
     });
     format!("http://{address}")
 }
 
 #[test]
-fn what_a_server_refuses() {
+fn rejected_request_errors() {
     let server = SERVER.get();
     let place = &server.place;
-    golden(
+    assert_error(
         place,
         server.ctl(&["job", "get", "nosuch"]),
         1,
@@ -199,14 +200,14 @@ fn what_a_server_refuses() {
     server
         .ctl(&["sandbox", "create", "--name", "taken"])
         .expect(0);
-    golden(
+    assert_error(
         place,
         server.ctl(&["sandbox", "create", "--name", "taken"]),
         1,
         "error: the name is taken by the active sandbox ID; delete it or use another; nothing was changed\n  \
          next: prismctl sandbox ls\n  more: prismctl explain PRISM-R003 (request ID)",
     );
-    golden(
+    assert_error(
         place,
         server.ctl(&["sandbox", "exec", "taken", "--", "nosuch"]),
         127,
@@ -222,14 +223,14 @@ fn what_a_server_refuses() {
         server.ctl(&args)
     };
     submit("a").expect(0);
-    golden(
+    assert_error(
         place,
         submit("b"),
         1,
         "error: this idempotency key was already used for a different request; use a new key for a new request; nothing was changed\n  \
          more: prismctl explain PRISM-R005 (request ID)",
     );
-    golden(
+    assert_error(
         place,
         server.ctl(&["job", "cancel", "once"]),
         1,
@@ -239,17 +240,17 @@ fn what_a_server_refuses() {
 }
 
 #[test]
-fn who_may_not() {
+fn authentication_and_permission_errors() {
     let server = SERVER.get();
     let place = &server.place;
-    let with = |token: &str, args: &[&str]| {
+    let ctl_with_token = |token: &str, args: &[&str]| {
         let mut command = place.command("prismctl");
         command.args(args).env("PRISM_TOKEN", token);
-        place.launch(command).wait(LIMIT)
+        place.launch(command).wait(TIMEOUT)
     };
-    golden(
+    assert_error(
         place,
-        with("wrong", &["job", "ls"]),
+        ctl_with_token("wrong", &["job", "ls"]),
         1,
         "error: expected one authorization header of the form `Bearer pt_<id>_<secret>`; get a token with `prismctl token create`\n  \
          next: the token came from PRISM_TOKEN, which overrides the context: unset it, or ask an administrator to run `prismctl token create NAME`\n  \
@@ -257,9 +258,9 @@ fn who_may_not() {
     );
     let args = ["token", "create", "eye", "--role", "viewer"];
     let token = server.ctl(&args).expect(0).stdout;
-    golden(
+    assert_error(
         place,
-        with(token.trim(), &["node", "cordon", "n1"]),
+        ctl_with_token(token.trim(), &["node", "cordon", "n1"]),
         1,
         "error: token \"eye\" has the viewer role; this request needs operator; nothing was changed\n  \
          next: ask an administrator for a token with this permission: prismctl token create NAME --role ROLE\n  \
@@ -267,20 +268,20 @@ fn who_may_not() {
     );
 }
 
-/// `prismd dev` in this place with more arguments, until it ends.
-fn dev(place: &Place, args: &[&str]) -> Output {
+/// Runs `prismd dev` with extra arguments until it exits.
+fn dev(place: &TestEnv, args: &[&str]) -> Output {
     let mut command = place.command("prismd");
     command.arg("dev").args(args);
-    place.launch(command).wait(LIMIT)
+    place.launch(command).wait(TIMEOUT)
 }
 
 #[test]
-fn a_server_that_does_not_start() {
+fn server_startup_errors() {
     let server = SERVER.get();
     let place = &server.place;
     let data = place.data();
     let data = data.to_string_lossy();
-    golden(
+    assert_error(
         place,
         dev(place, &["--data-dir", &data]),
         1,
@@ -288,7 +289,7 @@ fn a_server_that_does_not_start() {
          next: run prismctl info, or use another directory: --data-dir DIR\n  \
          more: prismctl explain PRISM-D001",
     );
-    golden(
+    assert_error(
         place,
         dev(place, &["--data-dir", "/proc/none"]),
         1,
@@ -296,7 +297,7 @@ fn a_server_that_does_not_start() {
          another with --data-dir\n  next: choose a directory that this user can write to: --data-dir DIR\n  \
          more: prismctl explain PRISM-D002",
     );
-    golden(
+    assert_error(
         place,
         dev(
             place,
@@ -309,27 +310,30 @@ fn a_server_that_does_not_start() {
 }
 
 #[test]
-fn data_that_is_damaged_or_newer() {
+fn damaged_or_newer_data_errors() {
     let mut server = Server::start();
     server.stop().expect(0);
     let place = &server.place;
     let data = place.data();
     let format = data.join("store/format");
-    let right = fs::read(&format).expect("the store says its format");
+    let original = fs::read(&format).expect("the store says its format");
     fs::write(&format, b"garbage").expect("our own file");
     let output = dev(
         place,
         &["--api=127.0.0.1:0", "--data-dir", &data.to_string_lossy()],
     );
-    let said = steady(&output.stderr, place);
+    let stderr = normalize(&output.stderr, place);
     assert!(
-        said.contains("DIR/data/store/format is damaged at offset"),
-        "{said}"
+        stderr.contains("DIR/data/store/format is damaged at offset"),
+        "{stderr}"
     );
-    assert!(said.contains("more: prismctl explain PRISM-D003"), "{said}");
+    assert!(
+        stderr.contains("more: prismctl explain PRISM-D003"),
+        "{stderr}"
+    );
     output.expect(1);
     fs::write(&format, "prism-store 9 1 0\n").expect("our own file");
-    golden(
+    assert_error(
         place,
         dev(
             place,
@@ -339,16 +343,16 @@ fn data_that_is_damaged_or_newer() {
         "error: DIR/data/store/format has format 9, but this version reads up to 1; use the version that wrote it\n  \
          next: start the version of prismd that wrote it, or a newer one\n  more: prismctl explain PRISM-D005",
     );
-    fs::write(&format, right).expect("our own file");
+    fs::write(&format, original).expect("our own file");
     server.restart();
 }
 
 #[test]
-fn a_disk_that_takes_no_more() {
-    let place = Place::new();
+fn full_disk_error() {
+    let place = TestEnv::new();
     let prismd = place.command("prismd").get_program().to_owned();
     let mut command = place.command("prismd");
-    // A limit on the size of files is a full disk that needs no mount.
+    // A file size limit simulates a full disk without needing a mount.
     let script = "trap '' XFSZ; ulimit -f 64; exec \"$0\" dev --api 127.0.0.1:0 --data-dir \"$1\"";
     let mut limited = Command::new("sh");
     limited.args(["-c", script]).arg(prismd).arg(place.data());
@@ -357,122 +361,135 @@ fn a_disk_that_takes_no_more() {
     }
     command = limited;
     command.current_dir(place.work());
-    let output = place.launch(command).wait(LIMIT);
-    let said = steady(&output.stderr, &place);
-    assert_eq!(output.code, Some(70), "{said}");
+    let output = place.launch(command).wait(TIMEOUT);
+    let stderr = normalize(&output.stderr, &place);
+    assert_eq!(output.code, Some(70), "{stderr}");
     assert!(
-        said.contains("error: cannot write DIR/data/store/"),
-        "{said}"
+        stderr.contains("error: cannot write DIR/data/store/"),
+        "{stderr}"
     );
     assert!(
-        said.contains(": File too large; the store is stopping"),
-        "{said}"
+        stderr.contains(": File too large; the store is stopping"),
+        "{stderr}"
     );
     assert!(
-        said.ends_with("more: prismctl explain PRISM-D004\n"),
-        "{said}"
+        stderr.ends_with("more: prismctl explain PRISM-D004\n"),
+        "{stderr}"
     );
 }
 
 #[test]
-fn a_supervisor_that_does_not_start() {
-    let place = Place::new();
+fn supervisor_startup_error() {
+    let place = TestEnv::new();
     let data = place.data();
-    // Where its lock belongs there is a directory.
+    // Put a directory at the path of the supervisor's lock file.
     fs::create_dir_all(data.join("supervisor/supervisor.lock")).expect("our own directory");
     let output = dev(
         &place,
         &["--api=127.0.0.1:0", "--data-dir", &data.to_string_lossy()],
     );
-    let said = steady(&output.stderr, &place);
-    assert_eq!(output.code, Some(1), "{said}");
+    let stderr = normalize(&output.stderr, &place);
+    assert_eq!(output.code, Some(1), "{stderr}");
     assert!(
-        said.contains("the supervisor of DIR/data/supervisor did not start"),
-        "{said}"
+        stderr.contains("the supervisor of DIR/data/supervisor did not start"),
+        "{stderr}"
     );
     assert!(
-        said.ends_with("  next: prismctl doctor\n  more: prismctl explain PRISM-N001\n"),
-        "{said}"
+        stderr.ends_with("  next: prismctl doctor\n  more: prismctl explain PRISM-N001\n"),
+        "{stderr}"
     );
 }
 
 #[test]
-fn why_something_waits_or_ended_has_a_page() {
+fn pending_and_failure_reasons_link_to_a_page() {
     let server = Server::start_with(&["--pressure-threshold", "0"]);
     let id = server.submit(&json!({"job": "pressed", "command": ["true"]}));
-    let why = prism_e2e::until("the guard to be on", || {
-        let why = server.ctl(&["explain", &id]).expect(0).stdout;
-        why.contains("pressure").then_some(why)
+    let explanation = prism_e2e::until("the guard to be on", || {
+        let explanation = server.ctl(&["explain", &id]).expect(0).stdout;
+        explanation.contains("pressure").then_some(explanation)
     });
-    assert!(why.contains("prismctl explain PRISM-P003"), "{why}");
+    assert!(
+        explanation.contains("prismctl explain PRISM-P003"),
+        "{explanation}"
+    );
     let server = SERVER.get();
     let large = json!({"job": "large", "command": ["true"], "resources": {"cpu": "4000"}});
     let id = server.submit(&large);
-    let why = server.ctl(&["explain", &id]).expect(0).stdout;
-    assert!(why.contains("prismctl explain PRISM-P001"), "{why}");
+    let explanation = server.ctl(&["explain", &id]).expect(0).stdout;
+    assert!(
+        explanation.contains("prismctl explain PRISM-P001"),
+        "{explanation}"
+    );
     server.ctl(&["job", "cancel", &id]).expect(0);
     for (command, code) in [("exit 3", "PRISM-T001"), ("kill -TERM $$", "PRISM-T002")] {
         let small = json!({"cpu": "50m"});
         let spec = json!({"job": "ended", "command": ["sh", "-c", command], "resources": small});
         let id = server.submit(&spec);
         server.finished(&id);
-        let why = server
+        let explanation = server
             .ctl(&["explain", &format!("{id}.0")])
             .expect(0)
             .stdout;
-        assert!(why.contains(&format!("prismctl explain {code}")), "{why}");
+        assert!(
+            explanation.contains(&format!("prismctl explain {code}")),
+            "{explanation}"
+        );
     }
 }
 
 #[test]
-fn a_failed_task_is_explained_with_its_signal_and_its_last_words() {
+fn explain_shows_the_signal_and_stderr_tail() {
     let server = SERVER.get();
     let command = "echo one >&2; echo reading >&2; kill -SEGV $$";
     let spec = json!({"job": "crashed", "command": ["sh", "-c", command]});
     let id = server.submit(&spec);
     server.finished(&id);
     let task = format!("{id}.0");
-    let why = server.ctl(&["explain", &task]).expect(0).stdout;
+    let explanation = server.ctl(&["explain", &task]).expect(0).stdout;
     assert!(
-        why.contains("signal 11 (segmentation fault): reading"),
-        "{why}"
+        explanation.contains("signal 11 (segmentation fault): reading"),
+        "{explanation}"
     );
-    let said: Vec<&str> = why.lines().map(str::trim).collect();
+    let lines: Vec<&str> = explanation.lines().map(str::trim).collect();
     assert!(
-        said.windows(2)
+        lines
+            .windows(2)
             .any(|w| w[0].ends_with("one") && w[1] == "reading"),
-        "{why}"
+        "{explanation}"
     );
 }
 
 #[test]
-fn the_last_words_on_standard_output_are_told_as_what_was_said() {
+fn explain_labels_the_stdout_tail_as_last_output() {
     let server = SERVER.get();
     let command = r"printf 'one\n\ttwo\nthree\n'; exit 1";
     let id = server.submit(&json!({"job": "told", "command": command}));
     server.finished(&id);
     let task = format!("{id}.0");
-    let why = server.ctl(&["explain", &task]).expect(0).stdout;
-    assert!(why.contains("last output"), "{why}");
-    assert!(why.contains("    two") && !why.contains("stderr"), "{why}");
+    let explanation = server.ctl(&["explain", &task]).expect(0).stdout;
+    assert!(explanation.contains("last output"), "{explanation}");
+    assert!(
+        explanation.contains("    two") && !explanation.contains("stderr"),
+        "{explanation}"
+    );
 }
 
 #[test]
-fn a_task_that_failed_without_a_word_is_told_so_once() {
+fn results_report_that_a_failed_task_printed_nothing() {
     let server = SERVER.get();
     let id = server.submit(&json!({"job": "silent", "command": "exit 1"}));
     server.finished(&id);
     let listed = server.ctl(&["job", "results", &id]).expect(0).stdout;
-    let told = "exit_code: it ended with code 1 and printed nothing";
-    assert!(listed.contains(told), "{listed}");
+    let expected = "exit_code: it ended with code 1 and printed nothing";
+    assert!(listed.contains(expected), "{listed}");
 }
 
-/// Every code by its name, as `prismctl explain` knows them.
-fn codes(place: &Place) -> Vec<(String, String)> {
+/// Returns every error code with its name, checking that `prismctl explain` prints the code's page.
+fn codes(place: &TestEnv) -> Vec<(String, String)> {
     let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/errors");
     let mut all = Vec::new();
     let Ok(entries) = fs::read_dir(pages) else {
-        // Away from the checkout, the pages are those that the program has.
+        // Outside a checkout there are no pages to compare with.
         return all;
     };
     for entry in entries {
@@ -496,8 +513,8 @@ fn codes(place: &Place) -> Vec<(String, String)> {
 }
 
 #[test]
-fn every_code_is_met_by_a_test() {
-    let place = Place::new();
+fn every_error_code_has_a_test() {
+    let place = TestEnv::new();
     let all = codes(&place);
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let listed = Command::new("find")
@@ -510,11 +527,11 @@ fn every_code_is_met_by_a_test() {
         .lines()
         .filter_map(|path| fs::read_to_string(root.join(path)).ok())
         .collect();
-    // Unit tests of the crate that turns errors into answers.
+    // Include the unit tests of the module that converts errors to responses.
     tests.extend(fs::read_to_string(
         root.join("crates/plane/gateway/src/api_error.rs"),
     ));
-    let met = |code: &str, name: &str| {
+    let is_tested = |code: &str, name: &str| {
         let camel: String = name
             .split('_')
             .map(|w| w[..1].to_uppercase() + &w[1..])
@@ -529,7 +546,7 @@ fn every_code_is_met_by_a_test() {
     };
     let missing: BTreeSet<&String> = all
         .iter()
-        .filter(|(code, name)| !met(code, name))
+        .filter(|(code, name)| !is_tested(code, name))
         .map(|(code, _)| code)
         .collect();
     assert!(missing.is_empty(), "no test meets {missing:?}");

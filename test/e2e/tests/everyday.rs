@@ -21,7 +21,7 @@ use std::io::Read;
 use std::process::Stdio;
 use std::time::Duration;
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 use serde_json::Value;
 
 const SMALL: &str = "resources: {cpu: 100m, memory: 32Mi}\n";
@@ -60,7 +60,7 @@ fn a_slow_reader_gets_all_that_a_command_prints() {
 
 #[test]
 fn the_same_run_again_runs_what_failed_and_can_be_read_afterwards() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let fails = "[ $PRISM_TASK_INDEX != 3 ] || [ $PRISM_TASK_ATTEMPT != 1 ]";
     let text = format!("job: five\narray: 5\ncommand: 'echo said {{index}}; {fails}'\n{SMALL}");
     let file = place.write("five.yaml", text);
@@ -104,7 +104,7 @@ fn why_a_task_failed_is_told_wherever_one_looks() {
 
 #[test]
 fn files_keep_their_order_in_time_and_who_may_read_them() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let folder = place.work().join("src");
     std::fs::create_dir(&folder).expect("a folder");
     for (name, age) in [("b.c", 2), ("a.o", 1)] {

@@ -17,11 +17,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use case::Case;
 use plan::Action;
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 use report::Report;
 
-/// Cases that run at once: most of a case is waiting for processes and the disk.
-const AT_ONCE: usize = 4;
+/// Number of concurrent cases. A case mostly waits for processes and the disk.
+const CONCURRENCY: usize = 4;
 
 fn cases() -> Vec<Case> {
     let only = std::env::var("PRISM_FAILPOINTS_ONLY").unwrap_or_default();
@@ -38,7 +38,7 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-fn message(panic: &(dyn std::any::Any + Send)) -> String {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or(panic.downcast_ref::<&str>().copied())
         .unwrap_or("no text")
@@ -52,17 +52,19 @@ fn nothing_acknowledged_is_lost_wherever_a_process_fails() {
     let report = Mutex::new(Report::default());
     let failed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
-        for _ in 0..AT_ONCE {
+        for _ in 0..CONCURRENCY {
             scope.spawn(|| {
                 while let Some(case) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let begun = std::time::Instant::now();
+                    let started = std::time::Instant::now();
                     let run = catch_unwind(AssertUnwindSafe(|| case.run()));
-                    eprintln!("{} {:?}", case.fault(), begun.elapsed());
+                    eprintln!("{} {:?}", case.fault(), started.elapsed());
                     let mut failed = failed.lock().expect("no holder panics");
                     match run {
-                        Ok(Ok(seen)) => report.lock().expect("no holder panics").add(case, &seen),
+                        Ok(Ok(result)) => {
+                            report.lock().expect("no holder panics").add(case, &result)
+                        }
                         Ok(Err(e)) => failed.push(format!("{}: {e:#}", case.fault())),
-                        Err(p) => failed.push(format!("{}: {}", case.fault(), message(&*p))),
+                        Err(p) => failed.push(format!("{}: {}", case.fault(), panic_message(&*p))),
                     }
                 }
             });
@@ -79,21 +81,21 @@ fn nothing_acknowledged_is_lost_wherever_a_process_fails() {
     let report = report.into_inner().expect("no holder panics");
     report.write();
     if std::env::var_os("PRISM_FAILPOINTS_ONLY").is_none() {
-        let missed = report.never_passed();
+        let missed = report.never_reached();
         assert!(missed.is_empty(), "never passed: {missed:?}");
     }
 }
 
 #[test]
-fn a_wrong_failpoint_is_refused_with_the_nearest_and_all_can_be_listed() {
-    let place = Place::new();
+fn unknown_failpoints_get_a_suggestion_and_all_can_be_listed() {
+    let place = TestEnv::new();
     let start = |value: &str| {
         let mut command = place.command("prismd");
         command
             .args(["dev", "--data-dir"])
             .arg(place.data())
             .env("PRISM_FAULTS", value);
-        place.launch(command).wait(prism_e2e::LIMIT)
+        place.launch(command).wait(prism_e2e::TIMEOUT)
     };
     let refused = start("raft.log.before_wrte=kill").expect(2);
     assert!(

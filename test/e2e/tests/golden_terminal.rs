@@ -3,13 +3,14 @@
 
 use std::process::Command;
 
-use prism_e2e::{LIMIT, Output, Place, Shared};
+use prism_e2e::{Output, SharedServer, TIMEOUT, TestEnv};
 use serde_json::{Value, json};
 
-static SERVER: Shared = Shared::new();
+static SERVER: SharedServer = SharedServer::new();
 
-/// Runs a program on a pseudo terminal: waits for each text and then types an answer, or changes the width (`cols=N`). Ends
-/// as the program does (130 for an interrupt); it is killed when a text does not come.
+/// Python script that runs a program on a pseudo-terminal. Each step waits for a text, then types
+/// input or changes the width (`cols=N`). Exits with the program's code (130 for an interrupt), and
+/// kills the program if a text never appears.
 const DRIVER: &str = r#"
 import fcntl, json, os, pty, select, signal, struct, sys, termios, time
 columns, steps, argv = int(sys.argv[1]), json.loads(sys.argv[2]), sys.argv[3:]
@@ -50,13 +51,13 @@ code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 os._exit(code if code >= 0 else 128 - code)
 "#;
 
-/// `prismctl` on a terminal of so many columns.
-fn on_terminal(place: &Place, columns: u16, steps: &Value, args: &[&str]) -> Output {
-    terminal(place, columns, steps, args, &[])
+/// Runs `prismctl` on a terminal that is `columns` wide.
+fn on_terminal(place: &TestEnv, columns: u16, steps: &Value, args: &[&str]) -> Output {
+    on_terminal_with_env(place, columns, steps, args, &[])
 }
 
-fn terminal(
-    place: &Place,
+fn on_terminal_with_env(
+    place: &TestEnv,
     columns: u16,
     steps: &Value,
     args: &[&str],
@@ -76,11 +77,11 @@ fn terminal(
     }
     command.env_remove("NO_COLOR").env("TERM", "xterm");
     command.envs(env.iter().copied());
-    place.launch(command).wait(LIMIT)
+    place.launch(command).wait(TIMEOUT)
 }
 
-/// The text without what moves the cursor or colours.
-fn bare(text: &str) -> String {
+/// Removes cursor and colour escape sequences.
+fn strip_ansi(text: &str) -> String {
     let mut out = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("\x1b[") {
@@ -92,10 +93,10 @@ fn bare(text: &str) -> String {
 }
 
 #[track_caller]
-fn fits(place: &Place, columns: u16, args: &[&str]) {
-    let shown = bare(&on_terminal(place, columns, &json!([]), args).stdout);
-    assert!(!shown.trim().is_empty(), "{args:?}");
-    for line in shown.lines() {
+fn assert_fits(place: &TestEnv, columns: u16, args: &[&str]) {
+    let screen = strip_ansi(&on_terminal(place, columns, &json!([]), args).stdout);
+    assert!(!screen.trim().is_empty(), "{args:?}");
+    for line in screen.lines() {
         assert!(
             line.chars().count() <= usize::from(columns),
             "{args:?}: {line}"
@@ -140,21 +141,21 @@ fn nothing_is_wider_than_80_columns() {
         "sandbox exec shown -- nosuch",
     ] {
         let args: Vec<&str> = line.split(' ').collect();
-        fits(place, 80, &args);
+        assert_fits(place, 80, &args);
     }
     // A line that cannot fit overflows rather than losing part of an ID.
     for columns in [40, 80] {
-        let list = bare(&on_terminal(place, columns, &json!([]), &["job", "ls"]).stdout);
+        let list = strip_ansi(&on_terminal(place, columns, &json!([]), &["job", "ls"]).stdout);
         assert!(list.contains(&id), "an id is there to be copied: {list}");
     }
     for noun in ["job", "node", "sandbox", "token"] {
-        fits(place, 60, &[noun, "ls"]);
+        assert_fits(place, 60, &[noun, "ls"]);
     }
     server.ctl(&["sandbox", "rm", "shown"]).expect(0);
 }
 
 #[test]
-fn a_terminal_in_a_sandbox_is_one() {
+fn a_sandbox_terminal_supports_resize_and_ctrl_c() {
     let server = SERVER.get();
     server
         .ctl(&["sandbox", "create", "--name", "tty"])
@@ -163,12 +164,12 @@ fn a_terminal_in_a_sandbox_is_one() {
         ["# ", "stty size; echo term=$TERM\r"],
         ["24 80", ""],
         ["term=xterm", "cols=100"],
-        // The shell is asked until it has heard of the new width.
+        // Poll until the new width reaches the sandbox.
         [
             "# ",
             "until stty size | grep -q 100; do sleep 0.05; done; echo wi''de\r"
         ],
-        // It runs by the time that it says so: before, Ctrl-C would be the shell's.
+        // Wait for the child's output first, or Ctrl-C would go to the shell.
         ["wide", "sh -c 'echo go''ing; exec sleep 600'\r"],
         ["going", "\u{3}"],
         ["# ", "exit 5\r"],
@@ -190,12 +191,12 @@ fn a_terminal_in_a_sandbox_is_one() {
 }
 
 #[test]
-fn a_watched_list_is_drawn_again_until_it_is_interrupted() {
+fn a_watched_list_redraws_until_interrupted() {
     let server = SERVER.get();
     server
         .ctl(&["sandbox", "create", "--name", "watched"])
         .expect(0);
-    // The age of the sandbox changes, so the list does.
+    // The sandbox's age changes, which forces a redraw.
     let steps = json!([
         ["\u{1b}[H\u{1b}[2J", ""],
         ["watched", ""],
@@ -205,14 +206,15 @@ fn a_watched_list_is_drawn_again_until_it_is_interrupted() {
     let args = ["sandbox", "ls", "--watch"];
     on_terminal(&server.place, 80, &steps, &args).expect(130);
     server.ctl(&["sandbox", "rm", "watched"]).expect(0);
-    // What waits tells on an interrupt that the work goes on, and how to come back.
+    // An interrupted wait reports that the job continues, and how to resume waiting.
     let steps = json!([["running", "\u{3}"]]);
     let args = [
         "job", "submit", "--wait", "--name", "long", "--cpu", "50m", "--", "sleep", "600",
     ];
     let output = on_terminal(&server.place, 80, &steps, &args).expect(130);
     assert!(
-        bare(&output.stdout).contains("no longer waiting; the job continues: prismctl job wait "),
+        strip_ansi(&output.stdout)
+            .contains("no longer waiting; the job continues: prismctl job wait "),
         "{}",
         output.stdout
     );
@@ -220,24 +222,26 @@ fn a_watched_list_is_drawn_again_until_it_is_interrupted() {
 }
 
 #[test]
-fn colours_and_bars_are_only_where_they_can_be_shown() {
+fn colours_and_progress_bars_require_a_capable_terminal() {
     let server = SERVER.get();
     let place = &server.place;
     let args = ["job", "submit", "--wait", "--cpu", "50m", "--", "true"];
-    let drawn = terminal(place, 80, &json!([]), &args, &[]).expect(0).stdout;
+    let drawn = on_terminal_with_env(place, 80, &json!([]), &args, &[])
+        .expect(0)
+        .stdout;
     assert!(
         drawn.contains('█') && drawn.contains("\x1b[32mCOMPLETED"),
         "{drawn}"
     );
-    let plain = terminal(place, 80, &json!([]), &args, &[("LC_ALL", "C")])
+    let plain = on_terminal_with_env(place, 80, &json!([]), &args, &[("LC_ALL", "C")])
         .expect(0)
         .stdout;
     assert!(plain.is_ascii() && plain.contains("[####"), "{plain}");
-    let grey = terminal(place, 80, &json!([]), &args, &[("NO_COLOR", "1")])
+    let grey = on_terminal_with_env(place, 80, &json!([]), &args, &[("NO_COLOR", "1")])
         .expect(0)
         .stdout;
     assert!(!grey.contains("\x1b[32m"), "{grey}");
-    let dumb = terminal(place, 80, &json!([]), &args, &[("TERM", "dumb")])
+    let dumb = on_terminal_with_env(place, 80, &json!([]), &args, &[("TERM", "dumb")])
         .expect(0)
         .stdout;
     assert!(!dumb.contains('\x1b'), "{dumb}");
@@ -253,6 +257,6 @@ fn colours_and_bars_are_only_where_they_can_be_shown() {
     for (name, value) in prismctl.get_envs() {
         command.env(name, value.unwrap_or_default());
     }
-    let output = place.launch(command).wait(LIMIT).expect(0);
+    let output = place.launch(command).wait(TIMEOUT).expect(0);
     assert_eq!(output.stderr, "");
 }

@@ -6,36 +6,36 @@ use prism_e2e::cluster::{self, LOOPBACK, peer, peers};
 use prism_e2e::{Server, until};
 use serde_json::{Value, json};
 
-/// Another server that has joined.
-fn joined(first: &Server, name: &str, more: &[&str]) -> Server {
-    cluster::joined(first, name, &[&[LOOPBACK][..], more].concat())
+/// Starts another server and joins it to `first`.
+fn joined(first: &Server, name: &str, args: &[&str]) -> Server {
+    cluster::joined(first, name, &[&[LOOPBACK][..], args].concat())
 }
 
-fn founder(more: &[&str]) -> Server {
-    cluster::founder("s1", &[&[LOOPBACK][..], more].concat())
+fn bootstrap_server(args: &[&str]) -> Server {
+    cluster::bootstrap_server("s1", &[&[LOOPBACK][..], args].concat())
 }
 
-fn all_alive(server: &Server, n: usize) {
+fn wait_all_alive(server: &Server, n: usize) {
     until("all to be seen", || {
         let all = peers(server);
-        let well = all
+        let alive = all
             .iter()
             .filter(|p| p["gossip"] == "alive" && p["voter"] == true);
-        (all.len() == n && well.count() == n).then_some(())
+        (all.len() == n && alive.count() == n).then_some(())
     });
 }
 
 fn events(server: &Server, kind: &str) -> Vec<Value> {
     let path = format!("/api/v1/events?kind={kind}&limit=1000");
-    let answer = server.api().get(&path);
-    if answer.status != 200 {
+    let response = server.api().get(&path);
+    if response.status != 200 {
         return Vec::new();
     }
-    answer.json()["items"].as_array().expect("a list").clone()
+    response.json()["items"].as_array().expect("a list").clone()
 }
 
-/// A figure of `/metrics`, by its name and labels as they stand there.
-fn figure(server: &Server, name: &str) -> Option<u64> {
+/// Reads a value from `/metrics`. `name` includes the labels, exactly as printed.
+fn metric(server: &Server, name: &str) -> Option<u64> {
     let text = server.api().get("/metrics").expect(200).text();
     let line = text
         .lines()
@@ -43,8 +43,8 @@ fn figure(server: &Server, name: &str) -> Option<u64> {
     line.and_then(|value| value.parse().ok())
 }
 
-fn seen_as(server: &Server, state: &str) -> Option<u64> {
-    figure(
+fn members_in_state(server: &Server, state: &str) -> Option<u64> {
+    metric(
         server,
         &format!("prism_gossip_members{{state=\"{state}\"}}"),
     )
@@ -52,27 +52,27 @@ fn seen_as(server: &Server, state: &str) -> Option<u64> {
 
 #[test]
 fn servers_see_each_other_fail_and_come_back() {
-    let first = founder(&[]);
+    let first = bootstrap_server(&[]);
     let mut second = joined(&first, "s2", &[]);
     let third = joined(&first, "s3", &[]);
-    all_alive(&first, 3);
+    wait_all_alive(&first, 3);
     until("round trips to be known", || {
         let known = |name| peer(&first, name)?["round_trip_us"].as_u64();
         (known("s2").is_some() && known("s3").is_some()).then_some(())
     });
-    assert_eq!(seen_as(&first, "alive"), Some(3));
+    assert_eq!(members_in_state(&first, "alive"), Some(3));
     second.kill();
     until("it to be suspected", || {
-        (seen_as(&first, "suspect") == Some(1)).then_some(())
+        (members_in_state(&first, "suspect") == Some(1)).then_some(())
     });
     until("it to be missed", || {
         (peer(&first, "s2")?["gossip"] == "failed").then_some(())
     });
-    assert_eq!(seen_as(&first, "failed"), Some(1));
-    assert_eq!(seen_as(&first, "alive"), Some(2));
+    assert_eq!(members_in_state(&first, "failed"), Some(1));
+    assert_eq!(members_in_state(&first, "alive"), Some(2));
     until("why it stays", || {
-        let said = peer(&first, "s2")?;
-        said["stays"]
+        let view = peer(&first, "s2")?;
+        view["stays"]
             .as_str()?
             .contains("let another server join first")
             .then_some(())
@@ -95,18 +95,18 @@ fn servers_see_each_other_fail_and_come_back() {
     until("that to be an event", || {
         (!events(&first, "server.back").is_empty()).then_some(())
     });
-    // One that is stopped says goodbye.
+    // A gracefully stopped server announces that it is leaving.
     second.stop();
     until("its goodbye", || {
         (peer(&first, "s2")?["gossip"] == "left").then_some(())
     });
-    assert_eq!(seen_as(&first, "left"), Some(1));
+    assert_eq!(members_in_state(&first, "left"), Some(1));
     assert_eq!(peer(&first, "s3").expect("there")["gossip"], "alive");
     third.place.assert_no_panic();
 }
 
-/// The keys of each server, the one that it seals with first.
-fn rings(server: &Server) -> BTreeMap<String, Vec<String>> {
+/// The keyring of each server, with the primary key first.
+fn keyrings(server: &Server) -> BTreeMap<String, Vec<String>> {
     let view = server.api().get("/api/v1/cluster/keys").expect(200).json();
     let all = view["servers"].as_array().expect("a list").iter();
     let keys = |s: &Value| -> Vec<String> {
@@ -119,76 +119,79 @@ fn rings(server: &Server) -> BTreeMap<String, Vec<String>> {
         .collect()
 }
 
-/// The name of a new key that all servers have been given.
-fn installed(by: &Server) -> String {
-    let said = by.ctl(&["peer", "key", "install"]).expect(0).stdout;
-    said.trim().to_owned()
+/// Installs a new key on all servers and returns its ID.
+fn install_key(server: &Server) -> String {
+    let stdout = server.ctl(&["peer", "key", "install"]).expect(0).stdout;
+    stdout.trim().to_owned()
 }
 
 #[test]
-fn keys_are_replaced_while_servers_work_and_no_step_leaves_one_behind() {
-    let first = founder(&[]);
+fn key_rotation_under_load_reaches_every_server() {
+    let first = bootstrap_server(&[]);
     let second = joined(&first, "s2", &[]);
     let mut third = joined(&first, "s3", &[]);
-    all_alive(&first, 3);
+    wait_all_alive(&first, 3);
     let spec = json!({
         "job": "traffic", "array": 300, "retries": 5,
         "resources": {"cpu": "100m", "memory": "32Mi"}, "command": ["sh", "-c", "sleep 0.02"],
     });
     let job = second.submit(&spec);
-    let before = rings(&first);
+    let before = keyrings(&first);
     let old = before["s1"][0].clone();
     assert!(
         before.len() == 3 && before.values().all(|r| *r == [old.clone()]),
         "{before:?}"
     );
-    // Any server answers, whoever leads.
-    let new = installed(&second);
+    // Followers accept the request too.
+    let new = install_key(&second);
     assert_eq!(new.len(), 8, "{new}");
     let both = [old.clone(), new.clone()];
     assert!(
-        rings(&first).values().all(|r| *r == both),
+        keyrings(&first).values().all(|r| *r == both),
         "{:?}",
-        rings(&first)
+        keyrings(&first)
     );
-    let refused = first.ctl(&["peer", "key", "remove", &old]).expect(1).stderr;
-    assert!(refused.contains("primary encryption key"), "{refused}");
-    // One that does not answer holds the next step up.
+    let stderr = first.ctl(&["peer", "key", "remove", &old]).expect(1).stderr;
+    assert!(stderr.contains("primary encryption key"), "{stderr}");
+    // An unreachable server blocks the next step.
     third.kill();
     until("it to be missed", || {
         (peer(&first, "s3")?["gossip"] == "failed").then_some(())
     });
-    let refused = first.ctl(&["peer", "key", "use", &new]).expect(1).stderr;
+    let stderr = first.ctl(&["peer", "key", "use", &new]).expect(1).stderr;
     assert!(
-        refused.contains("s3") && refused.contains("nothing was changed"),
-        "{refused}"
+        stderr.contains("s3") && stderr.contains("nothing was changed"),
+        "{stderr}"
     );
     third.restart();
-    all_alive(&first, 3);
+    wait_all_alive(&first, 3);
     until("it to have both", || {
-        (rings(&first).get("s3")?.len() == 2).then_some(())
+        (keyrings(&first).get("s3")?.len() == 2).then_some(())
     });
     first.ctl(&["peer", "key", "use", &new]).expect(0);
-    let turned = [new.clone(), old.clone()];
+    let swapped = [new.clone(), old.clone()];
     assert!(
-        rings(&first).values().all(|r| *r == turned),
+        keyrings(&first).values().all(|r| *r == swapped),
         "{:?}",
-        rings(&first)
+        keyrings(&first)
     );
     first.ctl(&["peer", "key", "remove", &old]).expect(0);
-    assert!(rings(&first).values().all(|r| *r == [new.clone()]));
+    assert!(keyrings(&first).values().all(|r| *r == [new.clone()]));
     let all = peers(&first);
     assert!(all.len() == 3 && all.iter().all(|p| p["gossip"] == "alive"));
-    // One that was away through a whole change has the new key when it is back.
+    // A server that was down during an install receives the key when it returns.
     third.kill();
-    let more = installed(&first);
+    let third_key = install_key(&first);
     third.restart();
     until("it to follow", || {
-        rings(&first).get("s3")?.contains(&more).then_some(())
+        keyrings(&first)
+            .get("s3")?
+            .contains(&third_key)
+            .then_some(())
     });
     first.ctl(&["peer", "key", "use", "00000000"]).expect(1);
     assert_eq!(first.finished(&job)["status"], "COMPLETED");
-    // It is all in the audit log, and no key is in any answer.
+    // Every key operation is in the audit log.
     let audit = events(&first, "audit");
     let kinds: Vec<&str> = audit.iter().filter_map(|e| e["kind"].as_str()).collect();
     for op in ["audit.key_install", "audit.key_use", "audit.key_remove"] {
@@ -197,17 +200,19 @@ fn keys_are_replaced_while_servers_work_and_no_step_leaves_one_behind() {
 }
 
 #[test]
-fn a_server_that_is_long_gone_is_taken_out_only_while_the_rest_stays_safe() {
+fn a_dead_server_is_removed_only_if_fault_tolerance_remains() {
     let rule = ["--remove-gone-after=6s"];
-    let first = founder(&rule);
+    let first = bootstrap_server(&rule);
     let second = joined(&first, "s2", &rule);
     let mut third = joined(&first, "s3", &rule);
-    all_alive(&first, 3);
+    wait_all_alive(&first, 3);
     third.kill();
-    // Of three, two stay: the next loss would be the end, so it is not taken out however long it is gone.
+    // Removing one of three servers would leave no fault tolerance, so it stays however long it is down.
     until("why it stays", || {
-        let said = peer(&first, "s3")?["stays"].as_str()?.to_owned();
-        said.contains("let another server join first").then_some(())
+        let reason = peer(&first, "s3")?["stays"].as_str()?.to_owned();
+        reason
+            .contains("let another server join first")
+            .then_some(())
     });
     assert_eq!(peers(&first).len(), 3);
     let fourth = joined(&first, "s4", &rule);
@@ -216,28 +221,28 @@ fn a_server_that_is_long_gone_is_taken_out_only_while_the_rest_stays_safe() {
         (names.len() == 3 && !names.contains(&json!("s3"))).then_some(())
     });
     assert!(!events(&first, "server.retired").is_empty());
-    all_alive(&first, 3);
+    wait_all_alive(&first, 3);
     drop((second, fourth));
 }
 
-/// What the cluster keeps of the keys: how often they were changed.
+/// The revision of the stored keyring, which increases with each change.
 fn revision(server: &Server) -> u64 {
     let view = server.api().get("/api/v1/cluster/keys").expect(200).json();
     view["revision"].as_u64().expect("a number")
 }
 
-/// What `/metrics` says of a key: 1 when it seals.
-fn seals(server: &Server, key: &str) -> Option<u64> {
-    figure(server, &format!("prism_gossip_key{{key=\"{key}\"}}"))
+/// The key's gauge in `/metrics`: 1 if it is the primary key.
+fn key_gauge(server: &Server, key: &str) -> Option<u64> {
+    metric(server, &format!("prism_gossip_key{{key=\"{key}\"}}"))
 }
 
 #[test]
-fn gossip_goes_on_through_a_change_of_the_root_and_its_keys_are_sealed_for_the_new_one() {
-    let mut first = founder(&[]);
+fn gossip_survives_ca_rotation_and_its_keys_are_reencrypted() {
+    let mut first = bootstrap_server(&[]);
     let mut second = joined(&first, "s2", &[]);
-    all_alive(&first, 2);
-    let old = rings(&first)["s1"][0].clone();
-    assert_eq!(seals(&second, &old), Some(1));
+    wait_all_alive(&first, 2);
+    let old = keyrings(&first)["s1"][0].clone();
+    assert_eq!(key_gauge(&second, &old), Some(1));
     let before = revision(&first);
     first.ctl(&["ca", "rotate"]).expect(0);
     until("the end of the change", || {
@@ -247,52 +252,52 @@ fn gossip_goes_on_through_a_change_of_the_root_and_its_keys_are_sealed_for_the_n
     until("the keys to be sealed anew", || {
         (revision(&first) > before).then_some(())
     });
-    // The same keys, and nobody was taken for gone.
-    assert!(rings(&first).values().all(|r| *r == [old.clone()]));
+    // The keys are unchanged, and no server was marked as failed.
+    assert!(keyrings(&first).values().all(|r| *r == [old.clone()]));
     assert!(events(&first, "server.failed").is_empty());
-    // Whoever starts now has nothing but the new root.
+    // A restarted server has only the new root CA.
     second.kill();
     second.restart();
-    all_alive(&first, 2);
+    wait_all_alive(&first, 2);
     first.kill();
     first.restart();
-    all_alive(&first, 2);
+    wait_all_alive(&first, 2);
     until("the other to answer", || {
         (second.api().get("/api/v1/cluster").status == 200).then_some(())
     });
     until("both to have the key that there was", || {
-        let all = rings(&first);
+        let all = keyrings(&first);
         (all.len() == 2 && all.values().all(|r| *r == [old.clone()])).then_some(())
     });
-    let moved = |server: &Server, direction: &str| {
-        let of = |what| {
-            let name = format!("prism_gossip_{what}_total{{direction=\"{direction}\"}}");
-            figure(server, &name)
+    let traffic = |server: &Server, direction: &str| {
+        let counter = |unit| {
+            let name = format!("prism_gossip_{unit}_total{{direction=\"{direction}\"}}");
+            metric(server, &name)
         };
-        (of("datagrams"), of("bytes"))
+        (counter("datagrams"), counter("bytes"))
     };
-    let (out, into) = (moved(&first, "out"), moved(&first, "in"));
+    let (out, into) = (traffic(&first, "out"), traffic(&first, "in"));
     assert!(out.0 > Some(0) && into.0 > Some(0), "{out:?} {into:?}");
     until("more to go in and out", || {
-        let (more_out, more_in) = (moved(&first, "out"), moved(&first, "in"));
+        let (more_out, more_in) = (traffic(&first, "out"), traffic(&first, "in"));
         let both = |a: (Option<u64>, Option<u64>), b: (_, _)| a.0 > b.0 && a.1 > b.1;
         (both(more_out, out) && both(more_in, into)).then_some(())
     });
-    // And keys are replaced as before.
-    let new = installed(&second);
+    // Key rotation still works.
+    let new = install_key(&second);
     assert_eq!(
-        (seals(&first, &old), seals(&first, &new)),
+        (key_gauge(&first, &old), key_gauge(&first, &new)),
         (Some(1), Some(0))
     );
     second.ctl(&["peer", "key", "use", &new]).expect(0);
     assert_eq!(
-        (seals(&first, &old), seals(&first, &new)),
+        (key_gauge(&first, &old), key_gauge(&first, &new)),
         (Some(0), Some(1))
     );
     first.ctl(&["peer", "key", "remove", &old]).expect(0);
     assert_eq!(
-        (seals(&second, &old), seals(&second, &new)),
+        (key_gauge(&second, &old), key_gauge(&second, &new)),
         (None, Some(1))
     );
-    all_alive(&second, 2);
+    wait_all_alive(&second, 2);
 }

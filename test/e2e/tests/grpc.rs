@@ -1,6 +1,6 @@
 //! Tests the gRPC node service with third-party clients. Needs root.
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 use crate::docker::{bash_beside, engine_with_registry};
 
@@ -20,7 +20,7 @@ request() { sed "s|@IMAGE@|$busybox|; s|@SITE@|$PWD/site|" "$repo/test/e2e/tests
 fn bash(lines: &str) {
     bash_beside(
         &engine_with_registry(),
-        &Place::new(),
+        &TestEnv::new(),
         &[HELPERS, lines].concat(),
     );
 }

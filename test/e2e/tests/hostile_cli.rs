@@ -3,10 +3,10 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use prism_e2e::{Output, Place};
+use prism_e2e::{Output, TestEnv};
 
-/// Command lines of `prismctl` that are wrong.
-const LINES: &[&[&str]] = &[
+/// Invalid `prismctl` command lines.
+const INVALID_ARGS: &[&[&str]] = &[
     &["nope"],
     &["--nope"],
     &["job"],
@@ -39,8 +39,8 @@ const LINES: &[&[&str]] = &[
     &["completion", "tcsh-9000"],
 ];
 
-/// Contexts files that are none.
-const FILES: &[&[u8]] = &[
+/// Invalid contents for the contexts file.
+const INVALID_CONTEXTS: &[&[u8]] = &[
     b"current = ",
     b"current = 5\n",
     b"current = \"a\"\n[contexts.a]\n",
@@ -58,59 +58,60 @@ const FILES: &[&[u8]] = &[
     b"[contexts.a]\n[contexts.a]\n",
 ];
 
-/// What is true of every refusal.
-fn check(what: &str, out: &Output) {
+/// Asserts that the program failed without panicking, with a short message free of control characters.
+fn assert_clean_error(label: &str, out: &Output) {
     assert!(
         out.code.is_some_and(|c| c != 0 && c != 101),
-        "{what}: {out:?}"
+        "{label}: {out:?}"
     );
     assert!(
         !out.stderr.is_empty() && out.stderr.len() < 4_000,
-        "{what}: {out:?}"
+        "{label}: {out:?}"
     );
-    let bad = |c: char| (c.is_control() && c != '\n') || ('\u{202a}'..='\u{202e}').contains(&c);
-    assert!(!out.stderr.contains(bad), "{what}: {:?}", out.stderr);
-    assert!(!out.stderr.contains("panicked"), "{what}: {}", out.stderr);
+    let is_unsafe =
+        |c: char| (c.is_control() && c != '\n') || ('\u{202a}'..='\u{202e}').contains(&c);
+    assert!(!out.stderr.contains(is_unsafe), "{label}: {:?}", out.stderr);
+    assert!(!out.stderr.contains("panicked"), "{label}: {}", out.stderr);
 }
 
 #[test]
-fn wrong_command_lines_end_with_a_sentence() {
-    let place = Place::new();
-    for line in LINES {
-        check(&format!("{line:?}"), &place.ctl(line));
+fn invalid_command_lines_fail_with_a_message() {
+    let place = TestEnv::new();
+    for line in INVALID_ARGS {
+        assert_clean_error(&format!("{line:?}"), &place.ctl(line));
     }
     let long = "a".repeat(100_000);
-    check("a long name", &place.ctl(&["job", "get", &long]));
+    assert_clean_error("a long name", &place.ctl(&["job", "get", &long]));
     assert!(place.processes().is_empty());
 }
 
 #[test]
-fn wrong_contexts_files_end_with_a_sentence() {
-    let place = Place::new();
+fn invalid_contexts_files_fail_with_a_message() {
+    let place = TestEnv::new();
     let path = place.path().join("config/prism/contexts.toml");
     std::fs::create_dir_all(path.parent().expect("it has one")).expect("our own directory");
-    for content in FILES {
+    for content in INVALID_CONTEXTS {
         std::fs::write(&path, content).expect("our own directory");
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))
             .expect("it is ours");
-        check(
+        assert_clean_error(
             &String::from_utf8_lossy(content),
             &place.ctl(&["job", "ls"]),
         );
     }
     let deep = format!("a = {}", "[".repeat(100_000));
     std::fs::write(&path, deep).expect("our own directory");
-    check("a deep file", &place.ctl(&["job", "ls"]));
+    assert_clean_error("a deep file", &place.ctl(&["job", "ls"]));
     std::fs::write(&path, vec![b'#'; 20 << 20]).expect("our own directory");
-    check("a large file", &place.ctl(&["job", "ls"]));
+    assert_clean_error("a large file", &place.ctl(&["job", "ls"]));
     std::fs::remove_file(&path).expect("it is ours");
     std::fs::create_dir(&path).expect("our own directory");
-    check("a directory", &place.ctl(&["job", "ls"]));
+    assert_clean_error("a directory", &place.ctl(&["job", "ls"]));
 }
 
 #[test]
-fn wrong_lines_of_the_daemon_end_with_a_sentence() {
-    let place = Place::new();
+fn invalid_daemon_arguments_fail_with_a_message() {
+    let place = TestEnv::new();
     for line in [
         &["nope"][..],
         &["--nope"],
@@ -122,8 +123,8 @@ fn wrong_lines_of_the_daemon_end_with_a_sentence() {
         &["dev", "--name", "A B"],
         &["dev", "--config", "/no/such.toml"],
     ] {
-        let out = place.start("prismd", line).wait(prism_e2e::LIMIT);
-        // Its log may have colours only on a terminal, which this is not.
-        check(&format!("{line:?}"), &out);
+        let out = place.start("prismd", line).wait(prism_e2e::TIMEOUT);
+        // Output is not a terminal, so the log must have no colour codes.
+        assert_clean_error(&format!("{line:?}"), &out);
     }
 }

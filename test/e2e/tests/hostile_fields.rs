@@ -1,12 +1,12 @@
 //! Tests that a request field with an invalid type, range or format is rejected and named in the error.
 
-use prism_e2e::{Server, Trial};
+use prism_e2e::{RejectionChecker, Server};
 use serde_json::{Value, json};
 
-/// A field, a word of the refusal, and values as JSON text.
+/// Rows of field name, text expected in the error, and invalid values as JSON text.
 type Fields = &'static [(&'static str, &'static str, &'static [&'static str])];
 
-/// What jobs and sweeps have in common.
+/// Fields shared by jobs and sweeps.
 const COMMON: Fields = &[
     (
         "namespace",
@@ -469,59 +469,59 @@ const IMAGE: Fields = &[
     ("url", "unknown field", &["\"http://169.254.169.254/\""]),
 ];
 
-/// A body with one field put in as text, so that what is no JSON can be tried too.
+/// Builds a body with `value` inserted as raw text, so that malformed JSON can be tested too.
 fn body(base: &Value, field: &str, value: &str) -> String {
     let mut body = base.clone();
     body[field] = json!("@@@");
     body.to_string().replace("\"@@@\"", value)
 }
 
-fn every(trial: &mut Trial<'_>, path: &str, base: &Value, fields: Fields) {
-    for (field, word, values) in fields {
+fn check_fields(checker: &mut RejectionChecker<'_>, path: &str, base: &Value, fields: Fields) {
+    for (field, expected, values) in fields {
         for value in *values {
             let text = body(base, field, value);
             let status = match *value {
                 "[\"no-such-job\"]" | "\"no-such\"" => 404,
                 _ => 400,
             };
-            trial.refused("POST", path, text.as_bytes(), status, word);
+            checker.rejects("POST", path, text.as_bytes(), status, expected);
         }
     }
 }
 
 #[test]
-fn every_wrong_field_of_a_submission_is_named() {
+fn invalid_submission_fields_are_named_in_the_error() {
     let server = Server::start();
-    let mut trial = Trial::new(&server);
+    let mut checker = RejectionChecker::new(&server);
     let job = json!({"job": "a", "command": ["x"]});
     let sweep =
         json!({"sweep": "a", "command": ["x"], "space": {"n": {"choice": [1]}}, "search": "grid"});
-    every(&mut trial, "/api/v1/jobs", &job, COMMON);
-    every(&mut trial, "/api/v1/jobs", &job, JOB);
-    every(&mut trial, "/api/v1/sweeps", &sweep, COMMON);
-    every(&mut trial, "/api/v1/sweeps", &sweep, SWEEP);
-    every(&mut trial, "/api/v1/sandboxes", &json!({}), SANDBOX);
-    trial.end(390);
+    check_fields(&mut checker, "/api/v1/jobs", &job, COMMON);
+    check_fields(&mut checker, "/api/v1/jobs", &job, JOB);
+    check_fields(&mut checker, "/api/v1/sweeps", &sweep, COMMON);
+    check_fields(&mut checker, "/api/v1/sweeps", &sweep, SWEEP);
+    check_fields(&mut checker, "/api/v1/sandboxes", &json!({}), SANDBOX);
+    checker.finish(390);
 }
 
 #[test]
-fn every_wrong_field_of_other_requests_is_refused() {
+fn invalid_token_image_and_exec_fields_are_rejected() {
     let server = Server::start();
     let id = server.sandbox();
-    let mut trial = Trial::new(&server);
-    let at = |rest: &str| format!("/api/v1/sandboxes/{id}/{rest}");
-    every(
-        &mut trial,
+    let mut checker = RejectionChecker::new(&server);
+    let url = |rest: &str| format!("/api/v1/sandboxes/{id}/{rest}");
+    check_fields(
+        &mut checker,
         "/api/v1/tokens",
         &json!({"name": "x", "role": "viewer"}),
         TOKEN,
     );
-    every(
-        &mut trial,
+    check_fields(
+        &mut checker,
         "/api/v1/images",
         &json!({"path": "/no/such.tar"}),
         IMAGE,
     );
-    every(&mut trial, &at("exec"), &json!({"argv": ["true"]}), EXEC);
-    trial.end(60);
+    check_fields(&mut checker, &url("exec"), &json!({"argv": ["true"]}), EXEC);
+    checker.finish(60);
 }

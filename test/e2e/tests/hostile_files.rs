@@ -1,8 +1,8 @@
 //! Tests that an invalid or hostile spec file starts nothing, reports the line or field, and exits with code 2.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
-/// Name, content, and what the error has to say.
+/// Rows of file name, content and text expected in the error.
 const CASES: &[(&str, &str, &str)] = &[
     ("empty.yaml", "", "empty"),
     ("comment.yaml", "# nothing\n", "empty"),
@@ -474,8 +474,8 @@ const CASES: &[(&str, &str, &str)] = &[
     ("broken.toml", "job = \"a\"\narray = \n", "invalid TOML"),
 ];
 
-/// Contents that are long, deep, or no text.
-fn grown() -> Vec<(&'static str, Vec<u8>, &'static str)> {
+/// Cases that are very large, deeply nested or binary.
+fn generated_cases() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for i in 1..12 {
         let before = format!("*a{}", i - 1);
@@ -517,43 +517,43 @@ fn grown() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     ]
 }
 
-/// What is wrong with the refusal of a file, if anything.
-fn fault(place: &Place, name: &str, content: &[u8], says: &str) -> Option<String> {
+/// Runs a spec file and describes the problem if it is not rejected cleanly.
+fn check_rejection(place: &TestEnv, name: &str, content: &[u8], expected: &str) -> Option<String> {
     let file = place.write(name, content);
     let out = place.ctl(&["run", &file]);
-    let good = out.code == Some(2)
-        && out.stderr.contains(says)
+    let is_clean = out.code == Some(2)
+        && out.stderr.contains(expected)
         && out.stderr.contains(name)
         && out.stderr.len() < 4_000
         && !out.stderr.contains("panicked")
         && !out.stderr.contains(|c: char| c.is_control() && c != '\n')
         && out.stdout.is_empty();
-    let shown: String = format!("{:?} {}{}", out.code, out.stdout, out.stderr)
+    let excerpt: String = format!("{:?} {}{}", out.code, out.stdout, out.stderr)
         .chars()
         .take(400)
         .collect();
-    (!good).then(|| format!("{name}: not {says:?}: {shown}"))
+    (!is_clean).then(|| format!("{name}: not {expected:?}: {excerpt}"))
 }
 
 #[test]
-fn every_wrong_file_is_refused_with_its_place_and_begins_nothing() {
-    let place = Place::new();
+fn invalid_specs_are_rejected_with_a_location_and_start_nothing() {
+    let place = TestEnv::new();
     let cases = CASES
         .iter()
         .map(|(n, c, s)| (*n, c.as_bytes().to_vec(), *s));
-    let faults: Vec<String> = cases
-        .chain(grown())
-        .filter_map(|(name, content, says)| fault(&place, name, &content, says))
+    let failures: Vec<String> = cases
+        .chain(generated_cases())
+        .filter_map(|(name, content, expected)| check_rejection(&place, name, &content, expected))
         .collect();
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
-    let begun = place.path().join("state/prism/run");
-    assert!(!begun.exists(), "a run was begun in {begun:?}");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    let run_dir = place.path().join("state/prism/run");
+    assert!(!run_dir.exists(), "a run was begun in {run_dir:?}");
     assert!(place.processes().is_empty());
 }
 
 #[test]
-fn files_that_are_no_files_are_refused() {
-    let place = Place::new();
+fn missing_and_non_regular_files_are_rejected() {
+    let place = TestEnv::new();
     let absent = place.ctl(&["run", "no-such.yaml"]).expect(2);
     assert!(absent.stderr.contains("no-such.yaml"), "{}", absent.stderr);
     let directory = place.ctl(&["run", "."]).expect(2);
@@ -566,8 +566,8 @@ fn files_that_are_no_files_are_refused() {
 }
 
 #[test]
-fn links_beside_a_spec_do_not_send_other_files_along() {
-    let place = Place::new();
+fn symlinks_cannot_upload_files_outside_the_spec_directory() {
+    let place = TestEnv::new();
     std::os::unix::fs::symlink("/etc/passwd", place.work().join("innocent.txt"))
         .expect("a link can be made");
     let file = place.write("link.yaml", "job: a\ncommand: [x]\nfiles: [innocent.txt]\n");
@@ -576,12 +576,12 @@ fn links_beside_a_spec_do_not_send_other_files_along() {
 }
 
 #[test]
-fn a_server_keeps_nothing_of_a_refused_file() {
+fn a_rejected_spec_creates_no_job() {
     let server = Server::start();
-    for (name, content, says) in CASES.iter().step_by(5) {
+    for (name, content, expected) in CASES.iter().step_by(5) {
         let file = server.place.write(name, content);
         let out = server.ctl(&["job", "submit", &file]).expect(2);
-        assert!(out.stderr.contains(says), "{name}: {}", out.stderr);
+        assert!(out.stderr.contains(expected), "{name}: {}", out.stderr);
     }
     let jobs = server.api().get("/api/v1/jobs").expect(200).json();
     assert_eq!(jobs["items"].as_array().map(Vec::len), Some(0), "{jobs}");

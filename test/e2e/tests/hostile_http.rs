@@ -4,11 +4,11 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-use prism_e2e::{Server, Trial};
+use prism_e2e::{RejectionChecker, Server};
 
-/// Heads after which the connection is of no more use: what comes back is a 4xx or nothing. `{a}` is the authorization
-/// header with its line end.
-const BROKEN: &[&str] = &[
+/// Malformed request heads, which must get a 4xx status or a closed connection. `{a}` is the
+/// authorization header, including its line ending.
+const MALFORMED_REQUESTS: &[&str] = &[
     "\r\n\r\n\r\n\r\n",
     "GET\r\n\r\n",
     "GET /health\r\n\r\n",
@@ -60,7 +60,8 @@ const BROKEN: &[&str] = &[
     "{\"jsonrpc\": \"2.0\"}\r\n\r\n",
 ];
 
-/// Two requests in one: the second must not be read out of the body of the first. `{j}` is a whole job submission.
+/// Request smuggling cases: the second request must not be parsed out of the first one's body.
+/// `{j}` is a complete job submission.
 const SMUGGLED: &[&str] = &[
     "POST /api/v1/jobs HTTP/1.1\r\nhost: x\r\n{a}content-length: 4\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n{j}",
     "POST /api/v1/jobs HTTP/1.1\r\nhost: x\r\n{a}transfer-encoding: chunked\r\ncontent-length: 4\r\n\r\n0\r\n\r\n{j}",
@@ -71,8 +72,8 @@ const SMUGGLED: &[&str] = &[
     "GET /health HTTP/1.1\r\nhost: x\r\nx: y\r\n\r {j}",
 ];
 
-/// Bodies of a submission that are no JSON of it.
-const BODIES: &[(&str, &str)] = &[
+/// Invalid submission bodies, each with the text expected in the error.
+const INVALID_BODIES: &[(&str, &str)] = &[
     ("", "empty"),
     (" ", "empty"),
     ("\n\n", "empty"),
@@ -152,7 +153,7 @@ const BODIES: &[(&str, &str)] = &[
     ),
 ];
 
-fn put_in(text: &str, token: &str) -> String {
+fn expand(text: &str, token: &str) -> String {
     let authorization = format!("authorization: Bearer {token}\r\n");
     let body = "{\"job\": \"smuggled\", \"command\": [\"true\"]}";
     let job = format!(
@@ -162,25 +163,25 @@ fn put_in(text: &str, token: &str) -> String {
     text.replace("{j}", &job).replace("{a}", &authorization)
 }
 
-/// Sends bytes, ends the sending side, and reads all that comes back.
+/// Sends bytes, shuts down the write side and reads the whole response.
 fn exchange(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream
         .set_read_timeout(Some(Duration::from_secs(60)))
         .expect("a timeout can be set");
-    // It may be refused before all of it is sent.
+    // The server may close the connection before everything is sent.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    answer
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    response
 }
 
 #[test]
-fn what_is_no_http_is_cut_off() {
+fn malformed_http_is_rejected_or_disconnected() {
     let server = Server::start();
     let token = server.api().token.clone().expect("dev makes a token");
-    let mut trial = Trial::new(&server);
+    let mut checker = RejectionChecker::new(&server);
     let headers: String = (0..200).map(|n| format!("x-{n}: y\r\n")).collect();
     let long = [
         format!("GET /health HTTP/1.1\r\nhost: x\r\n{headers}\r\n"),
@@ -196,36 +197,39 @@ fn what_is_no_http_is_cut_off() {
         ),
         "A".repeat(1 << 20),
     ];
-    let broken = BROKEN.iter().map(|text| put_in(text, &token)).chain(long);
+    let broken = MALFORMED_REQUESTS
+        .iter()
+        .map(|text| expand(text, &token))
+        .chain(long);
     for text in broken {
-        let answer = exchange(&server.api().address, text.as_bytes());
-        let shown: String = text.chars().take(90).collect();
-        let fault = (answer.starts_with(b"HTTP/1.1 2") || answer.starts_with(b"HTTP/1.1 5"))
-            .then(|| String::from_utf8_lossy(&answer).into_owned());
-        trial.judge(&format!("{shown:?}"), fault);
+        let response = exchange(&server.api().address, text.as_bytes());
+        let label: String = text.chars().take(90).collect();
+        let fault = (response.starts_with(b"HTTP/1.1 2") || response.starts_with(b"HTTP/1.1 5"))
+            .then(|| String::from_utf8_lossy(&response).into_owned());
+        checker.record(&format!("{label:?}"), fault);
     }
-    trial.end(50);
+    checker.finish(50);
 }
 
 #[test]
-fn no_request_hides_in_another() {
+fn smuggled_requests_are_not_executed() {
     let server = Server::start();
     let token = server.api().token.clone().expect("dev makes a token");
-    let mut trial = Trial::new(&server);
+    let mut checker = RejectionChecker::new(&server);
     for text in SMUGGLED {
-        // Whatever is answered to the first: the job inside is never made.
-        exchange(&server.api().address, put_in(text, &token).as_bytes());
-        trial.judge(text, None);
+        // The response to the outer request is irrelevant, but the inner job must not be created.
+        exchange(&server.api().address, expand(text, &token).as_bytes());
+        checker.record(text, None);
     }
-    trial.end(SMUGGLED.len());
+    checker.finish(SMUGGLED.len());
 }
 
 #[test]
-fn bodies_that_are_no_json_are_refused() {
+fn invalid_json_bodies_are_rejected() {
     let server = Server::start();
-    let mut trial = Trial::new(&server);
-    for (body, says) in BODIES {
-        trial.refused("POST", "/api/v1/jobs", body.as_bytes(), 400, says);
+    let mut checker = RejectionChecker::new(&server);
+    for (body, expected) in INVALID_BODIES {
+        checker.rejects("POST", "/api/v1/jobs", body.as_bytes(), 400, expected);
     }
     for bytes in [
         &b"\xff\xfe{\0}"[..],
@@ -234,13 +238,13 @@ fn bodies_that_are_no_json_are_refused() {
         b"\x80",
         b"{\"\xf5\": 1}",
     ] {
-        trial.refused("POST", "/api/v1/jobs", bytes, 400, "UTF-8");
+        checker.rejects("POST", "/api/v1/jobs", bytes, 400, "UTF-8");
     }
     for (open, close) in [("[", "]"), ("{\"a\":", "}"), ("[{\"a\":", "}]")] {
         let deep = format!("{}1{}", open.repeat(50_000), close.repeat(50_000));
-        trial.refused("POST", "/api/v1/jobs", deep.as_bytes(), 400, "deep");
+        checker.rejects("POST", "/api/v1/jobs", deep.as_bytes(), 400, "deep");
         let deep = format!("{{\"argv\": {deep}}}");
-        trial.refused("POST", "/api/v1/sandboxes/x/exec", deep.as_bytes(), 400, "");
+        checker.rejects("POST", "/api/v1/sandboxes/x/exec", deep.as_bytes(), 400, "");
     }
     for (method, path, body, status) in [
         ("POST", "/api/v1/jobs/x/cancel", "{\"why\": 1}", 400),
@@ -264,16 +268,16 @@ fn bodies_that_are_no_json_are_refused() {
             400,
         ),
     ] {
-        trial.refused(method, path, body.as_bytes(), status, "");
+        checker.rejects(method, path, body.as_bytes(), status, "");
     }
-    trial.end(65);
+    checker.finish(65);
 }
 
 #[test]
 fn bodies_that_are_too_large_are_refused_before_they_are_read() {
     let server = Server::start();
     let token = server.api().token.clone().expect("dev makes a token");
-    let mut trial = Trial::new(&server);
+    let mut checker = RejectionChecker::new(&server);
     for (method, path, bytes) in [
         ("POST", "/api/v1/jobs", (24 << 20) + 1),
         ("POST", "/api/v1/sweeps", 99_999_999_999_u64),
@@ -288,15 +292,15 @@ fn bodies_that_are_too_large_are_refused_before_they_are_read() {
         let head = format!(
             "{method} {path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\ncontent-length: {bytes}\r\n\r\n"
         );
-        trial.raw(
+        checker.raw(
             &format!("{method} {path} {bytes}"),
             head.as_bytes(),
             Some(413),
         );
-        let waits = head.replace("\r\n\r\n", "\r\nexpect: 100-continue\r\n\r\n");
-        trial.raw(
+        let with_expect = head.replace("\r\n\r\n", "\r\nexpect: 100-continue\r\n\r\n");
+        checker.raw(
             &format!("{method} {path} expects"),
-            waits.as_bytes(),
+            with_expect.as_bytes(),
             Some(413),
         );
     }
@@ -309,24 +313,24 @@ fn bodies_that_are_too_large_are_refused_before_they_are_read() {
         chunks.extend_from_slice(&[b' '; 1 << 16]);
         chunks.extend_from_slice(b"\r\n");
     }
-    trial.raw("chunks without end", &chunks, Some(413));
-    trial.end(19);
+    checker.raw("chunks without end", &chunks, Some(413));
+    checker.finish(19);
 }
 
 #[test]
-fn a_client_that_goes_away_in_the_middle_leaves_nothing() {
+fn a_disconnect_mid_request_changes_nothing() {
     let server = Server::start();
     let token = server.api().token.clone().expect("dev makes a token");
-    let mut trial = Trial::new(&server);
-    let whole = put_in("{j}", &token);
-    let cuts = (0..whole.len()).step_by(whole.len() / 25);
+    let mut checker = RejectionChecker::new(&server);
+    let request = expand("{j}", &token);
+    let cuts = (0..request.len()).step_by(request.len() / 25);
     for cut in cuts {
         let mut stream = TcpStream::connect(&server.api().address).expect("it listens");
         stream
-            .write_all(&whole.as_bytes()[..cut])
+            .write_all(&request.as_bytes()[..cut])
             .expect("a part can be sent");
         drop(stream);
-        trial.judge(&format!("cut after {cut} bytes"), None);
+        checker.record(&format!("cut after {cut} bytes"), None);
     }
-    trial.end(25);
+    checker.finish(25);
 }

@@ -4,7 +4,7 @@
 use prism_e2e::{Server, until};
 use serde_json::{Value, json};
 
-/// Last lines of a sweep's runner that are no result, or an odd one, as the shell's `printf` writes them.
+/// Invalid or unusual result lines from a sweep runner, as `printf` format strings.
 const LAST_LINES: &[&str] = &[
     "{\"score\": NaN}",
     "{\"score\": Infinity}",
@@ -37,7 +37,7 @@ fn logs(server: &Server, job: &str) -> Vec<u8> {
 }
 
 #[test]
-fn bytes_of_output_are_kept_as_they_are() {
+fn output_bytes_are_stored_unchanged() {
     let server = Server::start();
     let script = "printf '\\033[31mred\\033]0;title\\007\\r\\342\\200\\256bidi\\000\\377\\376end'";
     let job = server.submit(&json!({"job": "bytes", "command": ["sh", "-c", script]}));
@@ -48,7 +48,7 @@ fn bytes_of_output_are_kept_as_they_are() {
 }
 
 #[test]
-fn what_failed_tasks_say_is_escaped_for_people() {
+fn output_of_failed_tasks_is_escaped_for_display() {
     let server = Server::start();
     let script = "printf '\\033[31mred\\033]0;owned\\007\\r\\342\\200\\256over' >&2; exit 3";
     let job = server.submit(
@@ -66,16 +66,16 @@ fn what_failed_tasks_say_is_escaped_for_people() {
     ] {
         let out = server.ctl(args);
         for text in [&out.stdout, &out.stderr] {
-            let bad =
+            let is_unsafe =
                 |c: char| (c.is_control() && c != '\n') || ('\u{202a}'..='\u{202e}').contains(&c);
-            assert!(!text.contains(bad), "{args:?}: {text:?}");
+            assert!(!text.contains(is_unsafe), "{args:?}: {text:?}");
         }
     }
     server.place.assert_no_panic();
 }
 
 #[test]
-fn last_lines_that_are_no_result_end_a_beam_and_nothing_else() {
+fn an_invalid_result_line_affects_only_its_beam() {
     let server = Server::start();
     let lines: Vec<Value> = LAST_LINES.iter().map(|l| json!(l)).collect();
     let deep = format!("{}1{}", "[".repeat(2_000), "]".repeat(2_000));
@@ -112,13 +112,13 @@ fn last_lines_that_are_no_result_end_a_beam_and_nothing_else() {
         .get(&format!("/api/v1/sweeps/{id}/results?format=csv"))
         .expect(200);
     let table = server.ctl(&["sweep", "results", &id]);
-    let bad = |c: char| c.is_control() && c != '\n';
-    assert!(!table.stdout.contains(bad), "{:?}", table.stdout);
+    let is_unsafe = |c: char| c.is_control() && c != '\n';
+    assert!(!table.stdout.contains(is_unsafe), "{:?}", table.stdout);
     server.place.assert_no_panic();
 }
 
 #[test]
-fn a_line_without_end_and_a_flood_are_bounded_and_kept_apart() {
+fn a_huge_line_and_an_output_flood_are_bounded_and_isolated() {
     let server = Server::start();
     let long = server.submit(
         &json!({"job": "long", "command": ["sh", "-c", "head -c 5000000 /dev/zero | tr '\\0' x"]}),
@@ -129,12 +129,12 @@ fn a_line_without_end_and_a_flood_are_bounded_and_kept_apart() {
     server.finished(&flood);
     let head = logs(&server, &long);
     assert!(!head.is_empty() && head.iter().all(|b| *b == b'x'));
-    // The start of a flood may have made room for its end.
-    let kept = logs(&server, &flood);
+    // The start of the output may have been dropped to retain the end.
+    let retained = logs(&server, &flood);
     assert!(
-        kept.len() <= 30_000_000 && kept.ends_with(b"flood\n"),
+        retained.len() <= 30_000_000 && retained.ends_with(b"flood\n"),
         "{} bytes",
-        kept.len()
+        retained.len()
     );
     until("the next job", || {
         let job = server.submit(&json!({"job": "next", "command": ["true"]}));

@@ -1,10 +1,10 @@
 //! Tests that injection attempts in IDs, paths, queries, cursors and keys are rejected.
 
-use prism_e2e::{Server, Trial};
+use prism_e2e::{RejectionChecker, Server};
 use serde_json::json;
 
-/// Ids that are none, as they stand in a URL.
-const IDS: &[&str] = &[
+/// Invalid or unknown IDs, as they appear in a URL.
+const INVALID_IDS: &[&str] = &[
     "..",
     ".",
     "%2e%2e",
@@ -42,7 +42,7 @@ const IDS: &[&str] = &[
     "%5c..",
 ];
 
-/// Routes with an id; the id is wrong, so the answer is 404.
+/// Routes that take an ID. Each must return 404 for an invalid one.
 const ROUTES: &[(&str, &str)] = &[
     ("GET", "/api/v1/jobs/{}"),
     ("POST", "/api/v1/jobs/{}/cancel"),
@@ -55,7 +55,7 @@ const ROUTES: &[(&str, &str)] = &[
     ("GET", "/api/v1/explain/{}"),
 ];
 
-const QUERIES: &[(&str, &str)] = &[
+const INVALID_QUERIES: &[(&str, &str)] = &[
     ("/api/v1/jobs?limit", "limit"),
     ("/api/v1/jobs?limit=", "limit"),
     ("/api/v1/jobs?limit=0", "limit"),
@@ -115,8 +115,8 @@ const QUERIES: &[(&str, &str)] = &[
     ("/api/v1/jobs/x/logs?stream=stdin", "stream"),
 ];
 
-/// Paths in a live sandbox: what reading them answers.
-const READS: &[(&str, u16)] = &[
+/// Paths in a running sandbox, each with the status expected when reading it.
+const INVALID_READS: &[(&str, u16)] = &[
     ("", 400),
     ("..", 400),
     ("../..", 400),
@@ -151,17 +151,17 @@ const READS: &[(&str, u16)] = &[
 ];
 
 #[test]
-fn ids_and_queries_that_are_none_are_refused() {
+fn invalid_ids_and_queries_are_rejected() {
     let server = Server::start();
-    let mut trial = Trial::new(&server);
-    for (i, id) in IDS.iter().enumerate() {
-        // Each id at two of the routes, so that every route sees many of them.
+    let mut checker = RejectionChecker::new(&server);
+    for (i, id) in INVALID_IDS.iter().enumerate() {
+        // Try each ID on two routes, rotating so that every route gets several IDs.
         for (method, path) in ROUTES.iter().cycle().skip(i).take(2) {
-            trial.refused(method, &path.replace("{}", id), b"", 404, "");
+            checker.rejects(method, &path.replace("{}", id), b"", 404, "");
         }
     }
-    for (path, word) in QUERIES {
-        trial.refused("GET", path, b"", 400, word);
+    for (path, expected) in INVALID_QUERIES {
+        checker.rejects("GET", path, b"", 400, expected);
     }
     let long = [
         (
@@ -183,20 +183,20 @@ fn ids_and_queries_that_are_none_are_refused() {
         (format!("/{}", "a/".repeat(8_000)), 404, "route"),
         (format!("/api/v1/jobs/{}", "%2e".repeat(3_000)), 404, ""),
     ];
-    for (path, status, word) in &long {
-        trial.refused("GET", path, b"", *status, word);
+    for (path, status, expected) in &long {
+        checker.rejects("GET", path, b"", *status, expected);
     }
-    trial.end(130);
+    checker.finish(130);
 }
 
 #[test]
 fn methods_and_routes_that_do_not_exist_are_refused() {
     let server = Server::start();
-    let mut trial = Trial::new(&server);
+    let mut checker = RejectionChecker::new(&server);
     for method in [
         "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "BREW", "get", "PROPFIND",
     ] {
-        trial.refused(method, "/api/v1/jobs", b"", 405, "GET");
+        checker.rejects(method, "/api/v1/jobs", b"", 405, "GET");
     }
     for (method, path) in [
         ("POST", "/health"),
@@ -205,7 +205,7 @@ fn methods_and_routes_that_do_not_exist_are_refused() {
         ("GET", "/api/v1/jobs/x/cancel"),
         ("POST", "/api/v1/events"),
     ] {
-        trial.refused(method, path, b"", 405, "allowed methods: ");
+        checker.rejects(method, path, b"", 405, "allowed methods: ");
     }
     for path in [
         "//",
@@ -234,15 +234,15 @@ fn methods_and_routes_that_do_not_exist_are_refused() {
         "/health/x",
         "/api/v1/\u{e4}",
     ] {
-        trial.refused("GET", path, b"", 404, "route");
+        checker.rejects("GET", path, b"", 404, "route");
     }
-    trial.end(35);
+    checker.finish(35);
 }
 
 #[test]
-fn idempotency_keys_that_are_none_are_refused() {
+fn invalid_idempotency_keys_are_rejected() {
     let server = Server::start();
-    let mut trial = Trial::new(&server);
+    let mut checker = RejectionChecker::new(&server);
     let body = b"{\"job\": \"a\", \"command\": [\"x\"]}";
     let long = "k".repeat(129);
     let huge = "k".repeat(10_000);
@@ -251,7 +251,7 @@ fn idempotency_keys_that_are_none_are_refused() {
             ("content-type", "application/json"),
             ("idempotency-key", key),
         ];
-        trial.with(
+        checker.rejects_with(
             "POST",
             "/api/v1/jobs",
             &headers,
@@ -261,34 +261,37 @@ fn idempotency_keys_that_are_none_are_refused() {
         );
     }
     let twice = [("idempotency-key", "a"), ("idempotency-key", "a")];
-    trial.with("POST", "/api/v1/jobs", &twice, body, 400, "idempotency-key");
-    trial.end(9);
+    checker.rejects_with("POST", "/api/v1/jobs", &twice, body, 400, "idempotency-key");
+    checker.finish(9);
 }
 
 #[test]
-fn paths_in_a_sandbox_lead_nowhere_else() {
+fn file_paths_cannot_escape_the_sandbox() {
     let server = Server::start();
     let id = server.sandbox();
-    let at = |rest: &str| format!("/api/v1/sandboxes/{id}/{rest}");
+    let url = |rest: &str| format!("/api/v1/sandboxes/{id}/{rest}");
     let script = "cd /work && ln -s ../../../../etc/gshadow link-up && ln -s / link-root && ln -s link-loop link-loop \
         && ln -s /root/no-such link-host && ln -s /proc/self/fd/1 link-proc && mkfifo fifo && mkdir directory";
-    let made = server
+    let created = server
         .api()
-        .post(&at("exec"), &json!({"argv": ["sh", "-c", script]}))
+        .post(&url("exec"), &json!({"argv": ["sh", "-c", script]}))
         .expect(200)
         .json();
-    let exec = made["id"].as_str().expect("an exec has an id").to_owned();
+    let exec = created["id"]
+        .as_str()
+        .expect("an exec has an id")
+        .to_owned();
     prism_e2e::until("the links", || {
         let exec = server
             .api()
-            .get(&at(&format!("execs/{exec}")))
+            .get(&url(&format!("execs/{exec}")))
             .expect(200)
             .json();
         (exec["exit"]["code"] == 0).then_some(())
     });
-    let mut trial = Trial::new(&server);
-    for (path, status) in READS {
-        trial.refused("GET", &at(&format!("files?path={path}")), b"", *status, "");
+    let mut checker = RejectionChecker::new(&server);
+    for (path, status) in INVALID_READS {
+        checker.rejects("GET", &url(&format!("files?path={path}")), b"", *status, "");
     }
     for path in [
         "..",
@@ -301,12 +304,12 @@ fn paths_in_a_sandbox_lead_nowhere_else() {
         "/work/directory",
         "/work/fifo/x",
     ] {
-        trial.refused("PUT", &at(&format!("files?path={path}")), b"x", 400, "");
+        checker.rejects("PUT", &url(&format!("files?path={path}")), b"x", 400, "");
     }
     for mode in ["9", "7777", "-1", "0x1ff", "rwx", "1000", ""] {
-        trial.refused(
+        checker.rejects(
             "PUT",
-            &at(&format!("files?path=x&mode={mode}")),
+            &url(&format!("files?path=x&mode={mode}")),
             b"x",
             400,
             "mode",
@@ -314,9 +317,9 @@ fn paths_in_a_sandbox_lead_nowhere_else() {
     }
     for path in ["..", "/", "/work/..", "/proc/1", "/no/such", "x%00"] {
         let status = if path == "/no/such" { 404 } else { 400 };
-        trial.refused(
+        checker.rejects(
             "DELETE",
-            &at(&format!("files?path={path}")),
+            &url(&format!("files?path={path}")),
             b"",
             status,
             "",
@@ -324,7 +327,7 @@ fn paths_in_a_sandbox_lead_nowhere_else() {
     }
     let (name, deep) = ("n".repeat(300), "d/".repeat(3_000));
     for path in [name, deep, "/".to_owned() + &"x".repeat(5_000)] {
-        trial.refused("GET", &at(&format!("files?path={path}")), b"", 400, "");
+        checker.rejects("GET", &url(&format!("files?path={path}")), b"", 400, "");
     }
-    trial.end(54);
+    checker.finish(54);
 }

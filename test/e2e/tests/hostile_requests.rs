@@ -1,22 +1,22 @@
 //! Tests that an invalid or hostile request gets a 4xx with a reason, changes nothing and leaves the server healthy.
 
-use prism_e2e::{Answer, Server, Shared};
+use prism_e2e::{Response, Server, SharedServer};
 use serde_json::{Value, json};
 
-static SERVER: Shared = Shared::new();
+static SERVER: SharedServer = SharedServer::new();
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 
-/// What is true of every refusal.
+/// Asserts that the response is a well-formed 4xx error, and returns its body.
 #[track_caller]
-fn refusal(what: &str, answer: &Answer) -> Value {
+fn assert_rejected(label: &str, response: &Response) -> Value {
     assert!(
-        (400..500).contains(&answer.status),
-        "{what}: {} {}",
-        answer.status,
-        answer.text()
+        (400..500).contains(&response.status),
+        "{label}: {} {}",
+        response.status,
+        response.text()
     );
-    let body = answer.json();
+    let body = response.json();
     for field in [
         "code",
         "message",
@@ -26,19 +26,19 @@ fn refusal(what: &str, answer: &Answer) -> Value {
         "request_id",
         "details",
     ] {
-        assert!(!body[field].is_null(), "{what}: no {field} in {body}");
+        assert!(!body[field].is_null(), "{label}: no {field} in {body}");
     }
-    assert_eq!(body["outcome"], "not_applied", "{what}");
+    assert_eq!(body["outcome"], "not_applied", "{label}");
     assert!(
         body["message"]
             .as_str()
             .is_some_and(|m| !m.is_empty() && m.len() < 2_000),
-        "{what}: {body}"
+        "{label}: {body}"
     );
     body
 }
 
-fn nothing_was_made(server: &Server) {
+fn assert_nothing_created(server: &Server) {
     for path in ["/api/v1/jobs", "/api/v1/sandboxes?all=true"] {
         let list = server.api().get(path).expect(200).json();
         assert_eq!(
@@ -51,8 +51,8 @@ fn nothing_was_made(server: &Server) {
     server.place.assert_no_panic();
 }
 
-/// Bodies of a submission, and the field that the refusal names.
-const BODIES: &[(&str, &str)] = &[
+/// Invalid submission bodies, each with the field that the error must name.
+const INVALID_BODIES: &[(&str, &str)] = &[
     ("", ""),
     ("nonsense", ""),
     ("{", ""),
@@ -136,7 +136,7 @@ const BODIES: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn bodies_that_are_no_spec_are_refused_with_the_field() {
+fn invalid_specs_are_rejected_with_the_field_name() {
     let server = SERVER.get();
     let deep = format!(
         "{{\"job\": {}1{}}}",
@@ -151,38 +151,38 @@ fn bodies_that_are_no_spec_are_refused_with_the_field() {
         "{{\"job\": \"{}\", \"command\": [\"x\"]}}",
         "a".repeat(1 << 20)
     );
-    let grown = [
+    let oversized = [
         (deep.as_str(), ""),
         (wide.as_str(), "command"),
         (name.as_str(), "job"),
     ];
-    for (body, field) in BODIES.iter().chain(&grown) {
-        let shown: String = body.chars().take(80).collect();
-        let answer = server
+    for (body, field) in INVALID_BODIES.iter().chain(&oversized) {
+        let label: String = body.chars().take(80).collect();
+        let response = server
             .api()
             .send("POST", "/api/v1/jobs", JSON, body.as_bytes());
-        let error = refusal(&shown, &answer);
-        let named = error["details"]["field"].as_str().unwrap_or_default();
-        let told = error["message"].as_str().unwrap_or_default();
+        let error = assert_rejected(&label, &response);
+        let error_field = error["details"]["field"].as_str().unwrap_or_default();
+        let message = error["message"].as_str().unwrap_or_default();
         assert!(
-            named.contains(field) || told.contains(field),
-            "{shown}: {error}"
+            error_field.contains(field) || message.contains(field),
+            "{label}: {error}"
         );
     }
-    let answer = server
+    let response = server
         .api()
         .send("POST", "/api/v1/jobs", JSON, b"{\"job\": \"\xff\xfe\"}");
-    refusal("not UTF-8", &answer);
-    nothing_was_made(&server);
+    assert_rejected("not UTF-8", &response);
+    assert_nothing_created(&server);
 }
 
 #[test]
 fn an_unknown_field_is_refused_with_the_nearest_known_one() {
     let server = SERVER.get();
     let body = json!({"job": "a", "command": ["x"], "retrys": 2});
-    let error = refusal("retrys", &server.api().post("/api/v1/jobs", &body));
+    let error = assert_rejected("retrys", &server.api().post("/api/v1/jobs", &body));
     assert!(error.to_string().contains("retries"), "{error}");
-    nothing_was_made(&server);
+    assert_nothing_created(&server);
 }
 
 #[test]
@@ -222,23 +222,28 @@ fn paths_queries_and_methods_that_do_not_exist_are_refused() {
             400,
         ),
     ] {
-        let shown: String = path.chars().take(80).collect();
-        let answer = server.api().send(method, &path, &[], b"");
-        refusal(&format!("{method} {shown}"), &answer);
-        assert_eq!(answer.status, status, "{method} {shown}: {}", answer.text());
+        let label: String = path.chars().take(80).collect();
+        let response = server.api().send(method, &path, &[], b"");
+        assert_rejected(&format!("{method} {label}"), &response);
+        assert_eq!(
+            response.status,
+            status,
+            "{method} {label}: {}",
+            response.text()
+        );
     }
-    nothing_was_made(&server);
+    assert_nothing_created(&server);
 }
 
 #[test]
-fn other_bodies_and_headers_that_are_wrong_are_refused() {
+fn invalid_headers_and_non_job_bodies_are_rejected() {
     let server = SERVER.get();
     let api = server.api();
     let long = "k".repeat(500);
     for key in ["", " ", "two words", long.as_str()] {
         let headers = [JSON[0], ("idempotency-key", key)];
         let body = b"{\"job\": \"a\", \"command\": [\"x\"]}";
-        refusal(
+        assert_rejected(
             "idempotency key",
             &api.send("POST", "/api/v1/jobs", &headers, body),
         );
@@ -271,13 +276,13 @@ fn other_bodies_and_headers_that_are_wrong_are_refused() {
         ("/api/v1/images", json!({"path": "relative.tar"})),
         ("/api/v1/images", json!({"path": "/no/such/archive.tar"})),
     ] {
-        refusal(&format!("{path} {body}"), &api.post(path, &body));
+        assert_rejected(&format!("{path} {body}"), &api.post(path, &body));
     }
-    nothing_was_made(&server);
+    assert_nothing_created(&server);
 }
 
 #[test]
-fn what_is_too_large_or_no_http_is_refused_and_the_server_goes_on() {
+fn oversized_or_malformed_requests_leave_the_server_healthy() {
     let server = SERVER.get();
     let api = server.api();
     let address = &api.address;
@@ -296,10 +301,10 @@ fn what_is_too_large_or_no_http_is_refused_and_the_server_goes_on() {
         b"POST /api/v1/jobs HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\nzz\r\n"
             .to_vec(),
     ] {
-        // Closing without a word is an answer too; serving it is not.
-        if let Ok(answer) = api.raw(&bytes) {
-            assert!((400..500).contains(&answer.status), "{}", answer.status);
+        // The server may close the connection without a response, but must not serve the request.
+        if let Ok(response) = api.raw(&bytes) {
+            assert!((400..500).contains(&response.status), "{}", response.status);
         }
     }
-    nothing_was_made(&server);
+    assert_nothing_created(&server);
 }

@@ -1,10 +1,10 @@
 //! Tests that invalid tokens are rejected without revealing which tokens exist.
 
-use prism_e2e::{Api, Server, Trial};
+use prism_e2e::{Api, RejectionChecker, Server};
 use serde_json::json;
 
-/// Values of the `authorization` header; `{t}` is the token, `{i}` its id, `{s}` its secret.
-const HEADERS: &[&str] = &[
+/// Invalid `authorization` header values. `{t}` is the token, `{i}` its ID and `{s}` its secret.
+const INVALID_HEADERS: &[&str] = &[
     "",
     " ",
     "{t}",
@@ -55,58 +55,58 @@ const HEADERS: &[&str] = &[
 ];
 
 #[test]
-fn nothing_but_a_token_is_a_token() {
+fn only_one_well_formed_bearer_token_authenticates() {
     let server = Server::start();
     let token = server.api().token.clone().expect("dev makes a token");
     let (id, secret) = token[3..].split_once('_').expect("pt_id_secret");
-    let nobody = server.api().with_token(None);
-    let mut trial = Trial::new(&server);
-    let mut refused = |api: &Api, headers: &[(&str, &str)], status: u16, says: &str| {
-        trial.asked(
+    let anonymous = server.api().with_token(None);
+    let mut checker = RejectionChecker::new(&server);
+    let mut rejects = |api: &Api, headers: &[(&str, &str)], status: u16, expected: &str| {
+        checker.rejects_as(
             api,
             "POST",
             "/api/v1/jobs",
             headers,
             b"{\"job\": \"a\", \"command\": [\"x\"]}",
             status,
-            says,
+            expected,
         );
     };
-    for text in HEADERS {
+    for text in INVALID_HEADERS {
         let value = text
             .replace("{t}", &token)
             .replace("{i}", id)
             .replace("{s}", secret);
-        refused(&nobody, &[("authorization", &value)], 401, "oken");
+        rejects(&anonymous, &[("authorization", &value)], 401, "oken");
     }
-    let good = format!("Bearer {token}");
+    let valid = format!("Bearer {token}");
     let upper = format!("Bearer pt_{id}_{}", secret.to_uppercase());
     let long = format!("Bearer {}", "a".repeat(20_000));
-    let halves: Vec<String> = (1..8)
+    let truncated: Vec<String> = (1..8)
         .map(|n| format!("Bearer {}", &token[..token.len() * n / 8]))
         .collect();
-    for value in halves.iter().chain([&upper, &long]) {
-        refused(&nobody, &[("authorization", value)], 401, "oken");
+    for value in truncated.iter().chain([&upper, &long]) {
+        rejects(&anonymous, &[("authorization", value)], 401, "oken");
     }
     for headers in [
         [
-            ("authorization", good.as_str()),
-            ("authorization", good.as_str()),
+            ("authorization", valid.as_str()),
+            ("authorization", valid.as_str()),
         ],
         [
-            ("authorization", good.as_str()),
+            ("authorization", valid.as_str()),
             ("authorization", "Bearer x"),
         ],
         [
             ("authorization", "Bearer x"),
-            ("authorization", good.as_str()),
+            ("authorization", valid.as_str()),
         ],
     ] {
-        refused(&nobody, &headers, 401, "oken");
+        rejects(&anonymous, &headers, 401, "oken");
     }
     for (name, value) in [
-        ("x-authorization", good.as_str()),
-        ("proxy-authorization", good.as_str()),
+        ("x-authorization", valid.as_str()),
+        ("proxy-authorization", valid.as_str()),
         ("cookie", token.as_str()),
         ("x-forwarded-user", "admin"),
         ("x-forwarded-for", "127.0.0.1"),
@@ -114,15 +114,15 @@ fn nothing_but_a_token_is_a_token() {
         ("x-rewrite-url", "/health"),
         ("x-http-method-override", "GET"),
     ] {
-        refused(&nobody, &[(name, value)], 401, "oken");
+        rejects(&anonymous, &[(name, value)], 401, "oken");
     }
-    trial.end(65);
+    checker.finish(65);
 }
 
 #[test]
-fn a_token_that_is_gone_or_of_a_lesser_role_opens_nothing() {
+fn revoked_and_underprivileged_tokens_are_rejected() {
     let server = Server::start();
-    let made = |role: &str| {
+    let create_token = |role: &str| {
         let body = json!({"name": role, "role": role});
         server
             .api()
@@ -130,20 +130,24 @@ fn a_token_that_is_gone_or_of_a_lesser_role_opens_nothing() {
             .expect(201)
             .json()
     };
-    let gone = made("admin");
-    let path = format!("/api/v1/tokens/{}", gone["id"].as_str().expect("an id"));
+    let revoked = create_token("admin");
+    let path = format!("/api/v1/tokens/{}", revoked["id"].as_str().expect("an id"));
     server.api().delete(&path).expect(204);
-    let viewer = made("viewer");
-    let submitter = made("submitter");
-    let mut trial = Trial::new(&server);
-    let as_ = |view: &serde_json::Value| server.api().with_token(view["token"].as_str());
-    let (gone, viewer, submitter) = (as_(&gone), as_(&viewer), as_(&submitter));
+    let viewer = create_token("viewer");
+    let submitter = create_token("submitter");
+    let mut checker = RejectionChecker::new(&server);
+    let client_for = |view: &serde_json::Value| server.api().with_token(view["token"].as_str());
+    let (revoked, viewer, submitter) = (
+        client_for(&revoked),
+        client_for(&viewer),
+        client_for(&submitter),
+    );
     let token = b"{\"name\": \"x\", \"role\": \"admin\"}".as_slice();
     let image = b"{\"path\": \"/x.tar\"}".as_slice();
     for (api, method, path, body, status) in [
-        (&gone, "GET", "/api/v1/jobs", b"".as_slice(), 401),
-        (&gone, "POST", "/api/v1/tokens", token, 401),
-        (&gone, "GET", "/api/v1/events", b"", 401),
+        (&revoked, "GET", "/api/v1/jobs", b"".as_slice(), 401),
+        (&revoked, "POST", "/api/v1/tokens", token, 401),
+        (&revoked, "GET", "/api/v1/events", b"", 401),
         (&viewer, "POST", "/api/v1/jobs", b"{}", 403),
         (&viewer, "POST", "/api/v1/sweeps", b"{}", 403),
         (&viewer, "POST", "/api/v1/sandboxes", b"{}", 403),
@@ -169,7 +173,7 @@ fn a_token_that_is_gone_or_of_a_lesser_role_opens_nothing() {
         (&submitter, "POST", "/api/v1/images", image, 403),
         (&submitter, "POST", "/api/v1/nodes/x/cordon", b"", 403),
     ] {
-        trial.asked(api, method, path, &[], body, status, "oken");
+        checker.rejects_as(api, method, path, &[], body, status, "oken");
     }
-    trial.end(15);
+    checker.finish(15);
 }

@@ -17,12 +17,12 @@ const WORDS: &str = concat!(
 );
 
 fn bash(lines: &str) {
-    prism_e2e::Place::new().bash(&[WORDS, lines].concat());
+    prism_e2e::TestEnv::new().bash(&[WORDS, lines].concat());
 }
 
 /// For requests that name any host: there is only a loopback of their own. Needs root.
 fn without_network(lines: &str) {
-    let place = prism_e2e::Place::new();
+    let place = prism_e2e::TestEnv::new();
     place.write(
         "../home/lines",
         [prism_e2e::SHELL_WORDS, "ip link set lo up\n", WORDS, lines].concat(),

@@ -1,9 +1,9 @@
 //! Tests an image's `ENTRYPOINT`, `CMD`, `WORKDIR` and `USER` in jobs and sandboxes.
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 fn with_image(lines: &str) {
-    Place::new().bash(
+    TestEnv::new().bash(
         &[
             include_str!("projects/words.sh"),
             include_str!("image_settings.sh"),

@@ -4,21 +4,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use prism_e2e::cluster::{ROOM, Worker, founder, joined, joined_at, leader, peers, token};
+use prism_e2e::cluster::{
+    IGNORE_PRESSURE, Worker, bootstrap_server, joined, joined_at, leader, peers, token,
+};
 use prism_e2e::{Server, until};
 use serde_json::{Value, json};
 
-/// All that vote, and all that gossip sees.
-fn whole(server: &Server, n: usize) {
+/// Waits until `n` servers are voters and alive in gossip.
+fn wait_for_voters(server: &Server, n: usize) {
     until("all to vote and to be seen", || {
         let all = peers(server);
-        let well = |p: &&Value| p["voter"] == true && p["gossip"] == "alive";
-        (all.iter().filter(well).count() == n).then_some(())
+        let is_live_voter = |p: &&Value| p["voter"] == true && p["gossip"] == "alive";
+        (all.iter().filter(is_live_voter).count() == n).then_some(())
     });
 }
 
-/// The sockets of a process among those of a table of the kernel.
-fn sockets(pid: u32, tables: &[&str]) -> usize {
+/// Counts the sockets of a process in the given `/proc/PID/net` tables.
+fn socket_count(pid: u32, tables: &[&str]) -> usize {
     let links = fs::read_dir(format!("/proc/{pid}/fd")).expect("it runs");
     let own: BTreeSet<String> = links
         .flatten()
@@ -37,71 +39,75 @@ fn sockets(pid: u32, tables: &[&str]) -> usize {
     rows.iter().flat_map(|t| t.lines()).filter(inode).count()
 }
 
-/// Work is done there and is seen from everywhere.
-fn works(servers: &BTreeMap<&str, Server>, name: &str) {
+/// Runs a job and checks that every server reports its status and logs.
+fn assert_job_runs(servers: &BTreeMap<&str, Server>, name: &str) {
     let small = json!({"cpu": "100m", "memory": "32Mi"});
     let spec = json!({"job": name, "array": 10, "resources": small, "retries": 5, "command": ["echo", "there"]});
-    let by = servers.values().next().expect("one is there");
-    let job = by.submit(&spec);
+    let entry = servers.values().next().expect("one is there");
+    let job = entry.submit(&spec);
     for server in servers.values() {
         assert_eq!(server.finished(&job)["status"], "COMPLETED");
-        // From the worker's disk, by way of whoever has a session with it.
+        // Logs are read from the worker's disk, through the server that holds its session.
         let logs = server.ctl(&["job", "logs", name, "--task", "3"]).expect(0);
         assert_eq!(logs.stdout.trim(), "there");
     }
 }
 
-/// Another leads than this one, which was killed.
-fn led_anew(servers: &BTreeMap<&str, Server>, gone: &str) {
+/// Waits until every server reports a leader other than `killed`.
+fn wait_for_new_leader(servers: &BTreeMap<&str, Server>, killed: &str) {
     for server in servers.values() {
-        until("another to lead", || leader(server).filter(|l| l != gone));
+        until("another to lead", || leader(server).filter(|l| l != killed));
     }
 }
 
 #[test]
-fn on_ipv6_alone_servers_and_a_worker_meet_work_and_survive_the_leader() {
-    let only = ["--serf=[::1]:0", "--api=[::1]:0"];
-    let first = founder("s1", &[ROOM, only[0], only[1]]);
+fn an_ipv6_only_cluster_runs_work_and_survives_leader_loss() {
+    let v6_args = ["--serf=[::1]:0", "--api=[::1]:0"];
+    let first = bootstrap_server("s1", &[IGNORE_PRESSURE, v6_args[0], v6_args[1]]);
     assert!(first.api().address.starts_with("[::1]:"), "{first:?}");
-    let join = |name| joined(&first, name, &[ROOM, only[0], only[1]]);
+    let join = |name| joined(&first, name, &[IGNORE_PRESSURE, v6_args[0], v6_args[1]]);
     let (second, third) = (join("s2"), join("s3"));
     let mut servers = BTreeMap::from([("s1", first), ("s2", second), ("s3", third)]);
-    let mut machine = Worker::joined(&servers["s2"], "w1", &[ROOM]);
-    whole(&servers["s3"], 3);
+    let mut worker = Worker::joined(&servers["s2"], "w1", &[IGNORE_PRESSURE]);
+    wait_for_voters(&servers["s3"], 3);
     for name in ["s1", "s2", "s3"] {
         servers["s1"].ctl(&["node", "cordon", name]).expect(0);
     }
-    works(&servers, "six");
+    assert_job_runs(&servers, "six");
     let small = json!({"name": "far", "resources": {"cpu": "100m", "memory": "32Mi"}});
-    let made = servers["s3"].api().post("/api/v1/sandboxes", &small);
-    made.expect(201);
+    let created = servers["s3"].api().post("/api/v1/sandboxes", &small);
+    created.expect(201);
     let exec = |server: &Server, line: &str| {
         server.ctl(&["sandbox", "exec", "far", "--", "sh", "-c", line])
     };
     exec(&servers["s2"], "echo kept > /work/state").expect(0);
     for server in servers.values() {
-        assert_eq!(sockets(server.pid(), &["tcp", "udp"]), 0, "IPv4 sockets");
-        assert!(sockets(server.pid(), &["tcp6", "udp6"]) >= 3);
+        assert_eq!(
+            socket_count(server.pid(), &["tcp", "udp"]),
+            0,
+            "IPv4 sockets"
+        );
+        assert!(socket_count(server.pid(), &["tcp6", "udp6"]) >= 3);
     }
-    let four = sockets(machine.running().pid(), &["tcp", "udp"]);
-    assert_eq!(four, 0, "IPv4 sockets of the worker");
-    let mut gone = servers.remove("s1").expect("it is there");
-    gone.kill();
-    led_anew(&servers, "s1");
+    let v4_sockets = socket_count(worker.running().pid(), &["tcp", "udp"]);
+    assert_eq!(v4_sockets, 0, "IPv4 sockets of the worker");
+    let mut killed = servers.remove("s1").expect("it is there");
+    killed.kill();
+    wait_for_new_leader(&servers, "s1");
     until("the sandbox to be reached again", || {
-        let said = exec(&servers["s3"], "cat /work/state");
-        (said.stdout == "kept\n").then_some(())
+        let output = exec(&servers["s3"], "cat /work/state");
+        (output.stdout == "kept\n").then_some(())
     });
-    // It comes back as one of the others, with an API over TLS.
-    let mut command = gone.place.command("prismd");
-    command.args(["--bootstrap", "--name=s1", ROOM, only[0]]);
+    // The old leader returns as a follower, serving its API over TLS.
+    let mut command = killed.place.command("prismd");
+    command.args(["--bootstrap", "--name=s1", IGNORE_PRESSURE, v6_args[0]]);
     command.args(["--api=https://[::1]:0", "--data-dir"]);
-    command.arg(gone.place.data());
-    let contexts = gone.place.path().join("config/prism/contexts.toml");
+    command.arg(killed.place.data());
+    let contexts = killed.place.path().join("config/prism/contexts.toml");
     fs::remove_file(&contexts).expect("it wrote one");
-    let _running = gone.place.launch(command);
+    let _running = killed.place.launch(command);
     until("it to be used over TLS", || {
-        (gone.ctl(&["job", "ls"]).code == Some(0)).then_some(())
+        (killed.ctl(&["job", "ls"]).code == Some(0)).then_some(())
     });
     let text = fs::read_to_string(&contexts).expect("it wrote one");
     let value = |key: &str| {
@@ -115,9 +121,9 @@ fn on_ipv6_alone_servers_and_a_worker_meet_work_and_survive_the_leader() {
         .args(["--api", &api, "node", "ls"])
         .env("PRISM_PIN", value("pin = "))
         .env("PRISM_TOKEN", value("token = "));
-    let seen = servers["s2"].place.launch(command);
-    let seen = seen.wait(prism_e2e::LIMIT).expect(0).stdout;
-    assert!(seen.contains("w1"), "{seen}");
+    let listing = servers["s2"].place.launch(command);
+    let listing = listing.wait(prism_e2e::TIMEOUT).expect(0).stdout;
+    assert!(listing.contains("w1"), "{listing}");
     for server in servers.values() {
         server.place.assert_no_panic();
     }
@@ -125,15 +131,24 @@ fn on_ipv6_alone_servers_and_a_worker_meet_work_and_survive_the_leader() {
 
 #[test]
 fn servers_that_advertise_ipv4_and_ipv6_are_one_cluster() {
-    let both = "--serf=[::]:0";
-    let first = founder("s1", &[ROOM, both, "--advertise=127.0.0.1"]);
-    let (text, at) = token(&first, &[]);
-    let port = at.strip_prefix("127.0.0.1:").expect("as it advertises");
-    // The same listener, by its other address.
-    let six = format!("[::1]:{port}");
-    let second = joined(&first, "s2", &[ROOM, both, "--advertise=::1"]);
-    let alone = [ROOM, "--serf=[::1]:0", "--api=[::1]:0"];
-    let third = joined_at(&first, Some(&six), "s3", &alone);
+    let dual_stack = "--serf=[::]:0";
+    let first = bootstrap_server(
+        "s1",
+        &[IGNORE_PRESSURE, dual_stack, "--advertise=127.0.0.1"],
+    );
+    let (text, address) = token(&first, &[]);
+    let port = address
+        .strip_prefix("127.0.0.1:")
+        .expect("as it advertises");
+    // The IPv6 address of the same listener.
+    let v6_address = format!("[::1]:{port}");
+    let second = joined(
+        &first,
+        "s2",
+        &[IGNORE_PRESSURE, dual_stack, "--advertise=::1"],
+    );
+    let v6_only = [IGNORE_PRESSURE, "--serf=[::1]:0", "--api=[::1]:0"];
+    let third = joined_at(&first, Some(&v6_address), "s3", &v6_only);
     let addresses: BTreeMap<String, String> = peers(&first)
         .iter()
         .map(|p| {
@@ -144,7 +159,7 @@ fn servers_that_advertise_ipv4_and_ipv6_are_one_cluster() {
     assert!(addresses["s1"].starts_with("127.0.0.1:"), "{addresses:?}");
     assert!(addresses["s2"].starts_with("[::1]:"), "{addresses:?}");
     assert!(addresses["s3"].starts_with("[::1]:"), "{addresses:?}");
-    // Each says where it is, and why there.
+    // Each server logs its advertised address and how it was chosen.
     assert!(
         second.log().contains("set by --advertise"),
         "{}",
@@ -156,18 +171,18 @@ fn servers_that_advertise_ipv4_and_ipv6_are_one_cluster() {
         third.log()
     );
     let mut servers = BTreeMap::from([("s1", first), ("s2", second), ("s3", third)]);
-    // It was told of one address of one server, and learns of the others.
-    let mut machine = Worker::new("w1");
-    machine.join(&servers["s1"], &six, &text, &[ROOM]);
-    whole(&servers["s1"], 3);
+    // The worker is given one server address and discovers the others.
+    let mut worker = Worker::new("w1");
+    worker.join(&servers["s1"], &v6_address, &text, &[IGNORE_PRESSURE]);
+    wait_for_voters(&servers["s1"], 3);
     for name in ["s1", "s2", "s3"] {
         servers["s2"].ctl(&["node", "cordon", name]).expect(0);
     }
-    works(&servers, "both");
-    let mut gone = servers.remove("s1").expect("it is there");
-    gone.kill();
-    led_anew(&servers, "s1");
-    works(&servers, "still");
+    assert_job_runs(&servers, "both");
+    let mut killed = servers.remove("s1").expect("it is there");
+    killed.kill();
+    wait_for_new_leader(&servers, "s1");
+    assert_job_runs(&servers, "still");
     for server in servers.values() {
         server.place.assert_no_panic();
     }

@@ -1,20 +1,20 @@
 //! Tests that jobs follow their specs and that the CLI and API report a reason for every failure.
 
-use prism_e2e::{Place, Server, Shared, until};
+use prism_e2e::{Server, SharedServer, TestEnv, until};
 use serde_json::{Value, json};
 
-static SERVER: Shared = Shared::new();
+static SERVER: SharedServer = SharedServer::new();
 
 const SMALL: &str = "{\"cpu\": \"100m\", \"memory\": \"32Mi\"}";
 
-/// A job of small tasks; `more` adds or replaces fields.
-fn job(name: &str, command: &str, more: Value) -> Value {
+/// Builds a job of small tasks. `extra` adds or replaces fields.
+fn job(name: &str, command: &str, extra: Value) -> Value {
     let mut spec = json!({
         "job": name,
         "command": ["sh", "-c", command],
         "resources": serde_json::from_str::<Value>(SMALL).expect("it is JSON"),
     });
-    for (key, value) in more.as_object().expect("a table") {
+    for (key, value) in extra.as_object().expect("a table") {
         spec[key] = value.clone();
     }
     spec
@@ -39,7 +39,7 @@ fn view(server: &Server, id: &str) -> Value {
 #[test]
 fn the_hello_job_says_hello_from_every_task() {
     let server = SERVER.get();
-    let file = Place::repo("examples/hello-job/job.yaml");
+    let file = TestEnv::repo("examples/hello-job/job.yaml");
     let view = server
         .ctl(&["job", "submit", &file, "--wait", "-o", "json"])
         .expect(0)
@@ -56,11 +56,11 @@ fn the_hello_job_says_hello_from_every_task() {
 
 #[test]
 fn a_map_job_gives_a_result_for_every_line_of_its_file() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let out = place
         .ctl(&[
             "run",
-            &Place::repo("examples/map-job/job.yaml"),
+            &TestEnv::repo("examples/map-job/job.yaml"),
             "-o",
             "json",
         ])
@@ -88,17 +88,17 @@ fn a_listed_job_runs_each_task_with_its_own_command_and_environment() {
 }
 
 #[test]
-fn a_task_that_fails_is_tried_again_as_often_as_said_and_no_oftener() {
+fn a_failing_task_is_retried_up_to_the_limit() {
     let server = SERVER.get();
-    let more = json!({"retries": 2, "backoff": {"initial": "10ms", "max": "20ms"}});
-    let result = only_result(&server, &job("retried", "exit 4", more.clone()));
+    let extra = json!({"retries": 2, "backoff": {"initial": "10ms", "max": "20ms"}});
+    let result = only_result(&server, &job("retried", "exit 4", extra.clone()));
     assert_eq!(result["status"], "FAILED");
     assert_eq!(result["attempt"], 3, "{result}");
     assert_eq!(result["exit_code"], 4);
     assert_eq!(result["reason"], "exit_code");
     let result = only_result(
         &server,
-        &job("second-luck", "test $PRISM_TASK_ATTEMPT = 2", more),
+        &job("second-luck", "test $PRISM_TASK_ATTEMPT = 2", extra),
     );
     assert_eq!(result["status"], "COMPLETED");
     assert_eq!(result["attempt"], 2, "{result}");
@@ -108,7 +108,7 @@ fn a_task_that_fails_is_tried_again_as_often_as_said_and_no_oftener() {
 fn each_way_to_fail_has_its_own_reason() {
     let server = SERVER.get();
     let python = "exec python3 -c 'x = bytearray(1 << 28); print(len(x))'";
-    for (name, command, more, reason) in [
+    for (name, command, extra, reason) in [
         ("signalled", "kill -KILL $$", json!({}), "signal"),
         (
             "too-long",
@@ -118,7 +118,7 @@ fn each_way_to_fail_has_its_own_reason() {
         ),
         ("too-much", python, json!({}), "out_of_memory"),
     ] {
-        let result = only_result(&server, &job(name, command, more));
+        let result = only_result(&server, &job(name, command, extra));
         assert_eq!(result["reason"], reason, "{name}: {result}");
         assert_eq!(result["status"], "FAILED", "{name}: {result}");
         assert!(
@@ -133,7 +133,7 @@ fn each_way_to_fail_has_its_own_reason() {
 }
 
 #[test]
-fn a_failed_job_ends_the_command_line_with_1_and_a_partial_one_with_3() {
+fn cli_exits_with_1_for_a_failed_job_and_3_for_a_partial_one() {
     let server = SERVER.get();
     let submit = |name: &str, command: &str| {
         let file = server.place.write(
@@ -148,7 +148,7 @@ fn a_failed_job_ends_the_command_line_with_1_and_a_partial_one_with_3() {
 }
 
 #[test]
-fn a_job_waits_for_the_jobs_it_is_after_and_falls_with_them() {
+fn a_job_waits_for_its_dependencies_and_fails_with_them() {
     let server = SERVER.get();
     let first = server.submit(&job(
         "first",
@@ -169,19 +169,19 @@ fn a_job_waits_for_the_jobs_it_is_after_and_falls_with_them() {
     assert_eq!(behind["reason"], "dependency_failed", "{behind}");
     assert_eq!(behind["counts"]["completed"], 0);
     let last = server.submit(&job("last", "true", json!({"after": ["behind"]})));
-    let why = server.ctl(&["explain", &last]).expect(0).stdout;
+    let explanation = server.ctl(&["explain", &last]).expect(0).stdout;
     assert!(
-        why.contains("depends on job broken, which ended as FAILED"),
-        "{why}"
+        explanation.contains("depends on job broken, which ended as FAILED"),
+        "{explanation}"
     );
     assert!(
-        why.contains("broken: task 0, attempt 1: exit code 1: no rows"),
-        "{why}"
+        explanation.contains("broken: task 0, attempt 1: exit code 1: no rows"),
+        "{explanation}"
     );
 }
 
 #[test]
-fn a_cancelled_job_ends_and_its_tasks_with_it() {
+fn cancelling_a_job_cancels_its_tasks() {
     let server = SERVER.get();
     let id = server.submit(&job("cancelled", "exec sleep 600", json!({"array": 50})));
     until("a task to run", || {
@@ -190,9 +190,9 @@ fn a_cancelled_job_ends_and_its_tasks_with_it() {
             .filter(|n| *n > 0)
     });
     server.ctl(&["job", "cancel", &id]).expect(0);
-    let over = server.finished(&id);
-    assert_eq!(over["status"], "CANCELLED");
-    assert_eq!(over["counts"]["cancelled"], 50, "{over}");
+    let finished = server.finished(&id);
+    assert_eq!(finished["status"], "CANCELLED");
+    assert_eq!(finished["counts"]["cancelled"], 50, "{finished}");
     let again = server
         .api()
         .post(&format!("/api/v1/jobs/{id}/pause"), &Value::Null);
@@ -200,7 +200,7 @@ fn a_cancelled_job_ends_and_its_tasks_with_it() {
 }
 
 #[test]
-fn a_paused_job_places_nothing_new_until_it_is_resumed() {
+fn a_paused_job_schedules_no_tasks_until_resumed() {
     let server = SERVER.get();
     let id = server.submit(&job(
         "paused",
@@ -225,17 +225,20 @@ fn a_paused_job_places_nothing_new_until_it_is_resumed() {
 }
 
 #[test]
-fn more_failures_than_allowed_end_the_job() {
+fn exceeding_max_failures_fails_the_job() {
     let server = SERVER.get();
     let id = server.submit(&job(
         "fragile",
         "exit 1",
         json!({"array": 200, "concurrency": 2, "max_failures": 3}),
     ));
-    let over = server.finished(&id);
-    assert_eq!(over["status"], "FAILED");
-    assert_eq!(over["reason"], "too_many_failures", "{over}");
-    assert!(over["counts"]["cancelled"].as_u64() > Some(100), "{over}");
+    let finished = server.finished(&id);
+    assert_eq!(finished["status"], "FAILED");
+    assert_eq!(finished["reason"], "too_many_failures", "{finished}");
+    assert!(
+        finished["counts"]["cancelled"].as_u64() > Some(100),
+        "{finished}"
+    );
 }
 
 #[test]
@@ -257,7 +260,7 @@ fn failed_tasks_can_be_run_again_by_request() {
 #[test]
 fn concurrency_is_never_exceeded() {
     let server = SERVER.get();
-    // Each task tells when it began and ended; no moment may be in more than two of them.
+    // Each task reports its start and end time. At most two of these intervals may overlap.
     let command = "import json, time; a = time.time(); time.sleep(0.1); print(json.dumps({\"a\": a, \"b\": time.time()}))";
     let mut spec = job("narrow", "", json!({"array": 12, "concurrency": 2}));
     spec["command"] = json!(["python3", "-c", command]);
@@ -269,17 +272,17 @@ fn concurrency_is_never_exceeded() {
         .filter_map(|r| Some((r["result"]["a"].as_f64()?, r["result"]["b"].as_f64()?)))
         .collect();
     assert_eq!(spans.len(), 12);
-    for (begin, _) in &spans {
-        let at_once = spans
+    for (start, _) in &spans {
+        let concurrent = spans
             .iter()
-            .filter(|(a, b)| a <= begin && begin < b)
+            .filter(|(a, b)| a <= start && start < b)
             .count();
-        assert!(at_once <= 2, "{spans:?}");
+        assert!(concurrent <= 2, "{spans:?}");
     }
 }
 
 #[test]
-fn output_errors_and_usage_are_kept_after_the_end() {
+fn stdout_stderr_and_usage_are_retained_after_a_job_finishes() {
     let server = SERVER.get();
     let id = server.submit(&job(
         "kept",
@@ -287,9 +290,9 @@ fn output_errors_and_usage_are_kept_after_the_end() {
         json!({}),
     ));
     server.finished(&id);
-    let logs = |more: &[&str]| {
+    let logs = |extra: &[&str]| {
         server
-            .ctl(&[&["job", "logs", &id][..], more].concat())
+            .ctl(&[&["job", "logs", &id][..], extra].concat())
             .expect(0)
             .stdout
     };
@@ -319,7 +322,7 @@ fn a_million_tasks_are_accepted_in_one_small_request() {
 
 #[test]
 fn an_archive_of_any_owner_is_unpacked() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"echo one > a; tar --owner 1234 -cf a.tar a
 same "$(prismctl run --file a.tar -- 'tar xf a.tar && tar cf b.tar a && cat a')" one"#,
     );

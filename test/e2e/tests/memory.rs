@@ -8,11 +8,11 @@ use std::thread;
 use prism_e2e::{Api, Server, until};
 use serde_json::json;
 
-/// What hostile and refused requests may add, KiB.
-const ABOVE_IDLE: u64 = 64 << 10;
+/// Maximum memory that hostile or rejected requests may add to an idle server, in KiB.
+const GROWTH_KIB_MAX: u64 = 64 << 10;
 
-/// A field of the server's status, KiB.
-fn status(pid: u32, field: &str) -> u64 {
+/// Reads a field of `/proc/PID/status`, in KiB.
+fn status_kib(pid: u32, field: &str) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).expect("the server runs");
     let line = text
         .lines()
@@ -26,15 +26,15 @@ fn list(head: &str, item: &str, count: usize, tail: &str) -> Vec<u8> {
     format!("{head}{}{item}{tail}", format!("{item},").repeat(count - 1)).into_bytes()
 }
 
-/// All of them.
+/// All hostile bodies, each with a label and the expected status.
 fn bodies() -> Vec<(&'static str, Vec<u8>, u16)> {
-    let mut all = wasteful();
-    all.extend(refused_late());
+    let mut all = amplifying_bodies();
+    all.extend(late_rejected_bodies());
     all
 }
 
-/// Bodies that would take much more memory than they have bytes if they were simply read, and their statuses.
-fn wasteful() -> Vec<(&'static str, Vec<u8>, u16)> {
+/// Bodies that a naive parser would expand to many times their size.
+fn amplifying_bodies() -> Vec<(&'static str, Vec<u8>, u16)> {
     let long = "x".repeat(100_000);
     let deep: String = format!("[{}", "[1,1,1],".repeat(10_000)).repeat(60);
     let keys: Vec<String> = (0..1_000_000).map(|n| format!("\"k{n}\":1")).collect();
@@ -87,8 +87,8 @@ fn wasteful() -> Vec<(&'static str, Vec<u8>, u16)> {
     ]
 }
 
-/// Bodies as large as they may be, that are right but for what is looked at last.
-fn refused_late() -> Vec<(&'static str, Vec<u8>, u16)> {
+/// Maximum-size bodies that fail only the last validation step.
+fn late_rejected_bodies() -> Vec<(&'static str, Vec<u8>, u16)> {
     let text = "x".repeat((16 << 20) - 10);
     let after = "{\"job\": \"a\", \"after\": [\"no-such\"], \"command\": [\"x\"]";
     vec![
@@ -131,54 +131,54 @@ fn post(api: &Api, body: &[u8]) -> u16 {
 fn hostile_requests_take_little_memory() {
     let server = Server::start();
     let (api, pid) = (server.api(), server.pid());
-    let idle = status(pid, "VmRSS:");
-    let within = |what: &str| {
-        let most = status(pid, "VmHWM:");
+    let idle = status_kib(pid, "VmRSS:");
+    let assert_within_limit = |label: &str| {
+        let peak = status_kib(pid, "VmHWM:");
         assert!(
-            most <= idle + ABOVE_IDLE,
-            "{what}: {} MiB above idle ({idle} KiB)",
-            (most - idle) >> 10
+            peak <= idle + GROWTH_KIB_MAX,
+            "{label}: {} MiB above idle ({idle} KiB)",
+            (peak - idle) >> 10
         );
     };
     let all = bodies();
-    for (what, body, expected) in &all {
-        assert_eq!(post(api, body), *expected, "{what}");
-        within(what);
+    for (label, body, expected) in &all {
+        assert_eq!(post(api, body), *expected, "{label}");
+        assert_within_limit(label);
     }
-    // Many at once: refused as before, or told to come again.
-    for (what, body, expected) in [&all[0], &all[7], &all[8]] {
+    // Concurrent requests are rejected in the same way, or throttled.
+    for (label, body, expected) in [&all[0], &all[7], &all[8]] {
         thread::scope(|scope| {
             for _ in 0..8 {
                 scope.spawn(|| {
                     let status = post(api, body);
-                    assert!([*expected, 429, 0].contains(&status), "{what}: {status}");
+                    assert!([*expected, 429, 0].contains(&status), "{label}: {status}");
                 });
             }
         });
-        within(what);
+        assert_within_limit(label);
     }
-    let middle = list("{\"job\": \"a\", \"command\": [", "1", 100_000, "]}");
+    let medium = list("{\"job\": \"a\", \"command\": [", "1", 100_000, "]}");
     thread::scope(|scope| {
         for _ in 0..60 {
-            scope.spawn(|| assert!([400, 429].contains(&post(api, &middle))));
+            scope.spawn(|| assert!([400, 429].contains(&post(api, &medium))));
         }
     });
-    within("sixty of 200 KB");
-    let heads = many_heads(&server, 900);
+    assert_within_limit("sixty of 200 KB");
+    let heads = open_partial_requests(&server, 900);
     api.get("/health").expect(200);
-    within("900 heads that do not end");
+    assert_within_limit("900 heads that do not end");
     drop(heads);
     eprintln!(
         "{} MiB above idle at most",
-        (status(pid, "VmHWM:") - idle) >> 10
+        (status_kib(pid, "VmHWM:") - idle) >> 10
     );
     let jobs = api.get("/api/v1/jobs").expect(200).json();
     assert_eq!(jobs["items"], json!([]));
     server.place.assert_no_panic();
 }
 
-/// Connections with a head of nearly the most bytes, which does not end.
-fn many_heads(server: &Server, count: usize) -> Vec<TcpStream> {
+/// Opens connections that each send an unfinished request head close to the size limit.
+fn open_partial_requests(server: &Server, count: usize) -> Vec<TcpStream> {
     let head = format!("GET /health HTTP/1.1\r\nx: {}", "y".repeat(30_000));
     let open = |_| {
         let mut stream = TcpStream::connect(&server.api().address).ok()?;
@@ -197,7 +197,7 @@ fn the_largest_requests_that_are_allowed_are_accepted() {
         .as_str()
         .expect("there is a node")
         .to_owned();
-    // Nothing of it is to run here.
+    // Cordon the node so that none of the tasks run.
     api.post(&format!("/api/v1/nodes/{node}/cordon"), &json!({}))
         .expect(200);
     let lines = list(
@@ -231,36 +231,39 @@ fn the_largest_requests_that_are_allowed_are_accepted() {
         );
         api.post(&cancel, &json!({})).expect(200);
     }
-    let more = list(
+    let too_many = list(
         "{\"job\": \"a\", \"command\": [\"x\"], \"map\": {\"lines\": [",
         "\"1\"",
         1_000_001,
         "]}}",
     );
-    assert_eq!(post(api, &more), 400);
+    assert_eq!(post(api, &too_many), 400);
     server.place.assert_no_panic();
 }
 
 #[test]
-fn readers_that_take_nothing_hold_little_memory() {
+fn stalled_readers_use_little_memory() {
     let server = Server::start();
     let (api, pid) = (server.api(), server.pid());
     let id = server.sandbox();
     let exec = format!("/api/v1/sandboxes/{id}/exec");
-    let made = api
+    let created = api
         .post(
             &exec,
             &json!({"argv": ["head", "-c", "60000000", "/dev/zero"]}),
         )
         .expect(200)
         .json();
-    let exec = made["id"].as_str().expect("an exec has an id").to_owned();
+    let exec = created["id"]
+        .as_str()
+        .expect("an exec has an id")
+        .to_owned();
     let view = format!("/api/v1/sandboxes/{id}/execs/{exec}");
     until("its output", || {
         let view = api.get(&view).expect(200).json();
         view["exit"].is_object().then_some(())
     });
-    let idle = status(pid, "VmRSS:");
+    let idle = status_kib(pid, "VmRSS:");
     let head = format!(
         "GET {view}/output HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {}\r\n\r\n",
         api.token.as_deref().unwrap_or_default()
@@ -271,13 +274,13 @@ fn readers_that_take_nothing_hold_little_memory() {
         stream
     };
     let readers: Vec<TcpStream> = (0..200).map(open).collect();
-    // All of them were begun: one that reads gets its own answer after them.
-    let whole = api
+    // Once this later request completes, the server has started responding to all the stalled readers.
+    let tail = api
         .get(&format!("{view}/output?offset=59000000"))
         .expect(200);
-    assert_eq!(whole.body.len(), 1_000_000);
-    let most = status(pid, "VmHWM:").saturating_sub(idle);
-    assert!(most <= ABOVE_IDLE, "{} MiB above idle", most >> 10);
+    assert_eq!(tail.body.len(), 1_000_000);
+    let peak = status_kib(pid, "VmHWM:").saturating_sub(idle);
+    assert!(peak <= GROWTH_KIB_MAX, "{} MiB above idle", peak >> 10);
     drop(readers);
     server.place.assert_no_panic();
 }

@@ -1,8 +1,8 @@
 //! Tests that common Debian programs give the same output inside and outside a sandbox. Needs root.
 
-use prism_e2e::Shared;
+use prism_e2e::SharedServer;
 
-static SERVER: Shared = Shared::new();
+static SERVER: SharedServer = SharedServer::new();
 
 /// Runs the lines as an ordinary user, here and in a sandbox.
 fn same_inside(name: &str, lines: &str) {

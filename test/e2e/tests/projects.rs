@@ -11,7 +11,7 @@ mod secrets;
 mod volumes;
 
 fn bash(lines: &str) {
-    let place = prism_e2e::Place::new();
+    let place = prism_e2e::TestEnv::new();
     place.write("../home/registry.py", include_str!("projects/registry.py"));
     place.bash(&[include_str!("projects/words.sh"), lines].concat());
 }

@@ -4,11 +4,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use prism_e2e::chaos::{Daemon, Load, Loaded, Random, work};
-use prism_e2e::{Api, Leftovers, Oracle, Place, Process, Sandboxes, until};
+use prism_e2e::chaos::{Daemon, Load, LoadStats, Random, work};
+use prism_e2e::{Api, ExpectedSandboxes, Leftovers, Oracle, Process, TestEnv, until};
 use serde_json::Value;
 
-/// Recoveries of a kind: as root, and as an ordinary user, where the same is shown a second time. A sixth of them without `--long`.
+/// Number of rounds, given the counts for root and for the repeat run as an unprivileged user. One
+/// sixth without `--long`.
 fn rounds(root: u32, user: u32) -> u32 {
     let is_root = rustix::process::geteuid().is_root();
     let all = if is_root { root } else { user };
@@ -18,7 +19,7 @@ fn rounds(root: u32, user: u32) -> u32 {
     }
 }
 
-/// What is killed.
+/// The process to kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Victim {
     Prismd,
@@ -27,15 +28,15 @@ enum Victim {
 }
 
 impl Victim {
-    fn sandboxes(self) -> Sandboxes {
+    fn sandboxes(self) -> ExpectedSandboxes {
         match self {
-            Self::Prismd => Sandboxes::Live,
-            Self::Supervisor | Self::Both => Sandboxes::MayBeLost,
+            Self::Prismd => ExpectedSandboxes::Live,
+            Self::Supervisor | Self::Both => ExpectedSandboxes::MayBeLost,
         }
     }
 }
 
-/// A daemon under load with all that it acknowledged.
+/// One round of load, kill and recovery.
 struct Round<'r> {
     daemon: &'r mut Daemon,
     random: &'r mut Random,
@@ -43,8 +44,8 @@ struct Round<'r> {
 }
 
 impl Round<'_> {
-    /// Load, a kill in the middle of it, and a start; what ran under a killed supervisor is gone then.
-    fn run(&mut self, oracle: &mut Oracle, sandbox: Option<usize>) -> Loaded {
+    /// Kills the victim under load and restarts it, then waits until orphaned processes are stopped.
+    fn run(&mut self, oracle: &mut Oracle, sandbox: Option<usize>) -> LoadStats {
         let stop = AtomicBool::new(false);
         let api = self.daemon.api().clone();
         let load = Load {
@@ -52,12 +53,12 @@ impl Round<'_> {
             jobs: 12,
             sandbox,
         };
-        let moment = self.random.moment(350);
-        let mut choices = Random::of("load", self.random.number());
-        let (orphans, loaded) = std::thread::scope(|scope| {
+        let delay = self.random.duration_below(350);
+        let mut choices = Random::with_seed("load", self.random.next_u64());
+        let (orphans, stats) = std::thread::scope(|scope| {
             let loading = scope.spawn(|| load.run(oracle, &api, &mut choices, &stop));
-            // The moment is the test's input; what follows holds for every moment.
-            std::thread::sleep(moment);
+            // The delay is a random test input. The checks must hold for any value.
+            std::thread::sleep(delay);
             let orphans = self.kill();
             stop.store(true, Ordering::Relaxed);
             (orphans, loading.join().expect("the load does not panic"))
@@ -69,7 +70,7 @@ impl Round<'_> {
         until("the orphans to be stopped", || {
             (!orphans.iter().any(|o| o.is_alive())).then_some(())
         });
-        loaded
+        stats
     }
 
     fn kill(&mut self) -> Vec<Process> {
@@ -87,78 +88,80 @@ impl Round<'_> {
     }
 }
 
-/// No task of these jobs was tried more often than losses explain.
-fn check_attempts(api: &Api, jobs: &[String], most: u64) {
+/// Asserts that no task of these jobs took more attempts than the kills can explain.
+fn check_attempts(api: &Api, jobs: &[String], max: u64) {
     for job in jobs {
         let path = format!("/api/v1/jobs/{job}/results");
         let text = api.get(&path).expect(200).text();
         for line in text.lines() {
             let result: Value = serde_json::from_str(line).expect("a result is JSON");
             let attempt = result["attempt"].as_u64().expect("a number");
-            assert!((1..=most).contains(&attempt), "{result}");
+            assert!((1..=max).contains(&attempt), "{result}");
         }
     }
 }
 
-/// Kills again and again; checks what each round was told after it, and all of it at the end.
+/// Kills the victim repeatedly. Verifies each round's acknowledged work after that round, and all of it at the end.
 fn recover(victim: Victim, rounds: u32) {
-    let began = Instant::now();
+    let started = Instant::now();
     let mut random = Random::new(&format!("recoveries of {victim:?}"));
     let mut daemon = Daemon::new();
     daemon.start().expect("it starts");
-    let mut keeper = Oracle::new(daemon.api(), "keeper").expect("an oracle");
-    let mut sandbox = keeper.sandbox(daemon.api()).expect("a sandbox");
+    let mut long_lived = Oracle::new(daemon.api(), "keeper").expect("an oracle");
+    let mut sandbox = long_lived.sandbox(daemon.api()).expect("a sandbox");
     let mut leftovers = Leftovers::default();
-    leftovers.note(&daemon.place);
-    let mut told = Vec::new();
+    leftovers.record(&daemon.place);
+    let mut oracles = Vec::new();
     let mut sweeps = Vec::new();
     for n in 0..rounds {
         if n % 8 == 3 {
-            sweeps.push(work::sweep(&keeper.api(daemon.api())));
+            sweeps.push(work::submit_sweep(&long_lived.api(daemon.api())));
         }
         let mut oracle = Oracle::new(daemon.api(), &format!("r{n}")).expect("an oracle");
         let content = format!("round {n}");
-        keeper
-            .file(daemon.api(), sandbox, content.as_bytes())
+        long_lived
+            .write_file(daemon.api(), sandbox, content.as_bytes())
             .expect("a file");
-        let own = (n % 5 == 0).then(|| oracle.sandbox(daemon.api()).expect("a sandbox"));
+        let round_sandbox = (n % 5 == 0).then(|| oracle.sandbox(daemon.api()).expect("a sandbox"));
         let mut round = Round {
             daemon: &mut daemon,
             random: &mut random,
             victim,
         };
-        let loaded = round.run(&mut oracle, own);
+        let stats = round.run(&mut oracle, round_sandbox);
         let api = daemon.api().clone();
         let checked = oracle.check(&api, victim.sandboxes());
         checked.unwrap_or_else(|e| panic!("round {n}: {e:?}\n{}", daemon.stderr()));
-        check_attempts(&oracle.api(&api), &loaded.ids, 3);
+        check_attempts(&oracle.api(&api), &stats.ids, 3);
         if victim != Victim::Prismd {
-            keeper.check(&api, Sandboxes::MayBeLost).expect("a reason");
-            lost_with_reason(&keeper.api(&api));
-            sandbox = keeper.sandbox(&api).expect("a sandbox");
+            long_lived
+                .check(&api, ExpectedSandboxes::MayBeLost)
+                .expect("a reason");
+            wait_sandboxes_lost(&long_lived.api(&api));
+            sandbox = long_lived.sandbox(&api).expect("a sandbox");
         }
-        told.push(oracle);
+        oracles.push(oracle);
     }
     let api = daemon.api().clone();
-    for oracle in told.iter_mut().chain([&mut keeper]) {
+    for oracle in oracles.iter_mut().chain([&mut long_lived]) {
         oracle
             .check(&api, victim.sandboxes())
             .expect("all is there");
     }
     sweeps
         .iter()
-        .for_each(|id| work::check_sweep(&keeper.api(&api), id));
-    let tasks: u64 = told.iter().map(|o| o.acknowledged().tasks).sum();
+        .for_each(|id| work::check_sweep(&long_lived.api(&api), id));
+    let tasks: u64 = oracles.iter().map(|o| o.acknowledged().tasks).sum();
     daemon.place.assert_no_panic();
-    end(&mut daemon, &leftovers);
+    shutdown(&mut daemon, &leftovers);
     println!(
         "recoveries of {victim:?}: {rounds}, {tasks} tasks acknowledged, 0 lost, 0 doubled, {} s",
-        began.elapsed().as_secs()
+        started.elapsed().as_secs()
     );
 }
 
-/// No sandbox is said to run whose supervisor died.
-fn lost_with_reason(api: &Api) {
+/// Waits until no sandbox is reported as running after its supervisor died.
+fn wait_sandboxes_lost(api: &Api) {
     until("every sandbox to be lost or stopped", || {
         let list = api.get("/api/v1/sandboxes?limit=1000").expect(200).json();
         let all = list["items"].as_array().expect("a list").iter();
@@ -167,8 +170,8 @@ fn lost_with_reason(api: &Api) {
     });
 }
 
-/// Ends it in order; nothing is left.
-fn end(daemon: &mut Daemon, leftovers: &Leftovers) {
+/// Stops the daemon gracefully and checks for leaks.
+fn shutdown(daemon: &mut Daemon, leftovers: &Leftovers) {
     daemon.stop().expect("it runs").expect(0);
     leftovers.assert_none(&daemon.place);
 }
@@ -189,12 +192,12 @@ fn both_are_killed_under_load_and_nothing_is_lost() {
 }
 
 #[test]
-fn prismctl_run_is_killed_and_goes_on_where_it_was() {
+fn a_killed_prismctl_run_resumes() {
     let mut random = Random::new("recoveries of prismctl run");
-    let place = Place::new();
+    let place = TestEnv::new();
     let runs = rounds(5, 2);
     for n in 0..runs {
-        work::run_killed(&mut random, &place, &format!("run-{n}"), 6);
+        work::run_with_kills(&mut random, &place, &format!("run-{n}"), 6);
     }
     place.assert_no_panic();
     println!(

@@ -10,25 +10,27 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use prism_e2e::cluster::{LOOPBACK, ROOM, Worker, healthy, joined, state, token, voters};
+use prism_e2e::cluster::{
+    IGNORE_PRESSURE, LOOPBACK, Worker, joined, state, token, voters, wait_healthy,
+};
 use prism_e2e::{Server, until, until_within};
 use serde_json::{Value, json};
 
 fn status(server: &Server) -> Value {
-    let answer = server.api().try_send("GET", "/api/v1/ca", &[], b"");
-    let answer = answer.ok().filter(|a| a.status == 200);
-    answer.map_or(Value::Null, |a| {
+    let response = server.api().try_send("GET", "/api/v1/ca", &[], b"");
+    let response = response.ok().filter(|a| a.status == 200);
+    response.map_or(Value::Null, |a| {
         serde_json::from_slice(&a.body).expect("JSON")
     })
 }
 
-fn waiting(server: &Server) -> Option<Vec<String>> {
+fn pending_members(server: &Server) -> Option<Vec<String>> {
     let all = status(server)["rotation"]["waiting"].as_array()?.clone();
     let names = all.iter().map(|n| n.as_str().expect("a name").to_owned());
     Some(names.collect())
 }
 
-/// Submits small jobs, one after the other, until it is told to stop; answers all that were acknowledged.
+/// Submits small jobs until `stop` is set, and returns the IDs of the acknowledged ones.
 fn load(server: &Server, stop: &AtomicBool) -> Vec<String> {
     let mut all = Vec::new();
     let spec = json!({
@@ -38,13 +40,13 @@ fn load(server: &Server, stop: &AtomicBool) -> Vec<String> {
     let headers = [("content-type", "application/json")];
     while !stop.load(Ordering::Relaxed) {
         let body = spec.to_string();
-        let answer = server
+        let response = server
             .api()
             .try_send("POST", "/api/v1/jobs", &headers, body.as_bytes());
-        if let Ok(answer) = answer
-            && answer.status == 201
+        if let Ok(response) = response
+            && response.status == 201
         {
-            let view: Value = serde_json::from_slice(&answer.body).expect("JSON");
+            let view: Value = serde_json::from_slice(&response.body).expect("JSON");
             all.push(view["id"].as_str().expect("an id").to_owned());
         }
         std::thread::sleep(Duration::from_millis(100));
@@ -53,82 +55,86 @@ fn load(server: &Server, stop: &AtomicBool) -> Vec<String> {
 }
 
 #[test]
-fn the_root_is_changed_under_load_with_a_member_away_and_a_server_killed() {
-    let mut first = Server::started_as(&["--bootstrap", "--name=s1", ROOM]);
+fn root_rotation_survives_load_an_offline_member_and_a_killed_leader() {
+    let mut first = Server::with_args(&["--bootstrap", "--name=s1", IGNORE_PRESSURE]);
     let started = first.try_start(&[LOOPBACK], &[]);
     assert!(started.is_ok(), "{started:?}");
-    let second = joined(&first, "s2", &[LOOPBACK, ROOM]);
-    let mut machines: BTreeMap<&str, Worker> = BTreeMap::new();
+    let second = joined(&first, "s2", &[LOOPBACK, IGNORE_PRESSURE]);
+    let mut workers: BTreeMap<&str, Worker> = BTreeMap::new();
     for name in ["w1", "w2"] {
-        machines.insert(name, Worker::joined(&first, name, &[ROOM]));
+        workers.insert(name, Worker::joined(&first, name, &[IGNORE_PRESSURE]));
     }
     until("both servers to vote", || {
         (voters(&first) == 2).then_some(())
     });
-    let before = status(&first)["root"].as_str().expect("a root").to_owned();
-    let (during, at) = token(&first, &[]);
-    let (after, _) = token(&first, &[]);
+    let old_root = status(&first)["root"].as_str().expect("a root").to_owned();
+    let (token_during, address) = token(&first, &[]);
+    let (token_after, _) = token(&first, &[]);
     let stop = AtomicBool::new(false);
     let acknowledged = std::thread::scope(|scope| {
         let submitting = scope.spawn(|| load(&second, &stop));
-        // One is away when it begins.
-        machines.get_mut("w2").expect("there").kill();
+        // One worker is offline when the rotation starts.
+        workers.get_mut("w2").expect("there").kill();
         first.ctl(&["ca", "rotate"]).expect(0);
         let again = first.ctl(&["ca", "rotate"]).expect(1);
         assert!(again.stderr.contains("already"), "{}", again.stderr);
         until("all but one to come along", || {
-            (waiting(&first)? == ["w2"]).then_some(())
+            (pending_members(&first)? == ["w2"]).then_some(())
         });
         assert_eq!(state(&first, "w1").as_deref(), Some("HEALTHY"));
-        // A token of the old root is good until it is over.
+        // A join token for the old root stays valid until the rotation finishes.
         let mut third = Worker::new("w3");
-        third.join(&first, &at, &during, &[ROOM]);
-        machines.insert("w3", third);
+        third.join(&first, &address, &token_during, &[IGNORE_PRESSURE]);
+        workers.insert("w3", third);
         let human = first.ctl(&["ca", "status"]).expect(0).stdout;
         assert!(human.contains("missing   w2"), "{human}");
         let early = first.ctl(&["server", "join-token"]).expect(0);
         assert!(early.stdout.starts_with("pj1."), "{}", early.stdout);
-        let second = machines.get_mut("w2").expect("there");
-        second.launch(&at, None, &[ROOM]);
-        healthy(&first, "w2");
+        let second = workers.get_mut("w2").expect("there");
+        second.launch(&address, None, &[IGNORE_PRESSURE]);
+        wait_healthy(&first, "w2");
         until_within(Duration::from_secs(90), "the end of the change", || {
             status(&first)["rotation"]["ended"].as_u64().map(drop)
         });
         for name in ["w1", "w2", "w3"] {
-            healthy(&first, name);
+            wait_healthy(&first, name);
         }
         stop.store(true, Ordering::Relaxed);
         submitting.join().expect("it does not panic")
     });
     let now = status(&first);
-    assert_ne!(now["root"], before.as_str(), "{now}");
-    assert_eq!(now["rotation"]["old_root"], before.as_str(), "{now}");
+    assert_ne!(now["root"], old_root.as_str(), "{now}");
+    assert_eq!(now["rotation"]["old_root"], old_root.as_str(), "{now}");
     assert!(acknowledged.len() > 5, "{}", acknowledged.len());
     for job in &acknowledged {
         let view = second.finished(job);
         assert_eq!(view["status"], "COMPLETED", "{view}");
         assert_eq!(second.results(job).len(), 5);
     }
-    // The old root opens nothing any more.
+    // A token for the old root no longer works.
     let mut late = Worker::new("w4");
-    late.launch(&at, Some(&after), &[ROOM]);
-    let ended = late.take().wait(Duration::from_secs(60)).expect(1);
-    assert!(ended.stderr.contains("is not trusted"), "{}", ended.stderr);
-    // The new one does.
+    late.launch(&address, Some(&token_after), &[IGNORE_PRESSURE]);
+    let output = late.take().wait(Duration::from_secs(60)).expect(1);
+    assert!(
+        output.stderr.contains("is not trusted"),
+        "{}",
+        output.stderr
+    );
+    // A token for the new root works.
     let (fresh, _) = token(&first, &[]);
-    late.join(&first, &at, &fresh, &[ROOM]);
-    // Once more, and the server that leads is killed in the middle of it.
-    machines.get_mut("w1").expect("there").kill();
+    late.join(&first, &address, &fresh, &[IGNORE_PRESSURE]);
+    // Rotate again, and kill the leader during the rotation.
+    workers.get_mut("w1").expect("there").kill();
     first.ctl(&["ca", "rotate"]).expect(0);
-    let serf = format!("--serf={at}");
+    let serf = format!("--serf={address}");
     first.kill();
     let restarted = first.try_start(&[&serf], &[]);
     assert!(restarted.is_ok(), "{restarted:?}");
     until("all but one to come along", || {
-        (waiting(&first)? == ["w1"]).then_some(())
+        (pending_members(&first)? == ["w1"]).then_some(())
     });
-    let away = machines.get_mut("w1").expect("there");
-    away.launch(&at, None, &[ROOM]);
+    let offline = workers.get_mut("w1").expect("there");
+    offline.launch(&address, None, &[IGNORE_PRESSURE]);
     until_within(
         Duration::from_secs(90),
         "the end of the second change",
@@ -139,7 +145,7 @@ fn the_root_is_changed_under_load_with_a_member_away_and_a_server_killed() {
         },
     );
     for name in ["w1", "w2", "w3", "w4"] {
-        healthy(&first, name);
+        wait_healthy(&first, name);
     }
     for server in [&first, &second] {
         server.place.assert_no_panic();

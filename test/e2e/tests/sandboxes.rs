@@ -38,7 +38,7 @@ pub(crate) struct Isolation {
 impl Isolation {
     /// Starts a server that keeps its flags across restarts.
     pub(crate) fn start_server(&self, flags: &[&str]) -> Server {
-        let mut server = Server::started_as(&[&["dev"], self.server_flags, flags].concat());
+        let mut server = Server::with_args(&[&["dev"], self.server_flags, flags].concat());
         server.restart();
         server
     }

@@ -5,32 +5,32 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use prism_e2e::cluster::{LOOPBACK, founder, joined, leader, nodes, peers, voters};
+use prism_e2e::cluster::{LOOPBACK, bootstrap_server, joined, leader, nodes, peers, voters};
 use prism_e2e::{Server, until};
 use serde_json::json;
 
-/// Three servers that all vote.
-fn three() -> BTreeMap<&'static str, Server> {
-    let first = founder("s1", &[LOOPBACK]);
+/// Starts three servers and waits until all are healthy voters.
+fn three_servers() -> BTreeMap<&'static str, Server> {
+    let first = bootstrap_server("s1", &[LOOPBACK]);
     let join = |name| joined(&first, name, &[LOOPBACK]);
     let (second, third) = (join("s2"), join("s3"));
     until("all to vote", || (voters(&first) == 3).then_some(()));
     until("all to run work", || {
         let all = nodes(&first);
-        let well = all.iter().filter(|n| n["state"] == "HEALTHY").count();
-        (well == 3).then_some(())
+        let healthy = all.iter().filter(|n| n["state"] == "HEALTHY").count();
+        (healthy == 3).then_some(())
     });
     [("s1", first), ("s2", second), ("s3", third)].into()
 }
 
-fn any<'s>(servers: &'s BTreeMap<&'static str, Server>) -> &'s Server {
+fn any_server<'s>(servers: &'s BTreeMap<&'static str, Server>) -> &'s Server {
     servers.values().next().expect("one is there")
 }
 
 #[test]
-fn the_end_of_the_leader_loses_nothing_and_work_goes_on() {
-    let mut servers = three();
-    // Each of them answers, whoever leads.
+fn killing_the_leader_loses_nothing_and_work_continues() {
+    let mut servers = three_servers();
+    // Followers serve requests as well as the leader.
     for server in servers.values() {
         assert_eq!(leader(server).as_deref(), Some("s1"));
         let health = server.api().get("/health").expect(200).json();
@@ -42,9 +42,9 @@ fn the_end_of_the_leader_loses_nothing_and_work_goes_on() {
         "command": ["sh", "-c", "sleep 0.02; echo done"],
     });
     let job = servers["s2"].submit(&spec);
-    // A key belongs to the token that it is used with; every server takes every token.
+    // Idempotency keys are scoped to a token, and any token works on every server.
     let owner = servers["s3"].api().token.clone();
-    let keyed = |server: &Server| {
+    let submit_with_key = |server: &Server| {
         let headers = [
             ("idempotency-key", "once"),
             ("content-type", "application/json"),
@@ -52,13 +52,13 @@ fn the_end_of_the_leader_loses_nothing_and_work_goes_on() {
         let spec = json!({"job": "once", "command": ["true"], "resources": small});
         let body = serde_json::to_vec(&spec).expect("JSON");
         let api = server.api().with_token(owner.as_deref());
-        let answer = api.send("POST", "/api/v1/jobs", &headers, &body);
-        answer.expect(201).json()["id"]
+        let response = api.send("POST", "/api/v1/jobs", &headers, &body);
+        response.expect(201).json()["id"]
             .as_str()
             .expect("an id")
             .to_owned()
     };
-    let once = keyed(&servers["s3"]);
+    let once = submit_with_key(&servers["s3"]);
     let completed = |server: &Server| -> u64 {
         let view = server.api().get(&format!("/api/v1/jobs/{job}")).expect(200);
         view.json()["counts"]["completed"].as_u64().unwrap_or(0)
@@ -68,12 +68,16 @@ fn the_end_of_the_leader_loses_nothing_and_work_goes_on() {
     });
     let mut first = servers.remove("s1").expect("it is there");
     first.kill();
-    let led = until("another to lead", || leader(&servers["s2"]));
-    assert_ne!(led, "s1");
+    let new_leader = until("another to lead", || leader(&servers["s2"]));
+    assert_ne!(new_leader, "s1");
     for server in servers.values() {
-        assert_eq!(keyed(server), once, "the same request is the same job");
+        assert_eq!(
+            submit_with_key(server),
+            once,
+            "the same request is the same job"
+        );
     }
-    // The one that was away comes back as one of the others, with its worker.
+    // The old leader returns as a follower, along with its worker.
     first.restart();
     until("it to know who leads", || {
         (first.api().get("/api/v1/cluster").status == 200).then_some(())
@@ -95,34 +99,34 @@ fn the_end_of_the_leader_loses_nothing_and_work_goes_on() {
 }
 
 #[test]
-fn without_a_majority_nothing_is_changed_and_what_is_known_is_told_on_request() {
-    let mut servers = three();
+fn without_a_majority_writes_fail_and_stale_reads_work() {
+    let mut servers = three_servers();
     servers.get_mut("s1").expect("there").kill();
     servers.get_mut("s2").expect("there").kill();
-    let left = &servers["s3"];
+    let survivor = &servers["s3"];
     until("it to miss them", || {
-        let health = left.api().get("/health");
+        let health = survivor.api().get("/health");
         (health.status == 503).then_some(())
     });
-    let refused = left
+    let refused = survivor
         .api()
         .post("/api/v1/jobs", &json!({"job": "no", "command": ["true"]}));
     assert_eq!(refused.status, 503, "{}", refused.text());
     let body = refused.json();
     assert_eq!(body["outcome"], "not_applied", "{body}");
-    assert_eq!(left.api().get("/api/v1/nodes").status, 503);
-    let known = left.api().get("/api/v1/nodes?stale=true").expect(200);
+    assert_eq!(survivor.api().get("/api/v1/nodes").status, 503);
+    let stale = survivor.api().get("/api/v1/nodes?stale=true").expect(200);
     assert!(
-        known
+        stale
             .header("x-prism-stale")
             .is_some_and(|m| m.contains("age_ms="))
     );
-    assert_eq!(known.json()["items"].as_array().map(Vec::len), Some(3));
-    // With one more there is a majority again.
-    let mut back = servers.remove("s2").expect("there");
-    back.restart();
-    until("one to lead", || leader(&back));
-    servers.insert("s2", back);
+    assert_eq!(stale.json()["items"].as_array().map(Vec::len), Some(3));
+    // Restarting one server restores the majority.
+    let mut restarted = servers.remove("s2").expect("there");
+    restarted.restart();
+    until("one to lead", || leader(&restarted));
+    servers.insert("s2", restarted);
     until("both to know who leads", || {
         let knows = |s: &Server| s.api().get("/api/v1/cluster").status == 200;
         (knows(&servers["s2"]) && knows(&servers["s3"])).then_some(())
@@ -134,44 +138,46 @@ fn without_a_majority_nothing_is_changed_and_what_is_known_is_told_on_request() 
 }
 
 #[test]
-fn servers_leave_in_order_and_a_directory_that_lost_its_store_takes_no_part() {
-    let mut servers = three();
-    // Who is stopped hands over before it goes.
+fn servers_leave_gracefully_and_cannot_rejoin_without_their_store() {
+    let mut servers = three_servers();
+    // A gracefully stopped leader transfers leadership before it exits.
     let mut first = servers.remove("s1").expect("there");
     first.stop();
     until("another to lead", || {
-        leader(any(&servers)).filter(|l| l != "s1")
+        leader(any_server(&servers)).filter(|l| l != "s1")
     });
-    let out = any(&servers).ctl(&["peer", "rm", "s1"]).expect(0);
+    let out = any_server(&servers).ctl(&["peer", "rm", "s1"]).expect(0);
     assert!(
         out.stderr.contains("removed from the cluster"),
         "{}",
         out.stderr
     );
     until("it to be gone", || {
-        (peers(any(&servers)).len() == 2).then_some(())
+        (peers(any_server(&servers)).len() == 2).then_some(())
     });
-    let listed = any(&servers).ctl(&["peer", "ls"]).expect(0).stdout;
+    let listed = any_server(&servers).ctl(&["peer", "ls"]).expect(0).stdout;
     assert!(
         listed.contains("leader") && !listed.contains("s1 "),
         "{listed}"
     );
-    // Two of two are needed now: one more is not let go while the other would be alone and away.
-    any(&servers).ctl(&["peer", "rm", "nobody"]).expect(1);
+    // Removing an unknown peer fails.
+    any_server(&servers)
+        .ctl(&["peer", "rm", "nobody"])
+        .expect(1);
     let mut second = servers.remove("s2").expect("there");
     second.kill();
     std::fs::remove_dir_all(second.place.data().join("store")).expect("it was there");
-    let said = second
+    let stderr = second
         .try_start(&[], &[])
         .expect_err("it takes no part")
         .stderr;
-    assert!(said.contains("its store is missing"), "{said}");
-    assert!(said.contains("prismctl peer rm"), "{said}");
+    assert!(stderr.contains("its store is missing"), "{stderr}");
+    assert!(stderr.contains("prismctl peer rm"), "{stderr}");
 }
 
 #[test]
 fn a_stopping_leader_hands_over_before_slow_requests_end() {
-    let mut servers = three();
+    let mut servers = three_servers();
     let mut first = servers.remove("s1").expect("the founder");
     let api = first.api().clone();
     let mut slow = TcpStream::connect(&api.address).expect("a connection");
@@ -192,6 +198,6 @@ fn a_stopping_leader_hands_over_before_slow_requests_end() {
     let (_, afterwards) = log.rsplit_once("no longer the leader").expect(&log);
     assert!(afterwards.contains("request failed"), "{log}");
     assert!(!log.contains("transfer timed out"), "{log}");
-    let successor = until("another leader", || leader(any(&servers)));
+    let successor = until("another leader", || leader(any_server(&servers)));
     assert_ne!(successor, "s1");
 }

@@ -6,7 +6,7 @@ mod readiness;
 mod stop_order;
 mod traffic;
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
 use crate::workloads::script;
@@ -25,8 +25,8 @@ pub(crate) fn run_as(account: &str, lines: &str) {
     // The ordinary account may be unable to read the checkout.
     let prepare = format!(
         "cp -r '{}'/*.py '{}' .",
-        Place::repo("test/e2e/tests/services"),
-        Place::repo("examples/stack"),
+        TestEnv::repo("test/e2e/tests/services"),
+        TestEnv::repo("examples/stack"),
     );
     on_machine_as(
         account,

@@ -28,8 +28,8 @@ fn a_task_and_a_sandbox_outlive_prismd() {
         &json!({"job": "survivor", "command": ["sh", "-c", command], "resources": resources}),
     );
     until("its first output", || {
-        let answer = server.api().get(&format!("/api/v1/jobs/{id}/logs?task=0"));
-        (answer.status == 200 && answer.text() == "begun\n").then_some(())
+        let response = server.api().get(&format!("/api/v1/jobs/{id}/logs?task=0"));
+        (response.status == 200 && response.text() == "begun\n").then_some(())
     });
     server.kill();
     server.restart();
@@ -49,9 +49,9 @@ fn a_task_and_a_sandbox_outlive_prismd() {
     assert_eq!(read.stdout, "kept\n");
 }
 
-/// Its worker opens only when the supervisor has answered, which takes longer than the lease of a node here.
+/// The worker starts only once the supervisor responds, which this test delays beyond the node lease.
 #[test]
-fn a_task_is_not_run_again_because_the_start_takes_long() {
+fn a_slow_restart_does_not_rerun_tasks() {
     let mut server = Server::start();
     let resources = json!({"cpu": "100m", "memory": "32Mi"});
     let command = "echo begun; sleep 22";
@@ -66,12 +66,12 @@ fn a_task_is_not_run_again_because_the_start_takes_long() {
     let supervisor = i32::try_from(supervisor.pid).expect("a process id fits");
     let supervisor = Pid::from_raw(supervisor).expect("it has a number");
     kill_process(supervisor, Signal::STOP).expect("it is there");
-    let answers = std::thread::spawn(move || {
+    let resumer = std::thread::spawn(move || {
         std::thread::sleep(Duration::from_secs(20));
         kill_process(supervisor, Signal::CONT).expect("it is there");
     });
     server.restart();
-    answers.join().expect("it does not panic");
+    resumer.join().expect("it does not panic");
     let view = server.finished(&id);
     assert_eq!(view["status"], "COMPLETED", "{view}");
     let result = &server.results(&id)[0];
@@ -79,26 +79,26 @@ fn a_task_is_not_run_again_because_the_start_takes_long() {
 }
 
 #[test]
-fn who_waits_for_a_job_goes_on_waiting_through_a_restart() {
-    let mut server = Server::started_as(&["--bootstrap"]);
+fn job_wait_survives_a_server_restart() {
+    let mut server = Server::with_args(&["--bootstrap"]);
     server.restart();
     let api = server.api().address.clone();
     let resources = json!({"cpu": "100m", "memory": "32Mi"});
     let id = server.submit(&json!({"job": "long", "command": "sleep 4", "resources": resources}));
     let waiting = server.place.start("prismctl", &["job", "wait", &id]);
-    // A server that was never reached is not waited for.
+    // The CLI only reconnects to a server that it has reached before.
     until("it waits", || waiting.stderr().contains("/1").then_some(()));
     let token = server.ctl(&["token", "ls", "-o", "json"]).expect(0).stdout;
     server.stop().expect(0);
     let started = server.try_start(&[&format!("--api={api}")], &[]);
     assert!(started.is_ok(), "it starts again at its place");
-    waiting.wait(prism_e2e::LIMIT).expect(0);
-    let kept = server.ctl(&["token", "ls", "-o", "json"]).expect(0).stdout;
-    assert_eq!(kept, token);
+    waiting.wait(prism_e2e::TIMEOUT).expect(0);
+    let tokens_after = server.ctl(&["token", "ls", "-o", "json"]).expect(0).stdout;
+    assert_eq!(tokens_after, token);
 }
 
 #[test]
-fn nothing_is_left_after_prismd_was_told_to_end() {
+fn graceful_shutdown_leaks_nothing() {
     let mut server = Server::start();
     let resources = json!({"cpu": "100m", "memory": "32Mi"});
     let id = server
@@ -114,7 +114,7 @@ fn nothing_is_left_after_prismd_was_told_to_end() {
         .api()
         .post(&format!("{path}/exec"), &json!({"argv": ["sleep", "600"]}));
     let mut leftovers = Leftovers::default();
-    leftovers.note(&server.place);
+    leftovers.record(&server.place);
     assert!(server.api().delete(&path).status < 300);
     until("the sandbox to be gone", || {
         let view = server.api().get(&path).json();
@@ -125,67 +125,64 @@ fn nothing_is_left_after_prismd_was_told_to_end() {
     server.place.assert_no_panic();
 }
 
-/// Whoever hears that it is ready may end it that very moment.
+/// A caller may stop the server as soon as it reports being ready.
 #[test]
-fn one_that_is_ended_the_moment_it_is_ready_ends_in_order() {
+fn shutdown_immediately_after_startup_is_clean() {
     for _ in 0..8 {
         let mut server = Server::start();
         server.stop().expect(0);
     }
 }
 
-/// `prismd end` of a directory.
-fn end(server: &Server, data: &std::path::Path) -> prism_e2e::Output {
+/// Runs `prismd end` on a data directory.
+fn run_end(server: &Server, data: &std::path::Path) -> prism_e2e::Output {
     let data = format!("--data-dir={}", data.display());
-    let ending = server.place.start("prismd", &["end", &data]);
-    ending.wait(prism_e2e::LIMIT)
+    let process = server.place.start("prismd", &["end", &data]);
+    process.wait(prism_e2e::TIMEOUT)
 }
 
 #[test]
-fn work_of_a_stopped_server_is_ended_where_its_data_is() {
-    let mut server = Server::started_as(&["--bootstrap"]);
+fn prismd_end_stops_the_work_of_a_stopped_server() {
+    let mut server = Server::with_args(&["--bootstrap"]);
     server.restart();
     server.sandbox();
     let data = server.place.data();
-    let refused = end(&server, &data).expect(1).stderr;
-    assert!(refused.contains("is running"), "{refused}");
-    let refused = end(&server, &data.join("none")).expect(1).stderr;
+    let error = run_end(&server, &data).expect(1).stderr;
+    assert!(error.contains("is running"), "{error}");
+    let error = run_end(&server, &data.join("none")).expect(1).stderr;
     assert!(
-        refused.contains("is not the data directory of a server"),
-        "{refused}"
+        error.contains("is not the data directory of a server"),
+        "{error}"
     );
-    let above = server.place.path().join("above");
-    std::fs::create_dir(&above).expect("it is new");
-    std::os::unix::fs::symlink(&data, above.join("server")).expect("it is new");
-    let refused = end(&server, &above).expect(2).stderr;
-    assert!(
-        refused.contains("choose the intended directory"),
-        "{refused}"
-    );
+    let parent = server.place.path().join("above");
+    std::fs::create_dir(&parent).expect("it is new");
+    std::os::unix::fs::symlink(&data, parent.join("server")).expect("it is new");
+    let error = run_end(&server, &parent).expect(2).stderr;
+    assert!(error.contains("choose the intended directory"), "{error}");
     server.stop().expect(0);
-    let ended = end(&server, &data).expect(0).stdout;
-    assert_eq!(ended, "tasks and sandboxes stopped: 1\n");
+    let stdout = run_end(&server, &data).expect(0).stdout;
+    assert_eq!(stdout, "tasks and sandboxes stopped: 1\n");
 }
 
-/// What `prismctl run` keeps beside it has nothing to end, and is no reason to say that nothing runs.
+/// Idle state left by `prismctl run` must not make `prismd end` overlook a running server.
 #[test]
-fn a_server_that_runs_is_told_of_where_runs_were_before() {
-    let place = prism_e2e::Place::new();
-    let job = prism_e2e::Place::repo("examples/hello-job/job.yaml");
+fn prismd_end_reports_a_running_server_despite_earlier_local_runs() {
+    let place = prism_e2e::TestEnv::new();
+    let job = prism_e2e::TestEnv::repo("examples/hello-job/job.yaml");
     place.ctl(&["run", &job]).expect(0);
     let server = place.start("prismd", &["--bootstrap", "--api=127.0.0.1:0"]);
     until("the server", || {
         server.stdout().contains("is ready").then_some(())
     });
-    let refused = place.start("prismd", &["end"]).wait(prism_e2e::LIMIT);
-    assert!(refused.expect(1).stderr.contains("is running"));
+    let error = place.start("prismd", &["end"]).wait(prism_e2e::TIMEOUT);
+    assert!(error.expect(1).stderr.contains("is running"));
     server.signal(Signal::TERM);
-    server.wait(prism_e2e::LIMIT).expect(0);
+    server.wait(prism_e2e::TIMEOUT).expect(0);
 }
 
 #[test]
-fn a_second_server_leaves_prismctl_with_the_first() {
-    let mut first = Server::started_as(&["--bootstrap"]);
+fn a_second_server_does_not_change_the_current_context() {
+    let mut first = Server::with_args(&["--bootstrap"]);
     first.restart();
     let node = |server: &Server| {
         let list = server.ctl(&["node", "ls", "-o", "json"]).expect(0).stdout;
@@ -195,23 +192,23 @@ fn a_second_server_leaves_prismctl_with_the_first() {
             .or(list[0]["id"].as_str())
             .map(str::to_owned)
     };
-    let own = node(&first);
-    assert!(own.is_some());
+    let first_node = node(&first);
+    assert!(first_node.is_some());
     let other = first.place.path().join("other").display().to_string();
     let second = ["--bootstrap", "--api=127.0.0.1:0", "--data-dir", &other];
     let second = first.place.start("prismd", &second);
-    let named = until("the second server", || {
-        let said = second.stdout();
-        let (_, name) = said.split_once("prismctl --context ")?;
+    let context = until("the second server", || {
+        let stdout = second.stdout();
+        let (_, name) = stdout.split_once("prismctl --context ")?;
         Some(name.lines().next()?.to_owned())
     });
-    assert_eq!(node(&first), own);
-    first.ctl(&["--context", &named, "info"]).expect(0);
+    assert_eq!(node(&first), first_node);
+    first.ctl(&["--context", &context, "info"]).expect(0);
 }
 
 #[test]
 fn a_restart_replaces_a_supervisor_that_runs_nothing() {
-    let mut server = Server::started_as(&["--bootstrap", "--serf=127.0.0.1:0"]);
+    let mut server = Server::with_args(&["--bootstrap", "--serf=127.0.0.1:0"]);
     server.restart();
     let old = prism_e2e::supervisor(&server.place.data()).expect("a supervisor");
     server.stop();

@@ -3,26 +3,25 @@
 
 use std::fs;
 
-use prism_e2e::cluster::{Worker, healthy, nodes, token};
-use prism_e2e::net::{self, inside_one, wire};
-use prism_e2e::{Place, Server, until};
+use prism_e2e::cluster::{Worker, nodes, token, wait_healthy};
+use prism_e2e::net::{self, connect_machines, run_in_netns};
+use prism_e2e::{Server, TestEnv, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-/// What each run does to the outside: a line with its number and the time, again and again.
-const STAMPS: &str = "while :; do echo \"$PRISM_FENCE $(date +%s%N)\"; sleep 0.05; done";
+/// Task script that repeatedly prints its fencing token and the time.
+const STAMP_SCRIPT: &str = "while :; do echo \"$PRISM_FENCE $(date +%s%N)\"; sleep 0.05; done";
 
-/// Longer than a lease, nanoseconds.
-const BEYOND_A_LEASE: u64 = 18_000_000_000;
+/// A duration longer than a lease, in nanoseconds.
+const BEYOND_LEASE_NANOS: u64 = 18_000_000_000;
 
 #[test]
-fn no_two_runs_are_there_at_once_and_the_later_has_the_greater_number() {
-    let name =
-        "single_instance::no_two_runs_are_there_at_once_and_the_later_has_the_greater_number";
-    inside_one(name, inside);
+fn attempts_never_overlap_and_fencing_tokens_increase() {
+    let name = "single_instance::attempts_never_overlap_and_fencing_tokens_increase";
+    run_in_netns(name, check_failovers);
 }
 
-const WIRES: &str = "
+const NETWORK_SETUP: &str = "
 ip link set lo up
 ip link add tow type veth peer name out netns $w
 ip addr add 10.73.0.1/24 dev tow
@@ -31,40 +30,40 @@ nsenter -t $w -n ip link set lo up
 nsenter -t $w -n ip addr add 10.73.0.2/24 dev out
 nsenter -t $w -n ip link set out up";
 
-/// A machine that runs work, perhaps in a namespace of its own.
+/// A worker, optionally in its own network namespace.
 struct Machine {
     name: &'static str,
     worker: Worker,
-    within: Option<net::Machine>,
+    namespace: Option<net::Machine>,
 }
 
 impl Machine {
-    fn new(name: &'static str, within: Option<net::Machine>) -> Self {
+    fn new(name: &'static str, namespace: Option<net::Machine>) -> Self {
         let worker = Worker::new(name);
         Self {
             name,
             worker,
-            within,
+            namespace,
         }
     }
 
     fn start(&mut self, server: &Server) {
         let (token, _) = token(server, &[]);
         let place = &self.worker.place;
-        let prismd = match &self.within {
+        let prismd = match &self.namespace {
             Some(machine) => machine.prism(place, "prismd"),
             None => place.command("prismd"),
         };
-        let at = "10.73.0.1:4200";
-        self.worker.launch_by(prismd, at, Some(&token), &[]);
-        self.is_well(server);
+        let address = "10.73.0.1:4200";
+        self.worker.launch_with(prismd, address, Some(&token), &[]);
+        self.wait_healthy(server);
     }
 
-    fn is_well(&self, server: &Server) {
-        healthy(server, self.name);
+    fn wait_healthy(&self, server: &Server) {
+        wait_healthy(server, self.name);
     }
 
-    /// What an attempt has done so far: its number as it knows it, and the times.
+    /// The fencing tokens and timestamps that an attempt has printed so far.
     fn stamps(&self, job: &str, attempt: u32) -> Vec<(u64, u64)> {
         let dir = self
             .worker
@@ -87,30 +86,32 @@ impl Machine {
         whole
             .lines()
             .map(|line| {
-                let (fence, at) = line.split_once(' ').expect("two words");
+                let (fence, time) = line.split_once(' ').expect("two words");
                 (
                     fence.parse().expect("a number"),
-                    at.parse().expect("a time"),
+                    time.parse().expect("a time"),
                 )
             })
             .collect()
     }
 
-    fn last(&self, job: &str, attempt: u32) -> u64 {
-        self.stamps(job, attempt).last().map_or(0, |(_, at)| *at)
+    fn last_stamp(&self, job: &str, attempt: u32) -> u64 {
+        self.stamps(job, attempt)
+            .last()
+            .map_or(0, |(_, time)| *time)
     }
 
-    /// Waits until an attempt does something here.
-    fn runs(&self, job: &str, attempt: u32) {
+    /// Waits until the attempt produces output on this node.
+    fn wait_running(&self, job: &str, attempt: u32) {
         until(&format!("attempt {attempt} on {}", self.name), || {
             (self.stamps(job, attempt).len() > 5).then_some(())
         });
     }
 }
 
-/// The run `attempt` of `old` was over before the next one on `new` began; answers how long before, in milliseconds.
-fn handed_over(job: &str, old: &Machine, new: &Machine, attempt: u32) -> u64 {
-    new.runs(job, attempt + 1);
+/// Asserts that `attempt` stopped on `old` before the next attempt started on `new`. Returns the gap in milliseconds.
+fn assert_handover(job: &str, old: &Machine, new: &Machine, attempt: u32) -> u64 {
+    new.wait_running(job, attempt + 1);
     let (before, after) = (old.stamps(job, attempt), new.stamps(job, attempt + 1));
     let (last, first) = (before.last().expect("it ran").1, after[0].1);
     assert!(
@@ -128,49 +129,57 @@ fn task(server: &Server, job: &str) -> Value {
     page.expect(200).json()["items"][0].clone()
 }
 
-fn inside() -> String {
-    let place = Place::new();
-    let elsewhere = net::Machine::new(&place);
-    wire(&[("w", &elsewhere)], WIRES).expect("a network");
+fn check_failovers() -> String {
+    let place = TestEnv::new();
+    let namespace = net::Machine::new(&place);
+    connect_machines(&[("w", &namespace)], NETWORK_SETUP).expect("a network");
     let server = Server::start_with(&["--serf=10.73.0.1:4200"]);
     let own = nodes(&server)[0]["name"].clone();
     let own = own.as_str().expect("a name");
     server.ctl(&["node", "cordon", own]).expect(0);
-    let mut far = Machine::new("far", Some(elsewhere));
+    let mut far = Machine::new("far", Some(namespace));
     let mut near = Machine::new("near", None);
     far.start(&server);
     let job = server.submit(&json!({
-        "job": "only", "single_instance": true, "command": ["sh", "-c", STAMPS],
+        "job": "only", "single_instance": true, "command": ["sh", "-c", STAMP_SCRIPT],
         "resources": {"cpu": "100m", "memory": "32Mi"},
     }));
-    far.runs(&job, 1);
+    far.wait_running(&job, 1);
     near.start(&server);
-    the_bound_is_told(&server, &job);
+    assert_bounds_shown(&server, &job);
 
-    // The machine is cut off: no word comes to its prismd, which goes on as it does.
-    wire(&[], "ip link set tow down").expect("it goes down");
-    let gap = handed_over(&job, &far, &near, 1);
+    // Partition the worker. Its prismd keeps running but receives no messages.
+    connect_machines(&[], "ip link set tow down").expect("it goes down");
+    let gap = assert_handover(&job, &far, &near, 1);
     println!("cut off: nothing ran for {gap} ms");
-    let ended = far.last(&job, 1);
-    wire(&[], "ip link set tow up").expect("it comes up");
-    far.is_well(&server);
-    assert_eq!(far.last(&job, 1), ended, "it does not come back to life");
+    let ended = far.last_stamp(&job, 1);
+    connect_machines(&[], "ip link set tow up").expect("it comes up");
+    far.wait_healthy(&server);
+    assert_eq!(
+        far.last_stamp(&job, 1),
+        ended,
+        "it does not come back to life"
+    );
 
-    // prismd stands still: its supervisor ends the run all the same.
+    // Freeze prismd. Its supervisor must still stop the attempt.
     near.worker.running().signal(Signal::STOP);
-    let gap = handed_over(&job, &near, &far, 2);
+    let gap = assert_handover(&job, &near, &far, 2);
     println!("stopped: nothing ran for {gap} ms");
-    let ended = near.last(&job, 2);
+    let ended = near.last_stamp(&job, 2);
     near.worker.running().signal(Signal::CONT);
-    near.is_well(&server);
-    assert_eq!(near.last(&job, 2), ended, "it does not come back to life");
+    near.wait_healthy(&server);
+    assert_eq!(
+        near.last_stamp(&job, 2),
+        ended,
+        "it does not come back to life"
+    );
 
-    // prismd is killed and started again: within its lease the run goes on, and then has more time.
-    let killed = far.last(&job, 3);
+    // Kill and restart prismd within the lease. The attempt continues and the lease is renewed.
+    let killed = far.last_stamp(&job, 3);
     far.worker.kill();
     far.start(&server);
     until("it to run beyond its lease", || {
-        (far.last(&job, 3) > killed + BEYOND_A_LEASE).then_some(())
+        (far.last_stamp(&job, 3) > killed + BEYOND_LEASE_NANOS).then_some(())
     });
     let view = task(&server, &job);
     let fence = far.stamps(&job, 3)[0].0;
@@ -188,14 +197,14 @@ fn inside() -> String {
     "no two at once".to_owned()
 }
 
-/// `job get` and `explain` say for how long what may happen.
-fn the_bound_is_told(server: &Server, job: &str) {
+/// Checks that `job get` and `explain` show the time bounds of the single-instance guarantee.
+fn assert_bounds_shown(server: &Server, job: &str) {
     let (get, explain) = (["job", "get", job], ["explain", job]);
     for args in [&get[..], &explain[..]] {
-        let said = server.ctl(args).expect(0).stdout;
-        let flat = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        let stdout = server.ctl(args).expect(0).stdout;
+        let flat = stdout.split_whitespace().collect::<Vec<_>>().join(" ");
         for word in ["single instance", "12s", "17s"] {
-            assert!(flat.contains(word), "{word}: {said}");
+            assert!(flat.contains(word), "{word}: {stdout}");
         }
     }
 }

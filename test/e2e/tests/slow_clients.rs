@@ -5,47 +5,47 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use prism_e2e::{LIMIT, Server, Trial};
+use prism_e2e::{RejectionChecker, Server, TIMEOUT};
 use serde_json::json;
 
 fn connect(server: &Server) -> TcpStream {
     let stream = TcpStream::connect(&server.api().address).expect("it listens");
     stream
-        .set_read_timeout(Some(LIMIT))
+        .set_read_timeout(Some(TIMEOUT))
         .expect("a timeout can be set");
     stream
 }
 
 #[test]
-fn two_thousand_silent_connections_keep_nobody_out() {
+fn two_thousand_idle_connections_do_not_block_other_clients() {
     let server = Server::start();
-    let mut trial = Trial::new(&server);
-    let mut silent = Vec::new();
+    let mut checker = RejectionChecker::new(&server);
+    let mut idle = Vec::new();
     for round in 0..20 {
         for n in 0..100 {
-            // The descriptors of this process may end first, which is as good.
+            // This process may run out of file descriptors first, which is fine.
             if let Ok(mut stream) = TcpStream::connect(&server.api().address) {
-                let half = match n % 3 {
+                let partial = match n % 3 {
                     0 => "",
                     1 => "GET /health HTTP/1.1\r\nx: ",
                     _ => "POST /api/v1/jobs HTTP/1.1\r\ncontent-length: 5\r\n",
                 };
-                // It may have given way already.
-                let _ = stream.write_all(half.as_bytes());
-                silent.push(stream);
+                // The server may have evicted the connection already.
+                let _ = stream.write_all(partial.as_bytes());
+                idle.push(stream);
             }
-            if silent.len() > 800 {
-                silent.drain(..100).for_each(drop);
+            if idle.len() > 800 {
+                idle.drain(..100).for_each(drop);
             }
         }
-        trial.refused("GET", "/api/v1/jobs/none", b"", 404, "none");
+        checker.rejects("GET", "/api/v1/jobs/none", b"", 404, "none");
         assert!(round < 20);
     }
-    trial.end(20);
+    checker.finish(20);
 }
 
 #[test]
-fn slow_bodies_keep_nobody_out() {
+fn slow_bodies_do_not_block_other_clients() {
     let server = Server::start();
     let token = server.api().token.clone().expect("dev makes a token");
     let mut slow = Vec::new();
@@ -59,7 +59,7 @@ fn slow_bodies_keep_nobody_out() {
             slow.push(stream);
         }
     }
-    // Ordinary requests go on beside them, and quickly.
+    // Ordinary requests are still served promptly.
     let started = Instant::now();
     for _ in 0..20 {
         let body = json!({"job": "A"});
@@ -69,13 +69,13 @@ fn slow_bodies_keep_nobody_out() {
             "{error}"
         );
     }
-    assert!(started.elapsed() < LIMIT);
-    // So is a large one read.
+    assert!(started.elapsed() < TIMEOUT);
+    // A large body is still read too.
     let large = format!("{{\"job\": \"A\", \"x\": \"{}\"}}", "x".repeat(20 << 20));
-    let answer = server
+    let response = server
         .api()
         .try_send("POST", "/api/v1/jobs", &[], large.as_bytes());
-    let status = answer.map_or(0, |a| a.status);
+    let status = response.map_or(0, |a| a.status);
     assert_eq!(status, 400);
     drop(slow);
     server.api().get("/health").expect(200);
@@ -83,7 +83,7 @@ fn slow_bodies_keep_nobody_out() {
 }
 
 #[test]
-fn one_byte_at_a_time_is_served_while_it_goes_on() {
+fn a_request_sent_one_byte_at_a_time_is_served() {
     let server = Server::start();
     let mut stream = connect(&server);
     stream.set_nodelay(true).expect("a socket option");
@@ -91,22 +91,22 @@ fn one_byte_at_a_time_is_served_while_it_goes_on() {
         stream.write_all(&[*byte]).expect("it reads");
         std::thread::sleep(Duration::from_millis(2));
     }
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("an answer");
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
 #[test]
-fn requests_that_come_together_are_answered_in_order() {
+fn pipelined_requests_are_answered_in_order() {
     let server = Server::start();
     let mut stream = connect(&server);
     let one = "GET /nothing HTTP/1.1\r\nhost: x\r\nx-request-id: ";
     let all: String = (0..200).map(|n| format!("{one}r{n}\r\n\r\n")).collect();
     let last = "GET /health HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
     stream.write_all((all + last).as_bytes()).expect("it reads");
-    let mut answers = String::new();
-    stream.read_to_string(&mut answers).expect("answers");
-    let ids: Vec<&str> = answers
+    let mut responses = String::new();
+    stream.read_to_string(&mut responses).expect("answers");
+    let ids: Vec<&str> = responses
         .lines()
         .filter_map(|l| l.strip_prefix("x-request-id: r"))
         .collect();

@@ -3,33 +3,36 @@
 
 use std::time::{Duration, Instant};
 
-use prism_e2e::cluster::{LOOPBACK, Worker, healthy};
+use prism_e2e::cluster::{LOOPBACK, Worker, wait_healthy};
 use prism_e2e::{Server, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-/// What a question to a machine that has just fallen silent may take: 8 s of silence, and a busy machine.
-const REFUSED: Duration = Duration::from_secs(14);
-/// What any other question may take.
-const AT_ONCE: Duration = Duration::from_secs(4);
+/// Time limit for the first request to an unresponsive node: 8 s to detect it, plus a margin for a busy machine.
+const DETECTION_MAX: Duration = Duration::from_secs(14);
+/// Time limit for every other request.
+const RESPONSE_MAX: Duration = Duration::from_secs(4);
 
-/// Asks, and answers the refusal with how long it took.
+/// Sends a request that must fail with 503 or 504. Returns the error body and the elapsed time.
 #[track_caller]
-fn refused(server: &Server, path: &str) -> (Value, Duration) {
-    let begin = Instant::now();
-    let answer = server.api().get(path);
-    assert!([503, 504].contains(&answer.status), "{}", answer.text());
-    (answer.json(), begin.elapsed())
+fn get_unavailable(server: &Server, path: &str) -> (Value, Duration) {
+    let started = Instant::now();
+    let response = server.api().get(path);
+    assert!([503, 504].contains(&response.status), "{}", response.text());
+    (response.json(), started.elapsed())
 }
 
 #[test]
-fn who_has_fallen_silent_is_named_and_not_waited_for() {
+fn requests_to_an_unresponsive_node_fail_fast_and_name_it() {
     let server = Server::start_with(&[LOOPBACK]);
-    let own = server.api().get("/api/v1/nodes").expect(200).json();
-    let own = own["items"][0]["name"].as_str().expect("a name").to_owned();
+    let server_node = server.api().get("/api/v1/nodes").expect(200).json();
+    let server_node = server_node["items"][0]["name"]
+        .as_str()
+        .expect("a name")
+        .to_owned();
     let mut far = Worker::joined(&server, "far", &[]);
     let running = far.running();
-    server.ctl(&["node", "cordon", &own]).expect(0);
+    server.ctl(&["node", "cordon", &server_node]).expect(0);
     let small = json!({"cpu": "100m", "memory": "32Mi"});
     let body = json!({"name": "box", "resources": small});
     server.api().post("/api/v1/sandboxes", &body).expect(201);
@@ -51,63 +54,67 @@ fn who_has_fallen_silent_is_named_and_not_waited_for() {
         let mut all = std::fs::read_dir(tasks).ok()?.filter_map(Result::ok);
         all.all(|task| stopped(&task)).then_some(())
     });
-    let (said, took) = refused(&server, "/api/v1/sandboxes/box/files?path=/work&list=true");
-    let message = said["message"].as_str().expect("a text");
+    let (error, took) =
+        get_unavailable(&server, "/api/v1/sandboxes/box/files?path=/work&list=true");
+    let message = error["message"].as_str().expect("a text");
     assert!(
-        took < REFUSED && message.contains("node far has not responded for"),
-        "{took:?} {said}"
+        took < DETECTION_MAX && message.contains("node far has not responded for"),
+        "{took:?} {error}"
     );
-    // From then on nobody waits at all.
+    // Later requests fail immediately.
     for path in [
         "/api/v1/sandboxes/box/execs".to_owned(),
         "/api/v1/sandboxes/box/logs".to_owned(),
         format!("/api/v1/jobs/{job}/logs"),
     ] {
-        let (said, took) = refused(&server, &path);
+        let (error, took) = get_unavailable(&server, &path);
         assert!(
-            took < AT_ONCE && said["retryable"] == true,
-            "{path}: {took:?} {said}"
+            took < RESPONSE_MAX && error["retryable"] == true,
+            "{path}: {took:?} {error}"
         );
     }
-    let begin = Instant::now();
+    let started = Instant::now();
     let exec = json!({"argv": ["true"]});
     let refused = server.api().post("/api/v1/sandboxes/box/exec", &exec);
-    let said = refused.expect(503).json();
+    let error = refused.expect(503).json();
     assert!(
-        begin.elapsed() < AT_ONCE && said["outcome"] == "not_applied",
-        "{said}"
+        started.elapsed() < RESPONSE_MAX && error["outcome"] == "not_applied",
+        "{error}"
     );
-    named(&server, &missing);
+    assert_listed_missing(&server, &missing);
 
     running.signal(Signal::CONT);
-    healthy(&server, "far");
+    wait_healthy(&server, "far");
     assert_eq!(missing("/api/v1/cluster"), json!([]));
-    // It may have been heard of by the connection that it is about to replace.
-    let back = until("its output to be within reach", || {
-        let answer = server.api().get(&format!("/api/v1/jobs/{job}/logs"));
-        (answer.status != 503).then_some(answer)
+    // The heartbeat may have arrived on a connection that the worker is about to replace.
+    let logs = until("its output to be within reach", || {
+        let response = server.api().get(&format!("/api/v1/jobs/{job}/logs"));
+        (response.status != 503).then_some(response)
     });
-    assert_eq!(back.expect(200).text(), "this\n");
+    assert_eq!(logs.expect(200).text(), "this\n");
 }
 
-/// Both answers about all nodes name it at once, and `prismctl info` does.
-fn named(server: &Server, missing: &dyn Fn(&str) -> Value) {
+/// Checks that both cluster-wide endpoints and `prismctl info` promptly list the node as missing.
+fn assert_listed_missing(server: &Server, missing: &dyn Fn(&str) -> Value) {
     until("it to be missed", || {
-        let begin = Instant::now();
-        let said = missing("/api/v1/cluster/resources");
-        assert!(begin.elapsed() < AT_ONCE, "{:?}", begin.elapsed());
-        (said[0]["name"] == "far" && said[0]["state"] == "OFFLINE").then_some(())
+        let started = Instant::now();
+        let nodes = missing("/api/v1/cluster/resources");
+        assert!(started.elapsed() < RESPONSE_MAX, "{:?}", started.elapsed());
+        (nodes[0]["name"] == "far" && nodes[0]["state"] == "OFFLINE").then_some(())
     });
-    let said = missing("/api/v1/cluster");
-    assert_eq!(said.as_array().map(Vec::len), Some(1), "{said}");
-    let (since, heard) = (&said[0]["since"], &said[0]["last_heartbeat"]);
-    assert!(heard.as_u64() < since.as_u64() && heard.is_u64(), "{said}");
-    let shown = server.ctl(&["info"]).expect(0).stdout;
-    let line = shown.lines().find(|l| l.starts_with("missing "));
-    let line = line.unwrap_or_else(|| panic!("{shown}"));
+    let nodes = missing("/api/v1/cluster");
+    assert_eq!(nodes.as_array().map(Vec::len), Some(1), "{nodes}");
+    let (since, heartbeat) = (&nodes[0]["since"], &nodes[0]["last_heartbeat"]);
+    assert!(
+        heartbeat.as_u64() < since.as_u64() && heartbeat.is_u64(),
+        "{nodes}"
+    );
+    let info = server.ctl(&["info"]).expect(0).stdout;
+    let line = info.lines().find(|l| l.starts_with("missing "));
+    let line = line.unwrap_or_else(|| panic!("{info}"));
     assert!(
         line.contains("far is OFFLINE since 20") && line.ends_with(')'),
         "{line}"
     );
-    assert!(shown.contains("1 offline"), "{shown}");
+    assert!(info.contains("1 offline"), "{info}");
 }

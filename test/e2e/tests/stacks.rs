@@ -1,7 +1,7 @@
 //! Tests running Compose stacks on both engines. Needs root.
 
 use prism_driver_kit::docker::DockerEngine;
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 use crate::attachments::{AS_ACCOUNT, AS_ROOT};
 use crate::docker::{NO_DOCKER_LEFTOVERS, bash_beside, engine_with_registry};
@@ -14,7 +14,7 @@ const REMOVE: &str =
 pub(crate) fn run_with_docker(engine: &DockerEngine, lines: &str) {
     let start = "export PRISM_DOCKER_HOST=$DOCKER_HOST; start_server\n";
     let script = [HELPERS, start, lines, NO_DOCKER_LEFTOVERS, SHUTDOWN].concat();
-    bash_beside(engine, &Place::new(), &script);
+    bash_beside(engine, &TestEnv::new(), &script);
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! Tests help, health checks, metrics, resource readings, OpenAPI and `doctor`.
 
-use prism_e2e::{Place, Shared, until};
+use prism_e2e::{SharedServer, TestEnv, until};
 use serde_json::Value;
 
-static SERVER: Shared = Shared::new();
+static SERVER: SharedServer = SharedServer::new();
 
 #[test]
-fn every_verb_has_help_with_an_exit_code_of_0() {
-    let place = Place::new();
+fn every_subcommand_prints_help_and_exits_with_0() {
+    let place = TestEnv::new();
     for line in [
         "--help",
         "--version",
@@ -42,15 +42,15 @@ fn every_verb_has_help_with_an_exit_code_of_0() {
     }
     let out = place
         .start("prismd", &["--help"])
-        .wait(prism_e2e::LIMIT)
+        .wait(prism_e2e::TIMEOUT)
         .expect(0);
     assert!(out.stdout.contains("dev"), "{}", out.stdout);
 }
 
 #[test]
-fn a_wrong_command_line_is_told_the_nearest_right_one() {
-    let place = Place::new();
-    for (line, near) in [
+fn a_mistyped_argument_gets_a_suggestion() {
+    let place = TestEnv::new();
+    for (line, suggestion) in [
         ("jbo ls", "job"),
         ("job sumbit x", "submit"),
         ("job ls --outptu json", "--output"),
@@ -59,7 +59,7 @@ fn a_wrong_command_line_is_told_the_nearest_right_one() {
     ] {
         let args: Vec<&str> = line.split(' ').collect();
         let out = place.ctl(&args).expect(2);
-        assert!(out.stderr.contains(near), "{line}: {}", out.stderr);
+        assert!(out.stderr.contains(suggestion), "{line}: {}", out.stderr);
     }
     let out = place
         .ctl(&["job", "ls", "--api", "http://127.0.0.1:9"])
@@ -69,7 +69,7 @@ fn a_wrong_command_line_is_told_the_nearest_right_one() {
 
 #[test]
 fn a_local_run_refuses_work_that_needs_other_nodes() {
-    let place = Place::new();
+    let place = TestEnv::new();
     for flag in ["--cluster=site-b", "--verify=2"] {
         place.ctl(&["run", flag, "--", "true"]).expect(2);
     }
@@ -77,7 +77,7 @@ fn a_local_run_refuses_work_that_needs_other_nodes() {
 
 #[test]
 fn completion_scripts_are_printed_for_every_shell() {
-    let place = Place::new();
+    let place = TestEnv::new();
     for shell in ["bash", "zsh", "fish"] {
         let script = place.ctl(&["completion", shell]).expect(0).stdout;
         assert!(
@@ -88,8 +88,8 @@ fn completion_scripts_are_printed_for_every_shell() {
 }
 
 #[test]
-fn whoever_has_only_the_program_begins_with_an_example() {
-    let place = Place::new();
+fn built_in_examples_can_be_listed_written_and_run() {
+    let place = TestEnv::new();
     let list = place.ctl(&["example"]).expect(0).stdout;
     for name in ["digits", "hello-job", "map-job", "runners"] {
         assert!(list.contains(name), "{list}");
@@ -100,44 +100,44 @@ fn whoever_has_only_the_program_begins_with_an_example() {
         .find_map(|l| l.trim().strip_prefix("next: prismctl "));
     let next: Vec<&str> = next.expect("it says what to run").split(' ').collect();
     assert_eq!(next, ["run", "hello-job/job.yaml"]);
-    let ran = place.ctl(&next).expect(0).stdout;
-    assert!(ran.contains("hello from task 7 of 8"), "{ran}");
+    let stdout = place.ctl(&next).expect(0).stdout;
+    assert!(stdout.contains("hello from task 7 of 8"), "{stdout}");
     let again = place.ctl(&["example", "hello-job"]).expect(2).stderr;
     assert!(again.contains("already exists"), "{again}");
 }
 
 #[test]
-fn a_relative_directory_of_the_environment_is_no_directory() {
-    let place = Place::new();
+fn relative_xdg_directories_are_ignored() {
+    let place = TestEnv::new();
     let mut command = place.command("prismctl");
     let add = ["context", "add", "lab", "--api", "http://127.0.0.1:9"];
     command.args(add).env("XDG_CONFIG_HOME", "config");
-    place.launch(command).wait(prism_e2e::LIMIT).expect(0);
+    place.launch(command).wait(prism_e2e::TIMEOUT).expect(0);
     assert!(
         place
             .path()
             .join("home/.config/prism/contexts.toml")
             .exists()
     );
-    // Without --yes it only looks.
+    // Without --yes this is a dry run.
     let mut command = place.command("prismd");
     command
         .args(["server", "recover"])
         .env("XDG_STATE_HOME", "mine");
-    let out = place.launch(command).wait(prism_e2e::LIMIT);
-    let said = out.stdout + &out.stderr;
-    assert!(said.contains("/prism/server"), "{said}");
-    assert!(!said.contains("mine/prism"), "{said}");
+    let out = place.launch(command).wait(prism_e2e::TIMEOUT);
+    let text = out.stdout + &out.stderr;
+    assert!(text.contains("/prism/server"), "{text}");
+    assert!(!text.contains("mine/prism"), "{text}");
 }
 
 #[test]
 fn doctor_reports_missing_certificate_authorities() {
-    Place::new().bash("touch empty.pem; SSL_CERT_FILE=empty.pem prismctl doctor > report; grep '^ca-certificates  *degraded' report; grep ^tun-device report");
+    TestEnv::new().bash("touch empty.pem; SSL_CERT_FILE=empty.pem prismctl doctor > report; grep '^ca-certificates  *degraded' report; grep ^tun-device report");
 }
 
 #[test]
-fn doctor_says_what_this_machine_can_do() {
-    let place = Place::new();
+fn doctor_reports_host_capabilities() {
+    let place = TestEnv::new();
     let report = place.ctl(&["doctor", "-o", "json"]).expect(0).json();
     assert!(
         !report.as_object().is_none_or(serde_json::Map::is_empty) || report.is_array(),
@@ -150,7 +150,7 @@ fn doctor_says_what_this_machine_can_do() {
 }
 
 #[test]
-fn explain_knows_every_code_and_what_the_server_knows() {
+fn explain_covers_error_codes_and_jobs() {
     let server = SERVER.get();
     for subject in ["PRISM-T003", "PRISM-R001", "out_of_memory"] {
         let out = server.ctl(&["explain", subject]).expect(0);
@@ -161,16 +161,16 @@ fn explain_knows_every_code_and_what_the_server_knows() {
     let spec =
         serde_json::json!({"job": "explained", "command": ["true"], "resources": {"cpu": "4000"}});
     let id = server.submit(&spec);
-    let why = server.ctl(&["explain", &id]).expect(0).stdout;
+    let explanation = server.ctl(&["explain", &id]).expect(0).stdout;
     assert!(
-        why.contains("cpu"),
-        "it can never be placed, and the reason is cpu: {why}"
+        explanation.contains("cpu"),
+        "it can never be placed, and the reason is cpu: {explanation}"
     );
     server.ctl(&["job", "cancel", &id]).expect(0);
 }
 
 #[test]
-fn health_metrics_and_openapi_are_served_and_true() {
+fn health_metrics_and_openapi_are_served_and_valid() {
     let server = SERVER.get();
     let health = server.api().get("/health").expect(200).json();
     assert_eq!(
@@ -219,7 +219,7 @@ fn health_metrics_and_openapi_are_served_and_true() {
 }
 
 #[test]
-fn readings_are_of_this_machine() {
+fn node_readings_match_the_host() {
     let server = SERVER.get();
     let nodes = prism_e2e::until("the node's readings", || {
         let nodes = server.api().get("/api/v1/nodes").expect(200).json()["items"].clone();
@@ -251,7 +251,7 @@ fn readings_are_of_this_machine() {
 #[test]
 fn every_list_prints_as_table_json_and_yaml() {
     let server = SERVER.get();
-    for noun in [
+    for command in [
         "node ls",
         "node top",
         "job ls",
@@ -268,7 +268,7 @@ fn every_list_prints_as_table_json_and_yaml() {
         "events",
     ] {
         for format in ["table", "json", "yaml"] {
-            let args: Vec<&str> = noun.split(' ').chain(["-o", format]).collect();
+            let args: Vec<&str> = command.split(' ').chain(["-o", format]).collect();
             let out = server.ctl(&args).expect(0);
             if format == "json" {
                 out.json_or_lines();
@@ -282,7 +282,7 @@ fn every_list_prints_as_table_json_and_yaml() {
 }
 
 #[test]
-fn a_cordoned_node_takes_nothing_new_until_it_is_uncordoned() {
+fn a_cordoned_node_gets_no_work_until_uncordoned() {
     let server = prism_e2e::Server::start();
     let name = server.api().get("/api/v1/nodes").expect(200).json()["items"][0]["name"].clone();
     let name = name.as_str().expect("a name");
@@ -290,20 +290,20 @@ fn a_cordoned_node_takes_nothing_new_until_it_is_uncordoned() {
     let id = server.submit(
         &serde_json::json!({"job": "waits", "command": ["true"], "resources": {"cpu": "50m"}}),
     );
-    let why = server.ctl(&["explain", &id]).expect(0).stdout;
-    assert!(why.contains("cordon"), "{why}");
+    let explanation = server.ctl(&["explain", &id]).expect(0).stdout;
+    assert!(explanation.contains("cordon"), "{explanation}");
     server.ctl(&["node", "uncordon", name]).expect(0);
     assert_eq!(server.finished(&id)["status"], "COMPLETED");
 }
 
 #[test]
 fn a_data_directory_may_be_relative() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let mut command = place.command("prismd");
     command.args(["dev", "--api=127.0.0.1:0", "--data-dir=here"]);
     let mut server = place.launch(command);
     until("the server to answer", || {
-        assert!(!server.is_over(), "{}", server.stderr());
+        assert!(!server.has_exited(), "{}", server.stderr());
         (place.ctl(&["info"]).code == Some(0)).then_some(())
     });
     let submit = ["job", "submit", "--array=2", "--wait", "--", "true"];

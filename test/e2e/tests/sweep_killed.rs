@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use prism_e2e::{Place, Running, until};
+use prism_e2e::{Running, TestEnv, until};
 use serde_json::Value;
 
-const SWEEP: Duration = Duration::from_secs(400);
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(400);
 
-/// xorshift64: the same moments in every run of the test.
-fn moments(mut seed: u64) -> impl Iterator<Item = Duration> {
+/// Generates kill delays with xorshift64, so that they are the same in every run.
+fn kill_delays(mut seed: u64) -> impl Iterator<Item = Duration> {
     std::iter::repeat_with(move || {
         seed ^= seed << 13;
         seed ^= seed >> 7;
@@ -17,26 +17,26 @@ fn moments(mut seed: u64) -> impl Iterator<Item = Duration> {
     })
 }
 
-/// Starts the same sweep again and again, ends it by `kill` after a while, three times, and then lets it finish.
-fn killed_three_times(seed: u64, kill: impl Fn(&Place, &mut Running)) {
-    let place = Place::new();
-    let file = Place::repo("examples/digits/sweep.yaml");
+/// Starts the same sweep three times, calling `kill` after a delay each time, and then lets it finish.
+fn run_with_three_kills(seed: u64, kill: impl Fn(&TestEnv, &mut Running)) {
+    let place = TestEnv::new();
+    let file = TestEnv::repo("examples/digits/sweep.yaml");
     let start = || place.start("prismctl", &["run", &file, "-o", "json"]);
-    for moment in moments(seed).take(3) {
+    for delay in kill_delays(seed).take(3) {
         let mut running = start();
         until("the sweep to say that it runs", || {
-            (running.is_over() || !running.stderr().is_empty()).then_some(())
+            (running.has_exited() || !running.stderr().is_empty()).then_some(())
         });
         assert!(
-            !running.is_over(),
+            !running.has_exited(),
             "too quick to be killed:\n{}",
             running.stderr()
         );
-        // The moment is the test's input; what follows holds for every moment.
-        std::thread::sleep(moment);
+        // The delay is a test input. The checks must hold for any value.
+        std::thread::sleep(delay);
         kill(&place, &mut running);
     }
-    let sweep: Value = start().wait(SWEEP).expect(0).json();
+    let sweep: Value = start().wait(SWEEP_TIMEOUT).expect(0).json();
     let beams = sweep["completed"].as_array().expect("completed is a list");
     let indices: Vec<u64> = beams.iter().filter_map(|b| b["index"].as_u64()).collect();
     assert_eq!(indices, (0..24).collect::<Vec<_>>(), "every beam once");
@@ -54,12 +54,12 @@ fn killed_three_times(seed: u64, kill: impl Fn(&Place, &mut Running)) {
 
 #[test]
 fn a_sweep_whose_process_group_is_killed_three_times_records_every_beam_once() {
-    killed_three_times(0x5eed_0001, |_, running| running.kill_group());
+    run_with_three_kills(0x5eed_0001, |_, running| running.kill_group());
 }
 
 #[test]
 fn a_sweep_killed_three_times_with_its_supervisor_records_every_beam_once() {
-    killed_three_times(0x5eed_0002, |place, running| {
+    run_with_three_kills(0x5eed_0002, |place, running| {
         running.kill_group();
         place.kill_all();
     });

@@ -8,23 +8,24 @@ mod pipelines;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use prism_e2e::{Place, until};
+use prism_e2e::{TestEnv, until};
 use serde_json::Value;
 
-/// Longest time of a sweep here; the digits take about half a minute on two cores.
-const SWEEP: Duration = Duration::from_secs(400);
+/// Timeout for one sweep. The digits example takes about 30 seconds on two cores.
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(400);
 
-fn run(place: &Place, file: &str, code: i32) -> Value {
+fn run(place: &TestEnv, file: &str, code: i32) -> Value {
     let args = ["run", file, "-o", "json"];
     place
         .start("prismctl", &args)
-        .wait(SWEEP)
+        .wait(SWEEP_TIMEOUT)
         .expect(code)
         .json()
 }
 
-/// The file of the sweep `s`, whose beams run these lines of shell with their parameter in `$X`. `say NAME VALUE` prints a metric.
-fn written(place: &Place, script: &str, more: &str) -> String {
+/// Writes the spec of a sweep `s` and returns its path. Its beams run the shell `script` with their
+/// parameter in `$X`; `say NAME VALUE` prints a metric.
+fn write_sweep(place: &TestEnv, script: &str, extra: &str) -> String {
     place.write(
         "beam.sh",
         format!("X=$PRISM_PARAM_X\nsay() {{ echo \"{{\\\"$1\\\": $2}}\"; }}\n{script}\n"),
@@ -32,12 +33,12 @@ fn written(place: &Place, script: &str, more: &str) -> String {
     let small = "resources: {cpu: 100m, memory: 32Mi}";
     place.write(
         "s.yaml",
-        format!("sweep: s\nscript: beam.sh\nobjective: {{maximize: acc}}\n{small}\n{more}\n"),
+        format!("sweep: s\nscript: beam.sh\nobjective: {{maximize: acc}}\n{small}\n{extra}\n"),
     )
 }
 
-/// A field of each beam.
-fn each(sweep: &Value, pointer: &str) -> Value {
+/// Collects the value at a JSON pointer from each beam.
+fn beam_fields(sweep: &Value, pointer: &str) -> Value {
     beams(sweep)
         .iter()
         .map(|beam| beam.pointer(pointer).cloned())
@@ -50,8 +51,8 @@ fn beams(sweep: &Value) -> &Vec<Value> {
 
 #[test]
 fn the_digits_sweep_gives_its_aggregated_result_and_leaves_nothing_running() {
-    let place = Place::new();
-    let sweep = run(&place, &Place::repo("examples/digits/sweep.yaml"), 0);
+    let place = TestEnv::new();
+    let sweep = run(&place, &TestEnv::repo("examples/digits/sweep.yaml"), 0);
     assert!(sweep["id"].is_string(), "{sweep}");
     assert!(
         sweep["task"].as_str().is_some_and(|t| t.contains("digits")),
@@ -94,8 +95,8 @@ fn the_digits_sweep_gives_its_aggregated_result_and_leaves_nothing_running() {
 
 #[test]
 fn several_runners_work_on_one_task_and_the_aggregate_ranks_them() {
-    let place = Place::new();
-    let sweep = run(&place, &Place::repo("examples/runners/sweep.yaml"), 0);
+    let place = TestEnv::new();
+    let sweep = run(&place, &TestEnv::repo("examples/runners/sweep.yaml"), 0);
     let runners: BTreeSet<&str> = beams(&sweep)
         .iter()
         .filter_map(|b| b["runner"].as_str())
@@ -120,8 +121,8 @@ fn several_runners_work_on_one_task_and_the_aggregate_ranks_them() {
 }
 
 #[test]
-fn a_beam_that_fails_is_a_reason_in_the_result_and_not_the_end_of_the_sweep() {
-    let place = Place::new();
+fn a_failed_beam_is_reported_and_the_sweep_continues() {
+    let place = TestEnv::new();
     let file = place.write(
         "partial.yaml",
         "sweep: partial\n\
@@ -141,8 +142,8 @@ fn a_beam_that_fails_is_a_reason_in_the_result_and_not_the_end_of_the_sweep() {
 }
 
 #[test]
-fn a_sweep_of_which_nothing_succeeds_fails() {
-    let place = Place::new();
+fn a_sweep_fails_if_every_beam_fails() {
+    let place = TestEnv::new();
     let file = place.write(
         "bad.yaml",
         "sweep: bad\ncommand: [sh, -c, 'exit 9']\nspace:\n  x: {range: [1, 2]}\nsearch: grid\n\
@@ -155,7 +156,7 @@ fn a_sweep_of_which_nothing_succeeds_fails() {
 
 #[test]
 fn points_reach_the_script_as_variables_file_and_placeholders() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write(
         "show.sh",
         "printf '{\"variable\": \"%s\", \"placeholder\": \"%s\", \"file\": %s}\\n' \"$PRISM_PARAM_SIZE\" \"$1\" \"$(cat params.json)\"\n",
@@ -174,8 +175,8 @@ fn points_reach_the_script_as_variables_file_and_placeholders() {
 }
 
 #[test]
-fn values_and_metrics_are_those_that_were_written() {
-    let place = Place::new();
+fn parameter_values_and_metrics_are_preserved_verbatim() {
+    let place = TestEnv::new();
     let seed = "243799254704924441050048792905230269161";
     let script = format!(
         "echo '{{\"acc\": \"0.'$PRISM_TASK_INDEX'\", \"seed\": {seed}}}'\necho '{{\"saved\": \"model.pt\"}}'\n"
@@ -188,8 +189,11 @@ fn values_and_metrics_are_those_that_were_written() {
     let best = printed.split("\"best\"").nth(1).unwrap_or_default();
     assert!(best.contains("\"version\": 3.10"), "{printed}");
     assert_eq!(printed.matches("\"acc\": \"0.").count(), 5, "{printed}");
-    let shown = place.ctl(&["sweep", "get", "versions"]).expect(0).stdout;
-    assert!(shown.contains("best    acc=0.3 at version=3.10"), "{shown}");
+    let summary = place.ctl(&["sweep", "get", "versions"]).expect(0).stdout;
+    assert!(
+        summary.contains("best    acc=0.3 at version=3.10"),
+        "{summary}"
+    );
     let aggregate = "aggregate: {command: [grep, -c, SEED, results.json]}\n";
     let text = format!("{text}{}", aggregate.replace("SEED", "'version\":3.10'"));
     let file = place.write("again.yaml", text);
@@ -197,8 +201,8 @@ fn values_and_metrics_are_those_that_were_written() {
 }
 
 #[test]
-fn all_of_a_large_result_arrives_and_its_aggregate_has_memory_of_its_own() {
-    let place = Place::new();
+fn large_results_are_complete_and_the_aggregate_has_its_own_memory_limit() {
+    let place = TestEnv::new();
     let curve = "awk 'BEGIN { printf \"{\\\"loss\\\": 1, \\\"curve\\\": [1\"; for (i = 0; i < 4000; i++) printf \",%d\", i; print \"]}\" }'\n";
     place.write("curve.sh", curve);
     let sum = "import json\nroom = bytearray(b'x') * (100 << 20)\nprint(json.dumps({'beams': len(json.load(open('results.json')))}))\n";

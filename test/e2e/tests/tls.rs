@@ -15,20 +15,20 @@ use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use prism_e2e::{Output, Place, Running, until};
+use prism_e2e::{Output, Running, TestEnv, until};
 use serde_json::Value;
 
 const V4: &str = "10.77.0.1";
 const V6: &str = "fd77::1";
 
-/// A network of one machine.
-struct Net {
+/// A network namespace with non-loopback IPv4 and IPv6 addresses.
+struct Namespace {
     holder: Running,
     root: bool,
 }
 
-impl Net {
-    fn new(place: &Place) -> Self {
+impl Namespace {
+    fn new(place: &TestEnv) -> Self {
         let root = rustix::process::geteuid().is_root();
         let mut command = Command::new("unshare");
         if !root {
@@ -47,8 +47,8 @@ impl Net {
         net
     }
 
-    /// A command that runs in it.
-    fn command(&self, place: &Place, program: &str, args: &[&str]) -> Command {
+    /// Builds a command that runs a Prism binary in the namespace.
+    fn command(&self, place: &TestEnv, program: &str, args: &[&str]) -> Command {
         let inner = place.command(program);
         let mut command = Command::new("nsenter");
         command.arg(format!("--target={}", self.holder.pid()));
@@ -74,25 +74,25 @@ impl Net {
     }
 }
 
-/// A server in a network, and whoever uses it from there.
-struct Site {
-    // Ended in this order.
+/// A server in a network namespace, with helpers that run clients there.
+struct TlsServer {
+    // Fields are dropped in this order.
     running: Option<Running>,
-    net: Net,
-    place: Place,
+    net: Namespace,
+    place: TestEnv,
 }
 
-impl Site {
+impl TlsServer {
     fn start(args: &[&str]) -> Self {
-        let place = Place::new();
-        let net = Net::new(&place);
-        let mut site = Self {
+        let place = TestEnv::new();
+        let net = Namespace::new(&place);
+        let mut server = Self {
             running: None,
             net,
             place,
         };
-        site.launch(args);
-        site
+        server.launch(args);
+        server
     }
 
     fn launch(&mut self, args: &[&str]) {
@@ -103,22 +103,22 @@ impl Site {
         let running = self.place.launch(command);
         self.running = Some(running);
         until("the server to answer", || {
-            let done = self.ctl(&["info"]);
-            (done.code == Some(0)).then_some(())
+            let output = self.ctl(&["info"]);
+            (output.code == Some(0)).then_some(())
         });
     }
 
     fn ctl(&self, args: &[&str]) -> Output {
-        self.with(&[], args)
+        self.ctl_with_env(&[], args)
     }
 
-    fn with(&self, env: &[(&str, &str)], args: &[&str]) -> Output {
+    fn ctl_with_env(&self, env: &[(&str, &str)], args: &[&str]) -> Output {
         let mut command = self.net.command(&self.place, "prismctl", args);
         command.envs(env.iter().copied());
         self.place.launch(command).wait(Duration::from_secs(60))
     }
 
-    fn begin(&self, args: &[&str]) -> Running {
+    fn spawn_ctl(&self, args: &[&str]) -> Running {
         self.place
             .launch(self.net.command(&self.place, "prismctl", args))
     }
@@ -127,12 +127,12 @@ impl Site {
         self.running.as_ref().expect("it runs").pid()
     }
 
-    /// Its log.
+    /// The server's stderr so far.
     fn log(&self) -> String {
         self.running.as_ref().expect("it runs").stderr()
     }
 
-    /// Of the context that it wrote.
+    /// Reads a value from the context file that the server wrote.
     fn context(&self, key: &str) -> String {
         let path = self.place.path().join("config/prism/contexts.toml");
         let text = fs::read_to_string(path).expect("it wrote one");
@@ -148,8 +148,8 @@ impl Site {
         port.parse().expect("a number")
     }
 
-    /// What a program in the network sends to an address as it is, and gets back.
-    fn plain(&self, to: SocketAddr, bytes: &[u8]) -> Vec<u8> {
+    /// Sends raw bytes over TCP from inside the namespace and returns the response.
+    fn send_plaintext(&self, to: SocketAddr, bytes: &[u8]) -> Vec<u8> {
         let sent = self.place.write("sent", bytes);
         let script = format!(
             "exec 3<>/dev/tcp/{}/{}; cat {sent} >&3; timeout 5 cat <&3 | head -c 4096",
@@ -157,7 +157,7 @@ impl Site {
             to.port()
         );
         let mut command = self.net.command(&self.place, "prismctl", &[]);
-        // Only its place is taken over.
+        // Reuse only the `nsenter` arguments of that command.
         let mut bash = Command::new("nsenter");
         bash.args(command.get_args().take_while(|a| *a != "--"));
         bash.args(["--", "bash", "-c", &script]);
@@ -170,8 +170,8 @@ impl Site {
     }
 }
 
-/// Every address on which a process listens (TCP), read from the kernel.
-fn listens(pid: u32) -> BTreeSet<SocketAddr> {
+/// Reads the listening TCP addresses of a process from `/proc`.
+fn listening_addresses(pid: u32) -> BTreeSet<SocketAddr> {
     let mut inodes = BTreeSet::new();
     for entry in fs::read_dir(format!("/proc/{pid}/fd"))
         .expect("it runs")
@@ -190,17 +190,17 @@ fn listens(pid: u32) -> BTreeSet<SocketAddr> {
         let text = fs::read_to_string(format!("/proc/{pid}/net/{table}")).expect("it runs");
         for line in text.lines().skip(1) {
             let fields: Vec<&str> = line.split_whitespace().collect();
-            // 0A: it listens.
+            // State 0A is TCP_LISTEN.
             if fields[3] == "0A" && inodes.contains(fields[9]) {
-                all.insert(address(fields[1]));
+                all.insert(parse_proc_address(fields[1]));
             }
         }
     }
     all
 }
 
-/// An address as the kernel writes it: words of four bytes in the machine's order.
-fn address(text: &str) -> SocketAddr {
+/// Parses an address from `/proc/net/tcp`: hexadecimal 32-bit words in native byte order.
+fn parse_proc_address(text: &str) -> SocketAddr {
     let (ip, port) = text.split_once(':').expect("a port");
     let bytes: Vec<u8> = ip
         .as_bytes()
@@ -219,16 +219,16 @@ fn address(text: &str) -> SocketAddr {
     SocketAddr::new(ip, u16::from_str_radix(port, 16).expect("hex"))
 }
 
-/// No listener of a process off loopback answers plain text with anything but the hint, and there is at least one.
-fn assert_no_plain_text(site: &Site) {
-    let all = listens(site.pid());
-    let open: Vec<_> = all.iter().filter(|a| !a.ip().is_loopback()).collect();
-    assert!(!open.is_empty(), "{all:?}");
-    for listener in open {
+/// Asserts that a non-loopback listener exists, and that each answers plaintext only with the TLS hint or an alert.
+fn assert_no_plain_text(server: &TlsServer) {
+    let all = listening_addresses(server.pid());
+    let external: Vec<_> = all.iter().filter(|a| !a.ip().is_loopback()).collect();
+    assert!(!external.is_empty(), "{all:?}");
+    for listener in external {
         let ip: IpAddr = if listener.is_ipv6() { V6 } else { V4 }
             .parse()
             .expect("an address");
-        let at = SocketAddr::new(ip, listener.port());
+        let target = SocketAddr::new(ip, listener.port());
         for request in [
             "GET /health HTTP/1.1\r\nhost: x\r\n\r\n",
             "GET /metrics HTTP/1.0\r\n\r\n",
@@ -236,29 +236,29 @@ fn assert_no_plain_text(site: &Site) {
             "PRSM\u{1}\0\u{1}\0",
             "hello\n",
         ] {
-            let answer = site.plain(at, request.as_bytes());
-            let text = String::from_utf8_lossy(&answer);
+            let response = server.send_plaintext(target, request.as_bytes());
+            let text = String::from_utf8_lossy(&response);
             let hint = text.starts_with("HTTP/1.1 400 ") && text.contains("TLS only");
-            // An alert of TLS is a few bytes.
+            // A TLS alert is at most 7 bytes.
             assert!(
-                hint || answer.len() <= 7,
-                "{at}: {request:?} is answered {text:?}"
+                hint || response.len() <= 7,
+                "{target}: {request:?} is answered {text:?}"
             );
             assert!(
                 !text.contains(" 200 ") && !text.contains("prism_"),
-                "{at}: {text:?}"
+                "{target}: {text:?}"
             );
         }
     }
 }
 
 #[test]
-fn off_loopback_the_api_speaks_tls_only_and_all_of_prismctl_works_over_it() {
-    let site = Site::start(&["--api=0.0.0.0:0"]);
-    let (pin, token) = (site.context("pin"), site.context("token"));
-    let api = format!("https://{V4}:{}", site.port());
-    let token_file = site.place.write("token", &token);
-    // As somebody who has been told address, pin and token.
+fn a_non_loopback_api_requires_tls_and_prismctl_works_over_it() {
+    let server = TlsServer::start(&["--api=0.0.0.0:0"]);
+    let (pin, token) = (server.context("pin"), server.context("token"));
+    let api = format!("https://{V4}:{}", server.port());
+    let token_file = server.place.write("token", &token);
+    // Connect as a remote user who has the address, pin and token.
     let add = [
         "context",
         "add",
@@ -270,8 +270,8 @@ fn off_loopback_the_api_speaks_tls_only_and_all_of_prismctl_works_over_it() {
         "--token-file",
         &token_file,
     ];
-    site.ctl(&add).expect(0);
-    site.ctl(&["info"]).expect(0);
+    server.ctl(&add).expect(0);
+    server.ctl(&["info"]).expect(0);
     let small = ["--cpu", "100m", "--memory", "32Mi"];
     let job = [
         &["job", "submit", "--name", "many", "--array", "50", "--wait"],
@@ -279,23 +279,27 @@ fn off_loopback_the_api_speaks_tls_only_and_all_of_prismctl_works_over_it() {
         &["--", "echo", "done"],
     ]
     .concat();
-    site.ctl(&job).expect(0);
-    let results = site
+    server.ctl(&job).expect(0);
+    let results = server
         .ctl(&["job", "results", "many", "-o", "ndjson"])
         .expect(0);
     assert_eq!(results.stdout.lines().count(), 50);
-    // A stream that goes on, and one upward.
-    let mut events = site.begin(&["events", "--follow", "-o", "ndjson"]);
-    site.ctl(&["sandbox", "create", "--name", "box"]).expect(0);
+    // Exercise a streaming response and an upload.
+    let mut events = server.spawn_ctl(&["events", "--follow", "-o", "ndjson"]);
+    server
+        .ctl(&["sandbox", "create", "--name", "box"])
+        .expect(0);
     let big: Vec<u8> = (0..3_000_000_u32).map(|n| (n % 251) as u8).collect();
-    let big = site.place.write("big", &big);
-    site.ctl(&["sandbox", "cp", &big, "box:/work/big"])
+    let big = server.place.write("big", &big);
+    server
+        .ctl(&["sandbox", "cp", &big, "box:/work/big"])
         .expect(0);
-    site.ctl(&["sandbox", "cp", "box:/work/big", "back"])
+    server
+        .ctl(&["sandbox", "cp", "box:/work/big", "back"])
         .expect(0);
-    let back = fs::read(site.place.work().join("back")).expect("it came back");
-    assert!(back == fs::read(&big).expect("ours"));
-    let said = site
+    let downloaded = fs::read(server.place.work().join("back")).expect("it came back");
+    assert!(downloaded == fs::read(&big).expect("ours"));
+    let output = server
         .ctl(&[
             "sandbox",
             "exec",
@@ -306,29 +310,29 @@ fn off_loopback_the_api_speaks_tls_only_and_all_of_prismctl_works_over_it() {
             "echo far; exit 3",
         ])
         .expect(3);
-    assert_eq!(said.stdout, "far\n");
+    assert_eq!(output.stdout, "far\n");
     until("the event of the sandbox", || {
         events.stdout().contains("sandbox").then_some(())
     });
-    assert!(!events.is_over());
-    assert_no_plain_text(&site);
-    assert!(!site.log().contains(&token), "a token is in the log");
+    assert!(!events.has_exited());
+    assert_no_plain_text(&server);
+    assert!(!server.log().contains(&token), "a token is in the log");
 }
 
 #[test]
-fn on_ipv6_too_and_a_server_that_is_not_meant_gets_nothing() {
-    let site = Site::start(&["--api=[::]:0", "--serf=[::]:0"]);
-    let (pin, token) = (site.context("pin"), site.context("token"));
-    let port = site.port();
-    let file = site.place.write("token", &token);
-    let named = |host: &str| format!("https://{host}:{port}");
+fn tls_works_on_ipv6_and_a_pin_mismatch_sends_no_token() {
+    let server = TlsServer::start(&["--api=[::]:0", "--serf=[::]:0"]);
+    let (pin, token) = (server.context("pin"), server.context("token"));
+    let port = server.port();
+    let file = server.place.write("token", &token);
+    let url_for = |host: &str| format!("https://{host}:{port}");
     for host in [
         format!("[{V6}]"),
         V4.to_owned(),
         "localhost".to_owned(),
         "[::1]".to_owned(),
     ] {
-        let api = named(&host);
+        let api = url_for(&host);
         let add = [
             "context",
             "add",
@@ -340,11 +344,11 @@ fn on_ipv6_too_and_a_server_that_is_not_meant_gets_nothing() {
             "--token-file",
             &file,
         ];
-        site.ctl(&add).expect(0);
-        site.ctl(&["info"]).expect(0);
+        server.ctl(&add).expect(0);
+        server.ctl(&["info"]).expect(0);
     }
-    let api = named(V4);
-    // Another key than that which is pinned.
+    let api = url_for(V4);
+    // A pin that does not match the server's key.
     let wrong = "00".repeat(32);
     let env = [("PRISM_TOKEN", token.as_str())];
     let lab = [
@@ -357,8 +361,8 @@ fn on_ipv6_too_and_a_server_that_is_not_meant_gets_nothing() {
         "--pin",
         &wrong,
     ];
-    site.with(&env, &lab).expect(0);
-    let refused = site.ctl(&["--context", "lab", "info"]).expect(4);
+    server.ctl_with_env(&env, &lab).expect(0);
+    let refused = server.ctl(&["--context", "lab", "info"]).expect(4);
     for part in [
         "cannot verify the server at",
         ": its key does not match the pin (got ",
@@ -369,25 +373,25 @@ fn on_ipv6_too_and_a_server_that_is_not_meant_gets_nothing() {
         assert!(refused.stderr.contains(part), "{part}: {}", refused.stderr);
     }
     assert!(!refused.stderr.contains(&token[..20]), "{}", refused.stderr);
-    // Without anything to know it by, nothing is tried at all.
-    let add = site
-        .with(&env, &["context", "add", "x", "--api", &api])
+    // A context with no way to verify the server is rejected up front.
+    let add = server
+        .ctl_with_env(&env, &["context", "add", "x", "--api", &api])
         .expect(2);
     assert!(add.stderr.contains("--pin"), "{}", add.stderr);
     for bad in ["", "00", "zz", &wrong[1..], &format!("{wrong}00")] {
         let args = ["context", "add", "x", "--api", &api, "--pin", bad];
-        site.with(&env, &args).expect(2);
+        server.ctl_with_env(&env, &args).expect(2);
     }
-    // Plain text to the port of TLS.
+    // Plain HTTP to the TLS port.
     let plain = format!("http://{V4}:{port}");
-    let said = site.with(&env, &["--api", &plain, "info"]);
-    assert_ne!(said.code, Some(0), "{}", said.stdout);
-    assert_no_plain_text(&site);
+    let output = server.ctl_with_env(&env, &["--api", &plain, "info"]);
+    assert_ne!(output.code, Some(0), "{}", output.stdout);
+    assert_no_plain_text(&server);
 }
 
 #[test]
-fn a_certificate_stands_for_a_token_and_ends_with_it() {
-    let site = Site::start(&["--api=0.0.0.0:0"]);
+fn a_client_certificate_acts_as_a_token_until_revoked() {
+    let server = TlsServer::start(&["--api=0.0.0.0:0"]);
     let issue = [
         "ca",
         "issue",
@@ -399,16 +403,16 @@ fn a_certificate_stands_for_a_token_and_ends_with_it() {
         "-o",
         "json",
     ];
-    let made: Value = serde_json::from_str(&site.ctl(&issue).expect(0).stdout).expect("JSON");
-    let id = made["id"].as_str().expect("an id");
-    // Again it is not written over.
-    site.ctl(&issue).expect(2);
-    let key = site.place.work().join("ada.key");
+    let issued: Value = serde_json::from_str(&server.ctl(&issue).expect(0).stdout).expect("JSON");
+    let id = issued["id"].as_str().expect("an id");
+    // Issuing again does not overwrite the files.
+    server.ctl(&issue).expect(2);
+    let key = server.place.work().join("ada.key");
     let mode = std::os::unix::fs::PermissionsExt::mode(
         &fs::metadata(&key).expect("it is there").permissions(),
     );
     assert_eq!(mode & 0o777, 0o600);
-    let api = format!("https://{V4}:{}", site.port());
+    let api = format!("https://{V4}:{}", server.port());
     let args = [
         "context",
         "add",
@@ -423,25 +427,26 @@ fn a_certificate_stands_for_a_token_and_ends_with_it() {
         "--key",
         "ada.key",
     ];
-    site.ctl(&args).expect(0);
-    let ada = |args: &[&str]| site.ctl(&[&["--context", "ada"], args].concat());
+    server.ctl(&args).expect(0);
+    let ada = |args: &[&str]| server.ctl(&[&["--context", "ada"], args].concat());
     ada(&["info"]).expect(0);
     ada(&["node", "ls"]).expect(0);
     let refused = ada(&["node", "cordon", "s1"]).expect(1);
     assert!(refused.stderr.contains("viewer"), "{}", refused.stderr);
-    let tokens = site.ctl(&["token", "ls", "-o", "json"]).expect(0).stdout;
+    let tokens = server.ctl(&["token", "ls", "-o", "json"]).expect(0).stdout;
     assert!(tokens.contains(id), "{tokens}");
-    // A certificate of an administrator changes things, and is told by its name.
-    site.ctl(&[
-        "ca",
-        "issue",
-        "root",
-        "--role",
-        "admin",
-        "--expires-in",
-        "1h",
-    ])
-    .expect(0);
+    // An admin certificate can make changes, which are audited under its name.
+    server
+        .ctl(&[
+            "ca",
+            "issue",
+            "root",
+            "--role",
+            "admin",
+            "--expires-in",
+            "1h",
+        ])
+        .expect(0);
     let args = [
         "context",
         "add",
@@ -456,29 +461,30 @@ fn a_certificate_stands_for_a_token_and_ends_with_it() {
         "--key",
         "root.key",
     ];
-    site.ctl(&args).expect(0);
-    site.ctl(&["--context", "root", "namespace", "create", "lab"])
+    server.ctl(&args).expect(0);
+    server
+        .ctl(&["--context", "root", "namespace", "create", "lab"])
         .expect(0);
-    let audit = site
+    let audit = server
         .ctl(&["events", "--kind", "audit.namespace_put", "-o", "ndjson"])
         .expect(0);
     assert!(audit.stdout.contains("\"root\""), "{}", audit.stdout);
-    // Its end ends the streams that it has open.
-    let mut stream = site.begin(&["--context", "ada", "events", "--follow"]);
+    // Revoking the certificate closes its open streams.
+    let mut stream = server.spawn_ctl(&["--context", "ada", "events", "--follow"]);
     until("the stream", || {
         stream.stdout().contains("node").then_some(())
     });
-    let began = Instant::now();
-    site.ctl(&["token", "revoke", id]).expect(0);
-    until("its end", || stream.is_over().then_some(()));
-    assert!(began.elapsed() < Duration::from_secs(20));
-    let gone = ada(&["info"]).expect(1);
+    let started = Instant::now();
+    server.ctl(&["token", "revoke", id]).expect(0);
+    until("its end", || stream.has_exited().then_some(()));
+    assert!(started.elapsed() < Duration::from_secs(20));
+    let revoked = ada(&["info"]).expect(1);
     assert!(
-        gone.stderr.contains("matches no known token"),
+        revoked.stderr.contains("matches no known token"),
         "{}",
-        gone.stderr
+        revoked.stderr
     );
-    // A key that does not go with the certificate.
+    // A key that does not match the certificate.
     let args = [
         "context",
         "add",
@@ -493,40 +499,41 @@ fn a_certificate_stands_for_a_token_and_ends_with_it() {
         "--key",
         "root.key",
     ];
-    site.ctl(&args).expect(2);
-    // It is kept across a restart, with the authority that nobody comes to.
-    let mut site = site;
-    let running = site.running.take().expect("it runs");
+    server.ctl(&args).expect(2);
+    // The CA and its certificates survive a restart, even with no other cluster members.
+    let mut server = server;
+    let running = server.running.take().expect("it runs");
     running.signal(rustix::process::Signal::TERM);
     running.wait(Duration::from_secs(60));
     let listen = format!("--api=0.0.0.0:{}", api.rsplit_once(':').expect("a port").1);
-    site.launch(&[&listen]);
-    site.ctl(&["--context", "root", "namespace", "create", "lab2"])
+    server.launch(&[&listen]);
+    server
+        .ctl(&["--context", "root", "namespace", "create", "lab2"])
         .expect(0);
 }
 
 #[test]
-fn on_loopback_nothing_changes_unless_it_is_told_so() {
-    let place = Place::new();
+fn tls_flags_are_validated_and_tls_can_be_enabled_on_loopback() {
+    let place = TestEnv::new();
     let data = format!("--data-dir={}", place.data().display());
-    for (api, says) in [
+    for (api, expected) in [
         ("http://0.0.0.0:0", "the API requires TLS"),
         ("ftp://127.0.0.1:0", "is not an address"),
         ("0.0.0.0", "is not an address"),
         ("https://", "is not an address"),
     ] {
-        let ended = place.start("prismd", &["--bootstrap", "--api", api, &data]);
-        let ended = ended.wait(Duration::from_secs(30)).expect(2);
-        assert!(ended.stderr.contains(says), "{api}: {}", ended.stderr);
+        let result = place.start("prismd", &["--bootstrap", "--api", api, &data]);
+        let result = result.wait(Duration::from_secs(30)).expect(2);
+        assert!(result.stderr.contains(expected), "{api}: {}", result.stderr);
     }
-    let half = place.start("prismd", &["--bootstrap", "--tls-cert", "x", &data]);
-    let half = half.wait(Duration::from_secs(30)).expect(2);
+    let cert_only = place.start("prismd", &["--bootstrap", "--tls-cert", "x", &data]);
+    let cert_only = cert_only.wait(Duration::from_secs(30)).expect(2);
     assert!(
-        half.stderr.contains("must be set together"),
+        cert_only.stderr.contains("must be set together"),
         "{}",
-        half.stderr
+        cert_only.stderr
     );
-    let gone = place.start(
+    let missing_files = place.start(
         "prismd",
         &[
             "--bootstrap",
@@ -538,11 +545,13 @@ fn on_loopback_nothing_changes_unless_it_is_told_so() {
             &data,
         ],
     );
-    let gone = gone.wait(Duration::from_secs(30)).expect(1);
+    let missing_files = missing_files.wait(Duration::from_secs(30)).expect(1);
     assert!(
-        gone.stderr.contains("cannot use the API certificate"),
+        missing_files
+            .stderr
+            .contains("cannot use the API certificate"),
         "{}",
-        gone.stderr
+        missing_files.stderr
     );
     let mut running = place.start(
         "prismd",
@@ -554,32 +563,32 @@ fn on_loopback_nothing_changes_unless_it_is_told_so() {
         ],
     );
     until("the server to answer", || {
-        assert!(!running.is_over(), "{}", running.stderr());
+        assert!(!running.has_exited(), "{}", running.stderr());
         (place.ctl(&["info"]).code == Some(0)).then_some(())
     });
-    let all = listens(running.pid());
+    let all = listening_addresses(running.pid());
     assert!(all.iter().all(|a| a.ip().is_loopback()), "{all:?}");
-    // On loopback plain text is told what to do as well.
+    // Plaintext requests get the TLS hint on loopback too.
     let port = all.iter().next().expect("one").port();
     let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).expect("it listens");
     stream
         .write_all(b"GET /health HTTP/1.1\r\n\r\n")
         .expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("an answer");
     assert!(
-        answer.starts_with("HTTP/1.1 400") && answer.contains("https://"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 400") && response.contains("https://"),
+        "{response}"
     );
 }
 
-/// An authority of somebody else, and a certificate of it for this machine, as PEM: the authority, the certificate, its key.
-struct Foreign {
+/// An external certificate authority that issues server certificates. `pem` is its root certificate.
+struct ExternalCa {
     issuer: rcgen::Issuer<'static, rcgen::KeyPair>,
     pem: String,
 }
 
-impl Foreign {
+impl ExternalCa {
     fn new() -> Self {
         let mut params = rcgen::CertificateParams::default();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -595,23 +604,23 @@ impl Foreign {
         let names: Vec<String> = names.iter().map(|n| (*n).to_owned()).collect();
         let params = rcgen::CertificateParams::new(names).expect("names");
         let key = rcgen::KeyPair::generate().expect("a key");
-        let made = params.signed_by(&key, &self.issuer).expect("a certificate");
-        (made.pem(), key.serialize_pem())
+        let issued = params.signed_by(&key, &self.issuer).expect("a certificate");
+        (issued.pem(), key.serialize_pem())
     }
 }
 
 #[test]
-fn files_of_somebody_else_are_shown_and_read_again_when_they_change() {
-    let place = Place::new();
-    let authority = Foreign::new();
-    let put = |(certificate, key): (String, String)| {
-        // As those do who renew them: each file is replaced whole.
+fn external_certificates_are_served_and_reloaded_on_change() {
+    let place = TestEnv::new();
+    let authority = ExternalCa::new();
+    let install = |(certificate, key): (String, String)| {
+        // Replace each file atomically, as renewal tools do.
         for (name, text) in [("api.key", key), ("api.pem", certificate)] {
             let new = place.write("new", text);
             fs::rename(new, place.work().join(name)).expect("our own directory");
         }
     };
-    put(authority.leaf(&["127.0.0.1"]));
+    install(authority.leaf(&["127.0.0.1"]));
     let ca = place.write("ca.pem", &authority.pem);
     let data = format!("--data-dir={}", place.data().display());
     let args = [
@@ -654,15 +663,15 @@ fn files_of_somebody_else_are_shown_and_read_again_when_they_change() {
     };
     add("far", &api, &ca);
     place.ctl(&["--context", "far", "info"]).expect(0);
-    // The name counts, for this authority signs for others too.
+    // The host name is verified, because an external CA also signs for other hosts.
     add("named", &api.replace("127.0.0.1", "localhost"), &ca);
     let wrong = place.ctl(&["--context", "named", "info"]).expect(4);
     assert!(wrong.stderr.contains("PRISM-C009"), "{}", wrong.stderr);
-    let stranger = place.write("stranger.pem", Foreign::new().pem);
-    add("stranger", &api, &stranger);
+    let other_ca = place.write("stranger.pem", ExternalCa::new().pem);
+    add("stranger", &api, &other_ca);
     place.ctl(&["--context", "stranger", "info"]).expect(4);
-    // A new one, for another name too; the context that the server wrote gets its pin.
-    put(authority.leaf(&["127.0.0.1", "localhost"]));
+    // Renew the certificate with an additional name. The server updates the pin in its own context.
+    install(authority.leaf(&["127.0.0.1", "localhost"]));
     until("the new one to be shown", || {
         (place.ctl(&["--context", "named", "info"]).code == Some(0)).then_some(())
     });
@@ -670,7 +679,7 @@ fn files_of_somebody_else_are_shown_and_read_again_when_they_change() {
     until("its own context to follow", || {
         (place.ctl(&["--context", "s1", "info"]).code == Some(0)).then_some(())
     });
-    // What is not good changes nothing: half of a pair, noise, nothing.
+    // A mismatched, malformed or empty certificate is ignored.
     for bad in [
         authority.leaf(&["localhost"]).0,
         "noise".to_owned(),

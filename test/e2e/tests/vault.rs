@@ -10,40 +10,40 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use prism_e2e::cluster::{
-    LOOPBACK, ROOM, Worker, by_vault, leader, start_all, state, token, voters,
+    IGNORE_PRESSURE, LOOPBACK, Worker, leader, start_all, state, token, vault_args, voters,
 };
-use prism_e2e::{Place, Server, until, until_within};
+use prism_e2e::{Server, TestEnv, until, until_within};
 use prism_store_kit::etcd::{Etcd, free_ports, has_etcd};
-use prism_vault_kit::{SigningMode, StandIn};
+use prism_vault_kit::{FakeVault, SigningMode};
 use serde_json::{Value, json};
 
 const TOKEN: &str = "hvs.the-token-for-vault-of-this-test";
-/// How long a certificate lives here, in seconds.
-const LIFE: i64 = 40;
+/// Certificate lifetime in these tests, in seconds.
+const CERT_LIFETIME_SECS: i64 = 40;
 
-/// What a server is told of the Vault.
-fn told(place: &Place, vault: &StandIn, token: &str) -> Vec<String> {
-    by_vault(place, &vault.url(), vault.web(), token)
+/// Server arguments for using the fake Vault.
+fn issuer_args(place: &TestEnv, vault: &FakeVault, token: &str) -> Vec<String> {
+    vault_args(place, &vault.url(), vault.tls_ca_pem(), token)
 }
 
-fn start(server: &mut Server, more: &[String]) -> Result<(), prism_e2e::Output> {
-    let more: Vec<&str> = more.iter().map(String::as_str).collect();
-    server.try_start(&more, &[])
+fn start(server: &mut Server, args: &[String]) -> Result<(), prism_e2e::Output> {
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    server.try_start(&args, &[])
 }
 
 fn status(server: &Server) -> Value {
-    let answer = server.api().try_send("GET", "/api/v1/ca", &[], b"");
-    let answer = answer.ok().filter(|a| a.status == 200);
-    answer.map_or(Value::Null, |a| {
+    let response = server.api().try_send("GET", "/api/v1/ca", &[], b"");
+    let response = response.ok().filter(|a| a.status == 200);
+    response.map_or(Value::Null, |a| {
         serde_json::from_slice(&a.body).expect("JSON")
     })
 }
 
-fn healthy(server: &Server, name: &str) -> bool {
+fn is_healthy(server: &Server, name: &str) -> bool {
     state(server, name).as_deref() == Some("HEALTHY")
 }
 
-fn works(server: &Server) {
+fn assert_job_runs(server: &Server) {
     let spec = json!({
         "job": "j", "array": 3, "retries": 5, "command": ["true"],
         "resources": {"cpu": "50m", "memory": "16Mi"},
@@ -52,29 +52,29 @@ fn works(server: &Server) {
     assert_eq!(server.finished(&job)["status"], "COMPLETED");
 }
 
-/// How often each member was given a certificate.
-fn counts(vault: &StandIn) -> BTreeMap<String, usize> {
+/// Number of certificates issued to each member.
+fn issued_counts(vault: &FakeVault) -> BTreeMap<String, usize> {
     let mut all = BTreeMap::new();
-    for noted in vault.signed() {
-        *all.entry(noted.uri).or_default() += 1;
+    for request in vault.signed() {
+        *all.entry(request.uri).or_default() += 1;
     }
     all
 }
 
 #[test]
-fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
-    let mut vault = StandIn::start(TOKEN);
-    vault.lives(LIFE, 5);
-    let mut first = Server::started_as(&["--bootstrap", "--name=s1", ROOM]);
-    let mut flags = told(&first.place, &vault, TOKEN);
+fn a_cluster_survives_vault_outages_and_root_rotation() {
+    let mut vault = FakeVault::start(TOKEN);
+    vault.set_lifetimes(CERT_LIFETIME_SECS, 5);
+    let mut first = Server::with_args(&["--bootstrap", "--name=s1", IGNORE_PRESSURE]);
+    let mut flags = issuer_args(&first.place, &vault, TOKEN);
     flags.push(LOOPBACK.to_owned());
-    // Away at the very begin: nothing is founded, and the next start begins anew.
-    vault.away();
-    let ended = start(&mut first, &flags).expect_err("Vault is unavailable");
-    for says in ["PRISM-E002", "Vault is unavailable", "vault status"] {
-        assert!(ended.stderr.contains(says), "{}", ended.stderr);
+    // Bootstrap fails while Vault is down, and the next start bootstraps from scratch.
+    vault.stop_listening();
+    let output = start(&mut first, &flags).expect_err("Vault is unavailable");
+    for expected in ["PRISM-E002", "Vault is unavailable", "vault status"] {
+        assert!(output.stderr.contains(expected), "{}", output.stderr);
     }
-    vault.back();
+    vault.resume_listening();
     let started = start(&mut first, &flags);
     assert!(started.is_ok(), "{started:?}");
     let now = status(&first);
@@ -86,76 +86,84 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
     );
     assert!(human.contains("/v1/prism/sign/prism-member"), "{human}");
 
-    // Vault refuses: the server that is let in says why, and its token is good still.
-    let (text, at) = token(&first, &["--role=server"]);
-    let join = format!("--join={at}");
-    let mut second = Server::started_as(&["--name=s2", &join, LOOPBACK, ROOM]);
+    // When Vault denies the request, the joining server reports why and its join token stays valid.
+    let (text, address) = token(&first, &["--role=server"]);
+    let join = format!("--join={address}");
+    let mut second = Server::with_args(&["--name=s2", &join, LOOPBACK, IGNORE_PRESSURE]);
     let token_file = format!("--token-file={}", second.place.write("token", &text));
-    let own = told(&second.place, &vault, TOKEN);
-    let ended =
+    let server_args = issuer_args(&second.place, &vault, TOKEN);
+    let output =
         start(&mut second, std::slice::from_ref(&token_file)).expect_err("not told of Vault");
-    assert!(ended.stderr.contains("--issuer=vault"), "{}", ended.stderr);
-    vault.take("hvs.another");
-    let with: Vec<String> = own.iter().cloned().chain([token_file]).collect();
-    let ended = start(&mut second, &with).expect_err("Vault refuses");
-    for says in [
+    assert!(
+        output.stderr.contains("--issuer=vault"),
+        "{}",
+        output.stderr
+    );
+    vault.set_token("hvs.another");
+    let join_args: Vec<String> = server_args.iter().cloned().chain([token_file]).collect();
+    let output = start(&mut second, &join_args).expect_err("Vault refuses");
+    for expected in [
         "PRISM-E002",
         "permission denied",
         "the token was not consumed",
     ] {
-        assert!(ended.stderr.contains(says), "{}", ended.stderr);
+        assert!(output.stderr.contains(expected), "{}", output.stderr);
     }
-    // What renews the token writes the file, and no server is started again for that.
+    // A renewed Vault token is read from its file without a restart.
     first.place.write("vault-token", "hvs.another");
     second.place.write("vault-token", "hvs.another");
-    let started = start(&mut second, &with);
+    let started = start(&mut second, &join_args);
     assert!(started.is_ok(), "{started:?}");
-    let mut machine = Worker::joined(&first, "w1", &[ROOM]);
+    let mut worker = Worker::joined(&first, "w1", &[IGNORE_PRESSURE]);
     until("both servers to vote", || {
         (voters(&first) == 2).then_some(())
     });
 
-    // All three renew, several times, and outlive what they had first.
+    // All three members renew several times, outliving their first certificates.
     until_within(Duration::from_secs(120), "renewals of all members", || {
-        let all = counts(&vault);
+        let all = issued_counts(&vault);
         (all.len() == 3 && all.values().all(|n| *n >= 3)).then_some(())
     });
-    works(&second);
+    assert_job_runs(&second);
 
-    // Away for longer than until the next renewal: all goes on, and it is said.
-    vault.away();
-    let began = Instant::now();
+    // Vault stays down past the next renewal. The cluster keeps working and logs the outage.
+    vault.stop_listening();
+    let outage_start = Instant::now();
     until_within(Duration::from_secs(60), "the log to say so", || {
         first.log().contains("Vault is unavailable").then_some(())
     });
-    works(&first);
-    vault.back();
-    let before = counts(&vault);
+    assert_job_runs(&first);
+    vault.resume_listening();
+    let before = issued_counts(&vault);
     until_within(Duration::from_secs(60), "renewals of all members", || {
-        let all = counts(&vault);
+        let all = issued_counts(&vault);
         before.iter().all(|(uri, n)| all[uri] > *n).then_some(())
     });
-    let rest = Duration::from_secs(u64::try_from(LIFE).expect("short"));
-    std::thread::sleep(rest.saturating_sub(began.elapsed()));
-    assert!(healthy(&first, "w1") && healthy(&first, "s2"));
-    works(&second);
+    let lifetime = Duration::from_secs(u64::try_from(CERT_LIFETIME_SECS).expect("short"));
+    std::thread::sleep(lifetime.saturating_sub(outage_start.elapsed()));
+    assert!(is_healthy(&first, "w1") && is_healthy(&first, "s2"));
+    assert_job_runs(&second);
 
-    // Something that is no Vault answers: nothing of it is taken.
-    vault.behave(SigningMode::WrongKey);
+    // A certificate issued for the wrong key is rejected.
+    vault.set_mode(SigningMode::WrongKey);
     until_within(Duration::from_secs(60), "the log to say so", || {
         first
             .log()
             .contains("public key does not match")
             .then_some(())
     });
-    vault.behave(SigningMode::Well);
+    vault.set_mode(SigningMode::Normal);
 
-    // The root is changed.
+    // Rotate the root.
     let refused = first.ctl(&["ca", "rotate"]).expect(1);
     assert!(refused.stderr.contains("root/rotate"), "{}", refused.stderr);
     vault.rotate();
-    let said = first.ctl(&["ca", "rotate"]).expect(0);
-    assert!(said.stderr.contains("root/replace"), "{}", said.stderr);
+    let rotated = first.ctl(&["ca", "rotate"]).expect(0);
+    assert!(
+        rotated.stderr.contains("root/replace"),
+        "{}",
+        rotated.stderr
+    );
     let finish = first.ctl(&["ca", "rotate", "--finish"]).expect(1);
     assert!(
         finish.stderr.contains("nothing was changed"),
@@ -164,9 +172,9 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
     );
     let human = first.ctl(&["ca", "status"]).expect(0).stdout;
     assert!(human.contains("until all members have switched"), "{human}");
-    // As long as a certificate lives: then all have renewed, and trust both.
-    std::thread::sleep(rest);
-    assert!(healthy(&first, "w1"));
+    // After one certificate lifetime, all members have renewed and trust both roots.
+    std::thread::sleep(lifetime);
+    assert!(is_healthy(&first, "w1"));
     assert!(status(&first)["rotation"]["ended"].is_null());
     vault.replace();
     until_within(Duration::from_secs(120), "the end of the change", || {
@@ -177,12 +185,12 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
         (now["root"] == vault.pin(1).as_str()).then_some(())
     });
     until("the worker to be there", || {
-        healthy(&first, "w1").then_some(())
+        is_healthy(&first, "w1").then_some(())
     });
-    works(&second);
-    let mut other = Worker::joined(&first, "w2", &[ROOM]);
+    assert_job_runs(&second);
+    let mut other = Worker::joined(&first, "w2", &[IGNORE_PRESSURE]);
 
-    // People have tokens.
+    // With Vault, users authenticate with tokens instead of certificates.
     let request = ["ca", "issue", "ada", "--role", "viewer"];
     let refused = first.ctl(&request);
     assert!(
@@ -190,26 +198,26 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
         "{}",
         refused.stderr
     );
-    // It is started again as it was founded, and in no other way.
+    // A server must restart with the issuer that it was bootstrapped with.
     first.stop();
-    let serf = [format!("--serf={at}")];
-    let ended = start(&mut first, &serf).expect_err("not told of Vault");
+    let serf = [format!("--serf={address}")];
+    let output = start(&mut first, &serf).expect_err("not told of Vault");
     assert!(
-        ended.stderr.contains("gets its certificates from Vault"),
+        output.stderr.contains("gets its certificates from Vault"),
         "{}",
-        ended.stderr
+        output.stderr
     );
-    let again: Vec<String> = told(&first.place, &vault, "hvs.another")
+    let restart_args: Vec<String> = issuer_args(&first.place, &vault, "hvs.another")
         .into_iter()
         .chain(serf)
         .collect();
-    // Vault is not needed for that.
-    vault.away();
-    let started = start(&mut first, &again);
+    // Restarting does not need Vault to be reachable.
+    vault.stop_listening();
+    let started = start(&mut first, &restart_args);
     assert!(started.is_ok(), "{started:?}");
-    vault.back();
-    works(&first);
-    let members = [&mut machine, &mut other].map(|w| w.running().stderr());
+    vault.resume_listening();
+    assert_job_runs(&first);
+    let members = [&mut worker, &mut other].map(|w| w.running().stderr());
     let logs = [&[first.log(), second.log()][..], &members]
         .concat()
         .concat();
@@ -217,113 +225,113 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
         !logs.contains(TOKEN) && !logs.contains("hvs."),
         "a token is in a log"
     );
-    for place in [&first.place, &second.place, &machine.place, &other.place] {
+    for place in [&first.place, &second.place, &worker.place, &other.place] {
         place.assert_no_panic();
     }
 }
 
-/// Servers that found a cluster together are signed for like those that join, and begin again as they were.
+/// Servers that bootstrap together get certificates from Vault, as joining servers do, and keep them across a restart.
 #[test]
-fn a_cohort_is_signed_for_by_vault() {
-    let mut vault = StandIn::start(TOKEN);
+fn servers_bootstrapping_together_get_vault_certificates() {
+    let mut vault = FakeVault::start(TOKEN);
     let ports = free_ports::<3>();
-    let secret = Place::new()
+    let secret = TestEnv::new()
         .ctl(&["server", "bootstrap-token"])
         .expect(0)
         .stdout;
     let join: Vec<String> = ports.iter().map(|p| format!("127.0.0.1:{p}")).collect();
     let join = format!("--join={}", join.join(","));
     let server = |n: usize| {
-        let place = Place::new();
-        let mut how = told(&place, &vault, TOKEN);
-        how.extend([
+        let place = TestEnv::new();
+        let mut args = issuer_args(&place, &vault, TOKEN);
+        args.extend([
             "--bootstrap-expect=3".to_owned(),
             join.clone(),
             format!("--name=s{}", n + 1),
             format!("--serf=127.0.0.1:{}", ports[n]),
             format!("--token-file={}", place.write("token", &secret)),
-            ROOM.to_owned(),
+            IGNORE_PRESSURE.to_owned(),
         ]);
-        let how: Vec<&str> = how.iter().map(String::as_str).collect();
-        Server::started_in(place, &how)
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        Server::with_args_in(place, &args)
     };
     let mut servers = start_all((0..3).map(server).collect());
     until("all to vote", || (voters(&servers[0]) == 3).then_some(()));
-    let seen: Vec<Value> = servers.iter().map(status).collect();
-    for one in &seen {
+    let statuses: Vec<Value> = servers.iter().map(status).collect();
+    for one in &statuses {
         assert_eq!(one["root"], vault.pin(0).as_str(), "{one}");
-        assert_eq!(one["cluster"], seen[0]["cluster"], "{one}");
+        assert_eq!(one["cluster"], statuses[0]["cluster"], "{one}");
     }
-    assert_eq!(counts(&vault).len(), 3);
-    works(&servers[2]);
-    // All at once, without Vault: they have what they need.
+    assert_eq!(issued_counts(&vault).len(), 3);
+    assert_job_runs(&servers[2]);
+    // Restart all servers while Vault is down. They already have their certificates.
     servers.iter_mut().for_each(Server::kill);
-    vault.away();
+    vault.stop_listening();
     let servers = start_all(servers);
     until("all to vote", || (voters(&servers[1]) == 3).then_some(()));
-    works(&servers[0]);
+    assert_job_runs(&servers[0]);
     for server in &servers {
         server.place.assert_no_panic();
     }
 }
 
-/// Who signs for the members has nothing to do with what keeps the state.
+/// The certificate issuer is independent of the store backend.
 #[test]
-fn vault_signs_while_etcd_keeps_the_state() {
+fn vault_works_with_the_etcd_backend() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
-    let vault = StandIn::start(TOKEN);
+    let vault = FakeVault::start(TOKEN);
     let etcd = Etcd::start(&[]);
     let store = ["--store=etcd", &format!("--etcd-endpoints={}", etcd.url)];
-    let mut first = Server::started_as(&["--bootstrap", "--name=s1", LOOPBACK, ROOM]);
-    let own = told(&first.place, &vault, TOKEN);
-    let how = |own: &[String]| -> Vec<String> {
+    let mut first = Server::with_args(&["--bootstrap", "--name=s1", LOOPBACK, IGNORE_PRESSURE]);
+    let server_args = issuer_args(&first.place, &vault, TOKEN);
+    let args = |server_args: &[String]| -> Vec<String> {
         let store = store.iter().map(|s| (*s).to_owned());
-        own.iter().cloned().chain(store).collect()
+        server_args.iter().cloned().chain(store).collect()
     };
-    let started = start(&mut first, &how(&own));
+    let started = start(&mut first, &args(&server_args));
     assert!(started.is_ok(), "{started:?}");
-    let (text, at) = token(&first, &["--role=server"]);
-    let join = format!("--join={at}");
-    let mut second = Server::started_as(&["--name=s2", &join, LOOPBACK, ROOM]);
-    let mut own = told(&second.place, &vault, TOKEN);
-    own.push(format!(
+    let (text, address) = token(&first, &["--role=server"]);
+    let join = format!("--join={address}");
+    let mut second = Server::with_args(&["--name=s2", &join, LOOPBACK, IGNORE_PRESSURE]);
+    let mut server_args = issuer_args(&second.place, &vault, TOKEN);
+    server_args.push(format!(
         "--token-file={}",
         second.place.write("token", text)
     ));
-    let started = start(&mut second, &how(&own));
+    let started = start(&mut second, &args(&server_args));
     assert!(started.is_ok(), "{started:?}");
-    let worker = Worker::joined(&first, "w1", &[ROOM]);
-    assert_eq!(counts(&vault).len(), 3);
-    works(&second);
-    // Whoever leads next is signed for as well, and lets members in.
+    let worker = Worker::joined(&first, "w1", &[IGNORE_PRESSURE]);
+    assert_eq!(issued_counts(&vault).len(), 3);
+    assert_job_runs(&second);
+    // The next leader also uses Vault and can admit members.
     first.kill();
     until_within(Duration::from_secs(30), "the other to lead", || {
         (leader(&second).as_deref() == Some("s2")).then_some(())
     });
-    works(&second);
-    let late = Worker::joined(&second, "w2", &[ROOM]);
-    assert_eq!(counts(&vault).len(), 4);
+    assert_job_runs(&second);
+    let late = Worker::joined(&second, "w2", &[IGNORE_PRESSURE]);
+    assert_eq!(issued_counts(&vault).len(), 4);
     for place in [&first.place, &second.place, &worker.place, &late.place] {
         place.assert_no_panic();
     }
 }
 
-/// The API off loopback is served with the server's own certificate: its key is what clients pin.
+/// The TLS API uses the server's own certificate, so clients pin that key instead of the root.
 #[test]
 fn the_api_is_pinned_by_the_key_of_the_server() {
-    let vault = StandIn::start(TOKEN);
-    let place = Place::new();
+    let vault = FakeVault::start(TOKEN);
+    let place = TestEnv::new();
     let mut command = place.command("prismd");
     command.args([
         "--bootstrap",
         "--name=s1",
         "--api=https://127.0.0.1:0",
-        ROOM,
+        IGNORE_PRESSURE,
     ]);
     command.arg("--data-dir").arg(place.data());
-    command.args(told(&place, &vault, TOKEN));
+    command.args(issuer_args(&place, &vault, TOKEN));
     let running = place.launch(command);
     until("prismd to be ready", || {
         running

@@ -4,11 +4,11 @@ mod inputs;
 mod rollouts;
 mod scaling;
 
-use prism_e2e::{Leftovers, Place, Server};
+use prism_e2e::{Leftovers, Server, TestEnv};
 
 /// Prepends the shell helpers.
 pub(crate) fn script(lines: &str) -> String {
-    let repo = format!("repo='{}'\n", Place::repo("."));
+    let repo = format!("repo='{}'\n", TestEnv::repo("."));
     [
         include_str!("operations/machines.sh"),
         include_str!("workloads/helpers.sh"),
@@ -25,7 +25,7 @@ fn start_node() -> Server {
 /// Stops the server and checks that no process, mount or cgroup remains.
 pub(crate) fn assert_clean_stop(server: &mut Server) {
     let mut leftovers = Leftovers::default();
-    leftovers.note(&server.place);
+    leftovers.record(&server.place);
     server.stop().expect(0);
     leftovers.assert_none(&server.place);
     server.place.assert_no_panic();
@@ -40,7 +40,7 @@ pub(crate) fn on_one_node(lines: &str) {
 /// Starts the server `s1`, which becomes the current context.
 fn in_cluster(lines: &str) {
     let start = "short_timeouts; first; export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1";
-    Place::new().bash(&script(&format!("{start}\n{lines}")));
+    TestEnv::new().bash(&script(&format!("{start}\n{lines}")));
 }
 
 #[test]
@@ -55,7 +55,7 @@ says 'updated \(revision 2\)' version 2; lacks "^$before$" naps; same "$(logs)" 
 says RUNNING prismctl explain web; says workload.updated prismctl events --subject web"#,
     ));
     let mut leftovers = Leftovers::default();
-    leftovers.note(&server.place);
+    leftovers.record(&server.place);
     server.ctl(&["workload", "rm", "web"]).expect(0);
     server.ctl(&["workload", "get", "web"]).expect(1);
     server.stop().expect(0);

@@ -6,12 +6,12 @@
 
 #![forbid(unsafe_code)]
 
-mod dice;
 mod mutate;
 mod parsers;
+mod rng;
 mod run;
 
-pub use dice::Dice;
 pub use mutate::mutated;
 pub use parsers::{PARSERS, Parser};
+pub use rng::Rng;
 pub use run::{Failure, Report, Until, run};

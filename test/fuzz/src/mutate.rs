@@ -1,12 +1,12 @@
 //! Mutates the bits, numbers, words, lines, nesting and sections of an input.
 
-use crate::dice::Dice;
+use crate::rng::Rng;
 
-/// Largest input, bytes.
+/// Maximum input size, in bytes.
 pub(crate) const INPUT_MAX: usize = 64 << 10;
 
-/// Words that mean something to one parser or another.
-const WORDS: &[&str] = &[
+/// Tokens that are significant to at least one parser.
+const DICTIONARY: &[&str] = &[
     "\0",
     "\u{feff}",
     "\r\n",
@@ -101,119 +101,119 @@ const WORDS: &[&str] = &[
     "current = ",
 ];
 
-/// An input made of others.
-pub fn mutated(dice: &mut Dice, corpus: &[Vec<u8>]) -> Vec<u8> {
-    let mut input = dice.pick(corpus).cloned().unwrap_or_default();
-    for _ in 0..=dice.roll(4) {
-        change(dice, &mut input, corpus);
+/// Picks an input from the corpus and applies one to four mutations.
+pub fn mutated(rng: &mut Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
+    let mut input = rng.pick(corpus).cloned().unwrap_or_default();
+    for _ in 0..=rng.below(4) {
+        mutate_once(rng, &mut input, corpus);
     }
     input.truncate(INPUT_MAX);
     input
 }
 
-fn change(dice: &mut Dice, input: &mut Vec<u8>, corpus: &[Vec<u8>]) {
-    match dice.roll(14) {
-        0 => flip(dice, input),
+fn mutate_once(rng: &mut Rng, input: &mut Vec<u8>, corpus: &[Vec<u8>]) {
+    match rng.below(14) {
+        0 => flip_bit(rng, input),
         1 => {
-            let at = dice.roll(input.len());
-            if let Some(byte) = input.get_mut(at) {
-                *byte = *dice
+            let offset = rng.below(input.len());
+            if let Some(byte) = input.get_mut(offset) {
+                *byte = *rng
                     .pick(&[0, 1, 0x7f, 0x80, 0xff, b' ', b'\n', b'0', b'9'])
                     .unwrap_or(&0);
             }
         }
-        2 => input.truncate(dice.roll(input.len() + 1)),
+        2 => input.truncate(rng.below(input.len() + 1)),
         3 => {
-            let (from, to) = part(dice, input);
+            let (from, to) = random_range(rng, input);
             input.drain(from..to);
         }
         4 => {
-            let (from, to) = part(dice, input);
+            let (from, to) = random_range(rng, input);
             let copy = input[from..to].to_vec();
-            put(dice, input, &copy);
+            insert(rng, input, &copy);
         }
-        5 => many(dice, input),
+        5 => repeat_range(rng, input),
         6 | 7 => {
-            let word = dice.pick(WORDS).copied().unwrap_or_default();
-            put(dice, input, word.as_bytes());
+            let word = rng.pick(DICTIONARY).copied().unwrap_or_default();
+            insert(rng, input, word.as_bytes());
         }
         8 => {
-            let other = dice.pick(corpus).cloned().unwrap_or_default();
-            let (from, to) = part(dice, &other);
-            put(dice, input, &other[from..to]);
+            let other = rng.pick(corpus).cloned().unwrap_or_default();
+            let (from, to) = random_range(rng, &other);
+            insert(rng, input, &other[from..to]);
         }
         9 => {
-            let other = dice.pick(corpus).cloned().unwrap_or_default();
-            input.truncate(dice.roll(input.len() + 1));
-            input.extend_from_slice(&other[dice.roll(other.len() + 1)..]);
+            let other = rng.pick(corpus).cloned().unwrap_or_default();
+            input.truncate(rng.below(input.len() + 1));
+            input.extend_from_slice(&other[rng.below(other.len() + 1)..]);
         }
-        10 => number(dice, input),
-        11 => lines(dice, input),
-        12 => nest(dice, input),
+        10 => replace_number(rng, input),
+        11 => shuffle_lines(rng, input),
+        12 => nest(rng, input),
         _ => {
-            let bytes: Vec<u8> = (0..=dice.roll(8))
-                .map(|_| dice.draw().to_le_bytes()[0])
+            let bytes: Vec<u8> = (0..=rng.below(8))
+                .map(|_| rng.next_u64().to_le_bytes()[0])
                 .collect();
-            put(dice, input, &bytes);
+            insert(rng, input, &bytes);
         }
     }
     input.truncate(INPUT_MAX);
 }
 
-fn flip(dice: &mut Dice, input: &mut [u8]) {
-    let at = dice.roll(input.len());
-    if let Some(byte) = input.get_mut(at) {
-        *byte ^= 1 << dice.roll(8);
+fn flip_bit(rng: &mut Rng, input: &mut [u8]) {
+    let offset = rng.below(input.len());
+    if let Some(byte) = input.get_mut(offset) {
+        *byte ^= 1 << rng.below(8);
     }
 }
 
-/// A random part, mostly short.
-fn part(dice: &mut Dice, input: &[u8]) -> (usize, usize) {
-    let from = dice.roll(input.len() + 1);
-    let most = if dice.roll(4) == 0 { input.len() } else { 16 };
-    let to = (from + dice.roll(most + 1)).min(input.len());
+/// Picks a random byte range, usually a short one.
+fn random_range(rng: &mut Rng, input: &[u8]) -> (usize, usize) {
+    let from = rng.below(input.len() + 1);
+    let max_len = if rng.below(4) == 0 { input.len() } else { 16 };
+    let to = (from + rng.below(max_len + 1)).min(input.len());
     (from, to)
 }
 
-fn put(dice: &mut Dice, input: &mut Vec<u8>, what: &[u8]) {
-    let at = dice.roll(input.len() + 1);
-    input.splice(at..at, what.iter().copied());
+fn insert(rng: &mut Rng, input: &mut Vec<u8>, bytes: &[u8]) {
+    let offset = rng.below(input.len() + 1);
+    input.splice(offset..offset, bytes.iter().copied());
 }
 
-/// A part, many times.
-fn many(dice: &mut Dice, input: &mut Vec<u8>) {
-    let (from, to) = part(dice, input);
+/// Repeats a random range many times.
+fn repeat_range(rng: &mut Rng, input: &mut Vec<u8>) {
+    let (from, to) = random_range(rng, input);
     let one = input[from..to].to_vec();
-    let times = 1 << dice.roll(12);
-    let room = INPUT_MAX.saturating_sub(input.len()) / one.len().max(1);
-    let all = one.repeat(times.min(room));
+    let times = 1 << rng.below(12);
+    let max_times = INPUT_MAX.saturating_sub(input.len()) / one.len().max(1);
+    let all = one.repeat(times.min(max_times));
     input.splice(to..to, all);
 }
 
-/// Another number in place of one that is written out.
-fn number(dice: &mut Dice, input: &mut Vec<u8>) {
+/// Replaces a decimal number with an extreme or random value.
+fn replace_number(rng: &mut Rng, input: &mut Vec<u8>) {
     let starts: Vec<usize> = (0..input.len())
         .filter(|i| input[*i].is_ascii_digit())
         .collect();
-    let Some(from) = dice.pick(&starts).copied() else {
-        return flip(dice, input);
+    let Some(from) = rng.pick(&starts).copied() else {
+        return flip_bit(rng, input);
     };
     let length = input[from..]
         .iter()
         .take_while(|b| b.is_ascii_digit())
         .count();
-    let value = match dice.roll(5) {
+    let value = match rng.below(5) {
         0 => "0".to_owned(),
-        1 => format!("-{}", dice.draw()),
-        2 => "9".repeat(dice.roll(400)),
-        3 => format!("{}e{}", dice.roll(10), dice.roll(1000)),
-        _ => dice.draw().to_string(),
+        1 => format!("-{}", rng.next_u64()),
+        2 => "9".repeat(rng.below(400)),
+        3 => format!("{}e{}", rng.below(10), rng.below(1000)),
+        _ => rng.next_u64().to_string(),
     };
     input.splice(from..from + length, value.bytes());
 }
 
-/// Lines in another order, or twice.
-fn lines(dice: &mut Dice, input: &mut Vec<u8>) {
+/// Swaps two lines or duplicates one.
+fn shuffle_lines(rng: &mut Rng, input: &mut Vec<u8>) {
     let mut all: Vec<Vec<u8>> = input
         .split_inclusive(|b| *b == b'\n')
         .map(<[u8]>::to_vec)
@@ -221,8 +221,8 @@ fn lines(dice: &mut Dice, input: &mut Vec<u8>) {
     if all.is_empty() {
         return;
     }
-    let (one, other) = (dice.roll(all.len()), dice.roll(all.len()));
-    if dice.roll(2) == 0 {
+    let (one, other) = (rng.below(all.len()), rng.below(all.len()));
+    if rng.below(2) == 0 {
         all.swap(one, other);
     } else {
         let copy = all[one].clone();
@@ -231,9 +231,9 @@ fn lines(dice: &mut Dice, input: &mut Vec<u8>) {
     *input = all.concat();
 }
 
-/// The whole inside of something, many times.
-fn nest(dice: &mut Dice, input: &mut Vec<u8>) {
-    let (open, close) = *dice
+/// Wraps the input in many levels of nesting.
+fn nest(rng: &mut Rng, input: &mut Vec<u8>) {
+    let (open, close) = *rng
         .pick(&[
             ("[", "]"),
             ("{\"a\":", "}"),
@@ -243,7 +243,7 @@ fn nest(dice: &mut Dice, input: &mut Vec<u8>) {
             ("&a [", "]"),
         ])
         .unwrap_or(&("[", "]"));
-    let times = 1 << dice.roll(11);
+    let times = 1 << rng.below(11);
     *input = [
         open.repeat(times).as_bytes(),
         input,

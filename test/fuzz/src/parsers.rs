@@ -7,20 +7,20 @@ mod resumes;
 mod texts;
 mod wires;
 
-/// Feeds one input and tells what the parser answered; the answer's form guides the search.
-pub type Feed = Box<dyn FnMut(&[u8]) -> String>;
+/// Runs the parser on one input and describes the result. The shape of that text guides the search.
+pub type Harness = Box<dyn FnMut(&[u8]) -> String>;
 
-/// A parser of Prism.
+/// A fuzz target.
 #[derive(Clone, Copy, Debug)]
 pub struct Parser {
-    /// What to call it.
+    /// The name used by `--parser` and in reports.
     pub name: &'static str,
-    /// Inputs to begin with.
+    /// Returns the seed corpus.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// Makes what feeds it.
-    pub make: fn() -> Feed,
-    /// Inputs of the quick run; about half a second.
-    pub quick: u64,
+    /// Creates the harness that runs the parser.
+    pub harness: fn() -> Harness,
+    /// Number of inputs in a quick run, chosen to take about half a second.
+    pub quick_inputs: u64,
 }
 
 /// Every parser.
@@ -61,15 +61,15 @@ pub const PARSERS: &[Parser] = &[
     wires::JOIN_TOKEN,
 ];
 
-/// The error's text, or a word for success.
-fn said<T, E: std::fmt::Display>(result: Result<T, E>) -> String {
+/// Returns the error message, or `ok`.
+fn outcome<T, E: std::fmt::Display>(result: Result<T, E>) -> String {
     match result {
         Ok(_) => "ok".to_owned(),
         Err(e) => e.to_string(),
     }
 }
 
-/// Texts as seeds.
+/// Converts strings to seed inputs.
 fn texts(all: &[&str]) -> Vec<Vec<u8>> {
     all.iter().map(|text| text.as_bytes().to_vec()).collect()
 }

@@ -5,32 +5,32 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use crate::dice::Dice;
 use crate::mutate::mutated;
 use crate::parsers::Parser;
+use crate::rng::Rng;
 
-/// Most inputs that are kept to go on from.
+/// Maximum number of inputs in the corpus.
 const CORPUS_MAX: usize = 2_000;
 
 /// When to stop.
 #[derive(Clone, Copy, Debug)]
 pub enum Until {
-    /// After so many inputs.
+    /// After this many inputs.
     Inputs(u64),
-    /// At this time.
+    /// At this deadline.
     Time(Instant),
 }
 
-/// What came of it.
+/// Results of fuzzing one parser.
 #[derive(Debug)]
 pub struct Report {
-    /// Inputs that were fed.
+    /// Number of inputs run.
     pub inputs: u64,
-    /// Forms of answers that were seen.
-    pub forms: usize,
-    /// The input that took longest, and how long.
+    /// Number of distinct result shapes seen.
+    pub shapes: usize,
+    /// Run time of the slowest input.
     pub slowest: Duration,
-    /// The panic that ended it, if one did.
+    /// The panic that stopped the run, if any.
     pub failure: Option<Failure>,
 }
 
@@ -39,32 +39,32 @@ pub struct Report {
 pub struct Failure {
     /// The input.
     pub input: Vec<u8>,
-    /// What the panic said.
+    /// The panic message.
     pub message: String,
 }
 
-/// Feeds a parser; the same seed gives the same inputs.
+/// Fuzzes a parser. The same seed produces the same inputs.
 pub fn run(parser: &Parser, seed: u64, until: Until) -> Report {
-    let mut dice = Dice::new(seed);
-    let mut feed = (parser.make)();
+    let mut rng = Rng::new(seed);
+    let mut harness = (parser.harness)();
     let mut corpus = (parser.seeds)();
-    let mut forms = BTreeSet::new();
+    let mut shapes = BTreeSet::new();
     let mut report = Report {
         inputs: 0,
-        forms: 0,
+        shapes: 0,
         slowest: Duration::ZERO,
         failure: None,
     };
     let mut seeds = corpus.clone().into_iter();
-    while more(until, report.inputs) {
-        let input = seeds.next().unwrap_or_else(|| mutated(&mut dice, &corpus));
+    while should_continue(until, report.inputs) {
+        let input = seeds.next().unwrap_or_else(|| mutated(&mut rng, &corpus));
         report.inputs += 1;
         let started = Instant::now();
-        let answer = catch_unwind(AssertUnwindSafe(|| feed(&input)));
+        let result = catch_unwind(AssertUnwindSafe(|| harness(&input)));
         report.slowest = report.slowest.max(started.elapsed());
-        match answer {
-            Ok(answer) => {
-                if forms.insert(form(&answer)) && corpus.len() < CORPUS_MAX {
+        match result {
+            Ok(result) => {
+                if shapes.insert(shape_of(&result)) && corpus.len() < CORPUS_MAX {
                     corpus.push(input);
                 }
             }
@@ -77,22 +77,22 @@ pub fn run(parser: &Parser, seed: u64, until: Until) -> Report {
             }
         }
     }
-    report.forms = forms.len();
+    report.shapes = shapes.len();
     report
 }
 
-fn more(until: Until, done: u64) -> bool {
+fn should_continue(until: Until, done: u64) -> bool {
     match until {
-        Until::Inputs(most) => done < most,
-        // Looking at the clock is dearer than some of the parsers.
+        Until::Inputs(max) => done < max,
+        // Reading the clock costs more than running some parsers, so check it every 16 inputs.
         Until::Time(end) => !done.is_multiple_of(16) || Instant::now() < end,
     }
 }
 
-/// An answer without its numbers and quoted parts: what kind of answer it is.
-fn form(answer: &str) -> u64 {
+/// Hashes a result without its digits and quoted parts, so that results of the same kind hash equally.
+fn shape_of(result: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
-    for (i, part) in answer.split(['"', '\'', '`']).enumerate().take(12) {
+    for (i, part) in result.split(['"', '\'', '`']).enumerate().take(12) {
         if i % 2 == 0 {
             part.bytes()
                 .filter(|b| !b.is_ascii_digit())

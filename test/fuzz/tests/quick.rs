@@ -3,13 +3,13 @@
 
 use prism_fuzz::{PARSERS, Until, run};
 
-fn every(number: usize, of: usize) {
+fn fuzz_shard(shard: usize, shards: usize) {
     let is_long = std::env::var_os("PRISM_TEST_LONG").is_some_and(|value| value == "1");
-    for parser in PARSERS.iter().skip(number).step_by(of) {
+    for parser in PARSERS.iter().skip(shard).step_by(shards) {
         let inputs = if is_long {
-            parser.quick
+            parser.quick_inputs
         } else {
-            parser.quick.div_ceil(20)
+            parser.quick_inputs.div_ceil(20)
         };
         let report = run(parser, 1, Until::Inputs(inputs));
         assert_eq!(
@@ -18,7 +18,7 @@ fn every(number: usize, of: usize) {
             parser.name, report.failure
         );
         assert!(
-            report.forms > 1,
+            report.shapes > 1,
             "{}: every answer was the same",
             parser.name
         );
@@ -31,17 +31,17 @@ fn every(number: usize, of: usize) {
 
 #[test]
 fn no_parser_panics_half() {
-    every(0, 2);
+    fuzz_shard(0, 2);
 }
 
 #[test]
 fn no_parser_panics_other_half() {
-    every(1, 2);
+    fuzz_shard(1, 2);
 }
 
-/// What is mutated is what is read: otherwise only the first check of a reader would be tried.
+/// Seeds must parse successfully, or their mutations would only exercise each parser's first check.
 #[test]
-fn seeds_of_what_comes_from_other_machines_are_understood() {
+fn seeds_of_network_parsers_are_valid() {
     for (name, words) in [
         ("worker-session", &["2 messages", "3 messages"][..]),
         (
@@ -67,11 +67,11 @@ fn seeds_of_what_comes_from_other_machines_are_understood() {
     ] {
         let found = PARSERS.iter().find(|p| p.name == name);
         let parser = found.unwrap_or_else(|| panic!("no parser {name}"));
-        let mut feed = (parser.make)();
-        let answers: Vec<String> = (parser.seeds)().iter().map(|seed| feed(seed)).collect();
+        let mut harness = (parser.harness)();
+        let results: Vec<String> = (parser.seeds)().iter().map(|seed| harness(seed)).collect();
         for word in words {
-            let said = answers.iter().any(|a| a.contains(word));
-            assert!(said, "{name}: nobody says {word:?}: {answers:#?}");
+            let is_reached = results.iter().any(|a| a.contains(word));
+            assert!(is_reached, "{name}: nobody says {word:?}: {results:#?}");
         }
     }
 }

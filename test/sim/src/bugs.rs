@@ -4,15 +4,15 @@ use crate::setup::Scenario;
 
 macro_rules! bugs {
     ($($(#[doc = $doc:literal])+ $name:ident = $text:literal,)+) => {
-        /// A planted fault.
+        /// A deliberately injected bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Bug { $($(#[doc = $doc])+ $name),+ }
 
         impl Bug {
-            /// All of them.
+            /// Every bug.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
-            /// Its name on the command line.
+            /// The name used on the command line.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => $text),+ }
             }
@@ -21,59 +21,59 @@ macro_rules! bugs {
 }
 
 bugs! {
-    /// The leader answers before its commit is durable.
+    /// The leader acknowledges a request before its commit is durable.
     AckBeforeCommit = "ack-before-commit",
-    /// The log says that it is on disk when it is not.
+    /// The log reports writes as durable without syncing them.
     SkipFsync = "skip-fsync",
-    /// The state machine carries out writes under any fence.
+    /// The state machine applies writes without checking their fence.
     FenceNotChecked = "fence-not-checked",
-    /// A heartbeat renews the node's lease whatever session it came in.
+    /// A heartbeat from an old session renews the node's lease.
     OldHeartbeatRenews = "old-heartbeat-renews",
-    /// A result that is delivered again is written down again.
+    /// A redelivered result is recorded again.
     RecordedTwice = "recorded-twice",
-    /// A client repeats a request without its key.
+    /// A client retries a request without its idempotency key.
     RetryWithoutKey = "retry-without-key",
-    /// The end of a run is told before it is in the journal.
+    /// A run's exit is reported before it is in the journal.
     ReportedBeforeJournal = "reported-before-journal",
-    /// A restarted worker says that it has a result, and never tells it.
+    /// A restarted worker lists a result in its inventory but never sends it.
     WorkerForgets = "worker-forgets",
-    /// How far the log is applied is written apart from what that gave.
+    /// The applied index is persisted separately from the state it describes.
     AppliedApart = "applied-apart",
-    /// A vote is not written down.
+    /// A vote is not persisted.
     VoteNotPersisted = "vote-not-persisted",
     /// A server with data bootstraps a cluster when it starts.
     BootstrapOverData = "bootstrap-over-data",
-    /// A worker that comes back keeps running what was given to others.
+    /// A reconnected worker keeps running work that was reassigned.
     SupersededNotStopped = "superseded-not-stopped",
-    /// The result of an old attempt is taken for the present one.
+    /// The result of an old attempt is recorded for the current one.
     LateResultRecorded = "late-result-recorded",
-    /// A worker adds the lanes that a new session tells it to those that it has.
+    /// A worker adds a new session's concurrency slots to its existing ones instead of replacing them.
     CapacityTwice = "capacity-counted-twice",
-    /// A snapshot does not hold the fence.
+    /// A snapshot omits the fence.
     SnapshotLosesFence = "snapshot-loses-fence",
-    /// A stop is sent once, and not again in the next session.
+    /// A stop order is not resent in the next session.
     CancelLost = "cancel-lost",
-    /// A leader answers reads without asking whether it still leads.
+    /// A leader serves reads without confirming its leadership.
     StaleRead = "stale-read",
-    /// A heartbeat makes a node healthy whose work was given away, in the same session.
+    /// A heartbeat in the same session revives an offline node whose work was reassigned.
     OfflineKeepsSession = "offline-keeps-session",
-    /// The session of a worker that does not keep up ends, and its connection does not.
+    /// A lagging worker's session ends, but its connection stays open.
     FullKeepsConnection = "full-keeps-connection",
-    /// A new leader whose clock is behind leaves the due times of retries as they are.
+    /// A new leader whose clock is behind does not adjust the due times of retries.
     ClockBehind = "clock-behind",
-    /// A follower appends without looking at the entry before.
+    /// A follower appends entries without checking the preceding one.
     LogNotMatched = "log-not-matched",
-    /// A watch that fell behind goes on as if nothing were missing.
+    /// A watch that fell behind silently skips the missing commits.
     WatchSkips = "watch-skips",
     /// A new leader does not load the idempotency keys.
     KeysNotLoaded = "keys-not-loaded",
     /// A supervisor lets a run live beyond its lease.
     LeaseOutlived = "lease-outlived",
-    /// A node is given up, and what may run once only begun elsewhere, before its lease is over.
+    /// A node's single-instance work is rescheduled before its lease expires.
     LeaseNotAwaited = "lease-not-awaited",
-    /// A leader takes what a worker holds for what it should hold, whatever their sums are.
+    /// A leader ignores a checksum mismatch between a worker's inventory and its own view.
     DifferenceMissed = "difference-missed",
-    /// A failed sync is tried again instead of ending the server.
+    /// A failed sync is retried instead of stopping the server.
     SyncRetried = "sync-retried",
     /// A restarted daemon treats the driver's runs as missing.
     RunsNotAdopted = "runs-not-adopted",

@@ -7,63 +7,63 @@ use prism_store::StoreError;
 use prism_types::JobId;
 
 use crate::bugs::Bug;
-use crate::invariants::reads_and_watches_never_go_back::WATCHED;
+use crate::invariants::reads_and_watches_never_go_back::WATCHED_PREFIX;
 use crate::server::Server;
-use crate::sim::{Addr, Ask, Msg, Sim, Timer, Told, short};
+use crate::sim::{Addr, ClientRequest, ClientResponse, Msg, Sim, Timer, short_id};
 use crate::work;
 
-/// Commits that a watch takes at once.
-const WATCH_TAKE: usize = 64;
+/// Maximum number of commits that a watch reads per poll.
+const WATCH_BATCH: usize = 64;
 
 #[derive(Clone, Debug)]
 struct Op {
     id: u64,
     tries: u32,
-    what: What,
-    floor: u64,
+    kind: OpKind,
+    min_revision: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum What {
+enum OpKind {
     Submit(u64),
     Cancel(JobId),
     Pause(JobId, bool),
     Read,
 }
 
-/// A client.
+/// A simulated client, with at most one request in flight.
 #[derive(Debug)]
 pub struct Client {
     no: u32,
     op: Option<Op>,
     ops: u64,
-    left: u32,
-    /// What is to be asked of jobs, in order.
-    plans: VecDeque<(u64, What)>,
-    hint: Option<u32>,
+    jobs_left: u32,
+    /// Scheduled cancel, pause and resume requests with their due times, in order.
+    plans: VecDeque<(u64, OpKind)>,
+    leader_hint: Option<u32>,
     watched: u64,
-    /// It submits what is left, and reads no more.
+    /// When set, the client sends its remaining work and issues no more reads.
     pub closing: bool,
-    /// Requests that were carried out, and tries of all.
+    /// Counts of successful requests and of all attempts.
     pub done: (u64, u64),
 }
 
 impl Client {
-    /// A client that will submit so many jobs.
+    /// Creates a client that submits its share of the configured jobs.
     pub fn new(no: u32, sim: &mut Sim) -> Self {
         let jobs = sim.setup.jobs.div_ceil(sim.setup.clients);
         let client = Self {
             no,
             op: None,
             ops: 0,
-            left: jobs,
+            jobs_left: jobs,
             plans: VecDeque::new(),
-            hint: None,
+            leader_hint: None,
             watched: 0,
             closing: false,
             done: (0, 0),
         };
-        client.later(sim);
+        client.schedule_next(sim);
         client.timer(sim, 500, Timer::Watch);
         client
     }
@@ -76,17 +76,17 @@ impl Client {
         sim.timer(self.addr(), 0, wait, timer);
     }
 
-    fn later(&self, sim: &mut Sim) {
+    fn schedule_next(&self, sim: &mut Sim) {
         let wait = sim.rng.within(50, 2_000);
         self.timer(sim, wait, Timer::Next);
     }
 
-    /// Whether it waits for something.
+    /// Whether the client has requests in flight or still to send.
     pub fn is_busy(&self) -> bool {
-        self.op.is_some() || !self.plans.is_empty() || self.left > 0
+        self.op.is_some() || !self.plans.is_empty() || self.jobs_left > 0
     }
 
-    /// Does the next thing.
+    /// Starts the next request, unless one is in flight.
     pub fn on_next(&mut self, sim: &mut Sim) {
         if self.op.is_some() {
             return;
@@ -95,129 +95,137 @@ impl Client {
             .plans
             .front()
             .is_some_and(|(at, _)| *at <= sim.now || self.closing);
-        let what = if let Some((_, what)) = self.plans.pop_front_if(|_| due) {
-            what
-        } else if self.closing && self.left == 0 {
+        let kind = if let Some((_, kind)) = self.plans.pop_front_if(|_| due) {
+            kind
+        } else if self.closing && self.jobs_left == 0 {
             return;
-        } else if self.left > 0 && (self.closing || sim.rng.permille(600)) {
-            self.left -= 1;
+        } else if self.jobs_left > 0 && (self.closing || sim.rng.permille(600)) {
+            self.jobs_left -= 1;
             sim.requests += 1;
-            What::Submit(sim.requests)
+            OpKind::Submit(sim.requests)
         } else {
-            What::Read
+            OpKind::Read
         };
         self.ops += 1;
         self.op = Some(Op {
             id: self.ops,
             tries: 0,
-            what,
-            floor: sim.truth.reads.begins(),
+            kind,
+            min_revision: sim.truth.reads.min_revision(),
         });
-        self.try_it(sim);
+        self.send_attempt(sim);
     }
 
-    fn try_it(&mut self, sim: &mut Sim) {
-        let hint = self.hint.take();
-        let server = hint.or_else(|| sim.rng.pick(&sim.servers)).unwrap_or(0);
-        let careless = sim.has(Bug::RetryWithoutKey);
+    fn send_attempt(&mut self, sim: &mut Sim) {
+        let leader_hint = self.leader_hint.take();
+        let server = leader_hint
+            .or_else(|| sim.rng.pick(&sim.servers))
+            .unwrap_or(0);
+        let drops_key = sim.has_bug(Bug::RetryWithoutKey);
         let Some(op) = &mut self.op else {
             return;
         };
         op.tries += 1;
         self.done.1 += 1;
-        let ask = match op.what {
-            What::Submit(number) => Ask::Submit {
+        let request = match op.kind {
+            OpKind::Submit(number) => ClientRequest::Submit {
                 number,
-                keyed: op.tries == 1 || !careless,
+                keyed: op.tries == 1 || !drops_key,
             },
-            What::Cancel(job) => Ask::Cancel(job),
-            What::Pause(job, on) => Ask::Pause(job, on),
-            What::Read => Ask::Read,
+            OpKind::Cancel(job) => ClientRequest::Cancel(job),
+            OpKind::Pause(job, on) => ClientRequest::Pause(job, on),
+            OpKind::Read => ClientRequest::Read,
         };
         if op.tries > 1 {
             sim.sometimes("a request was repeated");
         }
         let (id, tries) = (op.id, op.tries);
-        let msg = Msg::Ask {
+        let msg = Msg::Request {
             client: self.no,
             op: (id, tries),
-            ask,
-            passed: false,
+            request,
+            forwarded: false,
         };
         sim.send(self.addr(), Addr::Server(server), msg);
-        let patience = sim.rng.within(400, 4_000);
-        self.timer(sim, patience, Timer::Late((id, tries)));
+        let timeout = sim.rng.within(400, 4_000);
+        self.timer(sim, timeout, Timer::RequestTimeout((id, tries)));
     }
 
-    /// It has waited long enough for one try.
-    pub fn on_late(&mut self, sim: &mut Sim, (id, tries): (u64, u32)) {
-        let present = self.op.as_ref().map(|op| (op.id, op.tries));
-        if present == Some((id, tries)) {
-            self.try_it(sim);
+    /// Retries the request if the attempt that timed out is still the current one.
+    pub fn on_timeout(&mut self, sim: &mut Sim, (id, tries): (u64, u32)) {
+        let current = self.op.as_ref().map(|op| (op.id, op.tries));
+        if current == Some((id, tries)) {
+            self.send_attempt(sim);
         }
     }
 
-    /// A server answers.
-    pub fn on_told(&mut self, sim: &mut Sim, (id, tries): (u64, u32), told: Told, revision: u64) {
+    /// Handles a server's response.
+    pub fn on_response(
+        &mut self,
+        sim: &mut Sim,
+        (id, tries): (u64, u32),
+        response: ClientResponse,
+        revision: u64,
+    ) {
         let Some(op) = self.op.as_ref().filter(|op| op.id == id) else {
             return;
         };
-        match told {
-            // Late answers of earlier tries say nothing of the present one.
-            Told::NotLeader(_) | Told::Unknown if tries != op.tries => return,
-            Told::NotLeader(hint) => {
-                self.hint = hint;
+        match response {
+            // A late failure of an earlier attempt does not apply to the current one.
+            ClientResponse::NotLeader(_) | ClientResponse::Unknown if tries != op.tries => return,
+            ClientResponse::NotLeader(leader_hint) => {
+                self.leader_hint = leader_hint;
                 let wait = sim.rng.within(20, 300);
-                return self.timer(sim, wait, Timer::Late((id, tries)));
+                return self.timer(sim, wait, Timer::RequestTimeout((id, tries)));
             }
-            Told::Unknown => {
+            ClientResponse::Unknown => {
                 sim.sometimes("a client was told that the outcome is not known");
                 let wait = sim.rng.within(20, 300);
-                return self.timer(sim, wait, Timer::Late((id, tries)));
+                return self.timer(sim, wait, Timer::RequestTimeout((id, tries)));
             }
-            Told::Refused => {}
-            Told::Job(job) => self.on_job(sim, job, revision),
-            Told::Done => {
-                sim.truth.reads.seen(revision);
-                if let What::Cancel(job) = op.what {
-                    sim.truth.acknowledged.cancelled(job);
+            ClientResponse::Rejected => {}
+            ClientResponse::Job(job) => self.on_job(sim, job, revision),
+            ClientResponse::Done => {
+                sim.truth.reads.observe(revision);
+                if let OpKind::Cancel(job) = op.kind {
+                    sim.truth.acknowledged.record_cancellation(job);
                 }
             }
-            Told::Read => {
-                let floor = op.floor;
-                let held = sim.truth.reads.shows(floor, revision);
-                sim.check("reads_and_watches_never_go_back", held);
+            ClientResponse::Read => {
+                let min_revision = op.min_revision;
+                let verdict = sim.truth.reads.check_read(min_revision, revision);
+                sim.check("reads_and_watches_never_go_back", verdict);
             }
         }
         self.op = None;
-        self.done.0 += u64::from(told != Told::Refused);
-        self.later(sim);
+        self.done.0 += u64::from(response != ClientResponse::Rejected);
+        self.schedule_next(sim);
     }
 
     fn on_job(&mut self, sim: &mut Sim, job: JobId, revision: u64) {
-        let Some(What::Submit(number)) = self.op.as_ref().map(|op| op.what) else {
+        let Some(OpKind::Submit(number)) = self.op.as_ref().map(|op| op.kind) else {
             return;
         };
-        sim.note("client.has_job", [number, short(job), revision]);
-        sim.truth.reads.seen(revision);
-        sim.truth.acknowledged.accepted(job, sim.now);
-        let once = sim.truth.keys.answered(number, job);
+        sim.note("client.has_job", [number, short_id(job), revision]);
+        sim.truth.reads.observe(revision);
+        sim.truth.acknowledged.record_submission(job, sim.now);
+        let once = sim.truth.keys.record_response(number, job);
         sim.check("a_key_is_answered_once", once.map(|_| ()));
         if work::is_endless(number) {
             let at = sim.now + sim.rng.within(2_000, 12_000);
-            self.plans.push_back((at, What::Cancel(job)));
+            self.plans.push_back((at, OpKind::Cancel(job)));
         } else if sim.rng.permille(450) {
             let mut at = sim.now;
             for _ in 0..sim.rng.within(1, 5) {
                 for on in [true, false] {
                     at += sim.rng.within(200, 2_000);
-                    self.plans.push_back((at, What::Pause(job, on)));
+                    self.plans.push_back((at, OpKind::Pause(job, on)));
                 }
             }
         }
     }
 
-    /// Its watch looks for news at a server.
+    /// Polls a server for new commits on the client's watch.
     pub fn on_watch(&mut self, sim: &mut Sim, server: &Server) {
         let wait = sim.rng.within(200, 4_000);
         self.timer(sim, wait, Timer::Watch);
@@ -225,22 +233,25 @@ impl Client {
             return;
         }
         let after = prism_store::Revision(self.watched);
-        match server.table.commits_after(WATCHED, after, WATCH_TAKE) {
+        match server
+            .table
+            .commits_after(WATCHED_PREFIX, after, WATCH_BATCH)
+        {
             Ok((commits, seen)) => {
-                let held = sim.truth.reads.watched(self.watched, &commits, seen.0);
-                sim.check("reads_and_watches_never_go_back", held);
+                let verdict = sim.truth.reads.check_watch(self.watched, &commits, seen.0);
+                sim.check("reads_and_watches_never_go_back", verdict);
                 self.watched = seen.0;
             }
             Err(StoreError::Compacted { oldest, .. }) => {
                 sim.sometimes("a watch fell behind what is kept");
-                if sim.has(Bug::WatchSkips) {
-                    let held = sim.truth.reads.watched(self.watched, &[], oldest.0);
-                    sim.check("reads_and_watches_never_go_back", held);
+                if sim.has_bug(Bug::WatchSkips) {
+                    let verdict = sim.truth.reads.check_watch(self.watched, &[], oldest.0);
+                    sim.check("reads_and_watches_never_go_back", verdict);
                 }
-                // It reads everything anew, and goes on from there.
+                // Simulate a full reload, and resume from the current revision.
                 self.watched = server.table.revision().0;
             }
-            // That server has not come so far.
+            // This server has not reached the watched revision yet.
             Err(_) => {}
         }
     }

@@ -9,18 +9,18 @@ use crate::log::{Config, Entry, ServerId, Snapshot};
 use crate::raft;
 use crate::rng::Rng;
 
-/// A write.
+/// A disk write.
 #[derive(Clone, Debug)]
 pub enum Op {
-    /// Nothing: for what must come after what is being written.
+    /// A barrier that writes nothing, for messages that must wait for earlier writes.
     None,
     /// Term and vote.
     Vote(u64, Option<ServerId>),
-    /// Entries from an index on; what was there and after it goes.
+    /// Writes entries from the given index, replacing all entries at and after it.
     Append(u64, Vec<Entry>),
-    /// A snapshot; what it holds goes from the log.
+    /// Stores a snapshot and removes the log entries that it covers.
     Snapshot(Arc<Snapshot>),
-    /// Only a planted fault writes this: how far the log is applied.
+    /// The applied log index. Only written by an injected bug.
     Applied(u64),
 }
 
@@ -29,20 +29,20 @@ pub enum Op {
 pub struct Pending {
     /// The write.
     pub op: Op,
-    /// What to send when it is.
+    /// Messages to send once the write is durable.
     pub after: Vec<(ServerId, raft::Msg)>,
-    /// Term and index of the last entry that is durable then.
+    /// Term and index of the last entry that this write makes durable.
     pub durable: Option<(u64, u64)>,
 }
 
-/// What is durable.
+/// The durable contents of a disk.
 #[derive(Clone, Debug, Default)]
 pub struct Image {
     /// Term and vote.
     pub vote: (u64, Option<ServerId>),
-    /// The snapshot.
+    /// The latest snapshot.
     pub snapshot: Option<Arc<Snapshot>>,
-    /// The entries after it.
+    /// The log entries after the snapshot.
     pub log: Vec<Entry>,
     /// See [`Op::Applied`].
     pub applied: u64,
@@ -57,7 +57,7 @@ impl Image {
         match op {
             Op::None => {}
             Op::Vote(term, vote) => {
-                // A term comes with the entries too.
+                // Even without this write, the log entries carry a term.
                 if bug != Some(Bug::VoteNotPersisted) {
                     self.vote = (*term, *vote);
                 }
@@ -73,11 +73,11 @@ impl Image {
                     return;
                 }
                 let upto = usize::try_from(snapshot.index - base).unwrap_or(usize::MAX);
-                let known = self
+                let matches_log = self
                     .log
                     .get(upto - 1)
                     .is_some_and(|e| e.term == snapshot.term);
-                match known {
+                match matches_log {
                     true => drop(self.log.drain(..upto)),
                     false => self.log.clear(),
                 }
@@ -89,40 +89,40 @@ impl Image {
     }
 }
 
-/// The disk.
+/// A disk with a queue of unsynced writes and injectable faults.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    /// What is durable.
+    /// The durable contents.
     pub image: Image,
     queue: VecDeque<Pending>,
-    flying: usize,
-    /// How many times slower than usual.
+    in_flight: usize,
+    /// Multiplier for sync latency.
     pub slow: u64,
-    /// The next sync fails.
+    /// Whether the next sync fails.
     pub fails: bool,
-    /// There is no room.
+    /// Whether the disk is full, which blocks syncs.
     pub full: bool,
 }
 
-/// What a crash did to the disk.
+/// The damage that a crash did to the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Crashed {
-    /// Writes that were lost.
+pub struct CrashDamage {
+    /// Number of writes lost.
     pub lost: usize,
-    /// Whether an append was cut in the middle.
+    /// Whether an append was only partly written.
     pub torn: bool,
 }
 
 impl Disk {
-    /// A disk of a server that was there when the cluster began.
-    pub fn founding(config: Config) -> Self {
+    /// Creates the disk of one of the cluster's initial servers.
+    pub fn bootstrapped(config: Config) -> Self {
         let mut disk = Self::default();
         disk.image.vote = (1, None);
         disk.image.log = vec![Entry::new(1, crate::log::Payload::Config(config))];
         disk
     }
 
-    /// Queues a write; gives it back at once if it counts as durable already.
+    /// Queues a write. Returns it immediately if it already counts as durable.
     pub fn push(&mut self, write: Pending, bug: Option<Bug>) -> Option<Pending> {
         let idle = self.queue.is_empty() && matches!(write.op, Op::None);
         if idle {
@@ -141,42 +141,43 @@ impl Disk {
         None
     }
 
-    /// Begins a sync of all that waits, if none is under way; how long it takes.
-    pub fn begin(&mut self, rng: &mut Rng) -> Option<u64> {
-        if self.flying > 0 || self.queue.is_empty() || self.full {
+    /// Starts syncing all queued writes and returns the latency. Returns `None` if a sync is in
+    /// progress, nothing is queued or the disk is full.
+    pub fn start_sync(&mut self, rng: &mut Rng) -> Option<u64> {
+        if self.in_flight > 0 || self.queue.is_empty() || self.full {
             return None;
         }
-        self.flying = self.queue.len();
+        self.in_flight = self.queue.len();
         let slow = self.slow.max(1);
         Some(rng.within(1, 4) * slow)
     }
 
-    /// Whether nothing waits.
+    /// Whether no writes are queued.
     pub fn is_idle(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// Ends the sync: what is durable now.
-    pub fn end(&mut self, bug: Option<Bug>) -> Vec<Pending> {
-        let done: Vec<Pending> = self.queue.drain(..self.flying).collect();
-        self.flying = 0;
+    /// Completes the sync and returns the writes that are now durable.
+    pub fn finish_sync(&mut self, bug: Option<Bug>) -> Vec<Pending> {
+        let done: Vec<Pending> = self.queue.drain(..self.in_flight).collect();
+        self.in_flight = 0;
         for write in &done {
             self.image.apply(&write.op, bug);
         }
         done
     }
 
-    /// The sync failed and its writes count as done all the same: what a second sync says after the first one failed.
-    pub fn end_falsely(&mut self) -> Vec<Pending> {
-        let done: Vec<Pending> = self.queue.drain(..self.flying).collect();
-        self.flying = 0;
+    /// Reports a failed sync's writes as durable without applying them, as a retried fsync does.
+    pub fn finish_failed_sync(&mut self) -> Vec<Pending> {
+        let done: Vec<Pending> = self.queue.drain(..self.in_flight).collect();
+        self.in_flight = 0;
         done
     }
 
-    /// Power fails, or the process is killed: some first part of what waits is durable.
-    pub fn crash(&mut self, rng: &mut Rng, bug: Option<Bug>) -> Crashed {
+    /// Simulates a power failure or kill. A random prefix of the queued writes becomes durable.
+    pub fn crash(&mut self, rng: &mut Rng, bug: Option<Bug>) -> CrashDamage {
         let kept = rng.index(self.queue.len() + 1);
-        let mut crashed = Crashed {
+        let mut crashed = CrashDamage {
             lost: self.queue.len() - kept,
             torn: false,
         };
@@ -188,14 +189,14 @@ impl Disk {
             ..
         }) = self.queue.front()
         {
-            // Whole entries before the torn one are found by their checksums; the torn one is dropped.
+            // Checksums let recovery keep the complete entries and drop the torn one.
             let whole = rng.index(entries.len());
             let part = Op::Append(*from, entries[..whole].to_vec());
             self.image.apply(&part, bug);
             crashed.torn = true;
         }
         self.queue.clear();
-        self.flying = 0;
+        self.in_flight = 0;
         crashed
     }
 }

@@ -9,73 +9,73 @@ use crate::sim::{Addr, Event, Sim, Timer};
 use crate::worker::Worker;
 use crate::world::World;
 
-/// A fault, or its end.
+/// An action that injects or reverts a fault.
 #[derive(Clone, Debug)]
-pub enum Act {
-    /// A direction carries nothing, or does again.
+pub enum FaultAction {
+    /// Cuts or restores one direction of a link.
     Cut(Addr, Addr, bool),
-    /// A server falls over.
-    Fall(u32),
-    /// A server falls over at one of its next syncs.
-    FallAt(u32, u32),
-    /// The daemon of a worker falls over.
-    Daemon(usize),
-    /// The supervisor of a worker dies.
-    Supervisor(usize),
-    /// Both do.
-    Both(usize),
+    /// A server crashes.
+    Crash(u32),
+    /// A server crashes at the given upcoming sync.
+    CrashAtSync(u32, u32),
+    /// A worker's daemon crashes.
+    DaemonCrash(usize),
+    /// A worker's supervisor dies.
+    SupervisorCrash(usize),
+    /// A worker's daemon and supervisor both die.
+    BothCrash(usize),
     /// A worker's machine loses power.
-    Power(usize),
-    /// Somebody stands still for so long.
+    PowerLoss(usize),
+    /// A node freezes for the given duration.
     Pause(Addr, u64),
-    /// A wall clock jumps by so much.
-    Jump(Addr, i64),
-    /// A disk is so many times slower.
-    Slow(u32, u64),
+    /// A wall clock jumps by the given offset.
+    ClockJump(Addr, i64),
+    /// A disk slows down by the given factor.
+    SlowDisk(u32, u64),
     /// The next sync of a disk fails.
-    Fails(u32),
-    /// A disk is full, or no longer.
-    Full(u32, bool),
-    /// A server's disk is gone; another server takes its place.
+    SyncFailure(u32),
+    /// A disk becomes full, or has space again.
+    FullDisk(u32, bool),
+    /// A server loses its disk and is replaced by a new server.
     ReplaceServer(u32),
-    /// A worker's disk is gone; another worker takes its place.
+    /// A worker loses its disk and is replaced by a new worker.
     ReplaceWorker(usize),
-    /// The loop of a worker's daemon is stuck for so long.
+    /// The loop of a worker's daemon stalls for the given duration.
     Stall(usize, u64),
-    /// A server falls over right after its next vote.
-    FallVoted(u32),
-    /// A server falls over while it writes its next snapshot.
-    FallSnapshot(u32),
-    /// A session breaks.
+    /// A server crashes right after its next vote.
+    CrashAfterVote(u32),
+    /// A server crashes while writing its next snapshot.
+    CrashInSnapshot(u32),
+    /// A session's connection breaks.
     Sever,
-    /// The leader is asked to hand over.
+    /// The leader is asked to transfer leadership.
     Transfer,
-    /// Everything is healed.
+    /// All faults are reverted.
     Heal,
 }
 
 impl World {
-    /// Draws the next fault.
-    pub fn draw(&mut self) {
+    /// Injects a random fault and schedules the next one.
+    pub fn inject(&mut self) {
         if self.healed {
             return;
         }
-        let wait = self.sim.rng.within(1, 2 * self.sim.setup.pace);
-        self.sim.after(wait, Event::Draw);
+        let wait = self.sim.rng.within(1, 2 * self.sim.setup.fault_interval_ms);
+        self.sim.after(wait, Event::NextFault);
         let kinds = self.sim.setup.kinds;
-        let all = menu(&kinds);
-        let Some(draw) = self.sim.rng.pick(&all) else {
+        let all = injectors(&kinds);
+        let Some(inject) = self.sim.rng.pick(&all) else {
             return;
         };
-        draw(self);
+        inject(self);
     }
 
-    fn plan(&mut self, after: u64, act: Act) {
+    fn schedule_fault(&mut self, after: u64, act: FaultAction) {
         self.sim.after(after, Event::Fault(act));
     }
 
-    fn a_server(&mut self) -> u32 {
-        // Leaders are where it hurts.
+    fn random_server(&mut self) -> u32 {
+        // Prefer the leader, where faults have the most impact.
         let leading = self
             .servers
             .iter()
@@ -87,33 +87,33 @@ impl World {
             .unwrap_or(any)
     }
 
-    fn a_worker(&mut self) -> usize {
+    fn random_worker(&mut self) -> usize {
         self.sim.rng.index(self.workers.len())
     }
 
-    fn a_node(&mut self) -> Addr {
+    fn random_node(&mut self) -> Addr {
         match self.sim.rng.permille(500) {
-            true => Addr::Server(self.a_server()),
+            true => Addr::Server(self.random_server()),
             false => {
-                let at = self.a_worker();
-                self.workers[at].addr()
+                let index = self.random_worker();
+                self.workers[index].addr()
             }
         }
     }
 
     fn partition(&mut self) {
-        let one = self.a_node();
-        // Some outlast a lease.
-        let length = match self.sim.rng.permille(400) {
+        let one = self.random_node();
+        // Some partitions outlast a lease.
+        let duration = match self.sim.rng.permille(400) {
             true => self.sim.rng.within(18_000, 45_000),
             false => self.sim.rng.within(500, 25_000),
         };
-        let (into, out) = match self.sim.rng.below(4) {
+        let (inbound, outbound) = match self.sim.rng.below(4) {
             0 => (true, false),
             1 => (false, true),
             _ => (true, true),
         };
-        if into != out {
+        if inbound != outbound {
             self.sim.sometimes("a one-way partition");
         }
         let mut others: Vec<Addr> = self.sim.servers.iter().map(|s| Addr::Server(*s)).collect();
@@ -121,101 +121,102 @@ impl World {
             others.extend(self.workers.iter().map(Worker::addr));
             others.extend((0..self.sim.setup.clients).map(Addr::Client));
         }
-        let some = self.sim.rng.permille(400);
+        let is_partial = self.sim.rng.permille(400);
         for other in others {
-            if other == one || some && self.sim.rng.permille(500) {
+            if other == one || is_partial && self.sim.rng.permille(500) {
                 continue;
             }
             for (from, to) in [(other, one)]
                 .into_iter()
-                .filter(|_| into)
-                .chain([(one, other)].into_iter().filter(|_| out))
+                .filter(|_| inbound)
+                .chain([(one, other)].into_iter().filter(|_| outbound))
             {
-                self.act(Act::Cut(from, to, true));
-                self.plan(length, Act::Cut(from, to, false));
+                self.act(FaultAction::Cut(from, to, true));
+                self.schedule_fault(duration, FaultAction::Cut(from, to, false));
             }
         }
     }
 
     fn flap(&mut self) {
-        let (one, other) = (self.a_node(), Addr::Server(self.a_server()));
-        let beat = self.sim.rng.within(100, 1_500);
+        let (one, other) = (self.random_node(), Addr::Server(self.random_server()));
+        let period = self.sim.rng.within(100, 1_500);
         for n in 0..self.sim.rng.within(4, 16) {
             let cut = n % 2 == 0;
-            self.plan(n * beat, Act::Cut(one, other, cut));
-            self.plan(n * beat, Act::Cut(other, one, cut));
+            self.schedule_fault(n * period, FaultAction::Cut(one, other, cut));
+            self.schedule_fault(n * period, FaultAction::Cut(other, one, cut));
         }
-        self.plan(17 * beat, Act::Cut(one, other, false));
-        self.plan(17 * beat, Act::Cut(other, one, false));
+        self.schedule_fault(17 * period, FaultAction::Cut(one, other, false));
+        self.schedule_fault(17 * period, FaultAction::Cut(other, one, false));
     }
 
-    fn fall_server(&mut self) {
-        let server = self.a_server();
+    fn crash_server(&mut self) {
+        let server = self.random_server();
         let at_sync = self.sim.rng.permille(600);
         if self.sim.rng.permille(250) {
-            return self.act(Act::FallSnapshot(server));
+            return self.act(FaultAction::CrashInSnapshot(server));
         }
         match at_sync {
             true => {
                 let nth = u32::try_from(self.sim.rng.within(1, 12)).unwrap_or(1);
-                self.act(Act::FallAt(server, nth));
+                self.act(FaultAction::CrashAtSync(server, nth));
             }
-            false => self.act(Act::Fall(server)),
+            false => self.act(FaultAction::Crash(server)),
         }
     }
 
-    /// All servers fall and come back at once, and whoever votes then falls right after its vote.
-    fn fall_voters(&mut self) {
+    /// Restarts all servers at once, then crashes each one right after it votes.
+    fn crash_voters(&mut self) {
         let wait = self.sim.rng.within(100, 1_000);
         for id in self.sim.servers.clone() {
             let server = &mut self.servers[id as usize];
-            server.fall(&mut self.sim);
+            server.crash(&mut self.sim);
             server.timer(&mut self.sim, wait, Timer::Start);
-            self.act(Act::FallVoted(id));
+            self.act(FaultAction::CrashAfterVote(id));
         }
     }
 
     fn blackout(&mut self) {
         for server in self.sim.servers.clone() {
             let wait = self.sim.rng.below(20);
-            self.plan(wait, Act::Fall(server));
+            self.schedule_fault(wait, FaultAction::Crash(server));
         }
         self.sim.sometimes("all servers fell at once");
     }
 
     fn pause(&mut self) {
-        let who = self.a_node();
+        let node = self.random_node();
         let long = self.sim.rng.permille(400);
-        let length = match long {
+        let duration = match long {
             true => self.sim.rng.within(8_000, 30_000),
             false => self.sim.rng.within(100, 4_000),
         };
-        self.act(Act::Pause(who, length));
+        self.act(FaultAction::Pause(node, duration));
     }
 
-    /// Carries a fault out.
-    pub fn act(&mut self, act: Act) {
+    /// Applies a fault action.
+    pub fn act(&mut self, act: FaultAction) {
         if self.healed {
             return;
         }
         let sim = &mut self.sim;
         match act {
-            Act::Cut(from, to, on) => {
+            FaultAction::Cut(from, to, on) => {
                 sim.note("net.cut", [from.number(), to.number(), u64::from(on)]);
                 match on {
                     true => sim.net.cut.insert((from, to)),
                     false => sim.net.cut.remove(&(from, to)),
                 };
             }
-            Act::Pause(who, length) => {
-                sim.note("fault.pause", [who.number(), length, 0]);
+            FaultAction::Pause(node, duration) => {
+                sim.note("fault.pause", [node.number(), duration, 0]);
                 sim.sometimes("somebody stood still");
-                let until = (sim.now + length).min(sim.setup.chaos);
-                // Who stands still already is not woken by this: what waits for the later moment would come after what came later.
-                let paused = sim.paused.entry(who).or_default();
+                let until = (sim.now + duration).min(sim.setup.fault_phase_ms);
+                // Never shorten an existing pause: events deferred to its original end would be
+                // delivered after newer ones.
+                let paused = sim.paused.entry(node).or_default();
                 *paused = until.max(*paused);
             }
-            Act::Sever => {
+            FaultAction::Sever => {
                 let ids: Vec<u64> = sim.conns.keys().copied().collect();
                 let newest = ids.last().copied().filter(|_| sim.rng.permille(400));
                 if let Some(id) = newest.or_else(|| sim.rng.pick(&ids)) {
@@ -224,34 +225,37 @@ impl World {
                     sim.sever(id);
                 }
             }
-            Act::Heal => self.heal(),
-            Act::ReplaceServer(id) => self.replace_server(id),
-            Act::ReplaceWorker(at) => self.replace_worker(at),
-            Act::Transfer => {
-                if let Some(server) = self.servers.iter_mut().find(|s| s.up && s.raft.leads()) {
+            FaultAction::Heal => self.heal(),
+            FaultAction::ReplaceServer(id) => self.replace_server(id),
+            FaultAction::ReplaceWorker(index) => self.replace_worker(index),
+            FaultAction::Transfer => {
+                if let Some(server) = self.servers.iter_mut().find(|s| s.up && s.raft.is_leader()) {
                     sim.sometimes("a leader was asked to hand over");
                     server.raft.transfer();
-                    server.settle(sim);
+                    server.process_pending(sim);
                 }
             }
-            Act::Stall(at, length) => {
+            FaultAction::Stall(index, duration) => {
                 sim.sometimes("a daemon was stuck");
-                let until = (sim.now + length).min(sim.setup.chaos);
-                self.workers[at].stuck_until = until;
+                let until = (sim.now + duration).min(sim.setup.fault_phase_ms);
+                self.workers[index].stuck_until = until;
             }
-            Act::Daemon(_) | Act::Supervisor(_) | Act::Both(_) | Act::Power(_) => {
+            FaultAction::DaemonCrash(_)
+            | FaultAction::SupervisorCrash(_)
+            | FaultAction::BothCrash(_)
+            | FaultAction::PowerLoss(_) => {
                 self.act_on_worker(&act);
             }
-            Act::Jump(..) => self.jump(&act),
+            FaultAction::ClockJump(..) => self.jump(&act),
             _ => self.act_on_server(&act),
         }
     }
 
-    fn jump(&mut self, act: &Act) {
-        let Act::Jump(who, by) = act else {
+    fn jump(&mut self, act: &FaultAction) {
+        let FaultAction::ClockJump(node, by) = act else {
             return;
         };
-        let clock = match who {
+        let clock = match node {
             Addr::Server(id) => self.servers.get_mut(*id as usize).map(|s| &mut s.clock),
             Addr::Worker(no) => self
                 .workers
@@ -266,22 +270,26 @@ impl World {
         }
     }
 
-    fn act_on_worker(&mut self, act: &Act) {
-        let (Act::Daemon(at) | Act::Supervisor(at) | Act::Both(at) | Act::Power(at)) = act else {
+    fn act_on_worker(&mut self, act: &FaultAction) {
+        let (FaultAction::DaemonCrash(index)
+        | FaultAction::SupervisorCrash(index)
+        | FaultAction::BothCrash(index)
+        | FaultAction::PowerLoss(index)) = act
+        else {
             return;
         };
         let sim = &mut self.sim;
-        let worker = &mut self.workers[*at];
+        let worker = &mut self.workers[*index];
         let soon = sim.rng.permille(300);
         let wait = if soon { 20 } else { sim.rng.within(50, 12_000) };
         match act {
-            Act::Daemon(_) => {
+            FaultAction::DaemonCrash(_) => {
                 sim.sometimes("a daemon fell while its runs went on");
-                worker.fall(sim);
+                worker.crash(sim);
             }
-            Act::Supervisor(_) => worker.on_supervisor_death(sim),
-            Act::Both(_) => {
-                worker.fall(sim);
+            FaultAction::SupervisorCrash(_) => worker.on_supervisor_death(sim),
+            FaultAction::BothCrash(_) => {
+                worker.crash(sim);
                 worker.on_supervisor_death(sim);
             }
             _ => worker.lose_power(sim),
@@ -290,68 +298,68 @@ impl World {
         sim.timer(addr, boot, wait, Timer::Daemon);
     }
 
-    fn act_on_server(&mut self, act: &Act) {
-        let (Act::Fall(id)
-        | Act::FallAt(id, _)
-        | Act::FallVoted(id)
-        | Act::FallSnapshot(id)
-        | Act::Slow(id, _)
-        | Act::Fails(id)
-        | Act::Full(id, _)) = act
+    fn act_on_server(&mut self, act: &FaultAction) {
+        let (FaultAction::Crash(id)
+        | FaultAction::CrashAtSync(id, _)
+        | FaultAction::CrashAfterVote(id)
+        | FaultAction::CrashInSnapshot(id)
+        | FaultAction::SlowDisk(id, _)
+        | FaultAction::SyncFailure(id)
+        | FaultAction::FullDisk(id, _)) = act
         else {
             return;
         };
         let sim = &mut self.sim;
-        let Some(server) = self.servers.get_mut(*id as usize).filter(|s| !s.gone) else {
+        let Some(server) = self.servers.get_mut(*id as usize).filter(|s| !s.destroyed) else {
             return;
         };
         match act {
-            Act::Fall(_) if server.up => {
-                server.fall(sim);
+            FaultAction::Crash(_) if server.up => {
+                server.crash(sim);
                 let wait = sim.rng.within(100, 8_000);
                 server.timer(sim, wait, Timer::Start);
             }
-            Act::FallAt(_, nth) if server.up => server.falls_at = Some(*nth),
-            Act::FallSnapshot(_) => server.falls_at_snapshot = true,
-            Act::FallVoted(_) => server.falls_after_vote = true,
-            Act::Slow(_, times) => {
+            FaultAction::CrashAtSync(_, nth) if server.up => server.crash_at_sync = Some(*nth),
+            FaultAction::CrashInSnapshot(_) => server.crash_in_snapshot = true,
+            FaultAction::CrashAfterVote(_) => server.crash_after_vote = true,
+            FaultAction::SlowDisk(_, times) => {
                 sim.sometimes("a disk was slow");
                 server.disk.slow = *times;
             }
-            Act::Fails(_) => server.disk.fails = true,
-            Act::Full(_, on) => {
+            FaultAction::SyncFailure(_) => server.disk.fails = true,
+            FaultAction::FullDisk(_, on) => {
                 sim.note("disk.full", [u64::from(*id), u64::from(*on), 0]);
                 server.disk.full = *on;
                 if *on {
                     sim.sometimes("a disk was full");
                 } else if server.up {
-                    server.settle(sim);
+                    server.process_pending(sim);
                 }
             }
             _ => {}
         }
     }
 
-    /// A voter's disk is gone, where a majority of the others has all there is; a new server comes in its place.
+    /// Replaces a voter and its disk with a new server, provided that the others form a majority with all the data.
     fn replace_server(&mut self, id: u32) {
-        // Every server left has to know of no other change: one disk at a time, as an operator would.
+        // Replace one disk at a time, as an operator would: no server may know of a pending membership change.
         let voters = &self.sim.servers;
-        let known = |s: &Server| {
+        let is_current = |s: &Server| {
             let config = &s.raft.config;
             config.learners.is_empty()
                 && config.voters.len() == voters.len()
                 && voters.iter().all(|id| config.voters.contains(id))
         };
-        let alive = self.servers.iter().filter(|s| !s.gone);
-        let enough = self.sim.setup.servers >= 3 && alive.clone().all(known);
-        let settled = alive.clone().any(|s| s.up && s.raft.is_settled());
+        let alive = self.servers.iter().filter(|s| !s.destroyed);
+        let enough = self.sim.setup.servers >= 3 && alive.clone().all(is_current);
+        let settled = alive.clone().any(|s| s.up && s.raft.is_ready_leader());
         let sim = &mut self.sim;
-        if !enough || !settled || self.servers[id as usize].gone {
+        if !enough || !settled || self.servers[id as usize].destroyed {
             return;
         }
         let server = &mut self.servers[id as usize];
-        server.fall(sim);
-        server.gone = true;
+        server.crash(sim);
+        server.destroyed = true;
         let new = u32::try_from(self.servers.len()).unwrap_or(u32::MAX);
         sim.servers.retain(|s| *s != id);
         sim.servers.push(new);
@@ -362,35 +370,36 @@ impl World {
         self.servers.push(server);
     }
 
-    fn replace_worker(&mut self, at: usize) {
+    fn replace_worker(&mut self, index: usize) {
         let sim = &mut self.sim;
-        let old = &mut self.workers[at];
+        let old = &mut self.workers[index];
         old.lose_power(sim);
         sim.sometimes("a worker was replaced");
-        let (no, boot, life) = (old.no, old.boot, old.life);
+        let (no, boot, life) = (old.no, old.boot, old.incarnation);
         let clock = clock(sim);
         let mut new = Worker::new(no, clock, sim);
-        // Timers of the one before mean nothing to it.
+        // Advance the generations so that the old worker's timers are ignored.
         new.up = false;
-        (new.boot, new.life) = (boot + 1, life + 1);
+        (new.boot, new.incarnation) = (boot + 1, life + 1);
         new.start(sim);
-        self.workers[at] = new;
+        self.workers[index] = new;
     }
 
-    /// The members are looked after: one change at a time, a learner first.
-    pub fn operate(&mut self) {
+    /// Acts as the operator, making one membership change at a time. New servers join as learners first.
+    pub fn reconcile_members(&mut self) {
         self.sim.after(1_000, Event::Operator);
         let gone: Vec<u32> = self
             .servers
             .iter()
-            .filter(|s| s.gone)
+            .filter(|s| s.destroyed)
             .map(|s| s.id)
             .collect();
         let now = self.sim.now;
-        let wanted = self.sim.servers.clone();
+        let desired = self.sim.servers.clone();
         let paused = &self.sim.paused;
         let leader = self.servers.iter_mut().find(|s| {
-            s.up && s.raft.is_settled() && paused.get(&Addr::Server(s.id)).is_none_or(|u| *u <= now)
+            s.up && s.raft.is_ready_leader()
+                && paused.get(&Addr::Server(s.id)).is_none_or(|u| *u <= now)
         });
         let Some(leader) = leader else {
             return;
@@ -398,7 +407,7 @@ impl World {
         let config = &leader.raft.config;
         let known = |id: &u32| config.voters.contains(id) || config.learners.contains(id);
         let mut next: Config = config.clone();
-        if let Some(new) = wanted.iter().find(|id| !known(id)) {
+        if let Some(new) = desired.iter().find(|id| !known(id)) {
             next.learners.insert(*new);
         } else if let Some(ready) = config
             .learners
@@ -413,33 +422,33 @@ impl World {
         {
             next.voters.remove(old);
         }
-        if next != *config && leader.raft.change(next, now) {
-            leader.settle(&mut self.sim);
+        if next != *config && leader.raft.change_membership(next, now) {
+            leader.process_pending(&mut self.sim);
         }
     }
 
-    /// Nothing goes wrong any more.
+    /// Reverts all faults and stops injecting new ones.
     fn heal(&mut self) {
         self.healed = true;
         let sim = &mut self.sim;
         sim.note("fault.heal", [0; 3]);
-        sim.setup.outbox = crate::setup::OUTBOX;
+        sim.setup.outbox = crate::setup::OUTBOX_CAPACITY;
         sim.net.heal();
         sim.paused.clear();
-        for server in self.servers.iter_mut().filter(|s| !s.gone) {
+        for server in self.servers.iter_mut().filter(|s| !s.destroyed) {
             server.disk.slow = 1;
             server.disk.full = false;
             server.disk.fails = false;
-            server.falls_at = None;
-            server.falls_after_vote = false;
-            server.falls_at_snapshot = false;
+            server.crash_at_sync = None;
+            server.crash_after_vote = false;
+            server.crash_in_snapshot = false;
             match server.up {
-                true => server.settle(sim),
+                true => server.process_pending(sim),
                 false => server.start(sim),
             }
         }
         for worker in &mut self.workers {
-            worker.on = true;
+            worker.powered = true;
             worker.stuck_until = 0;
             worker.start(sim);
         }
@@ -449,7 +458,7 @@ impl World {
     }
 }
 
-/// Clocks as the seed has them.
+/// Creates a clock, with random skew and drift if clock faults are enabled.
 pub fn clock(sim: &mut Sim) -> Clock {
     if !sim.setup.kinds.clocks {
         return Clock::default();
@@ -465,75 +474,78 @@ fn clock_skew(sim: &mut Sim) -> i64 {
     sim.rng.below(2 * u64::from(limit)).cast_signed() - i64::from(limit)
 }
 
-type Draw = fn(&mut World);
+type Injector = fn(&mut World);
 
-/// What may go wrong.
-fn menu(kinds: &Kinds) -> Vec<Draw> {
-    let all: [(bool, Draw); 19] = [
-        (kinds.clocks && kinds.transfers, |w| w.act(Act::Transfer)),
+/// The injectors for the enabled kinds of fault.
+fn injectors(kinds: &Kinds) -> Vec<Injector> {
+    let all: [(bool, Injector); 19] = [
+        (kinds.clocks && kinds.transfers, |w| {
+            w.act(FaultAction::Transfer)
+        }),
         (kinds.partitions, World::partition),
         (kinds.flapping, World::flap),
-        (kinds.breaks, |w| w.act(Act::Sever)),
-        (kinds.server_crashes, World::fall_server),
-        (kinds.server_crashes, World::fall_voters),
+        (kinds.breaks, |w| w.act(FaultAction::Sever)),
+        (kinds.server_crashes, World::crash_server),
+        (kinds.server_crashes, World::crash_voters),
         (kinds.stalls, |w| {
-            let busiest = (0..w.workers.len()).max_by_key(|at| w.workers[*at].left().0);
-            let any = w.a_worker();
-            let at = busiest.filter(|_| w.sim.rng.permille(700)).unwrap_or(any);
-            let length = w.sim.rng.within(1_000, 40_000);
-            w.act(Act::Stall(at, length));
+            let busiest =
+                (0..w.workers.len()).max_by_key(|index| w.workers[*index].outstanding().0);
+            let any = w.random_worker();
+            let index = busiest.filter(|_| w.sim.rng.permille(700)).unwrap_or(any);
+            let duration = w.sim.rng.within(1_000, 40_000);
+            w.act(FaultAction::Stall(index, duration));
         }),
         (kinds.blackouts, World::blackout),
         (kinds.pauses, World::pause),
-        (kinds.transfers, |w| w.act(Act::Transfer)),
+        (kinds.transfers, |w| w.act(FaultAction::Transfer)),
         (kinds.daemon_crashes, |w| {
-            let at = w.a_worker();
-            w.act(Act::Daemon(at));
+            let index = w.random_worker();
+            w.act(FaultAction::DaemonCrash(index));
         }),
         (kinds.supervisor_deaths, |w| {
-            let at = w.a_worker();
+            let index = w.random_worker();
             let both = w.sim.rng.permille(400);
             w.act(if both {
-                Act::Both(at)
+                FaultAction::BothCrash(index)
             } else {
-                Act::Supervisor(at)
+                FaultAction::SupervisorCrash(index)
             });
         }),
         (kinds.machine_crashes, |w| {
-            let at = w.a_worker();
-            w.act(Act::Power(at));
+            let index = w.random_worker();
+            w.act(FaultAction::PowerLoss(index));
         }),
         (kinds.clocks, |w| {
-            let who = w.a_node();
+            let node = w.random_node();
             let by = clock_skew(&mut w.sim);
-            w.act(Act::Jump(who, by));
+            w.act(FaultAction::ClockJump(node, by));
         }),
         (kinds.slow_disks, |w| {
-            let (id, times) = (w.a_server(), w.sim.rng.within(5, 400));
-            w.act(Act::Slow(id, times));
-            let length = w.sim.rng.within(500, 10_000);
-            w.plan(length, Act::Slow(id, 1));
+            let (id, times) = (w.random_server(), w.sim.rng.within(5, 400));
+            w.act(FaultAction::SlowDisk(id, times));
+            let duration = w.sim.rng.within(500, 10_000);
+            w.schedule_fault(duration, FaultAction::SlowDisk(id, 1));
         }),
         (kinds.failing_disks, |w| {
-            let id = w.a_server();
-            w.act(Act::Fails(id));
+            let id = w.random_server();
+            w.act(FaultAction::SyncFailure(id));
         }),
         (kinds.full_disks, |w| {
-            let (id, length) = (w.a_server(), w.sim.rng.within(500, 25_000));
-            w.act(Act::Full(id, true));
-            w.plan(length, Act::Full(id, false));
+            let (id, duration) = (w.random_server(), w.sim.rng.within(500, 25_000));
+            w.act(FaultAction::FullDisk(id, true));
+            w.schedule_fault(duration, FaultAction::FullDisk(id, false));
         }),
         (kinds.server_replacements, |w| {
-            let id = w.a_server();
-            w.act(Act::ReplaceServer(id));
+            let id = w.random_server();
+            w.act(FaultAction::ReplaceServer(id));
         }),
         (kinds.worker_replacements, |w| {
-            let at = w.a_worker();
-            w.act(Act::ReplaceWorker(at));
+            let index = w.random_worker();
+            w.act(FaultAction::ReplaceWorker(index));
         }),
     ];
     all.into_iter()
         .filter(|(on, _)| *on)
-        .map(|(_, draw)| draw)
+        .map(|(_, inject)| inject)
         .collect()
 }

@@ -8,20 +8,20 @@ use prism_types::Fence;
 
 use crate::rng::fold;
 
-/// A server for life: a disk that was replaced makes a new one.
+/// Identifies a server. Replacing its disk gives it a new ID.
 pub type ServerId = u32;
 
-/// Who votes, and who only listens.
+/// The Raft membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
-    /// Those whose majority decides.
+    /// Members that count towards the quorum.
     pub voters: BTreeSet<ServerId>,
-    /// Those that are sent everything and not asked.
+    /// Members that receive the log but do not vote.
     pub learners: BTreeSet<ServerId>,
 }
 
 impl Config {
-    /// How many voters are a majority.
+    /// Number of voters that form a majority.
     pub fn quorum(&self) -> usize {
         self.voters.len() / 2 + 1
     }
@@ -30,38 +30,38 @@ impl Config {
 /// One batch with the fence it is written under.
 #[derive(Clone, Debug)]
 pub struct Write {
-    /// The fence.
+    /// The fence of the writing leader.
     pub fence: Fence,
-    /// The batch.
+    /// The changes to apply.
     pub batch: Arc<Batch>,
 }
 
-/// What an entry asks for.
+/// The command in a log entry.
 #[derive(Clone, Debug)]
 pub enum Payload {
-    /// Nothing: a leader's first entry.
+    /// A no-op, which is each leader's first entry.
     Blank,
-    /// These batches in turn, each by itself.
+    /// Applies the batches in order. Each succeeds or fails independently.
     Commit(Vec<Write>),
-    /// The next fence.
+    /// Grants the next fence.
     Grant,
-    /// Other members.
+    /// Changes the membership.
     Config(Config),
 }
 
 /// An entry of the log.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The term of the leader that made it.
+    /// The term of the leader that appended the entry.
     pub term: u64,
-    /// What it asks for.
+    /// The entry's command.
     pub payload: Arc<Payload>,
-    /// A digest of both.
+    /// A digest of the term and payload.
     pub digest: u64,
 }
 
 impl Entry {
-    /// An entry of a term.
+    /// Creates an entry and computes its digest.
     pub fn new(term: u64, payload: Payload) -> Self {
         let mut digest = fold(term, b"entry");
         match &payload {
@@ -95,18 +95,18 @@ impl Entry {
 /// The state of the store at an index.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// The last entry in it.
+    /// Index of the last included entry.
     pub index: u64,
-    /// Its term.
+    /// Term of the last included entry.
     pub term: u64,
-    /// The members there.
+    /// The membership at that index.
     pub config: Config,
-    /// The revision there.
+    /// The store's revision at that index.
     pub revision: Revision,
-    /// The fence there.
+    /// The latest fence at that index.
     pub fence: Fence,
-    /// Every key.
+    /// All keys and values.
     pub items: Vec<Item>,
-    /// The digest of the log up to it, as the state machine keeps it.
+    /// The state machine's running digest of the log up to that index.
     pub digest: u64,
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use prism_sim::bugs::Bug;
 use prism_sim::runner::{self, BUG_SEEDS};
 use prism_sim::setup::Scenario;
-use prism_sim::world::{STEPS, run};
+use prism_sim::world::{STEPS_MAX, run};
 use prism_sim::{pools, year};
 
 const USAGE: &str =
@@ -46,9 +46,9 @@ fn main() -> ExitCode {
 
 fn wanted() -> Result<Wanted> {
     let mut wanted = Wanted {
-        seeds: runner::ENOUGH,
+        seeds: runner::COVERAGE_SEEDS_MIN,
         first: 1,
-        steps: STEPS,
+        steps: STEPS_MAX,
         ..Wanted::default()
     };
     let mut args = std::env::args().skip(1);
@@ -122,7 +122,7 @@ fn carry_out(wanted: &Wanted) -> Result<()> {
     let until = wanted
         .minutes
         .map(|m| Instant::now() + Duration::from_secs_f64(m * 60.0));
-    let sum = runner::many(
+    let sum = runner::run_seeds(
         wanted.first,
         wanted.seeds,
         wanted.scenario,
@@ -142,7 +142,7 @@ fn bugs(wanted: &Wanted) -> Result<()> {
     let mut missed = Vec::new();
     let chosen = Bug::ALL.iter().copied();
     for bug in chosen.filter(|b| wanted.bug.is_none_or(|w| w == *b)) {
-        match runner::find(bug, wanted.first) {
+        match runner::find_bug(bug, wanted.first) {
             Some((seed, how)) => println!("{:<26}seed {seed:<5} {how}", bug.name()),
             None => missed.push(bug.name()),
         }

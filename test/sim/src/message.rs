@@ -4,64 +4,64 @@ use std::sync::Arc;
 
 use crate::log::{Entry, Snapshot};
 
-/// What servers say to each other.
+/// A Raft message.
 #[derive(Clone, Debug)]
 pub enum Msg {
-    /// Asks for a vote.
+    /// Requests a vote or pre-vote.
     Vote {
-        /// The term it is for.
+        /// The term of the election.
         term: u64,
-        /// Only asks whether one would be given.
+        /// Whether this is a pre-vote, which does not change the voter's state.
         pre: bool,
-        /// The leader itself asked for this election.
-        wanted: bool,
+        /// Whether the leader requested this election to transfer leadership.
+        is_transfer: bool,
         /// Index and term of the candidate's last entry.
         last: (u64, u64),
     },
-    /// Answers it.
+    /// The response to a vote request.
     Voted {
-        /// The term it is for; of the answerer when refused.
+        /// The term of the election if granted, and otherwise the responder's term.
         term: u64,
-        /// As asked.
+        /// Copied from the request.
         pre: bool,
-        /// Whether.
+        /// Whether the vote was granted.
         granted: bool,
     },
-    /// Entries, or a heartbeat.
+    /// Replicates entries. Without entries, it is a heartbeat.
     Append {
         /// The leader's term.
         term: u64,
-        /// Index and term of the entry before.
+        /// Index and term of the entry that precedes `entries`.
         prev: (u64, u64),
-        /// The entries.
+        /// The entries to append.
         entries: Vec<Entry>,
-        /// How far is committed.
+        /// The leader's commit index.
         commit: u64,
-        /// Number of the heartbeat.
+        /// Sequence number of the heartbeat.
         probe: u64,
     },
-    /// Answers it, and [`Msg::Install`].
+    /// The response to [`Msg::Append`] and [`Msg::Install`].
     Appended {
-        /// The answerer's term.
+        /// The responder's term.
         term: u64,
-        /// Whether the entry before was there.
+        /// Whether the follower's log contained the preceding entry.
         ok: bool,
-        /// How far the log matches; if not, where to try.
+        /// The last matching index on success, and otherwise the index after which to retry.
         upto: u64,
-        /// As asked.
+        /// Copied from the request.
         probe: u64,
     },
-    /// A snapshot for one that is far behind.
+    /// Sends a snapshot to a follower that is too far behind for the log.
     Install {
         /// The leader's term.
         term: u64,
         /// The snapshot.
         snapshot: Arc<Snapshot>,
-        /// Number of the heartbeat.
+        /// Sequence number of the heartbeat.
         probe: u64,
     },
-    /// Stand for election now.
-    Stand {
+    /// Tells a follower to start an election immediately.
+    TimeoutNow {
         /// The leader's term.
         term: u64,
     },

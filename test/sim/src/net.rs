@@ -12,83 +12,83 @@ use crate::rng::Rng;
 use crate::setup::Setup;
 use crate::sim::{Addr, Event, Msg, Sim};
 
-/// A cut link is looked at again after so long, milliseconds: what TCP would send again.
-const AGAIN: u64 = 250;
-/// An end that hears nothing for so long ends its session (`SILENCE` in `crates/plane/transport/src/read.rs`).
-pub const SILENCE: u64 = 15_000;
-/// How often an end shows a sign of life (`SIGN` in `crates/plane/transport/src/carry.rs`).
-pub const SIGN: u64 = 5_000;
+/// Delay before retrying a lost frame or cut link, in milliseconds. Models TCP retransmission.
+const RETRANSMIT_MS: u64 = 250;
+/// A session closes after receiving nothing for this many milliseconds, as in `crates/plane/transport/src/read.rs`.
+pub const IDLE_TIMEOUT_MS: u64 = 15_000;
+/// Milliseconds between keepalives, as in `crates/plane/transport/src/relay.rs`.
+pub const KEEPALIVE_MS: u64 = 5_000;
 
-/// How well messages travel.
+/// The network's partitions and its rates of loss, duplication and delay.
 #[derive(Clone, Debug, Default)]
 pub struct Net {
-    /// Directions that carry nothing.
+    /// Links that drop everything, as (from, to) pairs.
     pub cut: BTreeSet<(Addr, Addr)>,
     loss: u32,
-    doubled: u32,
+    duplication: u32,
     late: u32,
-    late_by: u64,
+    max_delay: u64,
 }
 
 impl Net {
-    /// A network as the seed wants it.
+    /// Creates a network with random rates for the enabled kinds of fault.
     pub fn new(setup: &Setup, rng: &mut Rng) -> Self {
         let kinds = &setup.kinds;
         let on = |kind: bool, permille: u64| if kind { permille as u32 } else { 0 };
         Self {
             cut: BTreeSet::new(),
             loss: on(kinds.loss, rng.within(5, 150)),
-            doubled: on(kinds.duplicates, rng.within(5, 150)),
+            duplication: on(kinds.duplicates, rng.within(5, 150)),
             late: on(kinds.delays, rng.within(10, 200)),
-            late_by: rng.within(50, 3_000),
+            max_delay: rng.within(50, 3_000),
         }
     }
 
-    /// From now on everything arrives.
+    /// Removes all partitions and network faults.
     pub fn heal(&mut self) {
         *self = Self::default();
     }
 
-    fn travel(&self, rng: &mut Rng) -> u64 {
+    fn latency(&self, rng: &mut Rng) -> u64 {
         let late = rng.permille(self.late);
-        rng.within(1, 6) + if late { rng.below(self.late_by) } else { 0 }
+        rng.within(1, 6) + if late { rng.below(self.max_delay) } else { 0 }
     }
 }
 
-/// What a session carries.
+/// A frame on a session's connection.
 #[derive(Clone, Debug)]
 pub enum Frame {
-    /// To the server.
+    /// A message from worker to server.
     Up(Box<ToControl>),
-    /// To the worker.
+    /// A message from server to worker.
     Down(Box<ToWorker>),
     /// A call from an agent's program.
     AgentCall(Caller, Box<ProgramCall>),
     /// The response to an instance's call.
     AgentResponse(InstanceId, Box<AgentResponse>),
-    /// The server does not lead; perhaps that one does. It closes the session.
-    Elsewhere(Option<u32>),
-    /// A sign of life.
-    Sign,
+    /// The server is not the leader and closes the session. Names the leader, if known.
+    NotLeader(Option<u32>),
+    /// A keepalive.
+    Keepalive,
 }
 
-/// One end of a session, as it is read there.
+/// The receiving state of one end of a connection.
 #[derive(Clone, Debug, Default)]
-pub struct End {
+pub struct Endpoint {
     inbox: VecDeque<(u64, Frame)>,
-    /// This end has not closed it.
+    /// Whether this end is still open.
     pub open: bool,
-    /// When it last heard something.
-    pub heard: u64,
+    /// When this end last received a frame.
+    pub last_received: u64,
 }
 
-impl End {
-    /// How many frames are on their way to it.
-    pub fn waits(&self) -> usize {
+impl Endpoint {
+    /// Number of frames in flight to this end.
+    pub fn in_flight(&self) -> usize {
         self.inbox.len()
     }
 
-    /// Whether something has arrived.
+    /// Whether a frame has arrived.
     pub fn is_readable(&self, now: u64) -> bool {
         self.inbox.front().is_some_and(|(at, _)| *at <= now)
     }
@@ -97,18 +97,18 @@ impl End {
 /// A session's connection.
 #[derive(Clone, Debug)]
 pub struct Conn {
-    /// Who dialled.
+    /// The worker that opened the connection.
     pub worker: Addr,
-    /// Whom.
+    /// The server that it connected to.
     pub server: Addr,
-    /// What is on its way to the server.
-    pub at_server: End,
-    /// What is on its way to the worker.
-    pub at_worker: End,
+    /// The server's end.
+    pub at_server: Endpoint,
+    /// The worker's end.
+    pub at_worker: Endpoint,
 }
 
 impl Conn {
-    /// Whether an end is open.
+    /// Whether the server's end is open, or the worker's if `server` is false.
     pub fn is_open(&self, server: bool) -> bool {
         match server {
             true => self.at_server.open,
@@ -116,8 +116,8 @@ impl Conn {
         }
     }
 
-    /// One of the ends.
-    pub fn end(&mut self, server: bool) -> &mut End {
+    /// The server's end, or the worker's if `server` is false.
+    pub fn end(&mut self, server: bool) -> &mut Endpoint {
         match server {
             true => &mut self.at_server,
             false => &mut self.at_worker,
@@ -131,22 +131,22 @@ impl Sim {
         if self.net.cut.contains(&(from, to)) || self.rng.permille(self.net.loss) {
             return self.sometimes("a message lost");
         }
-        let wait = self.net.travel(&mut self.rng);
-        if self.rng.permille(self.net.doubled) {
-            let again = wait + self.rng.below(1_000);
+        let wait = self.net.latency(&mut self.rng);
+        if self.rng.permille(self.net.duplication) {
+            let duplicate_delay = wait + self.rng.below(1_000);
             self.sometimes("a message doubled");
-            self.after(again, Event::Deliver(to, from, msg.clone()));
+            self.after(duplicate_delay, Event::Deliver(to, from, msg.clone()));
         }
         self.after(wait, Event::Deliver(to, from, msg));
     }
 
-    /// Opens a session; both ends are there at once, and the first frame tells.
+    /// Opens a connection. Both ends exist immediately; the server learns of it from the first frame.
     pub fn connect(&mut self, id: u64, worker: Addr, server: Addr) {
         let now = self.now;
-        let end = End {
+        let end = Endpoint {
             open: true,
-            heard: now,
-            ..End::default()
+            last_received: now,
+            ..Endpoint::default()
         };
         let conn = Conn {
             worker,
@@ -157,12 +157,12 @@ impl Sim {
         self.conns.insert(id, conn);
     }
 
-    /// Sends a frame over a session, to the server or to the worker. Whether the sender's end is open.
-    pub fn stream(&mut self, id: u64, to_server: bool, frame: Frame) -> bool {
-        let mut wait = self.net.travel(&mut self.rng);
+    /// Sends a frame to the server or the worker. Returns whether the sender's end is open.
+    pub fn send_frame(&mut self, id: u64, to_server: bool, frame: Frame) -> bool {
+        let mut wait = self.net.latency(&mut self.rng);
         if self.rng.permille(self.net.loss) {
-            // Sent again by the transport.
-            wait += AGAIN;
+            // The transport retransmits the lost frame.
+            wait += RETRANSMIT_MS;
         }
         let ready = self.now + wait;
         let Some(conn) = self.conns.get_mut(&id) else {
@@ -174,12 +174,12 @@ impl Sim {
         let end = conn.end(to_server);
         let ready = end.inbox.back().map_or(ready, |(at, _)| ready.max(*at));
         end.inbox.push_back((ready, frame));
-        self.at(ready, Event::Pump(id, to_server));
+        self.at(ready, Event::Readable(id, to_server));
         true
     }
 
-    /// What an end may read now. A cut link makes it wait.
-    pub fn readable(&mut self, id: u64, server: bool) -> Option<Frame> {
+    /// Takes the next frame that has arrived at one end. Delivery is retried later if the link is cut.
+    pub fn receive_frame(&mut self, id: u64, server: bool) -> Option<Frame> {
         let now = self.now;
         let conn = self.conns.get_mut(&id)?;
         let link = match server {
@@ -192,14 +192,14 @@ impl Sim {
             return None;
         }
         if self.net.cut.contains(&link) {
-            self.after(AGAIN, Event::Pump(id, server));
+            self.after(RETRANSMIT_MS, Event::Readable(id, server));
             return None;
         }
-        end.heard = now;
+        end.last_received = now;
         end.inbox.pop_front().map(|(_, frame)| frame)
     }
 
-    /// An end closes its session; the other learns of it if the link lets it.
+    /// Closes one end, and notifies the other unless the link is cut.
     pub fn close(&mut self, id: u64, server: bool) {
         let now = self.now;
         let Some(conn) = self.conns.get_mut(&id) else {
@@ -215,25 +215,25 @@ impl Sim {
             self.conns.remove(&id);
             return;
         }
-        // It reads what was sent before; what it would learn through a cut link it learns by silence.
+        // The peer first reads the frames in flight. Across a cut link it only notices by timing out.
         let last = other.inbox.back().map_or(now, |(at, _)| *at);
         if !self.net.cut.contains(&link) {
             self.at(last.max(now) + 2, Event::Closed(id, !server));
         }
     }
 
-    /// A session breaks for both ends; what was under way is lost.
+    /// Breaks a connection at both ends. Frames in flight may be lost.
     pub fn sever(&mut self, id: u64) {
         let Some(conn) = self.conns.get_mut(&id) else {
             return;
         };
-        // What has been sent may still be read by an end that has not noticed.
+        // An end may keep reading frames until it notices the break.
         let (up, down) = (self.rng.within(0, 3_000), self.rng.within(0, 400));
         if self.rng.permille(500) {
             conn.at_server.inbox.clear();
             conn.at_worker.inbox.clear();
         } else if self.rng.permille(500) && conn.at_worker.open {
-            // A heartbeat was on its way, and comes late.
+            // Deliver an in-flight heartbeat late.
             let ready = self.now + self.rng.within(300, 2_500);
             let last = conn.at_server.inbox.back().map_or(ready, |(at, _)| *at);
             let heartbeat = ToControl::Heartbeat {
@@ -242,7 +242,7 @@ impl Sim {
             };
             let frame = Frame::Up(Box::new(heartbeat));
             conn.at_server.inbox.push_back((ready.max(last), frame));
-            self.at(ready.max(last), Event::Pump(id, true));
+            self.at(ready.max(last), Event::Readable(id, true));
         }
         self.after(up, Event::Closed(id, true));
         self.after(down, Event::Closed(id, false));

@@ -6,7 +6,7 @@ use prism_types::{JobId, TaskRef};
 
 #[derive(Debug, Default)]
 struct JobQueue {
-    lanes: u32,
+    slots: u32,
     running: BTreeSet<TaskRef>,
     waiting: VecDeque<TaskRef>,
 }
@@ -16,23 +16,23 @@ struct JobQueue {
 pub struct Queue(BTreeMap<JobId, JobQueue>);
 
 impl Queue {
-    /// Takes tasks in, and the number of lanes of their job; `add` adds to the lanes, which is a planted fault.
-    pub fn assign(&mut self, job: JobId, lanes: u32, tasks: Vec<TaskRef>, add: bool) {
+    /// Queues tasks and sets their job's concurrency slots. `add` adds to the slots instead, which is an injected bug.
+    pub fn assign(&mut self, job: JobId, slots: u32, tasks: Vec<TaskRef>, add: bool) {
         let q = self.0.entry(job).or_default();
-        q.lanes = if add { q.lanes + lanes } else { lanes };
+        q.slots = if add { q.slots + slots } else { slots };
         q.waiting.extend(tasks);
     }
 
-    /// Takes in a task that runs already.
+    /// Registers a task that is already running.
     pub fn adopt(&mut self, task: TaskRef) {
         self.0.entry(task.job).or_default().running.insert(task);
     }
 
-    /// What starts now, of jobs that may begin.
-    pub fn starts(&mut self, may: impl Fn(&JobId) -> bool) -> Vec<TaskRef> {
+    /// Moves queued tasks into free slots and returns them. Skips jobs that `may_start` rejects.
+    pub fn start_ready(&mut self, may_start: impl Fn(&JobId) -> bool) -> Vec<TaskRef> {
         let mut out = Vec::new();
-        for (_, q) in self.0.iter_mut().filter(|(job, _)| may(job)) {
-            while q.running.len() < q.lanes as usize
+        for (_, q) in self.0.iter_mut().filter(|(job, _)| may_start(job)) {
+            while q.running.len() < q.slots as usize
                 && let Some(task) = q.waiting.pop_front()
             {
                 q.running.insert(task);
@@ -42,12 +42,12 @@ impl Queue {
         out
     }
 
-    /// A running task is over. False if it was not known to run.
-    pub fn over(&mut self, task: TaskRef) -> bool {
+    /// Removes a finished task. Returns `false` if it was not running.
+    pub fn finish(&mut self, task: TaskRef) -> bool {
         self.take(task, |q| q.running.remove(&task))
     }
 
-    /// Takes a task out that has not started. False if it does not wait here.
+    /// Removes a task that has not started. Returns `false` if it is not queued.
     pub fn withdraw(&mut self, task: TaskRef) -> bool {
         self.take(task, |q| {
             let at = q.waiting.iter().position(|t| *t == task);
@@ -55,18 +55,18 @@ impl Queue {
         })
     }
 
-    fn take(&mut self, task: TaskRef, from: impl FnOnce(&mut JobQueue) -> bool) -> bool {
+    fn take(&mut self, task: TaskRef, remove: impl FnOnce(&mut JobQueue) -> bool) -> bool {
         let Some(q) = self.0.get_mut(&task.job) else {
             return false;
         };
-        let known = from(q);
+        let known = remove(q);
         if q.running.is_empty() && q.waiting.is_empty() {
             self.0.remove(&task.job);
         }
         known
     }
 
-    /// Takes out everything of a job that has not started.
+    /// Removes and returns all of a job's tasks that have not started.
     pub fn recall(&mut self, job: JobId) -> Vec<TaskRef> {
         let Some(q) = self.0.get_mut(&job) else {
             return Vec::new();
@@ -84,22 +84,22 @@ impl Queue {
         q.is_some_and(|q| q.running.contains(&task))
     }
 
-    /// Whether anything of a job is here for which something holds.
-    pub fn any(&self, of: impl Fn(&JobId) -> bool) -> bool {
-        self.0.keys().any(of)
+    /// Whether any job with tasks on this node matches `predicate`.
+    pub fn any(&self, predicate: impl Fn(&JobId) -> bool) -> bool {
+        self.0.keys().any(predicate)
     }
 
-    /// How many of a job may run at once; 0 if nothing of it is here.
-    pub fn lanes(&self, job: JobId) -> u32 {
-        self.0.get(&job).map_or(0, |q| q.lanes)
+    /// The job's concurrency slots, or 0 if it has no tasks on this node.
+    pub fn slots(&self, job: JobId) -> u32 {
+        self.0.get(&job).map_or(0, |q| q.slots)
     }
 
-    /// Whether anything of a job is here.
-    pub fn holds(&self, job: JobId) -> bool {
+    /// Whether the job has tasks on this node.
+    pub fn has_job(&self, job: JobId) -> bool {
         self.0.contains_key(&job)
     }
 
-    /// Tasks that run.
+    /// All running tasks.
     pub fn running(&self) -> Vec<TaskRef> {
         self.0
             .values()
@@ -107,7 +107,7 @@ impl Queue {
             .collect()
     }
 
-    /// Tasks that wait.
+    /// All queued tasks.
     pub fn waiting(&self) -> Vec<TaskRef> {
         self.0
             .values()

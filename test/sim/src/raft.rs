@@ -13,42 +13,42 @@ pub use crate::message::Msg;
 use crate::rng::Rng;
 use crate::sim::Sim;
 
-/// Between two heartbeats, milliseconds.
-const BEAT: u64 = 200;
-/// A leader that a majority does not answer for so long leads no longer.
-const ALONE: u64 = 2_000;
-/// Entries in one message.
-const AT_ONCE: usize = 16;
-/// A snapshot that was not answered for so long is sent again.
-const SEND_AGAIN: u64 = 500;
+/// Interval between heartbeats, in milliseconds.
+const HEARTBEAT_MS: u64 = 200;
+/// A leader steps down after this many milliseconds without responses from a majority.
+const QUORUM_TIMEOUT_MS: u64 = 2_000;
+/// Maximum number of entries per message.
+const APPEND_ENTRIES_MAX: usize = 16;
+/// An unacknowledged snapshot is resent after this many milliseconds.
+const SNAPSHOT_RETRY_MS: u64 = 500;
 
-/// What is to be done.
+/// An effect for the host to perform.
 #[derive(Clone, Debug)]
-pub enum Out {
-    /// Send at once.
+pub enum Effect {
+    /// Send a message immediately.
     Send(ServerId, Msg),
-    /// Write, and then send.
+    /// Write to disk, then send the attached messages.
     Write(Pending),
-    /// It leads from now on.
-    Leads,
-    /// It leads no longer.
+    /// This server became the leader.
+    Elected,
+    /// This server is no longer the leader.
     Deposed,
-    /// The state machine is to be replaced.
+    /// Replace the state machine with this snapshot.
     Installed(Arc<Snapshot>),
-    /// A committed entry was to be replaced: never.
-    Broken(String),
+    /// A committed entry was overwritten, which violates Raft's safety.
+    Violation(String),
 }
 
-/// What a server is.
+/// A server's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Follows, or waits.
+    /// Follows a leader, or waits for one.
     Follower,
-    /// Asks whether it could win.
-    Asking,
-    /// Stands for election.
+    /// Collects pre-votes.
+    PreCandidate,
+    /// Collects votes.
     Candidate,
-    /// Leads.
+    /// Replicates its log to the others.
     Leader,
 }
 
@@ -56,74 +56,74 @@ pub enum Role {
 struct Peer {
     next: u64,
     matched: u64,
-    heard: u64,
+    last_contact: u64,
     probe: u64,
     sent_snapshot: u64,
 }
 
-/// One server's part in consensus.
+/// The Raft state of one server.
 #[derive(Clone, Debug)]
 pub struct Raft {
-    /// Who.
+    /// This server's ID.
     pub id: ServerId,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    voted: Option<ServerId>,
+    voted_for: Option<ServerId>,
     /// The latest snapshot.
     pub snapshot: Option<Arc<Snapshot>>,
     entries: Vec<Entry>,
-    /// Members, committed or not.
+    /// The latest membership, which may be uncommitted.
     pub config: Config,
-    config_at: u64,
-    /// How far is committed.
+    config_index: u64,
+    /// The commit index.
     pub commit: u64,
     durable: u64,
-    /// What it is.
+    /// The current role.
     pub role: Role,
-    /// Who leads, as far as it knows.
+    /// The current leader, if known.
     pub leader: Option<ServerId>,
     deadline: u64,
     election: (u64, u64),
-    heard: u64,
+    last_contact: u64,
     votes: BTreeSet<ServerId>,
     peers: BTreeMap<ServerId, Peer>,
     probe: u64,
     term_start: u64,
-    beat: u64,
-    /// What is to be done.
-    pub out: Vec<Out>,
+    last_heartbeat: u64,
+    /// Effects that the host has yet to perform.
+    pub out: Vec<Effect>,
     bug: Option<Bug>,
 }
 
 impl Raft {
-    /// What a server is that starts with this on its disk.
+    /// Recovers a follower from the durable contents of its disk.
     pub fn start(id: ServerId, image: &Image, sim: &mut Sim) -> Self {
         let (now, bug, election) = (sim.now, sim.bug, sim.setup.election);
         let rng = &mut sim.rng;
-        let logged = image.log.last().map_or(0, |e| e.term);
-        let snapped = image.snapshot.as_ref().map_or(0, |s| s.term);
+        let log_term = image.log.last().map_or(0, |e| e.term);
+        let snapshot_term = image.snapshot.as_ref().map_or(0, |s| s.term);
         let base = image.snapshot.as_ref().map_or(0, |s| s.index);
-        let term = image.vote.0.max(logged).max(snapped);
+        let term = image.vote.0.max(log_term).max(snapshot_term);
         let mut raft = Self {
             id,
             term,
-            voted: image.vote.1.filter(|_| term == image.vote.0),
+            voted_for: image.vote.1.filter(|_| term == image.vote.0),
             snapshot: image.snapshot.clone(),
             entries: image.log.clone(),
             config: Config::default(),
-            config_at: 0,
+            config_index: 0,
             commit: base,
             durable: base + image.log.len() as u64,
             role: Role::Follower,
             leader: None,
             deadline: now + rng.within(election.0, election.1),
             election,
-            heard: 0,
+            last_contact: 0,
             votes: BTreeSet::new(),
             peers: BTreeMap::new(),
             probe: 0,
             term_start: 0,
-            beat: 0,
+            last_heartbeat: 0,
             out: Vec::new(),
             bug,
         };
@@ -136,12 +136,12 @@ impl Raft {
     }
 
     /// Index of the last entry.
-    pub fn last(&self) -> u64 {
+    pub fn last_index(&self) -> u64 {
         self.base() + self.entries.len() as u64
     }
 
-    /// Entries after the snapshot.
-    pub fn logged(&self) -> u64 {
+    /// Number of entries after the snapshot.
+    pub fn log_len(&self) -> u64 {
         self.entries.len() as u64
     }
 
@@ -169,10 +169,10 @@ impl Raft {
             Some((base + 1 + at as u64, config.clone()))
         });
         let (at, config) = found.unwrap_or_else(|| {
-            let snapped = self.snapshot.as_ref().map(|s| s.config.clone());
-            (base, snapped.unwrap_or_default())
+            let from_snapshot = self.snapshot.as_ref().map(|s| s.config.clone());
+            (base, from_snapshot.unwrap_or_default())
         });
-        self.config_at = at;
+        self.config_index = at;
         self.config = config;
     }
 
@@ -186,34 +186,34 @@ impl Raft {
             };
             Some(config.clone())
         });
-        let snapped = || self.snapshot.as_ref().map(|s| s.config.clone());
-        Some(found.or_else(snapped).unwrap_or_default())
+        let from_snapshot = || self.snapshot.as_ref().map(|s| s.config.clone());
+        Some(found.or_else(from_snapshot).unwrap_or_default())
     }
 
-    /// Whether it leads.
-    pub fn leads(&self) -> bool {
+    /// Whether this server is the leader.
+    pub fn is_leader(&self) -> bool {
         self.role == Role::Leader
     }
 
-    /// Whether it leads and has committed an entry of its term, so that it knows what is committed.
-    pub fn is_settled(&self) -> bool {
-        self.leads() && self.commit >= self.term_start
+    /// Whether this server is the leader and has committed an entry in its term, so that its commit index is current.
+    pub fn is_ready_leader(&self) -> bool {
+        self.is_leader() && self.commit >= self.term_start
     }
 
     fn send(&mut self, to: ServerId, msg: Msg) {
-        self.out.push(Out::Send(to, msg));
+        self.out.push(Effect::Send(to, msg));
     }
 
     fn write(&mut self, op: Op, after: Vec<(ServerId, Msg)>, durable: Option<(u64, u64)>) {
-        self.out.push(Out::Write(Pending { op, after, durable }));
+        self.out.push(Effect::Write(Pending { op, after, durable }));
     }
 
-    /// Answers after all that is being written.
-    fn answer(&mut self, to: ServerId, msg: Msg) {
+    /// Sends a response once all pending writes are durable.
+    fn respond(&mut self, to: ServerId, msg: Msg) {
         self.write(Op::None, vec![(to, msg)], None);
     }
 
-    fn others(&self) -> Vec<ServerId> {
+    fn other_voters(&self) -> Vec<ServerId> {
         let all = self.config.voters.iter();
         all.copied().filter(|id| *id != self.id).collect()
     }
@@ -222,77 +222,77 @@ impl Raft {
         self.config.voters.contains(&self.id)
     }
 
-    fn rest(&mut self, now: u64, rng: &mut Rng) {
+    fn reset_election_timer(&mut self, now: u64, rng: &mut Rng) {
         self.deadline = now + rng.within(self.election.0, self.election.1);
     }
 
-    fn follow(&mut self, term: u64) {
+    fn become_follower(&mut self, term: u64) {
         if self.role == Role::Leader {
-            self.out.push(Out::Deposed);
+            self.out.push(Effect::Deposed);
             self.peers.clear();
         }
         self.role = Role::Follower;
         if term > self.term {
             self.term = term;
-            self.voted = None;
+            self.voted_for = None;
             self.leader = None;
             self.write(Op::Vote(term, None), Vec::new(), None);
         }
     }
 
-    /// Time passes.
+    /// Handles the heartbeat, quorum and election timers.
     pub fn tick(&mut self, now: u64, rng: &mut Rng) {
-        if self.leads() {
+        if self.is_leader() {
             let recent = |p: &&ServerId| {
                 **p == self.id
                     || self
                         .peers
                         .get(p)
-                        .is_some_and(|p| now.saturating_sub(p.heard) < ALONE)
+                        .is_some_and(|p| now.saturating_sub(p.last_contact) < QUORUM_TIMEOUT_MS)
             };
             let live = self.config.voters.iter().filter(recent).count();
             if live < self.config.quorum() {
                 self.leader = None;
-                self.follow(self.term);
-                return self.rest(now, rng);
+                self.become_follower(self.term);
+                return self.reset_election_timer(now, rng);
             }
-            if now >= self.beat + BEAT {
-                self.beat = now;
+            if now >= self.last_heartbeat + HEARTBEAT_MS {
+                self.last_heartbeat = now;
                 self.probe += 1;
                 self.replicate(now, true);
             }
         } else if self.is_voter() && now >= self.deadline {
-            self.rest(now, rng);
-            self.role = Role::Asking;
+            self.reset_election_timer(now, rng);
+            self.role = Role::PreCandidate;
             self.leader = None;
             self.votes = BTreeSet::from([self.id]);
             if self.votes.len() >= self.config.quorum() {
-                return self.stand(false);
+                return self.start_election(false);
             }
-            self.ask(self.term + 1, true, false);
+            self.request_votes(self.term + 1, true, false);
         }
     }
 
-    fn ask(&mut self, term: u64, pre: bool, wanted: bool) {
-        let last = self.last();
+    fn request_votes(&mut self, term: u64, pre: bool, is_transfer: bool) {
+        let last = self.last_index();
         let last = (last, self.term_at(last).unwrap_or(0));
         let msg = Msg::Vote {
             term,
             pre,
-            wanted,
+            is_transfer,
             last,
         };
         let all: Vec<_> = self
-            .others()
+            .other_voters()
             .into_iter()
             .map(|p| (p, msg.clone()))
             .collect();
         match pre {
             true => self
                 .out
-                .extend(all.into_iter().map(|(p, m)| Out::Send(p, m))),
+                .extend(all.into_iter().map(|(p, m)| Effect::Send(p, m))),
             false => {
-                // Its own vote counts when it is durable, as those of others do.
+                // Like any other vote, the candidate's own counts only once it is durable.
                 let own = Msg::Voted {
                     term,
                     pre: false,
@@ -304,24 +304,24 @@ impl Raft {
         }
     }
 
-    fn stand(&mut self, wanted: bool) {
+    fn start_election(&mut self, is_transfer: bool) {
         self.term += 1;
-        self.voted = Some(self.id);
+        self.voted_for = Some(self.id);
         self.role = Role::Candidate;
         self.leader = None;
         self.votes.clear();
-        self.ask(self.term, false, wanted);
+        self.request_votes(self.term, false, is_transfer);
     }
 
-    /// A message came.
-    pub fn on(&mut self, from: ServerId, msg: Msg, now: u64, rng: &mut Rng) {
+    /// Handles a message from another server.
+    pub fn on_message(&mut self, from: ServerId, msg: Msg, now: u64, rng: &mut Rng) {
         match msg {
             Msg::Vote {
                 term,
                 pre,
-                wanted,
-                last,
-            } => self.on_vote(from, (term, pre, wanted, last), now, rng),
+                is_transfer,
+                last: last_index,
+            } => self.on_vote(from, (term, pre, is_transfer, last_index), now, rng),
             Msg::Voted { term, pre, granted } => self.on_voted(from, term, pre, granted, now),
             Msg::Append {
                 term,
@@ -330,7 +330,7 @@ impl Raft {
                 commit,
                 probe,
             } => {
-                if self.heed(from, term, probe, now, rng) {
+                if self.accept_leader(from, term, probe, now, rng) {
                     self.on_append(from, prev, entries, commit, probe);
                 }
             }
@@ -345,14 +345,14 @@ impl Raft {
                 snapshot,
                 probe,
             } => {
-                if self.heed(from, term, probe, now, rng) {
+                if self.accept_leader(from, term, probe, now, rng) {
                     self.on_install(from, snapshot, probe);
                 }
             }
-            Msg::Stand { term } => {
-                if term == self.term && self.is_voter() && !self.leads() {
-                    self.rest(now, rng);
-                    self.stand(true);
+            Msg::TimeoutNow { term } => {
+                if term == self.term && self.is_voter() && !self.is_leader() {
+                    self.reset_election_timer(now, rng);
+                    self.start_election(true);
                 }
             }
         }
@@ -361,51 +361,55 @@ impl Raft {
     fn on_vote(
         &mut self,
         from: ServerId,
-        (term, pre, wanted, (index, last_term)): (u64, bool, bool, (u64, u64)),
+        (term, pre, is_transfer, (index, last_term)): (u64, bool, bool, (u64, u64)),
         now: u64,
         rng: &mut Rng,
     ) {
-        let led = self.leads() || self.leader.is_some() && now < self.heard + self.election.0;
-        if led && !wanted {
+        let has_leader =
+            self.is_leader() || self.leader.is_some() && now < self.last_contact + self.election.0;
+        if has_leader && !is_transfer {
             return;
         }
-        let last = self.last();
+        let last = self.last_index();
         let mine = (self.term_at(last).unwrap_or(0), last);
-        let fresh = (last_term, index) >= mine;
+        let up_to_date = (last_term, index) >= mine;
         if pre {
-            let granted = fresh && term > self.term;
+            let granted = up_to_date && term > self.term;
             let term = if granted { term } else { self.term };
             return self.send(from, Msg::Voted { term, pre, granted });
         }
         if term > self.term {
-            self.follow(term);
+            self.become_follower(term);
         }
-        let free = self.voted.is_none() || self.voted == Some(from);
-        let granted = term == self.term && free && fresh && self.role == Role::Follower;
-        let answer = Msg::Voted {
+        let can_vote = self.voted_for.is_none() || self.voted_for == Some(from);
+        let granted = term == self.term && can_vote && up_to_date && self.role == Role::Follower;
+        let response = Msg::Voted {
             term: self.term,
             pre,
             granted,
         };
         if granted {
-            self.voted = Some(from);
-            self.rest(now, rng);
-            self.write(Op::Vote(term, Some(from)), vec![(from, answer)], None);
+            self.voted_for = Some(from);
+            self.reset_election_timer(now, rng);
+            self.write(Op::Vote(term, Some(from)), vec![(from, response)], None);
         } else {
-            self.answer(from, answer);
+            self.respond(from, response);
         }
     }
 
     fn on_voted(&mut self, from: ServerId, term: u64, pre: bool, granted: bool, now: u64) {
         if !granted {
             if term > self.term {
-                self.follow(term);
+                self.become_follower(term);
             }
             return;
         }
-        let (asking, candidate) = (self.role == Role::Asking, self.role == Role::Candidate);
+        let (pre_candidate, candidate) = (
+            self.role == Role::PreCandidate,
+            self.role == Role::Candidate,
+        );
         let counts = match pre {
-            true => asking && term == self.term + 1,
+            true => pre_candidate && term == self.term + 1,
             false => candidate && term == self.term,
         };
         if !counts || !self.config.voters.contains(&from) {
@@ -416,20 +420,20 @@ impl Raft {
             return;
         }
         match pre {
-            true => self.stand(false),
-            false => self.lead(now),
+            true => self.start_election(false),
+            false => self.become_leader(now),
         }
     }
 
-    fn lead(&mut self, now: u64) {
+    fn become_leader(&mut self, now: u64) {
         self.role = Role::Leader;
         self.leader = Some(self.id);
         self.peers.clear();
         self.add_peers(now);
-        self.out.push(Out::Leads);
+        self.out.push(Effect::Elected);
         self.append(Payload::Blank, now);
-        self.term_start = self.last();
-        self.beat = now;
+        self.term_start = self.last_index();
+        self.last_heartbeat = now;
     }
 
     fn add_peers(&mut self, now: u64) {
@@ -438,19 +442,19 @@ impl Raft {
             config.voters.union(&config.learners).copied().collect()
         };
         self.peers.retain(|id, _| all.contains(id));
-        let next = self.last() + 1;
+        let next = self.last_index() + 1;
         for id in all.into_iter().filter(|id| *id != self.id) {
             self.peers.entry(id).or_insert(Peer {
                 next,
                 matched: 0,
-                heard: now,
+                last_contact: now,
                 probe: 0,
                 sent_snapshot: 0,
             });
         }
     }
 
-    /// Appends an entry as the leader; its index.
+    /// Appends an entry as the leader and returns its index.
     pub fn append(&mut self, payload: Payload, now: u64) -> u64 {
         let entry = Entry::new(self.term, payload);
         let config = match &*entry.payload {
@@ -458,58 +462,58 @@ impl Raft {
             _ => None,
         };
         self.entries.push(entry.clone());
-        let index = self.last();
+        let index = self.last_index();
         let durable = Some((self.term, index));
         self.write(Op::Append(index, vec![entry]), Vec::new(), durable);
         if let Some(config) = config {
             self.config = config;
-            self.config_at = index;
+            self.config_index = index;
             self.add_peers(now);
         }
         self.replicate(now, false);
         index
     }
 
-    /// Changes the members, if no other change is under way.
-    pub fn change(&mut self, config: Config, now: u64) -> bool {
-        let free = self.is_settled() && self.commit >= self.config_at;
-        if free {
+    /// Proposes a new membership unless another change is pending. Returns whether it was proposed.
+    pub fn change_membership(&mut self, config: Config, now: u64) -> bool {
+        let allowed = self.is_ready_leader() && self.commit >= self.config_index;
+        if allowed {
             self.append(Payload::Config(config), now);
         }
-        free
+        allowed
     }
 
-    /// Whether a member has all but a few of the entries.
+    /// Whether a member is at most two entries behind.
     pub fn has_caught_up(&self, id: ServerId) -> bool {
         let peer = self.peers.get(&id);
-        peer.is_some_and(|p| p.matched + 2 >= self.last())
+        peer.is_some_and(|p| p.matched + 2 >= self.last_index())
     }
 
-    /// Lets the most advanced other voter stand for election.
+    /// Transfers leadership to a voter that has the whole log, if there is one.
     pub fn transfer(&mut self) {
-        let last = self.last();
+        let last = self.last_index();
         let ready = |id: &ServerId| self.peers.get(id).is_some_and(|p| p.matched == last);
-        let to = self.others().into_iter().find(ready);
-        if let Some(to) = to.filter(|_| self.leads()) {
-            self.send(to, Msg::Stand { term: self.term });
+        let to = self.other_voters().into_iter().find(ready);
+        if let Some(to) = to.filter(|_| self.is_leader()) {
+            self.send(to, Msg::TimeoutNow { term: self.term });
         }
     }
 
-    fn replicate(&mut self, now: u64, beat: bool) {
+    fn replicate(&mut self, now: u64, is_heartbeat: bool) {
         let ids: Vec<ServerId> = self.peers.keys().copied().collect();
         for id in ids {
-            self.feed(id, now, beat);
+            self.replicate_to(id, now, is_heartbeat);
         }
     }
 
-    fn feed(&mut self, id: ServerId, now: u64, beat: bool) {
-        let (base, last, term, probe) = (self.base(), self.last(), self.term, self.probe);
+    fn replicate_to(&mut self, id: ServerId, now: u64, is_heartbeat: bool) {
+        let (base, last, term, probe) = (self.base(), self.last_index(), self.term, self.probe);
         let commit = self.commit;
         let Some(peer) = self.peers.get_mut(&id) else {
             return;
         };
         if peer.next <= base {
-            if now >= peer.sent_snapshot + SEND_AGAIN
+            if now >= peer.sent_snapshot + SNAPSHOT_RETRY_MS
                 && let Some(snapshot) = self.snapshot.clone()
             {
                 peer.sent_snapshot = now;
@@ -522,14 +526,14 @@ impl Raft {
             }
             return;
         }
-        if peer.next > last && !beat {
+        if peer.next > last && !is_heartbeat {
             return;
         }
         let prev = peer.next - 1;
         let from = usize::try_from(prev - base).unwrap_or(usize::MAX);
         let entries: Vec<Entry> = self.entries[from.min(self.entries.len())..]
             .iter()
-            .take(AT_ONCE)
+            .take(APPEND_ENTRIES_MAX)
             .cloned()
             .collect();
         peer.next += entries.len() as u64;
@@ -544,22 +548,29 @@ impl Raft {
         self.send(id, append);
     }
 
-    /// Whether a message of a leader is of one to follow.
-    fn heed(&mut self, from: ServerId, term: u64, probe: u64, now: u64, rng: &mut Rng) -> bool {
+    /// Follows the sender and returns `true`, or rejects the message if its term is stale.
+    fn accept_leader(
+        &mut self,
+        from: ServerId,
+        term: u64,
+        probe: u64,
+        now: u64,
+        rng: &mut Rng,
+    ) -> bool {
         if term < self.term {
-            let answer = Msg::Appended {
+            let response = Msg::Appended {
                 term: self.term,
                 ok: false,
                 upto: 0,
                 probe,
             };
-            self.answer(from, answer);
+            self.respond(from, response);
             return false;
         }
-        self.follow(term);
+        self.become_follower(term);
         self.leader = Some(from);
-        self.heard = now;
-        self.rest(now, rng);
+        self.last_contact = now;
+        self.reset_election_timer(now, rng);
         true
     }
 
@@ -578,68 +589,72 @@ impl Raft {
             entries.drain(..skip.min(entries.len()));
             prev = base;
         } else if self.term_at(prev) != Some(prev_term) {
-            let careless = self.bug == Some(Bug::LogNotMatched) && prev <= self.last();
-            if !careless {
-                let upto = self.last().min(prev.saturating_sub(1));
+            let skips_check = self.bug == Some(Bug::LogNotMatched) && prev <= self.last_index();
+            if !skips_check {
+                let upto = self.last_index().min(prev.saturating_sub(1));
                 let term = self.term;
-                let no = Msg::Appended {
+                let rejection = Msg::Appended {
                     term,
                     ok: false,
                     upto,
                     probe,
                 };
-                return self.answer(from, no);
+                return self.respond(from, rejection);
             }
         }
         let upto = end.max(base);
         let mut at = prev;
-        let mut fresh: &[Entry] = &entries;
-        while let [first, rest @ ..] = fresh
+        let mut new_entries: &[Entry] = &entries;
+        while let [first, rest @ ..] = new_entries
             && self.term_at(at + 1) == Some(first.term)
         {
             at += 1;
-            fresh = rest;
+            new_entries = rest;
         }
-        let yes = Msg::Appended {
+        let ack = Msg::Appended {
             term: self.term,
             ok: true,
             upto,
             probe,
         };
-        if fresh.is_empty() {
-            self.answer(from, yes);
+        if new_entries.is_empty() {
+            self.respond(from, ack);
         } else {
-            self.replace(at + 1, fresh, (from, yes));
+            self.replace(at + 1, new_entries, (from, ack));
         }
         self.commit = self.commit.max(commit.min(upto));
     }
 
-    /// Puts entries from an index on, in the place of what is there.
-    fn replace(&mut self, from: u64, fresh: &[Entry], answer: (ServerId, Msg)) {
+    /// Overwrites the log from index `from`, and sends the response once that is durable.
+    fn replace(&mut self, from: u64, new_entries: &[Entry], response: (ServerId, Msg)) {
         if from <= self.commit {
             let commit = self.commit;
-            let what = format!("entry {from} is replaced, and {commit} entries are committed");
-            self.out.push(Out::Broken(what));
+            let message = format!("entry {from} is replaced, and {commit} entries are committed");
+            self.out.push(Effect::Violation(message));
         }
         let keep = usize::try_from(from - self.base() - 1).unwrap_or(usize::MAX);
         self.entries.truncate(keep);
         self.durable = self.durable.min(from - 1);
-        self.entries.extend(fresh.iter().cloned());
-        let last = self.last();
+        self.entries.extend(new_entries.iter().cloned());
+        let last = self.last_index();
         let durable = self.term_at(last).map(|term| (term, last));
-        self.write(Op::Append(from, fresh.to_vec()), vec![answer], durable);
+        self.write(
+            Op::Append(from, new_entries.to_vec()),
+            vec![response],
+            durable,
+        );
         self.find_config();
     }
 
     fn on_install(&mut self, from: ServerId, snapshot: Arc<Snapshot>, probe: u64) {
-        let yes = Msg::Appended {
+        let ack = Msg::Appended {
             term: self.term,
             ok: true,
             upto: snapshot.index.max(self.commit),
             probe,
         };
         if snapshot.index <= self.commit {
-            return self.answer(from, yes);
+            return self.respond(from, ack);
         }
         match self.term_at(snapshot.index) == Some(snapshot.term) {
             true => {
@@ -651,12 +666,12 @@ impl Raft {
         self.snapshot = Some(Arc::clone(&snapshot));
         self.commit = snapshot.index;
         self.find_config();
-        self.out.push(Out::Installed(Arc::clone(&snapshot)));
+        self.out.push(Effect::Installed(Arc::clone(&snapshot)));
         let durable = Some((snapshot.term, snapshot.index));
-        self.write(Op::Snapshot(snapshot), vec![(from, yes)], durable);
+        self.write(Op::Snapshot(snapshot), vec![(from, ack)], durable);
     }
 
-    /// Drops from the log what a snapshot of this server holds.
+    /// Stores a local snapshot and drops the log entries that it covers.
     pub fn compact(&mut self, snapshot: Snapshot) {
         let upto = usize::try_from(snapshot.index - self.base()).unwrap_or(0);
         self.entries.drain(..upto.min(self.entries.len()));
@@ -665,13 +680,13 @@ impl Raft {
         self.write(Op::Snapshot(snapshot), Vec::new(), None);
     }
 
-    /// Entries up to here are durable.
+    /// Records that the log is durable up to the given entry.
     pub fn on_durable(&mut self, (term, index): (u64, u64), now: u64) {
         if self.term_at(index) == Some(term) {
             self.durable = self.durable.max(index);
         }
-        if self.leads() {
-            self.advance();
+        if self.is_leader() {
+            self.advance_commit();
             self.replicate(now, false);
         }
     }
@@ -683,24 +698,24 @@ impl Raft {
         now: u64,
     ) {
         if term > self.term {
-            return self.follow(term);
+            return self.become_follower(term);
         }
-        if !self.leads() || term < self.term {
+        if !self.is_leader() || term < self.term {
             return;
         }
         let Some(peer) = self.peers.get_mut(&from) else {
             return;
         };
-        peer.heard = now;
+        peer.last_contact = now;
         peer.probe = peer.probe.max(probe);
         if ok {
             peer.matched = peer.matched.max(upto);
             peer.next = peer.next.max(peer.matched + 1);
-            self.advance();
+            self.advance_commit();
         } else {
             peer.next = (upto + 1).max(peer.matched + 1);
         }
-        self.feed(from, now, false);
+        self.replicate_to(from, now, false);
     }
 
     /// The highest number that a majority of the voters has reached.
@@ -715,27 +730,27 @@ impl Raft {
         all.get(at).copied().unwrap_or(0)
     }
 
-    fn advance(&mut self) {
+    fn advance_commit(&mut self) {
         let upto = self.majority(self.durable, |p| p.matched);
         if upto > self.commit && self.term_at(upto) == Some(self.term) {
             self.commit = upto;
         }
-        if self.commit >= self.config_at && !self.is_voter() {
+        if self.commit >= self.config_index && !self.is_voter() {
             self.leader = None;
-            self.follow(self.term);
+            self.become_follower(self.term);
         }
     }
 
-    /// Asks all others whether this server leads; what [`Raft::heard_of`] says later must reach the number.
+    /// Sends a heartbeat to confirm leadership. It is confirmed once [`Raft::confirmed_probe`] reaches the returned number.
     pub fn probe(&mut self, now: u64) -> u64 {
         self.probe += 1;
-        self.beat = now;
+        self.last_heartbeat = now;
         self.replicate(now, true);
         self.probe
     }
 
-    /// The latest heartbeat that a majority has answered.
-    pub fn heard_of(&self) -> u64 {
+    /// The number of the latest heartbeat that a majority has acknowledged.
+    pub fn confirmed_probe(&self) -> u64 {
         self.majority(self.probe, |p| p.probe)
     }
 }

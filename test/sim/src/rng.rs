@@ -1,24 +1,24 @@
 //! The only source of randomness: SplitMix64, seeded once and consumed in a deterministic order.
 
-/// A generator (Steele, Lea and Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014).
+/// A SplitMix64 generator (Steele, Lea and Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014).
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// A generator of a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(mix(seed ^ 0x7072_6973_6d5f_7369))
     }
 
     /// 64 random bits.
-    pub fn draw(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
-    /// A number below `n`; 0 when `n` is.
+    /// Returns a number in `0..n`, or 0 if `n` is 0.
     pub fn below(&mut self, n: u64) -> u64 {
-        if n == 0 { 0 } else { self.draw() % n }
+        if n == 0 { 0 } else { self.next_u64() % n }
     }
 
     /// A number from `from` up to and including `to`.
@@ -26,31 +26,31 @@ impl Rng {
         from + self.below(to.saturating_sub(from) + 1)
     }
 
-    /// True `n` times in a thousand.
+    /// Returns `true` with probability `n` / 1000.
     pub fn permille(&mut self, n: u32) -> bool {
         self.below(1000) < u64::from(n)
     }
 
-    /// An index into something of this length.
+    /// Returns a random index for a collection of length `len`.
     pub fn index(&mut self, len: usize) -> usize {
         self.below(len as u64) as usize
     }
 
-    /// One of them.
-    pub fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T> {
-        let at = self.index(of.len());
-        of.get(at).copied()
+    /// Picks a random element, or `None` if the slice is empty.
+    pub fn pick<T: Copy>(&mut self, items: &[T]) -> Option<T> {
+        let at = self.index(items.len());
+        items.get(at).copied()
     }
 }
 
-/// Spreads the bits of a number.
+/// The SplitMix64 finalizer, which mixes the bits of `x`.
 pub fn mix(x: u64) -> u64 {
     let z = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)
 }
 
-/// Folds bytes into a digest (FNV-1a over words, then spread).
+/// Folds bytes into a digest, using FNV-1a over words followed by [`mix`].
 pub fn fold(digest: u64, bytes: &[u8]) -> u64 {
     let mut d = digest ^ 0xcbf2_9ce4_8422_2325;
     for chunk in bytes.chunks(8) {

@@ -9,19 +9,19 @@ use crate::agents::AGENT_COVERAGE;
 use crate::bugs::Bug;
 use crate::instances::coverage::{WORKLOAD_COVERAGE, WORKLOAD_COVERAGE_RUNS};
 use crate::setup::Scenario;
-use crate::world::{Outcome, STEPS, run};
+use crate::world::{Outcome, STEPS_MAX, run};
 
-/// One seed in so many is run twice, and has to go the same way.
-const REPLAYED: u64 = 100;
-/// Seeds within which a planted fault is found.
+/// One seed in this many is run twice to check determinism.
+const REPLAY_EVERY: u64 = 100;
+/// Number of seeds within which each injected bug must be detected.
 pub const BUG_SEEDS: u64 = 500;
-/// From so many seeds on everything that should sometimes happen has to have happened.
-pub const ENOUGH: u64 = 2_000;
-/// Tries in a hundred that have to succeed.
-const CARRIED_OUT: u64 = 30;
+/// Number of seeds from which every expected situation must have occurred.
+pub const COVERAGE_SEEDS_MIN: u64 = 2_000;
+/// Minimum percentage of request attempts that must succeed.
+const SUCCESS_PERCENT_MIN: u64 = 30;
 
 /// One seed in this many gets a second run with instances. Their traffic shifts all later events, so
-/// adding them to the first run would change which seeds find the other bugs. From [`ENOUGH`]
+/// adding them to the first run would change which seeds find the other bugs. From [`COVERAGE_SEEDS_MIN`]
 /// seeds on, every seed gets one.
 const INSTANCES_EVERY: u64 = 12;
 
@@ -41,8 +41,8 @@ const INSTANCE_COVERAGE: &[(u64, &str)] = &[
     (50, "an instance restarted after a longer backoff"),
 ];
 
-/// What has to happen in some run.
-const SOMETIMES: &[&str] = &[
+/// Situations that must each occur in at least one run.
+const JOB_COVERAGE: &[&str] = &[
     "a daemon was stuck",
     "a daemon fell while its runs went on",
     "a disk was full",
@@ -88,32 +88,32 @@ const SOMETIMES: &[&str] = &[
     "somebody stood still",
 ];
 
-/// What many runs came to.
+/// Totals over many runs.
 #[derive(Debug, Default)]
-pub struct Sum {
-    /// Seeds.
+pub struct Totals {
+    /// Number of seeds run.
     pub seeds: u64,
     /// Runs with sandboxes and workloads.
     pub instance_runs: u64,
     /// Runs with agents.
     pub agent_runs: u64,
-    /// Of them run twice.
+    /// Runs that were repeated to check determinism.
     pub replayed: u64,
-    /// Events.
+    /// Events processed.
     pub steps: u64,
-    /// Jobs that clients were told of.
+    /// Jobs acknowledged to clients.
     pub jobs: u64,
-    /// Requests carried out, and tries.
+    /// Counts of successful requests and of all attempts.
     pub requests: (u64, u64),
-    /// How often things happened that should sometimes.
+    /// How often each tracked situation occurred.
     pub seen: BTreeMap<&'static str, u64>,
-    /// Time it took.
-    pub took: Duration,
+    /// Elapsed wall time.
+    pub elapsed: Duration,
 }
 
-impl std::fmt::Display for Sum {
+impl std::fmt::Display for Totals {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let seconds = self.took.as_secs_f64();
+        let seconds = self.elapsed.as_secs_f64();
         write!(
             f,
             "{} seeds in {seconds:.1} s ({:.0} a second), {} of them twice, {} with instances, {} with agents: {} events, {} requests carried out in {} tries, {} jobs; all invariants hold",
@@ -129,14 +129,18 @@ impl std::fmt::Display for Sum {
         )?;
         let workloads = WORKLOAD_COVERAGE.iter().filter(|_| self.instance_runs > 0);
         let agents = AGENT_COVERAGE.iter().filter(|_| self.agent_runs > 0);
-        for what in workloads.chain(agents.map(|(_, what)| what)) {
-            write!(f, "\n{:>9}  {what}", self.seen.get(what).unwrap_or(&0))?;
+        for situation in workloads.chain(agents.map(|(_, situation)| situation)) {
+            write!(
+                f,
+                "\n{:>9}  {situation}",
+                self.seen.get(situation).unwrap_or(&0)
+            )?;
         }
         Ok(())
     }
 }
 
-/// What a failed run is told as.
+/// Formats a run's violation with its trace and replay command. Returns `None` if the run passed.
 pub fn failure(
     seed: u64,
     scenario: Scenario,
@@ -149,61 +153,63 @@ pub fn failure(
         Scenario::Instances => " --instances",
         Scenario::Agents => " --agents",
     };
-    let planted = bug.map_or(String::new(), |b| format!(" --bug {}", b.name()));
+    let bug_flag = bug.map_or(String::new(), |b| format!(" --bug {}", b.name()));
     Some(format!(
-        "seed {seed} breaks {}: {}\nthe last of what happened:\n{}replay it: cargo run --release -p prism-sim -- --seed {seed}{mode}{planted} --trace",
-        violation.invariant, violation.what, outcome.trace
+        "seed {seed} breaks {}: {}\nthe last of what happened:\n{}replay it: cargo run --release -p prism-sim -- --seed {seed}{mode}{bug_flag} --trace",
+        violation.invariant, violation.message, outcome.trace
     ))
 }
 
-/// Runs seeds until there are enough of them or the time is over. [`Scenario::Jobs`] adds some runs with instances.
+/// Runs `seeds` seeds, or until the deadline if one is given. [`Scenario::Jobs`] adds some runs with instances.
 ///
 /// # Errors
-/// When something does not hold, with all that is needed to replay it.
-pub fn many(
+/// Fails if a check fails, with the details needed to replay it.
+pub fn run_seeds(
     first: u64,
     seeds: u64,
     scenario: Scenario,
-    until: Option<Instant>,
+    deadline: Option<Instant>,
     steps: u64,
-) -> Result<Sum> {
+) -> Result<Totals> {
     let started = Instant::now();
-    let mut sum = Sum::default();
+    let mut totals = Totals::default();
     let mut seed = first;
     loop {
-        let over = match until {
-            Some(until) => Instant::now() >= until,
-            None => sum.seeds >= seeds,
+        let is_done = match deadline {
+            Some(deadline) => Instant::now() >= deadline,
+            None => totals.seeds >= seeds,
         };
-        if over {
+        if is_done {
             break;
         }
-        add_run(&mut sum, seed, scenario, steps)?;
-        if scenario == Scenario::Jobs && (seeds >= ENOUGH || seed.is_multiple_of(INSTANCES_EVERY)) {
-            add_run(&mut sum, seed, Scenario::Instances, steps)?;
+        add_run(&mut totals, seed, scenario, steps)?;
+        if scenario == Scenario::Jobs
+            && (seeds >= COVERAGE_SEEDS_MIN || seed.is_multiple_of(INSTANCES_EVERY))
+        {
+            add_run(&mut totals, seed, Scenario::Instances, steps)?;
         }
-        sum.seeds += 1;
+        totals.seeds += 1;
         seed += 1;
     }
-    sum.took = started.elapsed();
-    judge(&sum)?;
-    Ok(sum)
+    totals.elapsed = started.elapsed();
+    check_coverage(&totals)?;
+    Ok(totals)
 }
 
-fn add_run(sum: &mut Sum, seed: u64, scenario: Scenario, steps: u64) -> Result<()> {
+fn add_run(totals: &mut Totals, seed: u64, scenario: Scenario, steps: u64) -> Result<()> {
     let outcome = run(seed, scenario, None, steps, false);
     if let Some(failure) = failure(seed, scenario, None, &outcome) {
         bail!("{failure}");
     }
     let replays = match scenario {
-        Scenario::Agents => sum.agent_runs.is_multiple_of(REPLAYED),
-        Scenario::Instances => sum.instance_runs.is_multiple_of(REPLAYED),
-        Scenario::Jobs => seed.is_multiple_of(REPLAYED),
+        Scenario::Agents => totals.agent_runs.is_multiple_of(REPLAY_EVERY),
+        Scenario::Instances => totals.instance_runs.is_multiple_of(REPLAY_EVERY),
+        Scenario::Jobs => seed.is_multiple_of(REPLAY_EVERY),
     };
     if replays {
-        sum.replayed += 1;
-        let again = run(seed, scenario, None, steps, false);
-        if again.fingerprint != outcome.fingerprint {
+        totals.replayed += 1;
+        let replay = run(seed, scenario, None, steps, false);
+        if replay.fingerprint != outcome.fingerprint {
             bail!("seed {seed} does not replay: two runs of it differ");
         }
     }
@@ -214,65 +220,69 @@ fn add_run(sum: &mut Sum, seed: u64, scenario: Scenario, steps: u64) -> Result<(
             outcome.jobs
         );
     }
-    sum.instance_runs += u64::from(scenario == Scenario::Instances);
-    sum.agent_runs += u64::from(scenario == Scenario::Agents);
-    sum.steps += outcome.steps;
-    sum.jobs += outcome.jobs as u64;
-    sum.requests.0 += outcome.requests.0;
-    sum.requests.1 += outcome.requests.1;
-    for (what, times) in outcome.seen {
-        *sum.seen.entry(what).or_default() += times;
+    totals.instance_runs += u64::from(scenario == Scenario::Instances);
+    totals.agent_runs += u64::from(scenario == Scenario::Agents);
+    totals.steps += outcome.steps;
+    totals.jobs += outcome.jobs as u64;
+    totals.requests.0 += outcome.requests.0;
+    totals.requests.1 += outcome.requests.1;
+    for (situation, times) in outcome.coverage {
+        *totals.seen.entry(situation).or_default() += times;
     }
     Ok(())
 }
 
-/// Whether the runs did enough to mean anything.
-fn judge(sum: &Sum) -> Result<()> {
+/// Checks that the runs made enough progress and covered the expected situations.
+fn check_coverage(totals: &Totals) -> Result<()> {
     // Agents show their progress by finishing.
-    if sum.agent_runs == 0 && sum.requests.0 * 100 < sum.requests.1 * CARRIED_OUT {
-        let (done, all) = sum.requests;
+    if totals.agent_runs == 0 && totals.requests.0 * 100 < totals.requests.1 * SUCCESS_PERCENT_MIN {
+        let (done, all) = totals.requests;
         bail!("only {done} requests were carried out in {all} tries: such runs show nothing");
     }
-    let never: Vec<&str> = {
-        let jobs = SOMETIMES
+    let missing: Vec<&str> = {
+        let jobs = JOB_COVERAGE
             .iter()
             .copied()
-            .filter(|_| sum.seeds - sum.agent_runs >= ENOUGH);
+            .filter(|_| totals.seeds - totals.agent_runs >= COVERAGE_SEEDS_MIN);
         let agents = AGENT_COVERAGE
             .iter()
-            .filter(|(runs, _)| sum.agent_runs >= *runs);
+            .filter(|(runs, _)| totals.agent_runs >= *runs);
         let instances = INSTANCE_COVERAGE
             .iter()
-            .filter(|(runs, _)| sum.instance_runs >= *runs);
+            .filter(|(runs, _)| totals.instance_runs >= *runs);
         let workloads = WORKLOAD_COVERAGE
             .iter()
             .copied()
-            .filter(|_| sum.instance_runs >= WORKLOAD_COVERAGE_RUNS);
+            .filter(|_| totals.instance_runs >= WORKLOAD_COVERAGE_RUNS);
         let all = jobs
             .chain(workloads)
-            .chain(instances.chain(agents).map(|(_, what)| *what));
-        all.filter(|what| !sum.seen.contains_key(what)).collect()
+            .chain(instances.chain(agents).map(|(_, situation)| *situation));
+        all.filter(|situation| !totals.seen.contains_key(situation))
+            .collect()
     };
-    if !never.is_empty() {
+    if !missing.is_empty() {
         bail!(
             "over {} seeds there never was: {}",
-            sum.seeds,
-            never.join("; ")
+            totals.seeds,
+            missing.join("; ")
         );
     }
     Ok(())
 }
 
-/// The seed that finds a planted fault, and the invariant that it breaks.
-pub fn find(bug: Bug, first: u64) -> Option<(u64, String)> {
+/// Returns the first seed that detects an injected bug, with the violation.
+pub fn find_bug(bug: Bug, first: u64) -> Option<(u64, String)> {
     (first..first + BUG_SEEDS).find_map(|seed| {
-        let violation = run(seed, bug.scenario(), Some(bug), STEPS, false).violation?;
+        let violation = run(seed, bug.scenario(), Some(bug), STEPS_MAX, false).violation?;
         if bug
             .agent_invariant()
             .is_some_and(|expected| expected != violation.invariant)
         {
             return None;
         }
-        Some((seed, format!("{}: {}", violation.invariant, violation.what)))
+        Some((
+            seed,
+            format!("{}: {}", violation.invariant, violation.message),
+        ))
     })
 }

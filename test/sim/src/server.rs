@@ -10,19 +10,19 @@ use crate::bugs::Bug;
 use crate::control::Control;
 use crate::disk::{Disk, Op, Pending};
 use crate::log::{Config, Entry, Payload, ServerId, Snapshot, Write};
-use crate::raft::{self, Out, Raft};
+use crate::raft::{self, Effect, Raft};
 use crate::rng::fold;
 use crate::sim::{Addr, Msg, Sim, Timer};
 
-/// Consensus looks at the time so often, milliseconds.
-const TICK: u64 = 100;
+/// Interval between Raft ticks, in milliseconds.
+const TICK_MS: u64 = 100;
 
 /// A node's clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {
-    /// What the wall clock is off by, milliseconds.
+    /// Offset of the wall clock, in milliseconds.
     pub offset: i64,
-    /// How fast it goes, parts per million off.
+    /// Rate error, in parts per million.
     pub drift: i64,
 }
 
@@ -39,73 +39,73 @@ impl Clock {
     }
 }
 
-/// Who waits for an entry.
+/// The recipient of a log entry's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waiter {
-    /// This server's leader-to-be, for its fence.
+    /// This server, waiting for its fence so that it can start leading.
     Lead,
-    /// This server's leader, for its round.
+    /// This server's control loop, with the ticket of its round.
     Round(u64),
-    /// Another server's leader, for its round.
+    /// Another server's control loop, with the ticket of its round.
     Remote(ServerId, u64),
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Written {
-    /// It is durable and applied.
-    At(Revision),
-    /// Refused by its fence; nothing changed.
+pub enum WriteOutcome {
+    /// The write is durable and applied at this revision.
+    Applied(Revision),
+    /// The write's fence was stale, so nothing changed.
     Fenced,
-    /// Not taken, or nobody knows.
-    Unanswered,
+    /// The write was not accepted, or its outcome is unknown.
+    Unknown,
 }
 
-/// A server.
+/// A simulated server.
 #[derive(Debug)]
 pub struct Server {
-    /// Who.
+    /// The server's Raft ID.
     pub id: ServerId,
-    /// It runs.
+    /// Whether the process is running.
     pub up: bool,
-    /// Its disk is gone for good.
-    pub gone: bool,
-    /// Counts its starts.
-    pub life: u32,
-    /// Its disk.
+    /// Whether the server has permanently lost its disk.
+    pub destroyed: bool,
+    /// Incremented on each start and crash, to invalidate old timers.
+    pub incarnation: u32,
+    /// The simulated disk.
     pub disk: Disk,
-    /// Its part in consensus.
+    /// The Raft state.
     pub raft: Raft,
     /// The store.
     pub table: Table,
-    /// How far the log is applied.
+    /// Index of the last applied entry.
     pub applied: u64,
-    /// Of all entries and their outcomes.
+    /// Running digest of all applied entries and their outcomes.
     pub digest: u64,
-    /// Its clocks.
+    /// The wall and monotonic clocks.
     pub clock: Clock,
-    /// The leader's loop, if it leads.
+    /// The control loop, while this server is the leader.
     pub control: Option<Control>,
-    /// It falls over when it has voted next, and is back at once.
-    pub falls_after_vote: bool,
-    /// It falls over while it writes its next snapshot.
-    pub falls_at_snapshot: bool,
-    /// It falls over at this sync from now.
-    pub falls_at: Option<u32>,
+    /// Whether to crash after the next vote and restart immediately.
+    pub crash_after_vote: bool,
+    /// Whether to crash while writing the next snapshot.
+    pub crash_in_snapshot: bool,
+    /// Number of syncs until an injected crash.
+    pub crash_at_sync: Option<u32>,
     waiting: BTreeMap<u64, (u64, Vec<Waiter>)>,
-    group: Vec<(Write, Waiter)>,
-    asked_to_lead: bool,
+    queued_writes: Vec<(Write, Waiter)>,
+    fence_requested: bool,
 }
 
 impl Server {
-    /// A server with a disk.
+    /// Creates a server and starts it from `disk`.
     pub fn new(id: ServerId, disk: Disk, clock: Clock, sim: &mut Sim) -> Self {
         let raft = Raft::start(id, &disk.image, sim);
         let mut server = Self {
             id,
             up: false,
-            gone: false,
-            life: 0,
+            destroyed: false,
+            incarnation: 0,
             disk,
             raft,
             table: Table::new(HistoryLimits::default()),
@@ -113,34 +113,34 @@ impl Server {
             digest: 0,
             clock,
             control: None,
-            falls_after_vote: false,
-            falls_at_snapshot: false,
-            falls_at: None,
+            crash_after_vote: false,
+            crash_in_snapshot: false,
+            crash_at_sync: None,
             waiting: BTreeMap::new(),
-            group: Vec::new(),
-            asked_to_lead: false,
+            queued_writes: Vec::new(),
+            fence_requested: false,
         };
         server.start(sim);
         server
     }
 
-    /// Its address.
+    /// The server's network address.
     pub fn addr(&self) -> Addr {
         Addr::Server(self.id)
     }
 
-    /// A timer of this life.
+    /// Sets a timer that is ignored after a crash or restart.
     pub fn timer(&self, sim: &mut Sim, wait: u64, timer: Timer) {
-        sim.timer(self.addr(), self.life, wait, timer);
+        sim.timer(self.addr(), self.incarnation, wait, timer);
     }
 
-    /// Reads its disk and goes on.
+    /// Starts the process and recovers its state from disk.
     pub fn start(&mut self, sim: &mut Sim) {
-        self.life += 1;
+        self.incarnation += 1;
         self.up = true;
-        if sim.has(Bug::BootstrapOverData) && self.life > 1 && sim.rng.permille(300) {
+        if sim.has_bug(Bug::BootstrapOverData) && self.incarnation > 1 && sim.rng.permille(300) {
             let voters = (0..sim.setup.servers).collect();
-            self.disk = Disk::founding(Config {
+            self.disk = Disk::bootstrapped(Config {
                 voters,
                 ..Config::default()
             });
@@ -148,12 +148,12 @@ impl Server {
         self.raft = Raft::start(self.id, &self.disk.image, sim);
         let snapshot = self.disk.image.snapshot.clone();
         self.restore(sim, snapshot.as_deref());
-        if sim.has(Bug::AppliedApart) {
+        if sim.has_bug(Bug::AppliedApart) {
             self.applied = self.applied.max(self.disk.image.applied);
         }
-        let of = [u64::from(self.id), self.raft.term, self.raft.last()];
-        sim.note("server.starts", of);
-        self.timer(sim, TICK, Timer::Raft);
+        let details = [u64::from(self.id), self.raft.term, self.raft.last_index()];
+        sim.note("server.starts", details);
+        self.timer(sim, TICK_MS, Timer::Raft);
     }
 
     fn restore(&mut self, sim: &mut Sim, snapshot: Option<&Snapshot>) {
@@ -173,20 +173,22 @@ impl Server {
         }
         (self.applied, self.digest) = (snapshot.index, snapshot.digest);
         let truth = &mut sim.truth;
-        let known = truth.entries.knows(snapshot.index);
-        let whole = truth.replicas.whole(self.id, snapshot.index, &self.table);
+        let known = truth.entries.check_committed(snapshot.index);
+        let whole = truth
+            .replicas
+            .check_table(self.id, snapshot.index, &self.table);
         sim.check("committed_entries_never_change", known);
         sim.check("replicas_agree", whole);
     }
 
-    /// The process ends at once; what was not durable may be lost.
-    pub fn fall(&mut self, sim: &mut Sim) {
+    /// Crashes the process. Writes that are not durable may be lost.
+    pub fn crash(&mut self, sim: &mut Sim) {
         if !self.up {
             return;
         }
         self.up = false;
-        self.life += 1;
-        self.falls_at = None;
+        self.incarnation += 1;
+        self.crash_at_sync = None;
         let crashed = self.disk.crash(&mut sim.rng, sim.bug);
         if crashed.torn {
             sim.sometimes("a torn log tail dropped");
@@ -207,8 +209,8 @@ impl Server {
         );
         self.control = None;
         self.waiting.clear();
-        self.group.clear();
-        self.asked_to_lead = false;
+        self.queued_writes.clear();
+        self.fence_requested = false;
         let addr = self.addr();
         let own: Vec<u64> = {
             let conns = sim.conns.iter();
@@ -222,48 +224,48 @@ impl Server {
         }
     }
 
-    /// A message of another server.
+    /// Handles a Raft message from another server.
     pub fn on_raft(&mut self, sim: &mut Sim, from: ServerId, msg: raft::Msg) {
         if matches!(msg, raft::Msg::Install { .. }) {
             sim.sometimes("a snapshot sent");
         }
-        self.raft.on(from, msg, sim.now, &mut sim.rng);
-        self.settle(sim);
+        self.raft.on_message(from, msg, sim.now, &mut sim.rng);
+        self.process_pending(sim);
     }
 
-    /// Consensus looks at the time.
+    /// Runs Raft's timers.
     pub fn on_tick(&mut self, sim: &mut Sim) {
         self.raft.tick(sim.now, &mut sim.rng);
-        self.timer(sim, TICK, Timer::Raft);
-        self.settle(sim);
+        self.timer(sim, TICK_MS, Timer::Raft);
+        self.process_pending(sim);
     }
 
-    /// A sync ends.
+    /// Handles the completion of a disk sync.
     pub fn on_synced(&mut self, sim: &mut Sim) {
         let failed = std::mem::take(&mut self.disk.fails);
         if failed {
             sim.sometimes("a sync failed");
             sim.note("disk.fails", [u64::from(self.id), 0, 0]);
-            if !sim.has(Bug::SyncRetried) {
-                return self.fall(sim);
+            if !sim.has_bug(Bug::SyncRetried) {
+                return self.crash(sim);
             }
         }
         let done = match failed {
-            true => self.disk.end_falsely(),
-            false => self.disk.end(sim.bug),
+            true => self.disk.finish_failed_sync(),
+            false => self.disk.finish_sync(sim.bug),
         };
         let voted = |w: &Pending| matches!(w.op, Op::Vote(_, Some(v)) if v != self.id);
-        let falls = self.falls_after_vote && done.iter().any(voted);
+        let crashes = self.crash_after_vote && done.iter().any(voted);
         for write in done {
             self.on_durable(sim, write);
         }
-        if falls {
-            self.falls_after_vote = false;
+        if crashes {
+            self.crash_after_vote = false;
             sim.sometimes("a server fell right after its vote");
-            self.fall(sim);
+            self.crash(sim);
             return self.timer(sim, 1, Timer::Start);
         }
-        self.settle(sim);
+        self.process_pending(sim);
     }
 
     fn on_durable(&mut self, sim: &mut Sim, write: Pending) {
@@ -271,24 +273,24 @@ impl Server {
             self.raft.on_durable(durable, sim.now);
         }
         for (to, msg) in write.after {
-            self.post(sim, to, msg);
+            self.send_raft(sim, to, msg);
         }
     }
 
-    fn post(&mut self, sim: &mut Sim, to: ServerId, msg: raft::Msg) {
+    fn send_raft(&mut self, sim: &mut Sim, to: ServerId, msg: raft::Msg) {
         match to == self.id {
-            true => self.raft.on(to, msg, sim.now, &mut sim.rng),
+            true => self.raft.on_message(to, msg, sim.now, &mut sim.rng),
             false => sim.send(self.addr(), Addr::Server(to), Msg::Raft(msg)),
         }
     }
 
-    /// Does what consensus wants done, applies what is committed, and hands on what that answers.
-    pub fn settle(&mut self, sim: &mut Sim) {
+    /// Performs Raft's pending effects, applies committed entries and notifies their waiters.
+    pub fn process_pending(&mut self, sim: &mut Sim) {
         loop {
             let out = std::mem::take(&mut self.raft.out);
             let idle = out.is_empty();
             for out in out {
-                self.carry_out(sim, out);
+                self.perform(sim, out);
             }
             self.apply(sim);
             self.flush(sim);
@@ -297,18 +299,18 @@ impl Server {
             }
         }
         self.take_snapshot(sim);
-        if self.raft.is_settled() && !self.asked_to_lead && self.control.is_none() {
-            self.asked_to_lead = true;
+        if self.raft.is_ready_leader() && !self.fence_requested && self.control.is_none() {
+            self.fence_requested = true;
             self.propose(sim, Payload::Grant, vec![Waiter::Lead]);
-            return self.settle(sim);
+            return self.process_pending(sim);
         }
-        if let Some(took) = self.disk.begin(&mut sim.rng) {
-            self.timer(sim, took, Timer::Synced);
-            if let Some(left) = &mut self.falls_at {
+        if let Some(latency) = self.disk.start_sync(&mut sim.rng) {
+            self.timer(sim, latency, Timer::Synced);
+            if let Some(left) = &mut self.crash_at_sync {
                 *left -= 1;
                 if *left == 0 {
                     sim.sometimes("a server fell while it wrote");
-                    self.fall(sim);
+                    self.crash(sim);
                     return self.timer(sim, 2_000, Timer::Start);
                 }
             }
@@ -316,35 +318,35 @@ impl Server {
         self.send_confirmed(sim);
     }
 
-    fn carry_out(&mut self, sim: &mut Sim, out: Out) {
+    fn perform(&mut self, sim: &mut Sim, out: Effect) {
         match out {
-            Out::Send(to, msg) => self.post(sim, to, msg),
-            Out::Write(write) => {
+            Effect::Send(to, msg) => self.send_raft(sim, to, msg),
+            Effect::Write(write) => {
                 if let Some(done) = self.disk.push(write, sim.bug) {
                     self.on_durable(sim, done);
                 }
             }
-            Out::Leads => {
+            Effect::Elected => {
                 let (id, term) = (self.id, self.raft.term);
                 sim.note("raft.leads", [u64::from(id), term, 0]);
-                let held = sim.truth.leaders.leads(term, id);
-                sim.check("a_term_has_one_leader", held);
+                let verdict = sim.truth.leaders.record_leader(term, id);
+                sim.check("a_term_has_one_leader", verdict);
             }
-            Out::Deposed => self.on_deposed(sim),
-            Out::Installed(snapshot) => {
+            Effect::Deposed => self.on_deposed(sim),
+            Effect::Installed(snapshot) => {
                 sim.note("raft.installed", [u64::from(self.id), snapshot.index, 0]);
                 sim.sometimes("a snapshot installed");
                 self.restore(sim, Some(&snapshot));
             }
-            Out::Broken(what) => sim.check("committed_entries_never_change", Err(what)),
+            Effect::Violation(error) => sim.check("committed_entries_never_change", Err(error)),
         }
     }
 
     fn on_deposed(&mut self, sim: &mut Sim) {
         sim.note("raft.deposed", [u64::from(self.id), self.raft.term, 0]);
-        self.asked_to_lead = false;
+        self.fence_requested = false;
         let in_log = std::mem::take(&mut self.waiting).into_values();
-        let queued = std::mem::take(&mut self.group).into_iter();
+        let queued = std::mem::take(&mut self.queued_writes).into_iter();
         let waiters: Vec<Waiter> = in_log
             .flat_map(|(_, waiters)| waiters)
             .chain(queued.map(|(_, waiter)| waiter))
@@ -353,13 +355,13 @@ impl Server {
             sim.sometimes("a leader lost in mid-commit");
         }
         for waiter in waiters {
-            self.answer(sim, waiter, Written::Unanswered);
+            self.notify_waiter(sim, waiter, WriteOutcome::Unknown);
         }
-        self.notice(sim);
+        self.notice_deposed(sim);
     }
 
-    /// The leader is one no longer: it notices now, or only when it next looks.
-    fn notice(&mut self, sim: &mut Sim) {
+    /// Stops the control loop after a loss of leadership, immediately or after an injected delay.
+    fn notice_deposed(&mut self, sim: &mut Sim) {
         let Some(control) = &self.control else {
             return;
         };
@@ -372,17 +374,17 @@ impl Server {
         }
     }
 
-    /// Puts an entry into the log, as the leader of it.
+    /// Appends an entry as the Raft leader and registers its waiters.
     fn propose(&mut self, sim: &mut Sim, payload: Payload, waiters: Vec<Waiter>) {
         let index = self.raft.append(payload, sim.now);
         self.waiting.insert(index, (self.raft.term, waiters));
     }
 
-    /// Takes a write: into the log, or to the server that leads it.
+    /// Queues a write for the log, or forwards it to the Raft leader.
     pub fn write(&mut self, sim: &mut Sim, write: Write, waiter: Waiter) {
-        if self.raft.is_settled() {
-            self.group.push((write, waiter));
-            return self.settle(sim);
+        if self.raft.is_ready_leader() {
+            self.queued_writes.push((write, waiter));
+            return self.process_pending(sim);
         }
         match (waiter, self.raft.leader) {
             (Waiter::Round(ticket), Some(leader)) if leader != self.id => {
@@ -390,16 +392,16 @@ impl Server {
                 let msg = Msg::Commit { write, ticket };
                 sim.send(self.addr(), Addr::Server(leader), msg);
             }
-            _ => self.answer(sim, waiter, Written::Unanswered),
+            _ => self.notify_waiter(sim, waiter, WriteOutcome::Unknown),
         }
     }
 
-    /// Everything that waits when the disk is ready for more becomes one entry.
+    /// Batches all queued writes into one entry once the disk is idle.
     fn flush(&mut self, sim: &mut Sim) {
-        if self.group.is_empty() || !self.disk.is_idle() || !self.raft.is_settled() {
+        if self.queued_writes.is_empty() || !self.disk.is_idle() || !self.raft.is_ready_leader() {
             return;
         }
-        let (writes, waiters): (Vec<_>, Vec<_>) = self.group.drain(..).unzip();
+        let (writes, waiters): (Vec<_>, Vec<_>) = self.queued_writes.drain(..).unzip();
         if writes.len() > 1 {
             sim.sometimes("several writes in one entry");
         }
@@ -413,96 +415,101 @@ impl Server {
                 return;
             };
             self.applied = index;
-            let first = match sim.truth.entries.applied(self.id, index, &entry) {
+            let first = match sim.truth.entries.record_applied(self.id, index, &entry) {
                 Ok(first) => first,
-                Err(what) => return sim.check("committed_entries_never_change", Err(what)),
+                Err(error) => return sim.check("committed_entries_never_change", Err(error)),
             };
-            let results = self.run(sim, &entry, first);
+            let results = self.apply_entry(sim, &entry, first);
             for result in &results {
                 let outcome = match result {
-                    Written::At(revision) => revision.0,
-                    Written::Fenced => u64::MAX,
-                    Written::Unanswered => 0,
+                    WriteOutcome::Applied(revision) => revision.0,
+                    WriteOutcome::Fenced => u64::MAX,
+                    WriteOutcome::Unknown => 0,
                 };
                 self.digest = fold(self.digest, &outcome.to_le_bytes());
             }
             self.digest = fold(self.digest, &entry.digest.to_le_bytes());
             let (id, digest) = (self.id, self.digest);
-            let held = sim.truth.replicas.applied(id, index, digest, &self.table);
-            sim.check("replicas_agree", held);
+            let verdict = sim
+                .truth
+                .replicas
+                .check_applied(id, index, digest, &self.table);
+            sim.check("replicas_agree", verdict);
             let Some((term, waiters)) = self.waiting.remove(&index) else {
                 continue;
             };
             for (nth, waiter) in waiters.into_iter().enumerate() {
                 let result = results.get(nth).copied();
                 let result = result.filter(|_| term == entry.term);
-                self.answer(sim, waiter, result.unwrap_or(Written::Unanswered));
+                self.notify_waiter(sim, waiter, result.unwrap_or(WriteOutcome::Unknown));
             }
         }
     }
 
-    /// Carries an entry out; what came of each of its writes.
-    fn run(&mut self, sim: &mut Sim, entry: &Entry, first: bool) -> Vec<Written> {
+    /// Applies an entry and returns the outcome of each of its writes.
+    fn apply_entry(&mut self, sim: &mut Sim, entry: &Entry, first: bool) -> Vec<WriteOutcome> {
         match &*entry.payload {
             Payload::Blank | Payload::Config(_) => Vec::new(),
             Payload::Grant => {
                 let fence = self.table.grant();
                 if first {
-                    let held = sim.truth.fences.granted(fence);
-                    sim.check("a_deposed_leader_writes_nothing", held);
+                    let verdict = sim.truth.fences.record_grant(fence);
+                    sim.check("a_deposed_leader_writes_nothing", verdict);
                 }
                 if self.control.as_ref().is_some_and(|c| c.fence < fence) {
-                    self.notice(sim);
+                    self.notice_deposed(sim);
                 }
-                vec![Written::At(Revision(fence.0))]
+                vec![WriteOutcome::Applied(Revision(fence.0))]
             }
             Payload::Commit(writes) => {
-                let each = writes.iter().map(|write| self.run_write(sim, write, first));
+                let each = writes
+                    .iter()
+                    .map(|write| self.apply_write(sim, write, first));
                 each.collect()
             }
         }
     }
 
-    fn run_write(&mut self, sim: &mut Sim, write: &Write, first: bool) -> Written {
-        let fence = match sim.has(Bug::FenceNotChecked) {
+    fn apply_write(&mut self, sim: &mut Sim, write: &Write, first: bool) -> WriteOutcome {
+        let fence = match sim.has_bug(Bug::FenceNotChecked) {
             true => self.table.fence(),
             false => write.fence,
         };
         match self.table.apply(fence, &write.batch) {
             Ok(revision) => {
                 if first {
-                    let held = sim.truth.fences.wrote(write.fence);
-                    sim.check("a_deposed_leader_writes_nothing", held);
-                    let held = sim.truth.reads.committed(revision, &self.table);
-                    sim.check("reads_and_watches_never_go_back", held);
+                    let verdict = sim.truth.fences.check_write(write.fence);
+                    sim.check("a_deposed_leader_writes_nothing", verdict);
+                    let verdict = sim.truth.reads.record_commit(revision, &self.table);
+                    sim.check("reads_and_watches_never_go_back", verdict);
                 }
-                Written::At(revision)
+                WriteOutcome::Applied(revision)
             }
             Err(_) => {
                 if first {
                     sim.sometimes("a fence refused a write");
                 }
-                Written::Fenced
+                WriteOutcome::Fenced
             }
         }
     }
 
-    fn answer(&mut self, sim: &mut Sim, waiter: Waiter, written: Written) {
+    fn notify_waiter(&mut self, sim: &mut Sim, waiter: Waiter, written: WriteOutcome) {
         match waiter {
             Waiter::Lead => match written {
-                Written::At(fence) => self.lead(sim, Fence(fence.0)),
-                _ => self.asked_to_lead = false,
+                WriteOutcome::Applied(fence) => self.lead(sim, Fence(fence.0)),
+                _ => self.fence_requested = false,
             },
             Waiter::Round(ticket) => self.on_written(sim, ticket, written),
             Waiter::Remote(server, ticket) => {
                 let revision = match written {
-                    Written::At(revision) => Some(revision.0),
+                    WriteOutcome::Applied(revision) => Some(revision.0),
                     _ => None,
                 };
                 let msg = Msg::Committed {
                     ticket,
                     revision,
-                    fenced: written == Written::Fenced,
+                    fenced: written == WriteOutcome::Fenced,
                 };
                 sim.send(self.addr(), Addr::Server(server), msg);
             }
@@ -510,8 +517,8 @@ impl Server {
     }
 
     fn take_snapshot(&mut self, sim: &mut Sim) {
-        let base = self.raft.last() - self.raft.logged();
-        if self.raft.logged() < sim.setup.snapshot_every || self.applied <= base {
+        let base = self.raft.last_index() - self.raft.log_len();
+        if self.raft.log_len() < sim.setup.snapshot_every || self.applied <= base {
             return;
         }
         let Some(term) = self.raft.term_at(self.applied) else {
@@ -524,16 +531,16 @@ impl Server {
             Some(config) => config,
             None => return,
         };
-        let fence = match sim.has(Bug::SnapshotLosesFence) {
+        let fence = match sim.has_bug(Bug::SnapshotLosesFence) {
             true => Fence(0),
             false => self.table.fence(),
         };
         sim.note("raft.snapshot", [u64::from(self.id), self.applied, 0]);
         sim.sometimes("a snapshot taken");
-        if std::mem::take(&mut self.falls_at_snapshot) {
-            self.falls_at = Some(1);
+        if std::mem::take(&mut self.crash_in_snapshot) {
+            self.crash_at_sync = Some(1);
         }
-        if sim.has(Bug::AppliedApart) {
+        if sim.has_bug(Bug::AppliedApart) {
             let early = Pending {
                 op: Op::Applied(self.applied),
                 after: Vec::new(),
@@ -551,17 +558,17 @@ impl Server {
             digest: self.digest,
         });
         for out in std::mem::take(&mut self.raft.out) {
-            self.carry_out(sim, out);
+            self.perform(sim, out);
         }
     }
 
-    /// Asks whether it still leads the log; the number that [`Raft::heard_of`] must reach.
-    pub fn ask_around(&mut self, sim: &mut Sim) -> u64 {
+    /// Starts confirming leadership. Returns the number that [`Raft::confirmed_probe`] must reach.
+    pub fn probe_leadership(&mut self, sim: &mut Sim) -> u64 {
         self.raft.probe(sim.now)
     }
 
-    /// What is known of the leader, for those who ask the wrong server.
-    pub fn hint(&self) -> Option<ServerId> {
+    /// The leader to redirect requests to, if known.
+    pub fn leader_hint(&self) -> Option<ServerId> {
         self.raft.leader.filter(|id| *id != self.id)
     }
 }

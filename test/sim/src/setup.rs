@@ -3,10 +3,10 @@
 
 use crate::rng::Rng;
 
-/// Messages that may be on their way to a worker where nothing is wrong.
-pub const OUTBOX: usize = 1_024;
+/// Maximum number of messages in flight to a worker when no faults are active.
+pub const OUTBOX_CAPACITY: usize = 1_024;
 
-/// The work that a run has.
+/// The kinds of work in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scenario {
     /// Only jobs.
@@ -26,7 +26,7 @@ macro_rules! kinds {
 
         impl Kinds {
             fn draw(rng: &mut Rng) -> Self {
-                // Some runs are calm and some have everything.
+                // Vary the probability, so that some runs have few kinds of fault and others most.
                 let odds = [150, 400, 700][rng.index(3)];
                 Self { $($name: rng.permille(odds)),+ }
             }
@@ -37,9 +37,9 @@ macro_rules! kinds {
 kinds! {
     /// Messages are lost.
     loss,
-    /// Messages come twice.
+    /// Messages are duplicated.
     duplicates,
-    /// Messages are late, and overtake each other.
+    /// Messages are delayed and reordered.
     delays,
     /// Two-way and one-way partitions.
     partitions,
@@ -55,11 +55,11 @@ kinds! {
     daemon_crashes,
     /// Supervisors of workers die.
     supervisor_deaths,
-    /// Machines of workers lose power.
+    /// Worker machines lose power.
     machine_crashes,
-    /// Servers and workers stand still for a while.
+    /// Servers and workers freeze temporarily.
     pauses,
-    /// The daemon of a worker is stuck for a while, and its connection is not.
+    /// A worker's daemon stalls while its connection stays alive.
     stalls,
     /// Wall clocks jump.
     clocks,
@@ -73,13 +73,13 @@ kinds! {
     server_replacements,
     /// Workers are replaced by ones with empty disks.
     worker_replacements,
-    /// Leaders are asked to hand over.
+    /// Leaders are asked to transfer leadership.
     transfers,
     /// A deposed leader does not notice for a while.
     late_notice,
 }
 
-/// What a seed makes.
+/// The parameters of a run, derived from its seed.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// Servers: 1, 3 or 5.
@@ -88,46 +88,50 @@ pub struct Setup {
     pub workers: u32,
     /// Clients: 1 to 4.
     pub clients: u32,
-    /// For how long there are faults, virtual milliseconds.
-    pub chaos: u64,
-    /// Between two faults, on average.
-    pub pace: u64,
-    /// Which faults.
+    /// Duration of the fault phase, in simulated milliseconds.
+    pub fault_phase_ms: u64,
+    /// Mean time between faults, in simulated milliseconds.
+    pub fault_interval_ms: u64,
+    /// The enabled kinds of fault.
     pub kinds: Kinds,
     /// Entries after which a server takes a snapshot.
     pub snapshot_every: u64,
-    /// Revisions that a store's window holds.
+    /// Number of revisions in the store's history window.
     pub window: usize,
-    /// A follower that hears nothing for so long stands for election, at least and at most.
+    /// Minimum and maximum election timeout, in milliseconds.
     pub election: (u64, u64),
-    /// Messages that may be on their way to a worker.
+    /// Maximum number of messages in flight to a worker.
     pub outbox: usize,
-    /// Jobs that clients submit.
+    /// Total number of jobs that clients submit.
     pub jobs: u32,
     /// The largest offset or jump of a wall clock, in milliseconds.
     pub clock_skew: u32,
 }
 
 impl Setup {
-    /// What a seed makes.
+    /// Chooses random parameters.
     pub fn draw(rng: &mut Rng) -> Self {
         let jobs = [2, 3, 6, 10_u32][rng.index(4)];
         let clients = [1, 2, 3, 4][rng.index(4)];
-        // Each client submits as many.
+        // Round up so that every client submits the same number of jobs.
         let jobs = u32::div_ceil(jobs, clients) * clients;
-        // Often too short for a session's first messages, until everything is healed.
-        let short = jobs <= 6 && rng.permille(850);
+        // Until faults heal, often make the outbox too small for a session's first messages.
+        let small_outbox = jobs <= 6 && rng.permille(850);
         Self {
             servers: [1, 3, 3, 3, 5, 5][rng.index(6)],
             workers: [1, 2, 3, 3, 4, 5, 8][rng.index(7)],
             clients,
-            chaos: rng.within(20_000, 70_000),
-            pace: rng.within(400, 4_000),
+            fault_phase_ms: rng.within(20_000, 70_000),
+            fault_interval_ms: rng.within(400, 4_000),
             kinds: Kinds::draw(rng),
             snapshot_every: rng.within(15, 80),
             window: [4, 16, 256][rng.index(3)],
             election: (1_000, [1_100, 2_000][rng.index(2)]),
-            outbox: if short { jobs as usize + 1 } else { OUTBOX },
+            outbox: if small_outbox {
+                jobs as usize + 1
+            } else {
+                OUTBOX_CAPACITY
+            },
             jobs,
             clock_skew: 3_600_000,
         }
@@ -138,7 +142,7 @@ impl Setup {
         (self.clients, self.jobs) = (1, 1);
         self.servers = self.servers.min(3);
         self.workers = self.workers.min(3);
-        self.chaos = self.chaos / 2 + 10_000;
+        self.fault_phase_ms = self.fault_phase_ms / 2 + 10_000;
         // Sleeps follow the wall clock, so a leader that is an hour behind prolongs them by an hour.
         self.clock_skew = 20_000;
     }

@@ -8,9 +8,9 @@ use prism_types::{InstanceId, JobId, TaskRef};
 
 use crate::agents::{AgentTimer, AgentWorld};
 use crate::bugs::Bug;
-use crate::faults::Act;
+use crate::faults::FaultAction;
 use crate::instances::NodeStep;
-use crate::invariants::{Held, Truth};
+use crate::invariants::{CheckResult, GroundTruth};
 use crate::log::{ServerId, Write};
 use crate::net::{Conn, Net};
 use crate::raft;
@@ -18,7 +18,7 @@ use crate::rng::Rng;
 use crate::setup::Setup;
 use crate::trace::Trace;
 
-/// Somebody who is sent things.
+/// The network address of a participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Addr {
     /// A server.
@@ -30,7 +30,7 @@ pub enum Addr {
 }
 
 impl Addr {
-    /// As a number for the trace.
+    /// Encodes the address as a number for the trace.
     pub fn number(self) -> u64 {
         match self {
             Self::Server(n) => u64::from(n),
@@ -40,116 +40,116 @@ impl Addr {
     }
 }
 
-/// What a client asks, or what another server is asked in its name.
+/// A client's request, sent directly or forwarded by a server.
 #[derive(Clone, Debug)]
-pub enum Ask {
-    /// Accept the job that request `number` describes.
+pub enum ClientRequest {
+    /// Submit the job generated from `number`.
     Submit {
         /// Number of the request.
         number: u64,
-        /// Whether its key comes along.
+        /// Whether the request carries its idempotency key.
         keyed: bool,
     },
     /// Cancel a job.
     Cancel(JobId),
-    /// Place nothing more of a job, or go on.
+    /// Pause (`true`) or resume (`false`) scheduling of a job.
     Pause(JobId, bool),
     /// Change a sandbox or a workload.
     Instances(Box<Command>),
-    /// Look at the jobs.
+    /// Read the jobs.
     Read,
 }
 
-/// What a client is told.
+/// A server's response to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
-    /// The job is accepted.
+pub enum ClientResponse {
+    /// The job was accepted with this ID.
     Job(JobId),
-    /// Done.
+    /// The request succeeded.
     Done,
-    /// Refused for good.
-    Refused,
-    /// What was read: the revision, and whether the job that the client asks for is over.
+    /// The request was rejected and should not be retried.
+    Rejected,
+    /// The read succeeded, at the revision given in the message.
     Read,
-    /// This server does not lead; perhaps that one does.
+    /// This server is not the leader. Names the leader, if known.
     NotLeader(Option<ServerId>),
-    /// It may have been done.
+    /// The request may or may not have been applied.
     Unknown,
 }
 
-/// A datagram: may be lost, come twice, late or in another order.
+/// A datagram, which may be lost, duplicated, delayed or reordered.
 #[derive(Clone, Debug)]
 pub enum Msg {
-    /// Between servers.
+    /// A Raft message between servers.
     Raft(raft::Msg),
-    /// A client asks; `client` and `op` say whom to answer.
-    Ask {
+    /// A client's request. `client` and `op` route the response.
+    Request {
         /// The client.
         client: u32,
-        /// Which of its requests and tries.
+        /// The numbers of the request and of this attempt.
         op: (u64, u32),
-        /// What.
-        ask: Ask,
-        /// Whether it was passed on by a server.
-        passed: bool,
+        /// The requested operation.
+        request: ClientRequest,
+        /// Whether a server has already forwarded the request.
+        forwarded: bool,
     },
-    /// A client is answered.
-    Tell {
-        /// Which of its requests and tries.
+    /// A response to a client.
+    Response {
+        /// The numbers of the request and of the attempt being answered.
         op: (u64, u32),
-        /// What.
-        told: Told,
-        /// The revision that the answer shows.
+        /// The outcome.
+        response: ClientResponse,
+        /// The store revision that the response reflects.
         revision: u64,
     },
-    /// A write for the store, by a leader whose server does not lead the log.
+    /// A write forwarded by a control loop whose server is not the Raft leader.
     Commit {
         /// The write.
         write: Write,
         /// Number of the round at the sender.
         ticket: u64,
     },
-    /// What became of it: a revision, or that it was refused or is not known.
+    /// The outcome of a forwarded write.
     Committed {
         /// Number of the round.
         ticket: u64,
-        /// The revision; `None`: no.
+        /// The write's revision, or `None` if it was rejected or its outcome is unknown.
         revision: Option<u64>,
-        /// It was refused by its fence.
+        /// Whether the write was rejected for a stale fence.
         fenced: bool,
     },
 }
 
-/// What somebody does at a time.
+/// The action to take when a timer fires.
 #[derive(Clone, Debug)]
 pub enum Timer {
-    /// Consensus looks at the time.
+    /// Raft's periodic tick.
     Raft,
-    /// A sync ends.
+    /// A disk sync completes.
     Synced,
-    /// The leader's loop looks at what waits.
+    /// The leader processes its queued proposals.
     Round,
     /// The leader's idle time ends, as planned for this simulation time.
     Wake(u64),
-    /// A deposed leader notices.
+    /// The leader with this fence notices that it was deposed.
     Deposed(u64),
-    /// A server that fell over starts.
+    /// A crashed server restarts.
     Start,
-    /// A worker says that it is there.
+    /// A worker sends a heartbeat.
     Heartbeat,
-    /// An end of a session shows a sign of life and looks for one.
-    Sign(u64),
-    /// A worker dials.
+    /// One end of a connection sends a keepalive and checks its idle timeout.
+    Keepalive(u64),
+    /// A worker connects to a server.
     Dial,
-    /// A task that was handed to the supervisor begins.
-    Begin(TaskRef),
-    /// A run ends by itself.
-    End(TaskRef, u64),
-    /// A run that was stopped ends.
+    /// The supervisor starts a task's process.
+    RunStart(TaskRef),
+    /// A run exits on its own.
+    RunExit(TaskRef, u64),
+    /// A run exits after being asked to stop.
     Killed(TaskRef, u64),
-    /// The lease of a run may be over.
+    /// A run's lease may have expired.
     Lease(TaskRef, u64),
-    /// The supervisor has written down the end of a run.
+    /// A run's exit is now in the supervisor's journal.
     Journaled(TaskRef, u64),
     /// The daemon continues its work on instances.
     Instances(Box<NodeStep>),
@@ -157,32 +157,32 @@ pub enum Timer {
     ProgramExit(InstanceId, u32, i32),
     /// An agent's process continues.
     Agent(InstanceId, AgentTimer),
-    /// The daemon starts.
+    /// A worker's daemon starts.
     Daemon,
-    /// A client does the next thing.
+    /// A client starts its next request.
     Next,
-    /// A client waits no longer.
-    Late((u64, u32)),
-    /// A watch looks for news.
+    /// A client's attempt times out.
+    RequestTimeout((u64, u32)),
+    /// A client polls its watch.
     Watch,
 }
 
-/// Something that happens.
+/// An entry in the event queue.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A datagram arrives.
+    /// A datagram arrives: recipient, sender and message.
     Deliver(Addr, Addr, Msg),
-    /// A session's end has something to read; the flag says that it is the server's.
-    Pump(u64, bool),
-    /// An end learns that its session is over.
+    /// A connection has a frame to read. The flag is `true` for the server's end.
+    Readable(u64, bool),
+    /// One end learns that its connection has closed.
     Closed(u64, bool),
-    /// A timer of somebody's life.
+    /// A timer fires, for the given incarnation of a participant.
     Timer(Addr, u32, Timer),
-    /// A fault.
-    Fault(Act),
-    /// The next fault is drawn.
-    Draw,
-    /// The members are looked after.
+    /// A scheduled fault action is applied.
+    Fault(FaultAction),
+    /// The next random fault is injected.
+    NextFault,
+    /// The operator reconciles the Raft membership.
     Operator,
     /// The next request or fault for instances is drawn.
     InstanceActivity,
@@ -191,45 +191,45 @@ pub enum Event {
 }
 
 #[derive(Debug)]
-struct Planned(u64, u64, Event);
+struct Scheduled(u64, u64, Event);
 
-impl PartialEq for Planned {
+impl PartialEq for Scheduled {
     fn eq(&self, other: &Self) -> bool {
         (self.0, self.1) == (other.0, other.1)
     }
 }
 
-impl Eq for Planned {}
+impl Eq for Scheduled {}
 
-impl PartialOrd for Planned {
+impl PartialOrd for Scheduled {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Planned {
+impl Ord for Scheduled {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (self.0, self.1).cmp(&(other.0, other.1))
     }
 }
 
-/// What does not hold.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant.
+    /// The invariant's name.
     pub invariant: &'static str,
-    /// In what way.
-    pub what: String,
+    /// A description of the violation.
+    pub message: String,
 }
 
-/// What all parts of a run share.
+/// State shared by all components of a run.
 #[derive(Debug)]
 pub struct Sim {
-    /// Virtual milliseconds.
+    /// The current time, in simulated milliseconds.
     pub now: u64,
-    next: u64,
-    queue: BinaryHeap<Reverse<Planned>>,
-    /// Randomness.
+    next_seq: u64,
+    queue: BinaryHeap<Reverse<Scheduled>>,
+    /// The main random number generator.
     pub rng: Rng,
     /// Whether the run has sandboxes, workloads or agents besides jobs.
     pub has_instances: bool,
@@ -237,40 +237,40 @@ pub struct Sim {
     pub instance_rng: Rng,
     /// The agents' scripts and blobs.
     pub agents: AgentWorld,
-    /// What the seed made.
+    /// The parameters derived from the seed.
     pub setup: Setup,
-    /// The planted fault.
+    /// The injected bug, if any.
     pub bug: Option<Bug>,
     /// The network.
     pub net: Net,
-    /// Sessions.
+    /// Connections between workers and servers, by ID.
     pub conns: BTreeMap<u64, Conn>,
     /// Servers that clients and workers know.
     pub servers: Vec<ServerId>,
-    /// Requests that were numbered.
+    /// The last request number assigned.
     pub requests: u64,
-    /// Who stands still, and until when.
+    /// Frozen participants, each with the time it resumes.
     pub paused: BTreeMap<Addr, u64>,
-    /// What happened.
+    /// The event trace.
     pub trace: Trace,
-    /// Print the trace as it grows.
-    pub loud: bool,
-    /// The accounts.
-    pub truth: Truth,
-    /// How often things happened that should sometimes.
-    pub seen: BTreeMap<&'static str, u64>,
-    /// What does not hold.
+    /// Whether to print trace events as they occur.
+    pub verbose: bool,
+    /// The ground truth for invariant checks.
+    pub truth: GroundTruth,
+    /// How often each tracked situation has occurred.
+    pub coverage: BTreeMap<&'static str, u64>,
+    /// The first invariant violation.
     pub violation: Option<Violation>,
 }
 
 impl Sim {
-    /// An empty world.
-    pub fn new(seed: u64, bug: Option<Bug>, keep: usize) -> Self {
+    /// Creates an empty simulation whose trace retains the last `trace_len` events.
+    pub fn new(seed: u64, bug: Option<Bug>, trace_len: usize) -> Self {
         let mut rng = Rng::new(seed);
         let setup = Setup::draw(&mut rng);
         Self {
             now: 0,
-            next: 0,
+            next_seq: 0,
             queue: BinaryHeap::new(),
             net: Net::new(&setup, &mut rng),
             rng,
@@ -283,102 +283,105 @@ impl Sim {
             servers: Vec::new(),
             requests: 0,
             paused: BTreeMap::new(),
-            trace: Trace::new(keep),
-            loud: false,
-            truth: Truth::default(),
-            seen: BTreeMap::new(),
+            trace: Trace::new(trace_len),
+            verbose: false,
+            truth: GroundTruth::default(),
+            coverage: BTreeMap::new(),
             violation: None,
         }
     }
 
-    /// Whether this fault is planted.
-    pub fn has(&self, bug: Bug) -> bool {
+    /// Whether `bug` is injected in this run.
+    pub fn has_bug(&self, bug: Bug) -> bool {
         self.bug == Some(bug)
     }
 
-    /// Plans an event.
+    /// Schedules an event at an absolute time.
     pub fn at(&mut self, when: u64, event: Event) {
-        self.next += 1;
-        let planned = Planned(when.max(self.now), self.next, event);
-        self.queue.push(Reverse(planned));
+        self.next_seq += 1;
+        let scheduled = Scheduled(when.max(self.now), self.next_seq, event);
+        self.queue.push(Reverse(scheduled));
     }
 
-    /// Plans an event after a while.
+    /// Schedules an event after a delay.
     pub fn after(&mut self, wait: u64, event: Event) {
         self.at(self.now + wait, event);
     }
 
-    /// Sets a timer of somebody's present life.
-    pub fn timer(&mut self, who: Addr, life: u32, wait: u64, timer: Timer) {
-        self.after(wait, Event::Timer(who, life, timer));
+    /// Sets a timer for one incarnation of a participant.
+    pub fn timer(&mut self, addr: Addr, incarnation: u32, wait: u64, timer: Timer) {
+        self.after(wait, Event::Timer(addr, incarnation, timer));
     }
 
-    /// The next event; time goes on to it. What concerns somebody who stands still waits until they go on, in order.
+    /// Advances time to the next event and returns it. Events for a frozen participant are
+    /// deferred, in order, until it resumes.
     pub fn pop(&mut self) -> Option<Event> {
         loop {
-            let Reverse(Planned(at, seq, event)) = self.queue.pop()?;
+            let Reverse(Scheduled(at, seq, event)) = self.queue.pop()?;
             self.now = at;
-            let until = self.whom(&event).and_then(|who| self.paused.get(&who));
+            let until = self
+                .recipient(&event)
+                .and_then(|addr| self.paused.get(&addr));
             match until {
                 Some(until) if *until > at => {
-                    let planned = Planned(*until, seq, event);
-                    self.queue.push(Reverse(planned));
+                    let scheduled = Scheduled(*until, seq, event);
+                    self.queue.push(Reverse(scheduled));
                 }
                 _ => return Some(event),
             }
         }
     }
 
-    fn whom(&self, event: &Event) -> Option<Addr> {
+    fn recipient(&self, event: &Event) -> Option<Addr> {
         match event {
             Event::Deliver(to, ..) | Event::Timer(to, ..) => Some(*to),
-            Event::Pump(conn, server) | Event::Closed(conn, server) => {
+            Event::Readable(conn, server) | Event::Closed(conn, server) => {
                 let conn = self.conns.get(conn)?;
                 Some(if *server { conn.server } else { conn.worker })
             }
             Event::Fault(_)
-            | Event::Draw
+            | Event::NextFault
             | Event::Operator
             | Event::InstanceActivity
             | Event::AgentActivity => None,
         }
     }
 
-    /// Notes something in the trace.
-    pub fn note(&mut self, what: &'static str, of: [u64; 3]) {
-        self.trace.note(self.now, what, of);
-        if self.loud {
-            let (now, [a, b, c]) = (self.now, of);
+    /// Records an event in the trace.
+    pub fn note(&mut self, kind: &'static str, args: [u64; 3]) {
+        self.trace.record(self.now, kind, args);
+        if self.verbose {
+            let (now, [a, b, c]) = (self.now, args);
             println!(
-                "{:>9}.{:03}  {what:<22} {a:>6} {b:>6} {c}",
+                "{:>9}.{:03}  {kind:<22} {a:>6} {b:>6} {c}",
                 now / 1000,
                 now % 1000
             );
         }
     }
 
-    /// Counts something that should happen sometimes.
-    pub fn sometimes(&mut self, what: &'static str) {
-        *self.seen.entry(what).or_default() += 1;
+    /// Counts a situation that must occur in at least some runs.
+    pub fn sometimes(&mut self, situation: &'static str) {
+        *self.coverage.entry(situation).or_default() += 1;
     }
 
-    /// Keeps the first thing that does not hold.
-    pub fn check(&mut self, invariant: &'static str, held: Held) {
-        if let Err(what) = held
+    /// Records the result of an invariant check. Only the first violation is retained.
+    pub fn check(&mut self, invariant: &'static str, result: CheckResult) {
+        if let Err(message) = result
             && self.violation.is_none()
         {
             self.note("violation", [0; 3]);
-            self.violation = Some(Violation { invariant, what });
+            self.violation = Some(Violation { invariant, message });
         }
     }
 }
 
-/// A short number for an id, for the trace.
-pub fn short(id: JobId) -> u64 {
+/// Abbreviates a job ID for the trace.
+pub fn short_id(id: JobId) -> u64 {
     u64::try_from(id.0.0 & 0xffff).unwrap_or(0)
 }
 
-/// The same for an attempt of a task: job, index, attempt.
-pub fn task_note(task: TaskRef) -> u64 {
-    short(task.job) * 1_000_000 + u64::from(task.index) * 1_000 + u64::from(task.attempt)
+/// Encodes a task's job, index and attempt as one number for the trace.
+pub fn task_trace_id(task: TaskRef) -> u64 {
+    short_id(task.job) * 1_000_000 + u64::from(task.index) * 1_000 + u64::from(task.attempt)
 }

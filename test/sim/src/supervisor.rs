@@ -9,44 +9,46 @@ use prism_spec::JobSpec;
 use prism_types::{ExitStatus, Millis, Resources, RunReport, StopCause, TaskRef, TimeMs};
 
 use crate::bugs::Bug;
-use crate::invariants::{Held, no_node_is_overcommitted};
-use crate::sim::{Addr, Sim, Timer, task_note};
+use crate::invariants::{CheckResult, no_node_is_overcommitted};
+use crate::sim::{Addr, Sim, Timer, task_trace_id};
 use crate::work;
 use crate::worker::Worker;
 
-/// A process, or what is remembered of one.
+/// A supervisor's record of a process, retained after it exits.
 #[derive(Clone, Debug)]
 pub struct Run {
     resources: Resources,
     endless: bool,
-    /// Its program runs (or ran).
-    pub begun: bool,
-    /// Since when.
+    /// Whether the program has started.
+    pub has_started: bool,
+    /// The start time.
     pub started: TimeMs,
-    /// Tells this run from another one of the same attempt.
+    /// Distinguishes this run from others of the same attempt.
     pub nonce: u64,
-    /// It is not to live beyond this moment of its machine's clock.
+    /// When the run must be killed, on its machine's monotonic clock.
     pub lease: Option<u64>,
-    /// It was told to stop.
+    /// Whether a stop was requested.
     pub stopping: bool,
-    /// How it ended, and what it printed.
+    /// The exit report and printed result.
     pub exited: Option<(RunReport, Option<String>)>,
-    /// That is written down.
+    /// Whether the exit is in the journal.
     pub journaled: bool,
 }
 
 /// The process table of a node.
 pub type Runs = BTreeMap<TaskRef, Run>;
 
-/// A run begins that may be the only one.
-fn single_begins(sim: &mut Sim, task: TaskRef, machine: u32, until: u64) -> Held {
+/// Checks that a starting single-instance run overlaps no other.
+fn check_single_start(sim: &mut Sim, task: TaskRef, machine: u32, until: u64) -> CheckResult {
     let (paused, now) = (&sim.paused, sim.now);
-    // Whoever stands still wakes no earlier than now; drift is far below what a lease leaves.
-    let still = |no| {
+    // A frozen worker wakes no earlier than now, and clock drift is far smaller than the lease's margin.
+    let frozen_clock = |no| {
         let until = paused.get(&Addr::Worker(no)).copied();
         until.filter(|until| *until > now).map(|_| now)
     };
-    sim.truth.singles.begins(task, (machine, until), still)
+    sim.truth
+        .single_runs
+        .record_start(task, (machine, until), frozen_clock)
 }
 
 fn report(run: &Run, exit: ExitStatus, cause: StopCause, now: TimeMs) -> RunReport {
@@ -64,18 +66,18 @@ impl Worker {
         TimeMs(self.clock.wall(sim.now))
     }
 
-    fn supervise(&self, sim: &mut Sim, wait: u64, timer: Timer) {
+    fn supervisor_timer(&self, sim: &mut Sim, wait: u64, timer: Timer) {
         sim.timer(self.addr(), self.boot, wait, timer);
     }
 
-    /// The daemon hands a task over.
+    /// Accepts a task from the daemon and schedules its start.
     pub fn launch(&mut self, sim: &mut Sim, task: TaskRef, spec: &Arc<JobSpec>) {
         let run = Run {
             resources: spec.resources,
             endless: work::is_endless(work::number(spec)),
-            begun: false,
+            has_started: false,
             started: self.wall(sim),
-            nonce: sim.rng.draw() >> 16,
+            nonce: sim.rng.next_u64() >> 16,
             lease: self.lease.filter(|_| spec.single_instance),
             stopping: false,
             exited: None,
@@ -83,30 +85,30 @@ impl Worker {
         };
         let nonce = run.nonce;
         if let Some(until) = run.lease {
-            let left = until.saturating_sub(self.clock.monotonic(sim.now));
-            self.supervise(sim, left, Timer::Lease(task, nonce));
+            let remaining = until.saturating_sub(self.clock.monotonic(sim.now));
+            self.supervisor_timer(sim, remaining, Timer::Lease(task, nonce));
         }
         self.runs.insert(task, run);
         let wait = sim.rng.within(1, 15);
-        self.supervise(sim, wait, Timer::Begin(task));
+        self.supervisor_timer(sim, wait, Timer::RunStart(task));
     }
 
-    /// Its program starts.
-    pub fn on_begin(&mut self, sim: &mut Sim, task: TaskRef) {
+    /// Starts a task's program.
+    pub fn on_run_start(&mut self, sim: &mut Sim, task: TaskRef) {
         let now = self.wall(sim);
         let clock = self.clock.monotonic(sim.now);
         let Some(run) = self.runs.get_mut(&task) else {
             return;
         };
-        if run.begun || run.exited.is_some() {
+        if run.has_started || run.exited.is_some() {
             return;
         }
-        run.begun = true;
+        run.has_started = true;
         run.started = now;
         let lease = run.lease;
-        if lease.is_some_and(|until| until <= clock) && !sim.has(Bug::LeaseOutlived) {
+        if lease.is_some_and(|until| until <= clock) && !sim.has_bug(Bug::LeaseOutlived) {
             let nonce = run.nonce;
-            return self.exits(
+            return self.finish_run(
                 sim,
                 task,
                 nonce,
@@ -115,45 +117,47 @@ impl Worker {
             );
         }
         if let Some(until) = lease {
-            let held = single_begins(sim, task, self.no, until);
-            sim.check("single_runs_never_overlap", held);
+            let verdict = check_single_start(sim, task, self.no, until);
+            sim.check("single_runs_never_overlap", verdict);
         }
         sim.note(
             "run.begins",
-            [u64::from(self.no), task_note(task), run.nonce],
+            [u64::from(self.no), task_trace_id(task), run.nonce],
         );
         let (nonce, endless, stopped) = (run.nonce, run.endless, run.stopping);
-        let held = sim.truth.recorded.started(task);
-        sim.check("what_is_recorded_never_runs_again", held);
+        let verdict = sim.truth.recorded.check_start(task);
+        sim.check("what_is_recorded_never_runs_again", verdict);
         let live = self.runs.iter();
-        let live = live.filter(|(_, r)| r.begun && r.exited.is_none() && !r.stopping);
-        let held =
-            no_node_is_overcommitted::starts(&self.capacity, live.map(|(t, r)| (t, &r.resources)));
-        sim.check("no_node_is_overcommitted", held);
+        let live = live.filter(|(_, r)| r.has_started && r.exited.is_none() && !r.stopping);
+        let verdict = no_node_is_overcommitted::check_start(
+            &self.capacity,
+            live.map(|(t, r)| (t, &r.resources)),
+        );
+        sim.check("no_node_is_overcommitted", verdict);
         if stopped {
-            return self.supervise(sim, 1, Timer::Killed(task, nonce));
+            return self.supervisor_timer(sim, 1, Timer::Killed(task, nonce));
         }
         if !endless {
-            let takes = match sim.rng.below(10) {
+            let duration = match sim.rng.below(10) {
                 0..=5 => sim.rng.within(20, 800),
                 6..=8 => sim.rng.within(800, 5_000),
                 _ => sim.rng.within(5_000, 60_000),
             };
-            self.supervise(sim, takes, Timer::End(task, nonce));
+            self.supervisor_timer(sim, duration, Timer::RunExit(task, nonce));
         }
         self.on_started(task, now);
-        self.tell(sim);
+        self.send_reports(sim);
     }
 
-    /// It ends by itself.
-    pub fn on_end(&mut self, sim: &mut Sim, task: TaskRef, nonce: u64) {
+    /// Handles a run that exits on its own.
+    pub fn on_run_exit(&mut self, sim: &mut Sim, task: TaskRef, nonce: u64) {
         let code = if sim.rng.permille(180) { 1 } else { 0 };
-        self.exits(sim, task, nonce, ExitStatus::Code(code), StopCause::None);
+        self.finish_run(sim, task, nonce, ExitStatus::Code(code), StopCause::None);
     }
 
-    /// It ends because it was told to.
+    /// Handles a run that exits after a stop request.
     pub fn on_killed(&mut self, sim: &mut Sim, task: TaskRef, nonce: u64) {
-        self.exits(
+        self.finish_run(
             sim,
             task,
             nonce,
@@ -162,7 +166,7 @@ impl Worker {
         );
     }
 
-    /// Its lease may be over, or has been renewed.
+    /// Kills a run whose lease has expired, or resets the timer if it was renewed.
     pub fn on_lease(&mut self, sim: &mut Sim, task: TaskRef, nonce: u64) {
         let clock = self.clock.monotonic(sim.now);
         let run = self.runs.get(&task).filter(|r| r.nonce == nonce);
@@ -170,15 +174,15 @@ impl Worker {
             return;
         };
         if clock < until {
-            // A slow clock takes longer.
+            // A slow clock may not have reached the expiry yet.
             let wait = (until - clock).max(1);
-            return self.supervise(sim, wait, Timer::Lease(task, nonce));
+            return self.supervisor_timer(sim, wait, Timer::Lease(task, nonce));
         }
-        if sim.has(Bug::LeaseOutlived) {
+        if sim.has_bug(Bug::LeaseOutlived) {
             return;
         }
         sim.sometimes("a lease ended a run");
-        self.exits(
+        self.finish_run(
             sim,
             task,
             nonce,
@@ -187,7 +191,7 @@ impl Worker {
         );
     }
 
-    /// Runs that are not being ended have more time.
+    /// Extends the leases of runs that are not stopping.
     pub fn renew(&mut self, sim: &mut Sim, tasks: &[TaskRef], until: u64) {
         for task in tasks {
             let run = self.runs.get_mut(task);
@@ -196,12 +200,12 @@ impl Worker {
             };
             if let Some(lease) = &mut run.lease {
                 *lease = until.max(*lease);
-                sim.truth.singles.renewed(*task, self.no, *lease);
+                sim.truth.single_runs.record_renewal(*task, self.no, *lease);
             }
         }
     }
 
-    fn exits(
+    fn finish_run(
         &mut self,
         sim: &mut Sim,
         task: TaskRef,
@@ -211,13 +215,13 @@ impl Worker {
     ) {
         let now = self.wall(sim);
         let running = self.runs.get_mut(&task).filter(|r| r.nonce == nonce);
-        let Some(run) = running.filter(|r| r.begun && r.exited.is_none()) else {
+        let Some(run) = running.filter(|r| r.has_started && r.exited.is_none()) else {
             return;
         };
         let report = report(run, exit, cause, now);
         let result = (report.failure().is_none()).then(|| format!("{{\"run\":{nonce}}}"));
-        sim.note("run.ends", [u64::from(self.no), task_note(task), nonce]);
-        sim.truth.singles.ended(task, self.no);
+        sim.note("run.ends", [u64::from(self.no), task_trace_id(task), nonce]);
+        sim.truth.single_runs.record_exit(task, self.no);
         sim.truth
             .runs
             .ended(self.node, task, &report, result.as_deref());
@@ -228,25 +232,25 @@ impl Worker {
         } else {
             sim.rng.within(1, 10)
         };
-        self.supervise(sim, wait, Timer::Journaled(task, nonce));
-        if sim.has(Bug::ReportedBeforeJournal) {
+        self.supervisor_timer(sim, wait, Timer::Journaled(task, nonce));
+        if sim.has_bug(Bug::ReportedBeforeJournal) {
             self.on_exited(sim, task);
         }
     }
 
-    /// Its end is written down: only now it is told.
+    /// Reports a run's exit, now that it is in the journal.
     pub fn on_journaled(&mut self, sim: &mut Sim, task: TaskRef, nonce: u64) {
         let run = self.runs.get_mut(&task).filter(|r| r.nonce == nonce);
         let Some(run) = run.filter(|r| r.exited.is_some()) else {
             return;
         };
         run.journaled = true;
-        if !sim.has(Bug::ReportedBeforeJournal) {
+        if !sim.has_bug(Bug::ReportedBeforeJournal) {
             self.on_exited(sim, task);
         }
     }
 
-    /// Runs are told to stop, with some time to do so.
+    /// Asks runs to stop within a grace period.
     pub fn stop_runs(&mut self, sim: &mut Sim, tasks: &[TaskRef], grace: Millis) {
         for task in tasks {
             let Some(run) = self.runs.get_mut(task) else {
@@ -256,18 +260,22 @@ impl Worker {
                 continue;
             }
             run.stopping = true;
-            sim.note("run.stops", [u64::from(self.no), task_note(*task), grace.0]);
-            if run.begun {
+            sim.note(
+                "run.stops",
+                [u64::from(self.no), task_trace_id(*task), grace.0],
+            );
+            if run.has_started {
                 let nonce = run.nonce;
                 let wait = 1 + sim.rng.below(grace.0 + 4);
-                self.supervise(sim, wait, Timer::Killed(*task, nonce));
+                self.supervisor_timer(sim, wait, Timer::Killed(*task, nonce));
             }
         }
     }
 
-    /// The supervisor dies, and another takes its place at once: what ran is lost, what was only handed over is not known.
+    /// Replaces a dead supervisor immediately. Running tasks are reported as lost, and tasks that
+    /// had not started are forgotten.
     pub fn on_supervisor_death(&mut self, sim: &mut Sim) {
-        if !self.on {
+        if !self.powered {
             return;
         }
         sim.note(
@@ -276,8 +284,8 @@ impl Worker {
         );
         sim.sometimes("a supervisor died");
         self.change_host(sim, FakeHost::crash_runtime);
-        self.runs.retain(|_, run| run.begun);
-        sim.truth.singles.lost(self.no);
+        self.runs.retain(|_, run| run.has_started);
+        sim.truth.single_runs.record_machine_loss(self.no);
         let now = self.wall(sim);
         let mut lost = Vec::new();
         for (task, run) in &mut self.runs {

@@ -5,68 +5,68 @@ use std::fmt::Write;
 
 use crate::rng::fold;
 
-/// One thing that happened.
+/// One trace event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Note {
-    /// When, virtual milliseconds.
+pub struct TraceEvent {
+    /// The time, in simulated milliseconds.
     pub at: u64,
-    /// What.
-    pub what: &'static str,
-    /// To whom, and with which numbers; what they mean follows from `what`.
-    pub of: [u64; 3],
+    /// The event's name.
+    pub kind: &'static str,
+    /// Arguments, whose meaning depends on `kind`.
+    pub args: [u64; 3],
 }
 
-/// The last notes, and a digest of all.
+/// The most recent events, and a digest of all events.
 #[derive(Clone, Debug)]
 pub struct Trace {
-    last: VecDeque<Note>,
-    keep: usize,
+    recent: VecDeque<TraceEvent>,
+    capacity: usize,
     digest: u64,
     count: u64,
 }
 
 impl Trace {
-    /// A trace that keeps so many notes.
-    pub fn new(keep: usize) -> Self {
+    /// Creates a trace that retains the last `capacity` events.
+    pub fn new(capacity: usize) -> Self {
         Self {
-            last: VecDeque::new(),
-            keep,
+            recent: VecDeque::new(),
+            capacity,
             digest: 0,
             count: 0,
         }
     }
 
-    /// Notes something.
-    pub fn note(&mut self, at: u64, what: &'static str, of: [u64; 3]) {
+    /// Records an event.
+    pub fn record(&mut self, at: u64, kind: &'static str, args: [u64; 3]) {
         let mut bytes = [0u8; 32];
-        for (slot, word) in bytes.chunks_mut(8).zip([at, of[0], of[1], of[2]]) {
+        for (slot, word) in bytes.chunks_mut(8).zip([at, args[0], args[1], args[2]]) {
             slot.copy_from_slice(&word.to_le_bytes());
         }
-        self.digest = fold(fold(self.digest, what.as_bytes()), &bytes);
+        self.digest = fold(fold(self.digest, kind.as_bytes()), &bytes);
         self.count += 1;
-        if self.last.len() == self.keep {
-            self.last.pop_front();
+        if self.recent.len() == self.capacity {
+            self.recent.pop_front();
         }
-        self.last.push_back(Note { at, what, of });
+        self.recent.push_back(TraceEvent { at, kind, args });
     }
 
-    /// Number and digest of all notes: two runs with equal ones went the same way.
+    /// The count and digest of all events. Runs with equal fingerprints behaved identically.
     pub fn fingerprint(&self) -> (u64, u64) {
         (self.count, self.digest)
     }
 
-    /// The kept notes as lines.
+    /// Formats the retained events, one per line.
     pub fn text(&self) -> String {
         let mut out = String::new();
-        for note in &self.last {
-            let [a, b, c] = note.of;
+        for event in &self.recent {
+            let [a, b, c] = event.args;
             // Writing to a string cannot fail.
-            let _ok = writeln!(
+            let _ = writeln!(
                 out,
                 "{:>9}.{:03}  {:<22} {a:>6} {b:>6} {c}",
-                note.at / 1000,
-                note.at % 1000,
-                note.what
+                event.at / 1000,
+                event.at % 1000,
+                event.kind
             );
         }
         out

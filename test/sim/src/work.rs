@@ -7,38 +7,38 @@ use prism_types::{Bytes, Labels, MilliCpu, Millis, Name, Resources};
 
 use crate::rng::mix;
 
-/// What one run of a task does.
+/// The behaviour of one run of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fate {
-    /// For how long it runs; `None`: until it is stopped.
-    pub takes: Option<u64>,
-    /// How it exits.
+pub struct RunPlan {
+    /// How long the task runs, or `None` to run until stopped.
+    pub duration: Option<u64>,
+    /// The exit code.
     pub code: i32,
 }
 
-/// The name of a job by its request.
+/// The job name for a request number.
 pub fn name(number: u64) -> Name {
     let text = format!("r{number}");
     text.parse().expect("a letter and digits are a name")
 }
 
-/// The request that a job is of.
+/// Recovers the request number from a job's name.
 pub fn number(spec: &JobSpec) -> u64 {
     let digits = spec.name.as_str().trim_start_matches('r');
     digits.parse().unwrap_or(0)
 }
 
-/// Whether the job of a request runs until it is cancelled, and its client does that.
+/// Whether the request's job runs until its client cancels it.
 pub fn is_endless(number: u64) -> bool {
     mix(number ^ 0xe4d).is_multiple_of(5)
 }
 
-/// Whether the tasks of the job of a request may run once only.
-pub fn is_single(number: u64) -> bool {
+/// Whether the request's job is single-instance.
+pub fn is_single_instance(number: u64) -> bool {
     mix(number ^ 0x51e).is_multiple_of(3)
 }
 
-/// The job of a request.
+/// Generates the job spec for a request number.
 pub fn spec(number: u64) -> JobSpec {
     let draw = |salt: u64, n: u64| mix(number.wrapping_mul(0x9e37) ^ mix(salt)) % n;
     let endless = is_endless(number);
@@ -46,13 +46,13 @@ pub fn spec(number: u64) -> JobSpec {
         true => 1 + draw(1, 2),
         false => [1, 2, 4, 8, 20][draw(1, 5) as usize],
     };
-    // Some jobs wait for the first one of the run, which may be there or not.
+    // Some jobs depend on the run's first job, which may not exist yet.
     let after = match draw(2, 8) == 0 && number > 1 && !endless && !is_endless(1) {
         true if draw(10, 3) == 0 => vec!["some:r1".to_owned()],
         true => vec!["r1".to_owned()],
         false => Vec::new(),
     };
-    let patient = draw(9, 2) == 0;
+    let long_backoff = draw(9, 2) == 0;
     JobSpec {
         name: name(number),
         namespace: "default".parse().expect("a word is a name"),
@@ -75,9 +75,9 @@ pub fn spec(number: u64) -> JobSpec {
         pids: 8,
         retries: u32::try_from(draw(5, 3)).unwrap_or(0),
         backoff: Backoff {
-            initial: Millis(if patient { 4_000 } else { 200 }),
+            initial: Millis(if long_backoff { 4_000 } else { 200 }),
             factor: 2.0,
-            max: Millis(if patient { 15_000 } else { 2_000 }),
+            max: Millis(if long_backoff { 15_000 } else { 2_000 }),
             jitter: 0.2,
         },
         timeout: None,
@@ -86,7 +86,7 @@ pub fn spec(number: u64) -> JobSpec {
         max_failures: (draw(8, 5) == 0).then_some(1),
         after,
         labels: Labels::new(),
-        single_instance: is_single(number),
+        single_instance: is_single_instance(number),
         grace: None,
         file_times: Vec::new(),
         volumes: Vec::new(),
@@ -99,7 +99,7 @@ pub fn spec(number: u64) -> JobSpec {
     }
 }
 
-/// What a node of the simulation offers.
+/// Derives a simulated node's capacity from a random number.
 pub fn capacity(draw: u64) -> Resources {
     let cpus = [1, 2, 4][(draw % 3) as usize];
     Resources {

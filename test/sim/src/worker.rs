@@ -22,54 +22,54 @@ use crate::net::Frame;
 use crate::queue::Queue;
 use crate::rng::mix;
 use crate::server::Clock;
-use crate::sim::{Addr, Sim, Timer, task_note};
+use crate::sim::{Addr, Sim, Timer, task_trace_id};
 use crate::supervisor::Runs;
 use crate::work;
 
-/// Between two heartbeats, milliseconds.
-const HEARTBEAT: u64 = 2_000;
-/// An outcome that is not acknowledged for so long is told again.
-const REPEAT: u64 = 10_000;
-/// Between two attempts to reach a server: at first, and at most.
-const SOON: u64 = 200;
-const LATER: u64 = 5_000;
-/// A session of this length was a good one: the next attempt is soon.
-const GOOD: u64 = 10_000;
-/// Tasks wanted waiting.
+/// Interval between heartbeats, in milliseconds.
+const HEARTBEAT_MS: u64 = 2_000;
+/// An unacknowledged outcome is resent after this many milliseconds.
+const RESEND_MS: u64 = 10_000;
+/// Initial and maximum delay between connection attempts, in milliseconds.
+const RECONNECT_MIN_MS: u64 = 200;
+const RECONNECT_MAX_MS: u64 = 5_000;
+/// A session that lasts this many milliseconds resets the reconnect backoff.
+const STABLE_SESSION_MS: u64 = 10_000;
+/// Number of tasks that the worker asks to have queued.
 const CREDITS: u32 = 4;
 
-/// A node that runs work.
+/// A simulated worker machine, with its daemon and supervisor.
 #[derive(Debug)]
 pub struct Worker {
-    /// Which machine.
+    /// Index of the machine.
     pub no: u32,
-    /// The node, for as long as its disk lives.
+    /// The node ID, which changes when the disk is replaced.
     pub node: NodeId,
-    /// What it offers.
+    /// The resources that the node offers.
     pub capacity: Resources,
-    /// The machine has power.
-    pub on: bool,
-    /// The daemon runs.
+    /// Whether the machine has power.
+    pub powered: bool,
+    /// Whether the daemon is running.
     pub up: bool,
-    /// Counts the daemon's starts.
-    pub life: u32,
-    /// Counts the machine's.
+    /// Incremented when the daemon starts or crashes, to invalidate its timers.
+    pub incarnation: u32,
+    /// Incremented when the machine loses power, to invalidate the supervisor's timers.
     pub boot: u32,
-    /// Its clocks.
+    /// The wall and monotonic clocks.
     pub clock: Clock,
-    /// Its supervisor's table.
+    /// The supervisor's process table.
     pub runs: Runs,
     /// Its sandboxes and workload instances.
     pub instances: InstanceNode,
     /// The processes of agents, which outlive the daemon.
     pub agents: BTreeMap<InstanceId, AgentProcess>,
-    /// Its session.
+    /// The connection of the current session.
     pub conn: Option<u64>,
-    /// Where to dial next.
+    /// The server to connect to next, from a redirect.
     pub target: Option<u32>,
-    /// Its loop is stuck until then.
+    /// The daemon's loop is stalled until this time.
     pub stuck_until: u64,
-    since: u64,
+    connected_at: u64,
     wait: u64,
     queue: Queue,
     jobs: BTreeMap<JobId, Arc<JobSpec>>,
@@ -77,26 +77,26 @@ pub struct Worker {
     finished: Vec<TaskOutcome>,
     unacknowledged: BTreeMap<TaskRef, (TaskOutcome, u64)>,
     unexpected: BTreeSet<TaskRef>,
-    /// Until when, by its own clock, what may run once only may live.
+    /// Lease expiry for single-instance work, on the worker's own clock.
     pub lease: Option<u64>,
     forgets: bool,
-    /// The session is open: all is told.
+    /// Whether the handshake is complete, so that reports may be sent.
     open: bool,
-    /// What was held as it began, until the server has said what of it is not wanted.
-    told: Option<ReportedInventory>,
+    /// The inventory at the start of the session, retained until the server names the unwanted items.
+    inventory: Option<ReportedInventory>,
 }
 
 impl Worker {
-    /// A node with an empty disk.
+    /// Creates and starts a node with an empty disk.
     pub fn new(no: u32, clock: Clock, sim: &mut Sim) -> Self {
-        let draw = sim.rng.draw();
+        let draw = sim.rng.next_u64();
         let mut worker = Self {
             no,
             node: NodeId::new(1, u128::from(draw >> 8)),
             capacity: work::capacity(mix(draw)),
-            on: true,
+            powered: true,
             up: false,
-            life: 0,
+            incarnation: 0,
             boot: 1,
             clock,
             runs: Runs::new(),
@@ -105,8 +105,8 @@ impl Worker {
             conn: None,
             target: None,
             stuck_until: 0,
-            since: 0,
-            wait: SOON,
+            connected_at: 0,
+            wait: RECONNECT_MIN_MS,
             queue: Queue::default(),
             jobs: BTreeMap::new(),
             started: BTreeMap::new(),
@@ -116,30 +116,30 @@ impl Worker {
             lease: None,
             forgets: false,
             open: false,
-            told: None,
+            inventory: None,
         };
         worker.start(sim);
         worker
     }
 
-    /// Its address.
+    /// The worker's network address.
     pub fn addr(&self) -> Addr {
         Addr::Worker(self.no)
     }
 
     fn timer(&self, sim: &mut Sim, wait: u64, timer: Timer) {
-        sim.timer(self.addr(), self.life, wait, timer);
+        sim.timer(self.addr(), self.incarnation, wait, timer);
     }
 
-    /// The daemon starts.
+    /// Starts the daemon.
     pub fn start(&mut self, sim: &mut Sim) {
-        if self.up || !self.on {
+        if self.up || !self.powered {
             return;
         }
         self.up = true;
-        self.life += 1;
-        self.wait = SOON;
-        self.forgets = sim.has(Bug::WorkerForgets) && self.life > 1;
+        self.incarnation += 1;
+        self.wait = RECONNECT_MIN_MS;
+        self.forgets = sim.has_bug(Bug::WorkerForgets) && self.incarnation > 1;
         self.recover_instances(sim);
         let wait = sim.rng.within(10, 300);
         self.timer(sim, wait, Timer::Dial);
@@ -150,13 +150,13 @@ impl Worker {
         );
     }
 
-    /// The daemon ends; what it has in memory is gone.
-    pub fn fall(&mut self, sim: &mut Sim) {
+    /// Crashes the daemon, discarding its in-memory state.
+    pub fn crash(&mut self, sim: &mut Sim) {
         if !self.up {
             return;
         }
         self.up = false;
-        self.life += 1;
+        self.incarnation += 1;
         sim.note(
             "worker.falls",
             [u64::from(self.no), self.runs.len() as u64, 0],
@@ -171,61 +171,61 @@ impl Worker {
         self.unacknowledged.clear();
         self.unexpected.clear();
         self.lease = None;
-        self.told = None;
+        self.inventory = None;
         self.stuck_until = 0;
     }
 
-    /// The machine loses power: nothing that ran is there any more, and no record of it counts.
+    /// Cuts the machine's power, discarding all processes and their records.
     pub fn lose_power(&mut self, sim: &mut Sim) {
-        self.fall(sim);
-        self.on = false;
+        self.crash(sim);
+        self.powered = false;
         self.boot += 1;
         self.runs.clear();
         self.agents.clear();
         self.instances.host.reboot();
-        sim.truth.singles.lost(self.no);
+        sim.truth.single_runs.record_machine_loss(self.no);
         sim.sometimes("a worker's machine lost power");
     }
 
-    /// Dials again after a while.
+    /// Schedules a reconnect, with exponential backoff.
     pub fn dial_later(&mut self, sim: &mut Sim) {
         if self.conn.is_none() {
             let wait = self.wait + sim.rng.below(50);
-            self.wait = (self.wait * 2).min(LATER);
+            self.wait = (self.wait * 2).min(RECONNECT_MAX_MS);
             self.timer(sim, wait, Timer::Dial);
         }
     }
 
-    /// Its session is over.
-    pub fn on_hang_up(&mut self, sim: &mut Sim, conn: u64) {
+    /// Handles the end of a session.
+    pub fn on_disconnect(&mut self, sim: &mut Sim, conn: u64) {
         sim.close(conn, false);
         if self.conn != Some(conn) {
             return;
         }
         self.conn = None;
         self.step_instances(sim, Input::SessionClosed);
-        if sim.now > self.since + GOOD {
-            self.wait = SOON;
+        if sim.now > self.connected_at + STABLE_SESSION_MS {
+            self.wait = RECONNECT_MIN_MS;
         }
         self.dial_later(sim);
     }
 
-    /// A server has picked up.
+    /// Starts the handshake on a new connection.
     pub fn on_connected(&mut self, sim: &mut Sim, conn: u64) {
         self.conn = Some(conn);
-        self.since = sim.now;
+        self.connected_at = sim.now;
         self.started.clear();
-        let greeting = self.opening(sim);
-        sim.stream(conn, true, Frame::Up(Box::new(greeting)));
+        let greeting = self.handshake_message(sim);
+        sim.send_frame(conn, true, Frame::Up(Box::new(greeting)));
         for (outcome, _) in std::mem::take(&mut self.unacknowledged).into_values() {
             self.finished.push(outcome);
         }
-        self.tell(sim);
+        self.send_reports(sim);
     }
 
-    /// What is said first, and all that is said until the session is open. Some servers are of an older version.
-    fn opening(&mut self, sim: &mut Sim) -> ToControl {
-        (self.open, self.told) = (false, None);
+    /// Builds the first handshake message. Sometimes uses the full `Hello` that older servers need.
+    fn handshake_message(&mut self, sim: &mut Sim) -> ToControl {
+        (self.open, self.inventory) = (false, None);
         let mut hello = self.hello();
         if sim.has_instances {
             hello.offers = offers(sim);
@@ -245,20 +245,20 @@ impl Worker {
             hello.instances = started.collect();
             return ToControl::Hello(Box::new(hello));
         }
-        let lanes = |job: &JobId| (*job, self.queue.lanes(*job));
+        let slots = |job: &JobId| (*job, self.queue.slots(*job));
         let holdings = WorkerInventory {
             tasks: std::mem::take(&mut hello.tasks),
             instances,
-            jobs: self.jobs.keys().map(lanes).collect(),
+            jobs: self.jobs.keys().map(slots).collect(),
         };
-        let nonce = u128::from(sim.rng.draw()) << 64 | u128::from(sim.rng.draw());
-        let told = ReportedInventory::new(nonce.to_le_bytes(), holdings);
-        let summary = told.summary();
-        self.told = Some(told);
+        let nonce = u128::from(sim.rng.next_u64()) << 64 | u128::from(sim.rng.next_u64());
+        let inventory = ReportedInventory::new(nonce.to_le_bytes(), holdings);
+        let summary = inventory.summary();
+        self.inventory = Some(inventory);
         ToControl::Resume(Box::new(Resume { hello, summary }))
     }
 
-    /// What is held, from the supervisor's own account.
+    /// Builds a `Hello` that lists the queued tasks and those in the supervisor's table.
     fn hello(&mut self) -> Hello {
         let waiting = self.queue.waiting().into_iter();
         let mut tasks: Vec<(TaskRef, TaskPhase)> =
@@ -294,13 +294,13 @@ impl Worker {
         }
     }
 
-    /// Renews the lease, and tells again what was not acknowledged.
+    /// Sends a heartbeat, which renews the lease, and resends unacknowledged outcomes.
     pub fn on_heartbeat(&mut self, sim: &mut Sim) {
-        self.timer(sim, HEARTBEAT, Timer::Heartbeat);
-        self.beat(sim);
+        self.timer(sim, HEARTBEAT_MS, Timer::Heartbeat);
+        self.send_heartbeat(sim);
     }
 
-    fn beat(&mut self, sim: &mut Sim) {
+    fn send_heartbeat(&mut self, sim: &mut Sim) {
         let Some(conn) = self.conn.filter(|_| self.open) else {
             return;
         };
@@ -308,33 +308,33 @@ impl Worker {
             readings: Default::default(),
             credits: CREDITS,
         };
-        sim.stream(conn, true, Frame::Up(Box::new(heartbeat)));
+        sim.send_frame(conn, true, Frame::Up(Box::new(heartbeat)));
         if !self.agents.is_empty() || self.queue.any(|job| self.is_single(job)) {
-            self.ask_for_time(sim);
+            self.request_renewal(sim);
         }
-        let old = self.unacknowledged.iter();
-        let old = old.filter(|(_, (_, told))| sim.now > told + REPEAT);
-        let old: Vec<TaskRef> = old.map(|(task, _)| *task).collect();
-        for task in old {
+        let overdue = self.unacknowledged.iter();
+        let overdue = overdue.filter(|(_, (_, sent_at))| sim.now > sent_at + RESEND_MS);
+        let overdue: Vec<TaskRef> = overdue.map(|(task, _)| *task).collect();
+        for task in overdue {
             if let Some((outcome, _)) = self.unacknowledged.remove(&task) {
                 self.finished.push(outcome);
             }
         }
-        self.tell(sim);
+        self.send_reports(sim);
     }
 
     fn is_single(&self, job: &JobId) -> bool {
         self.jobs.get(job).is_some_and(|spec| spec.single_instance)
     }
 
-    pub(crate) fn ask_for_time(&mut self, sim: &mut Sim) {
+    pub(crate) fn request_renewal(&mut self, sim: &mut Sim) {
         let sent = self.clock.monotonic(sim.now);
         if let Some(conn) = self.conn.filter(|_| self.open) {
-            sim.stream(conn, true, Frame::Up(Box::new(ToControl::Renew { sent })));
+            sim.send_frame(conn, true, Frame::Up(Box::new(ToControl::Renew { sent })));
         }
     }
 
-    /// A leader has answered: what may run once only has more time.
+    /// Extends the lease of single-instance work after the leader confirms a renewal.
     fn on_renewed(&mut self, sim: &mut Sim, sent: u64) {
         let now = self.clock.monotonic(sim.now);
         let until = self
@@ -348,134 +348,142 @@ impl Worker {
         self.renew(sim, &single, until);
     }
 
-    /// Reports what is new.
-    pub fn tell(&mut self, sim: &mut Sim) {
-        let free = self.open && self.stuck_until <= sim.now;
-        let Some(conn) = self.conn.filter(|_| free) else {
+    /// Sends all pending reports.
+    pub fn send_reports(&mut self, sim: &mut Sim) {
+        let can_send = self.open && self.stuck_until <= sim.now;
+        let Some(conn) = self.conn.filter(|_| can_send) else {
             return;
         };
         for report in self.instances.reports.drain(..) {
-            sim.stream(conn, true, Frame::Up(Box::new(report)));
+            sim.send_frame(conn, true, Frame::Up(Box::new(report)));
         }
         self.send_agent_calls(sim, conn);
         if !self.started.is_empty() {
             let started = std::mem::take(&mut self.started).into_iter().collect();
-            sim.stream(conn, true, Frame::Up(Box::new(ToControl::Started(started))));
+            sim.send_frame(conn, true, Frame::Up(Box::new(ToControl::Started(started))));
         }
         if self.finished.is_empty() {
             return;
         }
         let outcomes = std::mem::take(&mut self.finished);
         for outcome in &outcomes {
-            let held = sim.truth.outcomes.told(self.node, outcome);
-            sim.check("an_attempt_has_one_outcome", held);
-            let told = (outcome.clone(), sim.now);
-            self.unacknowledged.insert(outcome.task, told);
+            let verdict = sim.truth.outcomes.record_outcome(self.node, outcome);
+            sim.check("an_attempt_has_one_outcome", verdict);
+            let entry = (outcome.clone(), sim.now);
+            self.unacknowledged.insert(outcome.task, entry);
         }
-        sim.stream(
+        sim.send_frame(
             conn,
             true,
             Frame::Up(Box::new(ToControl::Finished(outcomes))),
         );
     }
 
-    /// The supervisor tells that a program runs.
+    /// Handles the supervisor's notice that a program has started.
     pub fn on_started(&mut self, task: TaskRef, at: TimeMs) {
         if self.up {
             self.started.insert(task, at);
         }
     }
 
-    /// The supervisor tells that a run has ended.
+    /// Handles the supervisor's notice that a run has exited.
     pub fn on_exited(&mut self, sim: &mut Sim, task: TaskRef) {
         if !self.up {
             return;
         }
         let known =
             self.unacknowledged.contains_key(&task) || self.finished.iter().any(|o| o.task == task);
-        let here = self.queue.over(task);
-        if here || !known {
-            if !here {
+        let was_running = self.queue.finish(task);
+        if was_running || !known {
+            if !was_running {
                 self.unexpected.insert(task);
             }
             if let Some(exited) = self.runs.get(&task).and_then(|r| r.exited.as_ref()) {
                 let outcome = outcome(task, exited);
-                self.task_over(outcome);
+                self.queue_outcome(outcome);
             }
         }
-        self.tell(sim);
+        self.send_reports(sim);
         self.start_tasks(sim);
     }
 
-    fn task_over(&mut self, outcome: TaskOutcome) {
+    fn queue_outcome(&mut self, outcome: TaskOutcome) {
         self.started.remove(&outcome.task);
-        let again = self.finished.iter().any(|o| o.task == outcome.task);
-        if !again {
+        let is_duplicate = self.finished.iter().any(|o| o.task == outcome.task);
+        if !is_duplicate {
             self.finished.push(outcome);
         }
     }
 
-    /// The supervisor was replaced: what was only handed to the old one is lost.
+    /// After a supervisor restart, reports as lost the tasks that the old one never started.
     pub fn on_restarted(&mut self, sim: &mut Sim) {
         if !self.up {
             return;
         }
         for task in self.queue.running() {
-            if !self.runs.contains_key(&task) && self.queue.over(task) {
-                self.task_over(not_run(task, StopCause::Lost, "its supervisor died"));
+            if !self.runs.contains_key(&task) && self.queue.finish(task) {
+                self.queue_outcome(not_run(task, StopCause::Lost, "its supervisor died"));
             }
         }
-        self.tell(sim);
+        self.send_reports(sim);
         self.start_tasks(sim);
     }
 
-    /// The control plane says something.
+    /// Handles a message from the control plane.
     pub fn on_order(&mut self, sim: &mut Sim, order: ToWorker) {
         match order {
             ToWorker::Desired { tasks, instances } => {
                 self.step_instances(sim, Input::Wanted(instances.into_iter().collect()));
-                self.told = None;
+                self.inventory = None;
                 self.on_desired(sim, &tasks.into_iter().collect());
             }
-            ToWorker::Compare(sums) => match self.told.as_ref().map(|told| told.answer(&sums)) {
-                Some(Ok(answer)) => {
-                    let answer = ToControl::Held(Box::new(answer));
+            ToWorker::Compare(sums) => match self
+                .inventory
+                .as_ref()
+                .map(|inventory| inventory.diff_against(&sums))
+            {
+                Some(Ok(diff)) => {
+                    let diff = ToControl::Held(Box::new(diff));
                     if let Some(conn) = self.conn {
-                        sim.stream(conn, true, Frame::Up(Box::new(answer)));
+                        sim.send_frame(conn, true, Frame::Up(Box::new(diff)));
                     }
                 }
-                _ => self.hang_up(sim),
+                _ => self.disconnect(sim),
             },
-            ToWorker::Unwanted { tasks, instances } => match self.told.take() {
-                Some(told) => {
-                    let (tasks, instances) = told.keep(&tasks, &instances);
+            ToWorker::Unwanted { tasks, instances } => match self.inventory.take() {
+                Some(inventory) => {
+                    let (tasks, instances) = inventory.retained_work(&tasks, &instances);
                     self.step_instances(sim, Input::Wanted(instances));
                     self.on_desired(sim, &tasks);
                 }
-                None => self.hang_up(sim),
+                None => self.disconnect(sim),
             },
             ToWorker::Job(bundle) => {
                 let single = bundle.spec.single_instance;
                 self.jobs.insert(bundle.job, bundle.spec);
                 if single {
-                    self.ask_for_time(sim);
+                    self.request_renewal(sim);
                 }
             }
-            ToWorker::Assign { job, lanes, tasks } => {
+            ToWorker::Assign {
+                job,
+                lanes: slots,
+                tasks,
+            } => {
                 let each = tasks.into_iter().map(|t| TaskRef {
                     job,
                     index: t.index,
                     attempt: t.attempt,
                 });
                 let tasks: Vec<TaskRef> = each.collect();
-                let add = sim.has(Bug::CapacityTwice) && tasks.is_empty();
-                self.queue.assign(job, lanes, tasks, add);
+                let add = sim.has_bug(Bug::CapacityTwice) && tasks.is_empty();
+                self.queue.assign(job, slots, tasks, add);
             }
             ToWorker::Stop { tasks, why } => self.on_stop(sim, &tasks, why),
             ToWorker::Ack(tasks) => self.on_ack(sim, &tasks),
             ToWorker::Recall(job) => self.on_recall(sim, job),
             ToWorker::JobOver(job) => {
-                if !self.queue.holds(job) {
+                if !self.queue.has_job(job) {
                     self.jobs.remove(&job);
                 }
             }
@@ -496,27 +504,27 @@ impl Worker {
             | ToWorker::Refused(_)
             | ToWorker::Traces(_) => {}
         }
-        self.tell(sim);
+        self.send_reports(sim);
         self.start_tasks(sim);
     }
 
     fn on_recall(&mut self, sim: &mut Sim, job: prism_types::JobId) {
         let tasks = self.queue.recall(job);
         if let Some(conn) = self.conn {
-            sim.stream(conn, true, Frame::Up(Box::new(ToControl::Returned(tasks))));
+            sim.send_frame(conn, true, Frame::Up(Box::new(ToControl::Returned(tasks))));
         }
     }
 
-    fn hang_up(&mut self, sim: &mut Sim) {
+    fn disconnect(&mut self, sim: &mut Sim) {
         if let Some(conn) = self.conn {
-            self.on_hang_up(sim, conn);
+            self.on_disconnect(sim, conn);
         }
     }
 
-    /// Ends what is held but not wanted. From here on the session is open, and what waited to be said is said.
+    /// Completes the handshake: sends pending reports and stops the tasks that are not in `wanted`.
     fn on_desired(&mut self, sim: &mut Sim, wanted: &BTreeSet<TaskRef>) {
         self.open = true;
-        self.beat(sim);
+        self.send_heartbeat(sim);
         for task in self.queue.waiting() {
             if !wanted.contains(&task) {
                 self.queue.withdraw(task);
@@ -524,7 +532,7 @@ impl Worker {
         }
         let mut stop = self.queue.running();
         stop.retain(|t| !wanted.contains(t));
-        if !sim.has(Bug::SupersededNotStopped) {
+        if !sim.has_bug(Bug::SupersededNotStopped) {
             self.stop_runs(sim, &stop, Millis(0));
         }
     }
@@ -534,7 +542,7 @@ impl Worker {
         for task in tasks {
             if self.queue.withdraw(*task) {
                 let why = "stopped before it started";
-                self.task_over(not_run(*task, StopCause::Requested, why));
+                self.queue_outcome(not_run(*task, StopCause::Requested, why));
             } else if self.queue.is_running(*task) {
                 running.push(*task);
             }
@@ -546,27 +554,30 @@ impl Worker {
         self.stop_runs(sim, &running, grace);
     }
 
-    /// The control plane has these for good.
+    /// Releases outcomes that the control plane has durably recorded.
     fn on_ack(&mut self, sim: &mut Sim, tasks: &[TaskRef]) {
         let mut runs = Vec::new();
         for task in tasks {
-            let given_anew = self.unexpected.remove(task);
-            if given_anew && !self.queue.withdraw(*task) && self.queue.over(*task) {
+            let was_unexpected = self.unexpected.remove(task);
+            if was_unexpected && !self.queue.withdraw(*task) && self.queue.finish(*task) {
                 runs.push(*task);
             }
             self.unacknowledged.remove(task);
         }
         self.stop_runs(sim, &runs, Millis(0));
         for task in tasks {
-            // A run that has not ended is not forgotten.
+            // Keep the records of runs that are still running.
             if self.runs.get(task).is_some_and(|r| r.exited.is_some()) {
                 self.runs.remove(task);
-                sim.note("worker.forgets", [u64::from(self.no), task_note(*task), 0]);
+                sim.note(
+                    "worker.forgets",
+                    [u64::from(self.no), task_trace_id(*task), 0],
+                );
             }
         }
     }
 
-    /// Starts what the lanes allow.
+    /// Starts as many queued tasks as the concurrency slots allow.
     fn start_tasks(&mut self, sim: &mut Sim) {
         if !self.up {
             return;
@@ -575,33 +586,33 @@ impl Worker {
         let leased = self.lease.is_some_and(|until| now < until);
         let jobs = &self.jobs;
         let single = |job: &JobId| jobs.get(job).is_some_and(|spec| spec.single_instance);
-        for task in self.queue.starts(|job| leased || !single(job)) {
+        for task in self.queue.start_ready(|job| leased || !single(job)) {
             match self.jobs.get(&task.job).cloned() {
                 Some(spec) => self.launch(sim, task, &spec),
                 None => {
-                    self.queue.over(task);
+                    self.queue.finish(task);
                     let why = "its job's spec never arrived";
-                    self.task_over(not_run(task, StopCause::StartFailed, why));
+                    self.queue_outcome(not_run(task, StopCause::StartFailed, why));
                     sim.sometimes("a task came without its job");
                 }
             }
         }
-        self.tell(sim);
+        self.send_reports(sim);
     }
 
-    /// What runs here and was not told to stop.
+    /// Tasks that are running and have not been asked to stop.
     pub fn running(&self) -> impl Iterator<Item = TaskRef> {
         let live = self.runs.iter();
         let live = live.filter(|(_, r)| r.exited.is_none() && !r.stopping);
         live.map(|(task, _)| *task)
     }
 
-    /// Runs that are there, and tasks and outcomes that are held.
-    pub fn left(&self) -> (usize, usize) {
+    /// Counts the running processes, and the other tasks and outcomes that the worker still tracks.
+    pub fn outstanding(&self) -> (usize, usize) {
         let running = self.runs.values().filter(|r| r.exited.is_none()).count();
-        let held = self.queue.waiting().len() + self.queue.running().len();
-        let told = self.finished.len() + self.unacknowledged.len();
-        (running, self.runs.len() - running + held + told)
+        let queued = self.queue.waiting().len() + self.queue.running().len();
+        let unreported = self.finished.len() + self.unacknowledged.len();
+        (running, self.runs.len() - running + queued + unreported)
     }
 }
 

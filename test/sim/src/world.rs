@@ -10,67 +10,69 @@ use crate::agents::AgentWorld;
 use crate::bugs::Bug;
 use crate::client::Client;
 use crate::disk::Disk;
-use crate::faults::{Act, clock};
+use crate::faults::{FaultAction, clock};
 use crate::instances::NodeStep;
-use crate::invariants::everything_converges::Left;
+use crate::invariants::everything_converges::Outstanding;
 use crate::invariants::{
-    Held, a_volume_has_one_revision, agents_finish, an_agent_has_one_process, instances_converge,
+    CheckResult, a_volume_has_one_revision, agents_finish, an_agent_has_one_process,
+    instances_converge,
 };
 use crate::log::Config;
-use crate::net::{Frame, SIGN, SILENCE};
-use crate::server::{Server, Written};
+use crate::net::{Frame, IDLE_TIMEOUT_MS, KEEPALIVE_MS};
+use crate::server::{Server, WriteOutcome};
 use crate::setup::Scenario;
 use crate::sim::{Addr, Event, Msg, Sim, Timer, Violation};
 use crate::worker::Worker;
 
-/// Everything has to be over so long after it was healed, virtual milliseconds. Retries of tasks wait at most seconds, a node is
-/// given up after 15, and the longest task runs 60; a small node runs many one after the other.
-const CONVERGES: u64 = 900_000;
-/// Most events of a run.
-pub const STEPS: u64 = 2_000_000;
-/// Sessions are there again so long after everything was healed.
-const SETTLED: u64 = 15_000;
-/// Signs of life are looked for so often.
-const LOOK: u64 = 1_000;
+/// Deadline for convergence after healing, in simulated milliseconds. Retries wait a few seconds, a
+/// node goes offline after 15 s and the longest task takes 60 s, but a small node may run many
+/// tasks in sequence.
+const CONVERGENCE_TIMEOUT_MS: u64 = 900_000;
+/// Maximum number of events in a run.
+pub const STEPS_MAX: u64 = 2_000_000;
+/// Milliseconds after healing by which all sessions have reconnected.
+const RECONNECT_GRACE_MS: u64 = 15_000;
+/// Interval between keepalive and convergence checks, in milliseconds.
+const POLL_INTERVAL_MS: u64 = 1_000;
 
-/// How a run went.
+/// The result of one run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// What did not hold.
+    /// The first invariant violation, if any.
     pub violation: Option<Violation>,
-    /// Number and digest of what happened.
+    /// The count and digest of all trace events.
     pub fingerprint: (u64, u64),
-    /// The last of what happened.
+    /// The tail of the trace.
     pub trace: String,
-    /// What happened that should sometimes.
-    pub seen: BTreeMap<&'static str, u64>,
-    /// Requests carried out, and tries.
+    /// How often each tracked situation occurred.
+    pub coverage: BTreeMap<&'static str, u64>,
+    /// Counts of successful requests and of all attempts.
     pub requests: (u64, u64),
-    /// Jobs that clients were told of.
+    /// Number of jobs acknowledged to clients.
     pub jobs: usize,
-    /// Events.
+    /// Number of events processed.
     pub steps: u64,
 }
 
 /// A whole cluster with its clients.
 #[derive(Debug)]
 pub struct World {
-    /// What all share.
+    /// State shared by all components.
     pub sim: Sim,
-    /// Every server that ever was, by id.
+    /// All servers, including replaced ones, indexed by ID.
     pub servers: Vec<Server>,
     /// The workers.
     pub workers: Vec<Worker>,
     /// The clients.
     pub clients: Vec<Client>,
-    /// Nothing goes wrong any more.
+    /// Whether the fault phase has ended.
     pub healed: bool,
-    conns: u64,
+    last_conn_id: u64,
 }
 
 /// Runs a seed. A planted bug that needs a scenario overrides the default one.
-pub fn run(seed: u64, scenario: Scenario, bug: Option<Bug>, steps: u64, loud: bool) -> Outcome {
-    let mut world = World::new(seed, scenario, bug, loud);
+pub fn run(seed: u64, scenario: Scenario, bug: Option<Bug>, steps: u64, verbose: bool) -> Outcome {
+    let mut world = World::new(seed, scenario, bug, verbose);
     let taken = world.run(steps);
     let requests = world
         .clients
@@ -82,16 +84,16 @@ pub fn run(seed: u64, scenario: Scenario, bug: Option<Bug>, steps: u64, loud: bo
         fingerprint: sim.trace.fingerprint(),
         trace: sim.trace.text(),
         jobs: sim.truth.acknowledged.jobs().count(),
-        seen: sim.seen,
+        coverage: sim.coverage,
         requests,
         steps: taken,
     }
 }
 
 impl World {
-    fn new(seed: u64, scenario: Scenario, bug: Option<Bug>, loud: bool) -> Self {
+    fn new(seed: u64, scenario: Scenario, bug: Option<Bug>, verbose: bool) -> Self {
         let mut sim = Sim::new(seed, bug, 60);
-        sim.loud = loud;
+        sim.verbose = verbose;
         let scenario = bug
             .filter(|_| scenario == Scenario::Jobs)
             .map_or(scenario, Bug::scenario);
@@ -110,7 +112,7 @@ impl World {
             }
         }
         let setup = sim.setup.clone();
-        if loud {
+        if verbose {
             println!("{setup:?}");
         }
         sim.servers = (0..setup.servers).collect();
@@ -120,7 +122,7 @@ impl World {
         };
         let servers = (0..setup.servers).map(|id| {
             let clock = clock(&mut sim);
-            Server::new(id, Disk::founding(config.clone()), clock, &mut sim)
+            Server::new(id, Disk::bootstrapped(config.clone()), clock, &mut sim)
         });
         let servers = servers.collect();
         let workers = (0..setup.workers).map(|no| {
@@ -131,8 +133,8 @@ impl World {
         let clients = (0..setup.clients)
             .map(|no| Client::new(no, &mut sim))
             .collect();
-        sim.at(setup.chaos, Event::Fault(Act::Heal));
-        sim.at(3_000, Event::Draw);
+        sim.at(setup.fault_phase_ms, Event::Fault(FaultAction::Heal));
+        sim.at(3_000, Event::NextFault);
         sim.at(1_000, Event::Operator);
         Self {
             sim,
@@ -140,13 +142,13 @@ impl World {
             workers,
             clients,
             healed: false,
-            conns: 0,
+            last_conn_id: 0,
         }
     }
 
     fn run(&mut self, steps: u64) -> u64 {
-        let heal = self.sim.setup.chaos;
-        let mut looked = heal;
+        let heal = self.sim.setup.fault_phase_ms;
+        let mut last_check = heal;
         for step in 0..steps {
             if self.sim.violation.is_some() {
                 return step;
@@ -154,26 +156,27 @@ impl World {
             let Some(event) = self.sim.pop() else {
                 return step;
             };
-            self.on(event);
-            if self.healed && self.sim.now >= looked + LOOK {
-                looked = self.sim.now;
-                if looked > heal + SETTLED {
-                    self.look_for_ghosts();
+            self.on_event(event);
+            if self.healed && self.sim.now >= last_check + POLL_INTERVAL_MS {
+                last_check = self.sim.now;
+                if last_check > heal + RECONNECT_GRACE_MS {
+                    self.check_unwanted_runs();
                 }
-                let left = self.left();
-                if left.is_nothing()
+                let outstanding = self.outstanding();
+                if outstanding.is_empty()
                     && self.check_agents().is_ok()
                     && self.check_instances().is_ok()
                 {
-                    self.at_the_end();
+                    self.check_final_state();
                     return step;
                 }
-                if self.sim.now > heal + CONVERGES {
-                    let held = left.holds(CONVERGES, &self.first_unfinished());
-                    self.sim.check("everything_converges", held);
+                if self.sim.now > heal + CONVERGENCE_TIMEOUT_MS {
+                    let verdict =
+                        outstanding.check(CONVERGENCE_TIMEOUT_MS, &self.first_unfinished());
+                    self.sim.check("everything_converges", verdict);
                     self.sim.check("agents_finish", self.check_agents());
-                    let held = self.check_instances();
-                    self.sim.check("instances_converge", held);
+                    let verdict = self.check_instances();
+                    self.sim.check("instances_converge", verdict);
                 }
             }
         }
@@ -183,17 +186,21 @@ impl World {
         steps
     }
 
-    fn on(&mut self, event: Event) {
+    fn on_event(&mut self, event: Event) {
         match event {
             Event::Deliver(to, from, msg) => self.on_message(to, from, msg),
-            Event::Pump(conn, server) => self.on_pump(conn, server),
+            Event::Readable(conn, server) => self.on_readable(conn, server),
             Event::Closed(conn, server) => self.on_closed(conn, server),
-            Event::Timer(Addr::Server(id), life, timer) => self.on_server_timer(id, life, timer),
-            Event::Timer(Addr::Worker(no), life, timer) => self.on_worker_timer(no, life, timer),
+            Event::Timer(Addr::Server(id), incarnation, timer) => {
+                self.on_server_timer(id, incarnation, timer)
+            }
+            Event::Timer(Addr::Worker(no), incarnation, timer) => {
+                self.on_worker_timer(no, incarnation, timer)
+            }
             Event::Timer(Addr::Client(no), _, timer) => self.on_client_timer(no, timer),
             Event::Fault(act) => self.act(act),
-            Event::Draw => self.draw(),
-            Event::Operator => self.operate(),
+            Event::NextFault => self.inject(),
+            Event::Operator => self.reconcile_members(),
             Event::InstanceActivity => self.on_instance_activity(),
             Event::AgentActivity => self.on_agent_activity(),
         }
@@ -210,14 +217,14 @@ impl World {
                 match (msg, from) {
                     (Msg::Raft(msg), Addr::Server(from)) => server.on_raft(sim, from, msg),
                     (
-                        Msg::Ask {
+                        Msg::Request {
                             client,
                             op,
-                            ask,
-                            passed,
+                            request,
+                            forwarded,
                         },
                         _,
-                    ) => server.on_ask(sim, client, op, ask, passed),
+                    ) => server.on_request(sim, client, op, request, forwarded),
                     (Msg::Commit { write, ticket }, Addr::Server(from)) => {
                         let waiter = crate::server::Waiter::Remote(from, ticket);
                         server.write(sim, write, waiter);
@@ -231,9 +238,11 @@ impl World {
                         _,
                     ) => {
                         let written = match (revision, fenced) {
-                            (Some(revision), _) => Written::At(prism_store::Revision(revision)),
-                            (None, true) => Written::Fenced,
-                            (None, false) => Written::Unanswered,
+                            (Some(revision), _) => {
+                                WriteOutcome::Applied(prism_store::Revision(revision))
+                            }
+                            (None, true) => WriteOutcome::Fenced,
+                            (None, false) => WriteOutcome::Unknown,
                         };
                         server.on_written(sim, ticket, written);
                     }
@@ -241,19 +250,24 @@ impl World {
                 }
             }
             Addr::Client(no) => {
-                if let Msg::Tell { op, told, revision } = msg {
-                    self.clients[no as usize].on_told(sim, op, told, revision);
+                if let Msg::Response {
+                    op,
+                    response,
+                    revision,
+                } = msg
+                {
+                    self.clients[no as usize].on_response(sim, op, response, revision);
                 }
             }
             Addr::Worker(_) => {}
         }
     }
 
-    fn on_pump(&mut self, conn: u64, to_server: bool) {
-        if let Some(until) = self.stuck(conn).filter(|_| !to_server) {
-            return self.sim.at(until, Event::Pump(conn, to_server));
+    fn on_readable(&mut self, conn: u64, to_server: bool) {
+        if let Some(until) = self.stalled_until(conn).filter(|_| !to_server) {
+            return self.sim.at(until, Event::Readable(conn, to_server));
         }
-        let Some(frame) = self.sim.readable(conn, to_server) else {
+        let Some(frame) = self.sim.receive_frame(conn, to_server) else {
             return;
         };
         let sim = &mut self.sim;
@@ -277,15 +291,15 @@ impl World {
             (Frame::AgentResponse(id, response), _, Addr::Worker(no)) => {
                 self.workers[no as usize].on_agent_response(sim, id, *response);
             }
-            (Frame::Elsewhere(hint), _, Addr::Worker(no)) => {
+            (Frame::NotLeader(hint), _, Addr::Worker(no)) => {
                 self.workers[no as usize].target = hint;
             }
             _ => {}
         }
     }
 
-    /// Until when the loop of the worker of a session is stuck, if it is.
-    fn stuck(&self, conn: u64) -> Option<u64> {
+    /// If the connection's worker is stalled, returns when the stall ends.
+    fn stalled_until(&self, conn: u64) -> Option<u64> {
         let Addr::Worker(no) = self.sim.conns.get(&conn)?.worker else {
             return None;
         };
@@ -295,21 +309,21 @@ impl World {
 
     fn on_closed(&mut self, conn: u64, at_server: bool) {
         let sim = &mut self.sim;
-        let Some(known) = sim.conns.get_mut(&conn).filter(|c| c.is_open(at_server)) else {
+        let Some(connection) = sim.conns.get_mut(&conn).filter(|c| c.is_open(at_server)) else {
             return;
         };
-        let (server, worker) = (known.server, known.worker);
+        let (server, worker) = (connection.server, connection.worker);
         match (at_server, server, worker) {
             (true, Addr::Server(id), _) => self.servers[id as usize].on_hang_up(sim, conn),
-            (false, _, Addr::Worker(no)) => self.workers[no as usize].on_hang_up(sim, conn),
+            (false, _, Addr::Worker(no)) => self.workers[no as usize].on_disconnect(sim, conn),
             _ => {}
         }
     }
 
-    fn on_server_timer(&mut self, id: u32, life: u32, timer: Timer) {
+    fn on_server_timer(&mut self, id: u32, incarnation: u32, timer: Timer) {
         let sim = &mut self.sim;
         let server = &mut self.servers[id as usize];
-        if server.life != life || server.gone {
+        if server.incarnation != incarnation || server.destroyed {
             return;
         }
         match timer {
@@ -320,22 +334,22 @@ impl World {
             Timer::Wake(at) => server.on_wake(sim, at),
             Timer::Deposed(fence) if server.leads_under(Fence(fence)) => {
                 server.resign(sim);
-                server.settle(sim);
+                server.process_pending(sim);
             }
-            Timer::Sign(conn) if self.sign(conn, true) => {
+            Timer::Keepalive(conn) if self.poll_keepalive(conn, true) => {
                 self.servers[id as usize].on_hang_up(&mut self.sim, conn);
             }
             _ => {}
         }
     }
 
-    fn on_worker_timer(&mut self, no: u32, life: u32, timer: Timer) {
+    fn on_worker_timer(&mut self, no: u32, incarnation: u32, timer: Timer) {
         let sim = &mut self.sim;
         let worker = &mut self.workers[no as usize];
-        let of_machine = matches!(
+        let outlives_daemon = matches!(
             timer,
-            Timer::Begin(_)
-                | Timer::End(..)
+            Timer::RunStart(_)
+                | Timer::RunExit(..)
                 | Timer::Killed(..)
                 | Timer::Lease(..)
                 | Timer::Journaled(..)
@@ -343,24 +357,28 @@ impl World {
                 | Timer::Agent(..)
                 | Timer::Daemon
         );
-        let present = if of_machine { worker.boot } else { worker.life };
-        if present != life {
+        let current = if outlives_daemon {
+            worker.boot
+        } else {
+            worker.incarnation
+        };
+        if current != incarnation {
             return;
         }
         match timer {
-            Timer::Begin(task) => worker.on_begin(sim, task),
-            Timer::End(task, nonce) => worker.on_end(sim, task, nonce),
+            Timer::RunStart(task) => worker.on_run_start(sim, task),
+            Timer::RunExit(task, nonce) => worker.on_run_exit(sim, task, nonce),
             Timer::Killed(task, nonce) => worker.on_killed(sim, task, nonce),
             Timer::Lease(task, nonce) => worker.on_lease(sim, task, nonce),
             Timer::Journaled(task, nonce) => worker.on_journaled(sim, task, nonce),
             Timer::Daemon => {
-                worker.on = true;
+                worker.powered = true;
                 worker.start(sim);
             }
             Timer::Heartbeat if worker.stuck_until > sim.now => {
                 sim.at(
                     worker.stuck_until,
-                    Event::Timer(Addr::Worker(no), life, timer),
+                    Event::Timer(Addr::Worker(no), incarnation, timer),
                 );
             }
             Timer::Heartbeat => worker.on_heartbeat(sim),
@@ -370,8 +388,8 @@ impl World {
                 let is_start = matches!(*step, NodeStep::Perform(Effect::Start(_)));
                 worker.on_instance_step(sim, *step);
                 if is_start {
-                    let held = an_agent_has_one_process::holds(sim, &self.workers);
-                    sim.check("an_agent_has_one_process", held);
+                    let verdict = an_agent_has_one_process::holds(sim, &self.workers);
+                    sim.check("an_agent_has_one_process", verdict);
                     sim.check(
                         "a_volume_has_one_revision",
                         a_volume_has_one_revision::holds(&self.workers),
@@ -379,8 +397,8 @@ impl World {
                 }
             }
             Timer::Dial => self.dial(no),
-            Timer::Sign(conn) if self.sign(conn, false) => {
-                self.workers[no as usize].on_hang_up(&mut self.sim, conn);
+            Timer::Keepalive(conn) if self.poll_keepalive(conn, false) => {
+                self.workers[no as usize].on_disconnect(&mut self.sim, conn);
             }
             _ => {}
         }
@@ -391,7 +409,7 @@ impl World {
         let client = &mut self.clients[no as usize];
         match timer {
             Timer::Next => client.on_next(sim),
-            Timer::Late(op) => client.on_late(sim, op),
+            Timer::RequestTimeout(op) => client.on_timeout(sim, op),
             Timer::Watch => {
                 let id = sim.rng.pick(&sim.servers).unwrap_or(0);
                 client.on_watch(sim, &self.servers[id as usize]);
@@ -400,35 +418,45 @@ impl World {
         }
     }
 
-    /// A worker dials the server that it was pointed to, or any.
+    /// Connects a worker to the server it was redirected to, or else to a random one.
     fn dial(&mut self, no: u32) {
         let sim = &mut self.sim;
         let worker = &mut self.workers[no as usize];
         if worker.conn.is_some() || !worker.up {
             return;
         }
-        let known = worker.target.take().filter(|id| sim.servers.contains(id));
-        let id = known.or_else(|| sim.rng.pick(&sim.servers)).unwrap_or(0);
+        let hint = worker.target.take().filter(|id| sim.servers.contains(id));
+        let id = hint.or_else(|| sim.rng.pick(&sim.servers)).unwrap_or(0);
         let server = &self.servers[id as usize];
         let (from, to) = (worker.addr(), server.addr());
         let cut = sim.net.cut.contains(&(from, to)) || sim.net.cut.contains(&(to, from));
-        let still = sim.paused.get(&to).is_some_and(|until| *until > sim.now);
-        if !server.up || cut || still {
+        let is_frozen = sim.paused.get(&to).is_some_and(|until| *until > sim.now);
+        if !server.up || cut || is_frozen {
             return worker.dial_later(sim);
         }
-        self.conns += 1;
-        let conn = self.conns;
+        self.last_conn_id += 1;
+        let conn = self.last_conn_id;
         sim.note("net.connects", [from.number(), to.number(), conn]);
         sim.connect(conn, from, to);
-        sim.timer(from, worker.life, LOOK, Timer::Sign(conn));
-        sim.timer(to, server.life, LOOK, Timer::Sign(conn));
+        sim.timer(
+            from,
+            worker.incarnation,
+            POLL_INTERVAL_MS,
+            Timer::Keepalive(conn),
+        );
+        sim.timer(
+            to,
+            server.incarnation,
+            POLL_INTERVAL_MS,
+            Timer::Keepalive(conn),
+        );
         worker.on_connected(sim, conn);
     }
 
-    /// An end of a session shows a sign of life. Whether it has heard none of the other for too long.
-    fn sign(&mut self, conn: u64, at_server: bool) -> bool {
+    /// Sends a keepalive when one is due. Returns `true` if this end's idle timeout has expired.
+    fn poll_keepalive(&mut self, conn: u64, at_server: bool) -> bool {
         let now = self.sim.now;
-        let Some(known) = self
+        let Some(connection) = self
             .sim
             .conns
             .get_mut(&conn)
@@ -436,43 +464,44 @@ impl World {
         else {
             return false;
         };
-        let who = if at_server {
-            known.server
+        let addr = if at_server {
+            connection.server
         } else {
-            known.worker
+            connection.worker
         };
-        let end = known.end(at_server);
-        if now > end.heard + SILENCE && !end.is_readable(now) {
+        let end = connection.end(at_server);
+        if now > end.last_received + IDLE_TIMEOUT_MS && !end.is_readable(now) {
             return true;
         }
-        let life = match who {
-            Addr::Server(id) => self.servers[id as usize].life,
-            Addr::Worker(no) => self.workers[no as usize].life,
+        let incarnation = match addr {
+            Addr::Server(id) => self.servers[id as usize].incarnation,
+            Addr::Worker(no) => self.workers[no as usize].incarnation,
             Addr::Client(_) => 0,
         };
-        if (now / LOOK).is_multiple_of(SIGN / LOOK) {
-            self.sim.stream(conn, !at_server, Frame::Sign);
+        if (now / POLL_INTERVAL_MS).is_multiple_of(KEEPALIVE_MS / POLL_INTERVAL_MS) {
+            self.sim.send_frame(conn, !at_server, Frame::Keepalive);
         }
-        self.sim.timer(who, life, LOOK, Timer::Sign(conn));
+        self.sim
+            .timer(addr, incarnation, POLL_INTERVAL_MS, Timer::Keepalive(conn));
         false
     }
 
     fn leader_state(&self) -> Result<&State, String> {
-        let leaders = self.servers.iter().filter(|s| s.up && s.raft.leads());
+        let leaders = self.servers.iter().filter(|s| s.up && s.raft.is_leader());
         let control = leaders.filter_map(|s| s.control.as_ref()).next();
         Ok(&control.ok_or("there is no leader")?.state)
     }
 
-    fn check_agents(&self) -> Held {
+    fn check_agents(&self) -> CheckResult {
         agents_finish::holds(&self.sim, self.leader_state()?)
     }
 
-    fn check_instances(&self) -> Held {
+    fn check_instances(&self) -> CheckResult {
         instances_converge::holds(self.leader_state()?, &self.workers)
     }
 
     fn first_unfinished(&self) -> String {
-        let leader = self.servers.iter().find(|s| s.up && s.raft.leads());
+        let leader = self.servers.iter().find(|s| s.up && s.raft.is_leader());
         let state = leader.and_then(|s| s.control.as_ref()).map(|c| &c.state);
         let mut jobs = state.into_iter().flat_map(State::jobs);
         let job = jobs.find(|j| !j.record().state.is_final());
@@ -489,12 +518,12 @@ impl World {
         })
     }
 
-    fn look_for_ghosts(&mut self) {
-        let leader = self.servers.iter().filter(|s| s.up && s.raft.leads());
+    fn check_unwanted_runs(&mut self) {
+        let leader = self.servers.iter().filter(|s| s.up && s.raft.is_leader());
         let Some(control) = leader.filter_map(|s| s.control.as_ref()).next() else {
             return;
         };
-        let mut ghosts = Vec::new();
+        let mut unwanted = Vec::new();
         for worker in &self.workers {
             let desired = control.state.desired_for(worker.node);
             let wanted = |t: &TaskRef| {
@@ -503,45 +532,50 @@ impl World {
                 tasks.any(|d| (d.index, d.attempt) == (t.index, t.attempt))
             };
             let running = worker.running().filter(|t| !wanted(t));
-            ghosts.extend(running.map(|t| (worker.node, t)));
+            unwanted.extend(running.map(|t| (worker.node, t)));
         }
-        let held = self.sim.truth.ghosts.seen(self.sim.now, ghosts.into_iter());
-        self.sim.check("nothing_runs_unwanted", held);
+        let verdict = self
+            .sim
+            .truth
+            .unwanted_runs
+            .observe(self.sim.now, unwanted.into_iter());
+        self.sim.check("nothing_runs_unwanted", verdict);
     }
 
-    fn left(&self) -> Left {
-        let mut left = Left::default();
-        let leader = self.servers.iter().filter(|s| s.up && s.raft.leads());
+    fn outstanding(&self) -> Outstanding {
+        let mut outstanding = Outstanding::default();
+        let leader = self.servers.iter().filter(|s| s.up && s.raft.is_leader());
         let leading = leader.filter_map(|s| s.control.as_ref()).next();
         match leading {
-            // While it commits, its state is ahead of the store.
+            // During a commit, the leader's state is ahead of the store.
             Some(control) if !control.is_committing() => {
                 let jobs = control.state.jobs();
-                left.jobs = jobs.filter(|j| !j.record().state.is_final()).count();
-                let known = |w: &&Worker| {
+                outstanding.jobs = jobs.filter(|j| !j.record().state.is_final()).count();
+                let is_unavailable = |w: &&Worker| {
                     let node = control.state.node(w.node);
-                    let healthy = node.is_some_and(prism_state::Node::is_open);
+                    let healthy = node.is_some_and(prism_state::Node::is_schedulable);
                     !(healthy && control.sessions.contains_key(&w.node))
                 };
-                left.strangers = self.workers.iter().filter(known).count();
+                outstanding.unavailable_workers =
+                    self.workers.iter().filter(is_unavailable).count();
             }
-            _ => left.jobs = 1,
+            _ => outstanding.jobs = 1,
         }
-        left.requests = self.clients.iter().filter(|c| c.is_busy()).count();
+        outstanding.requests = self.clients.iter().filter(|c| c.is_busy()).count();
         for worker in &self.workers {
-            let (running, remembered) = worker.left();
-            left.running += running;
-            left.remembered += remembered;
+            let (running, remembered) = worker.outstanding();
+            outstanding.running += running;
+            outstanding.remembered += remembered;
         }
         let last = self.sim.truth.entries.last();
-        let alive = self.servers.iter().filter(|s| !s.gone);
-        left.behind = alive.filter(|s| s.applied < last).count();
-        left
+        let alive = self.servers.iter().filter(|s| !s.destroyed);
+        outstanding.lagging_servers = alive.filter(|s| s.applied < last).count();
+        outstanding
     }
 
-    /// All is over: a last look at everything.
-    fn at_the_end(&mut self) {
-        let leader = self.servers.iter().find(|s| s.up && s.raft.leads());
+    /// Runs the final invariant checks after convergence.
+    fn check_final_state(&mut self) {
+        let leader = self.servers.iter().find(|s| s.up && s.raft.is_leader());
         let Some(leader) = leader else {
             return;
         };
@@ -560,28 +594,28 @@ impl World {
         }
         agents_finish::check_results(&mut self.sim, state);
         let truth = &self.sim.truth;
-        let held = [
+        let verdict = [
             (
                 "what_was_acknowledged_is_durable",
-                truth.acknowledged.holds(state),
+                truth.acknowledged.check(state),
             ),
-            ("a_key_is_answered_once", truth.keys.holds(state)),
+            ("a_key_is_answered_once", truth.keys.check(state)),
             (
                 "a_task_has_one_result",
-                truth.runs.holds(state, &leader.table),
+                truth.runs.check(state, &leader.table),
             ),
             (
                 "the_state_is_what_the_store_holds",
-                crate::invariants::the_state_is_what_the_store_holds::holds(state, &leader.table),
+                crate::invariants::the_state_is_what_the_store_holds::check(state, &leader.table),
             ),
         ];
-        for server in self.servers.iter().filter(|s| !s.gone) {
+        for server in self.servers.iter().filter(|s| !s.destroyed) {
             let truth = &mut self.sim.truth.replicas;
-            let same = truth.whole(server.id, server.applied, &server.table);
+            let same = truth.check_table(server.id, server.applied, &server.table);
             self.sim.check("replicas_agree", same);
         }
-        for (invariant, held) in held {
-            self.sim.check(invariant, held);
+        for (invariant, verdict) in verdict {
+            self.sim.check(invariant, verdict);
         }
     }
 }

@@ -110,7 +110,7 @@ impl Team {
         let (state, visibility) = (&w.state, Visibility::of(&self.name));
         let listed = state
             .jobs()
-            .filter(|job| visibility.sees(&job.spec().namespace));
+            .filter(|job| visibility.can_access(&job.spec().namespace));
         assert!(
             listed
                 .map(|job| job.id())

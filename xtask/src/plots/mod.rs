@@ -11,21 +11,21 @@ use serde_json::Value;
 use crate::repo::Repo;
 use chart::{Chart, Series};
 
-/// Where results and plots are kept.
+/// Directory for results and plots.
 const DIR: &str = "docs/reference/performance";
 
-/// A number of a point of a curve, if it has it.
+/// Extracts a value from a point of a curve, if present.
 type ValueFn = fn(&Value) -> Option<f64>;
 
-/// A plot: of which bench, and how it is drawn from the bench's curve.
+/// Describes how to draw one plot from a benchmark's curve.
 struct Plot {
     bench: &'static str,
     file: &'static str,
     title: &'static str,
-    across: &'static str,
-    up: &'static str,
-    /// Which points of the curve count.
-    only: fn(&Value) -> bool,
+    x_label: &'static str,
+    y_label: &'static str,
+    /// Selects the points to draw.
+    filter: fn(&Value) -> bool,
     x: ValueFn,
     series: &'static [(&'static str, ValueFn)],
 }
@@ -39,9 +39,9 @@ const PLOTS: &[Plot] = &[
         bench: "task-overhead",
         file: "task-overhead",
         title: "What Prism itself costs per task",
-        across: "tasks in the job",
-        up: "microseconds per task",
-        only: |_| true,
+        x_label: "tasks in the job",
+        y_label: "microseconds per task",
+        filter: |_| true,
         x: |p| p["tasks"].as_f64(),
         series: &[("no-op tasks", |p| p["us_per_task"].as_f64())],
     },
@@ -49,9 +49,9 @@ const PLOTS: &[Plot] = &[
         bench: "burst",
         file: "burst",
         title: "Many sandboxes at once: cost of each",
-        across: "sandboxes alive at once",
-        up: "milliseconds per sandbox",
-        only: |_| true,
+        x_label: "sandboxes alive at once",
+        y_label: "milliseconds per sandbox",
+        filter: |_| true,
         x: |p| p["count"].as_f64(),
         series: &[
             ("up", |p| per_sandbox(p, "up_s")),
@@ -62,9 +62,9 @@ const PLOTS: &[Plot] = &[
         bench: "sandbox-start",
         file: "sandbox-start-alive",
         title: "Start of one sandbox beside others",
-        across: "sandboxes alive already",
-        up: "milliseconds to the first byte",
-        only: |p| p["at_once"] == 1,
+        x_label: "sandboxes alive already",
+        y_label: "milliseconds to the first byte",
+        filter: |p| p["at_once"] == 1,
         x: |p| Some(p["alive"].as_f64()?.max(1.0)),
         series: &[
             ("p50", |p| p["p50_ms"].as_f64()),
@@ -75,9 +75,9 @@ const PLOTS: &[Plot] = &[
         bench: "sandbox-start",
         file: "sandbox-start-at-once",
         title: "Start of sandboxes asked for at once",
-        across: "asked for at once",
-        up: "milliseconds to the first byte",
-        only: |p| p["alive"] == 0,
+        x_label: "asked for at once",
+        y_label: "milliseconds to the first byte",
+        filter: |p| p["alive"] == 0,
         x: |p| p["at_once"].as_f64(),
         series: &[
             ("p50", |p| p["p50_ms"].as_f64()),
@@ -88,9 +88,9 @@ const PLOTS: &[Plot] = &[
         bench: "worker-scale",
         file: "worker-scale",
         title: "What workers cost a server that only keeps them",
-        across: "workers with a session",
-        up: "percent of a processor",
-        only: |_| true,
+        x_label: "workers with a session",
+        y_label: "percent of a processor",
+        filter: |_| true,
         x: |p| p["workers"].as_f64(),
         series: &[("all", |p| p["heartbeat_cpu_percent"].as_f64())],
     },
@@ -98,9 +98,9 @@ const PLOTS: &[Plot] = &[
         bench: "worker-scale",
         file: "worker-scale-list",
         title: "How long a list of nodes takes",
-        across: "workers with a session",
-        up: "milliseconds",
-        only: |_| true,
+        x_label: "workers with a session",
+        y_label: "milliseconds",
+        filter: |_| true,
         x: |p| p["workers"].as_f64(),
         series: &[
             ("first 100", |p| p["node_ls_ms"].as_f64()),
@@ -109,11 +109,11 @@ const PLOTS: &[Plot] = &[
     },
 ];
 
-/// Measures and draws; with `--kept`, draws what was measured before.
+/// Runs the benchmarks and draws the plots. With `--kept`, uses the saved results instead.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
-    let kept = match args {
+    let use_saved = match args {
         [] => false,
-        [only] if only == "--kept" => true,
+        [flag] if flag == "--kept" => true,
         _ => bail!("usage: cargo xtask plots [--kept]"),
     };
     let dir = repo.root.join(DIR);
@@ -121,7 +121,7 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     let mut measured = Vec::new();
     for plot in PLOTS {
         let path = dir.join(format!("{}.json", plot.bench));
-        if !kept && !measured.contains(&plot.bench) {
+        if !use_saved && !measured.contains(&plot.bench) {
             std::fs::write(&path, run(repo, plot.bench)?)?;
             measured.push(plot.bench);
         }
@@ -136,7 +136,7 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// One bench's result, as it is kept.
+/// Runs a benchmark and returns its result as pretty-printed JSON.
 fn run(repo: &Repo, bench: &str) -> Result<String> {
     let out = repo
         .cargo()
@@ -163,7 +163,7 @@ fn draw(plot: &Plot, result: &Value) -> Result<String> {
     let curve = result["metrics"]["curve"]
         .as_array()
         .with_context(|| format!("{} has no curve", plot.bench))?;
-    let points: Vec<&Value> = curve.iter().filter(|p| (plot.only)(p)).collect();
+    let points: Vec<&Value> = curve.iter().filter(|p| (plot.filter)(p)).collect();
     let series = plot.series.iter().map(|(name, y)| Series {
         name,
         points: points
@@ -180,8 +180,8 @@ fn draw(plot: &Plot, result: &Value) -> Result<String> {
             "{cpus} processors, Linux {}",
             kernel.split('-').next().unwrap_or(kernel)
         ),
-        across: plot.across,
-        up: plot.up,
+        x_label: plot.x_label,
+        y_label: plot.y_label,
         series: series.collect(),
     }
     .svg())
@@ -193,7 +193,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn every_plot_is_drawn_from_a_curve_like_its_benchs() {
+    fn every_plot_renders_from_a_sample_curve() {
         let result = json!({"metrics": {"curve": [
             {"tasks": 10, "us_per_task": 3.0, "count": 10, "up_s": 1.0, "down_s": 0.5, "alive": 0, "at_once": 1, "p50_ms": 1.0, "p99_ms": 2.0,
              "workers": 100, "heartbeat_cpu_percent": 1.0, "node_ls_ms": 1.0, "node_ls_all_ms": 1.0},

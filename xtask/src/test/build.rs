@@ -26,17 +26,17 @@ const NEED_BINARIES: &[&str] = &[
 /// A test program that cargo built.
 #[derive(Clone)]
 pub struct TestProgram {
-    /// Its package, such as `prism-raft`.
-    pub package: String,
-    /// Its target: the library's name, or [`INTEGRATION`].
+    /// The package name, such as `prism-raft`.
+    pub package_name: String,
+    /// The target name: the library's, or [`INTEGRATION`].
     pub target: String,
-    /// The program.
+    /// Path of the executable.
     pub path: PathBuf,
     /// Directory of the package, where its tests run.
     pub directory: PathBuf,
 }
 
-/// What the build made.
+/// The outputs of a build.
 #[derive(Default)]
 pub struct BuildArtifacts {
     /// Every test program, in order of package and target.
@@ -98,8 +98,8 @@ fn test_targets(package: &Value) -> Vec<String> {
         .collect()
 }
 
-/// Reads what the build printed.
-pub fn read(output: &str) -> Result<BuildArtifacts> {
+/// Parses cargo's JSON messages.
+pub fn parse_output(output: &str) -> Result<BuildArtifacts> {
     let mut built = BuildArtifacts::default();
     for line in output.lines().filter(|l| l.starts_with('{')) {
         let message: Value = serde_json::from_str(line).context("cargo printed broken JSON")?;
@@ -117,7 +117,7 @@ pub fn read(output: &str) -> Result<BuildArtifacts> {
         let directory = manifest.parent().unwrap_or(manifest).to_owned();
         if message["profile"]["test"] == Value::Bool(true) {
             built.tests.push(TestProgram {
-                package: package(message["package_id"].as_str().unwrap_or_default()),
+                package_name: package_name(message["package_id"].as_str().unwrap_or_default()),
                 target: target.to_owned(),
                 path,
                 directory,
@@ -128,12 +128,12 @@ pub fn read(output: &str) -> Result<BuildArtifacts> {
     }
     built
         .tests
-        .sort_by(|a, b| (&a.package, &a.target).cmp(&(&b.package, &b.target)));
+        .sort_by(|a, b| (&a.package_name, &a.target).cmp(&(&b.package_name, &b.target)));
     Ok(built)
 }
 
 /// The name in a package id: `path+file:///x/prism-raft#0.1.0` or `path+file:///x/raft#prism-raft@0.1.0`.
-fn package(id: &str) -> String {
+fn package_name(id: &str) -> String {
     let (path, version) = id.rsplit_once('#').unwrap_or((id, ""));
     match version.split_once('@') {
         Some((name, _)) => name.to_owned(),
@@ -149,16 +149,19 @@ mod tests {
     fn each_diagnostic_is_kept_once() {
         let warning = r#"{"reason":"compiler-message","message":{"rendered":"warning: unused"}}"#;
         let finished = r#"{"reason":"build-finished","success":true}"#;
-        let built = read(&[warning, warning, finished].join("\n")).unwrap();
+        let built = parse_output(&[warning, warning, finished].join("\n")).unwrap();
         assert_eq!(built.diagnostics, ["warning: unused"]);
     }
 
     #[test]
     fn names_are_read_from_both_forms_of_a_package_id() {
         assert_eq!(
-            package("path+file:///x/raft#prism-raft@0.1.0"),
+            package_name("path+file:///x/raft#prism-raft@0.1.0"),
             "prism-raft"
         );
-        assert_eq!(package("path+file:///x/prism-raft#0.1.0"), "prism-raft");
+        assert_eq!(
+            package_name("path+file:///x/prism-raft#0.1.0"),
+            "prism-raft"
+        );
     }
 }

@@ -47,7 +47,7 @@ impl TestRun {
         } else {
             "(unit tests)"
         };
-        format!("{} {name}", self.program.package)
+        format!("{} {name}", self.program.package_name)
     }
 
     fn is_integration(&self) -> bool {
@@ -62,7 +62,7 @@ impl TestRun {
 
     /// The suite that this run belongs to.
     pub fn suite(&self) -> Suite {
-        match (self.program.package.as_str(), self.module()) {
+        match (self.program.package_name.as_str(), self.module()) {
             (_, "guests") => Suite::Guests,
             ("prism-e2e", "etcd") | ("prism-etcd", _) => Suite::Etcd,
             ("prism-e2e", "docker") => Suite::Docker,
@@ -124,7 +124,7 @@ pub fn select(
     for program in programs {
         let mut names = list(program)?;
         names.retain(|name| {
-            let is_long = tiers.is_long(&program.package, name);
+            let is_long = tiers.is_long(&program.package_name, name);
             match options.filters.as_slice() {
                 [] => options.long || !is_long,
                 filters => filters.iter().any(|filter| name.contains(filter)),
@@ -141,7 +141,7 @@ pub fn select(
         }));
     }
     tiers.check_all_used(|package| {
-        options.package.is_none() || programs.iter().any(|p| p.package == package)
+        options.package.is_none() || programs.iter().any(|p| p.package_name == package)
     })?;
     ensure!(!runs.is_empty(), "no test matches {:?}", options.filters);
     runs.retain(|run| options.shard.has_test(&run.label()));

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use super::build::TARGETS;
 use super::report::Outcome;
-use super::session::{BUILD_LIMIT, Session};
+use super::session::{BUILD_TIMEOUT, Session};
 use crate::repo::lints_in_build;
 use crate::tidy;
 
@@ -61,12 +61,12 @@ fn clippy(session: &Session<'_>) -> Result<Vec<String>> {
     {
         return Ok(built.diagnostics.clone());
     }
-    let mut command = session.repo.cargo_in_spare_time();
+    let mut command = session.repo.cargo_low_priority();
     command
         .args(["clippy", "--quiet"])
         .args(TARGETS)
         .args(["--", "-D", "warnings"]);
-    let ended = session.run_within(&mut command, BUILD_LIMIT)?;
+    let ended = session.run_within(&mut command, BUILD_TIMEOUT)?;
     Ok(if ended.ok {
         Vec::new()
     } else {

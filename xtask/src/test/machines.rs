@@ -11,8 +11,8 @@ use super::build::INTEGRATION;
 use super::host::missing;
 use super::report::{Counts, Outcome};
 use super::session::{Session, is_root};
-use crate::pass_on;
 use crate::repo::Repo;
+use crate::run_foreground;
 
 /// Each Debian that the package is for.
 const SUITES: [&str; 3] = ["bullseye", "bookworm", "trixie"];
@@ -34,7 +34,10 @@ pub fn package(session: &Session<'_>) -> Result<Outcome> {
         fs::remove_file(&old).with_context(|| format!("removing {old:?}"))?;
     }
     let made = crate::package::create(session.repo, session.options.profile, None);
-    Ok(made.map_or_else(|e| Outcome::broken(format!("{e:#}")), |_| Outcome::empty()))
+    Ok(made.map_or_else(
+        |e| Outcome::setup_failure(format!("{e:#}")),
+        |_| Outcome::empty(),
+    ))
 }
 
 fn packages(repo: &Repo) -> Result<Vec<PathBuf>> {
@@ -80,7 +83,7 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
     let tests = &session.built()?.tests;
     let escape = tests
         .iter()
-        .find(|t| t.package == "prism-sandbox" && t.target == INTEGRATION);
+        .find(|t| t.package_name == "prism-sandbox" && t.target == INTEGRATION);
     let escape = &escape.context("the sandbox tests are not built")?.path;
     fs::copy(package, files.join("prism.deb")).context("copying the package")?;
     fs::copy(escape, files.join("escape")).context("copying the probes")?;
@@ -167,7 +170,7 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     let mut command = Command::new(repo.root.join("test/machines/boot.sh"));
     command.arg(suite).arg(files);
     command.args(["ssh", "-t", &format!("{account}@machine")]);
-    pass_on(command.args(line))
+    run_foreground(command.args(line))
 }
 
 /// A directory with what was built last: the package and its programs, or those of this machine while there is none.

@@ -87,7 +87,7 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
     let run = |group: &Group| {
         let started = Instant::now();
         if let Some(result) = run_group(group, session) {
-            let outcome = result.unwrap_or_else(|e| Outcome::broken(format!("{e:#}")));
+            let outcome = result.unwrap_or_else(|e| Outcome::setup_failure(format!("{e:#}")));
             let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
             report.add(group.name, started.elapsed(), outcome);
         }

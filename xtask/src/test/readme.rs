@@ -11,13 +11,13 @@ use anyhow::{Context, Result};
 
 use super::host;
 use super::report::{Counts, Outcome};
-use super::session::{RunAs, Session, at_home, command_as};
+use super::session::{RunAs, Session, command_as, set_home};
 use super::skips::SkippedTest;
 
 /// The pages whose commands are tested.
 const PAGES: &[&str] = &["README.md", "docs/getting-started/", "docs/how-to/"];
 
-const CARGO: &str = r#"#!/bin/sh
+const FAKE_CARGO: &str = r#"#!/bin/sh
 case "$*" in
     "run -- "*) shift 2; exec prismctl "$@" ;;
     "run --release -- "*) shift 3; exec prismctl "$@" ;;
@@ -26,19 +26,19 @@ case "$*" in
 esac
 "#;
 
-/// The line that starts a server in another terminal, and what does the same in a script.
+/// The documented line that starts a server in another terminal, and its replacement in a script.
 const SERVER_LINE: &str = "    prismd dev";
-const SERVER: &str = "prismd dev --api 127.0.0.1:0 >prismd.log 2>&1 &
+const START_SERVER: &str = "prismd dev --api 127.0.0.1:0 >prismd.log 2>&1 &
 for _ in $(seq 600); do prismctl info >/dev/null 2>&1 && break; sleep 0.1; done
 prismctl info >/dev/null || { cat prismd.log; exit 1; }
 ";
 
-/// What runs in the background ends with the script.
+/// Makes a script stop at the first error and kill its background jobs on exit.
 const PRELUDE: &str = "set -euo pipefail
 trap 'code=$?; set +e; [ -z \"$(jobs -p)\" ] || kill $(jobs -p); wait; exit $code' EXIT
 ";
 
-/// Runs them; for root as an ordinary user, where that one has sandboxes.
+/// Runs every page. Root runs them as an ordinary user if that user can create sandboxes.
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
     let mut counts = Counts::default();
     let mut failures = String::new();
@@ -47,13 +47,13 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
         PAGES.iter().any(|p| page.path.starts_with(p)) && page.text.contains("```sh\n")
     });
     anyhow::ensure!(!documents.is_empty(), "no page has an `sh` block");
-    let is_both = host::second_account(session).is_none();
-    let who: &[RunAs] = match (is_both, session.options.long) {
+    let has_second_account = host::second_account(session).is_none();
+    let run_as: &[RunAs] = match (has_second_account, session.options.long) {
         (true, true) => &[RunAs::Caller, RunAs::User],
         (true, false) => &[RunAs::User],
         (false, _) => &[RunAs::Caller],
     };
-    for who in who {
+    for run_as in run_as {
         for page in &documents {
             let (document, blocks) = (&page.path, blocks(&page.text));
             if blocks
@@ -70,13 +70,13 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
                 continue;
             }
             let started = std::time::Instant::now();
-            let ended = script(session, &blocks.join("\n"), session.account(*who))?;
+            let failure = script(session, &blocks.join("\n"), session.account(*run_as))?;
             session.timings.add_test(started.elapsed(), document);
-            match ended {
+            match failure {
                 None => counts.passed += 1,
                 Some(output) => {
                     counts.failed += 1;
-                    let user = if *who == RunAs::User {
+                    let user = if *run_as == RunAs::User {
                         " as a user"
                     } else {
                         ""
@@ -93,7 +93,7 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
     })
 }
 
-/// Runs a script in a fresh home; answers what it printed if it failed.
+/// Runs a script in a fresh home directory. Returns its output if it failed.
 fn script(session: &Session<'_>, text: &str, uid: Option<u32>) -> Result<Option<String>> {
     let stage = session.stage.clone();
     let home = session.home(uid)?;
@@ -101,7 +101,7 @@ fn script(session: &Session<'_>, text: &str, uid: Option<u32>) -> Result<Option<
     fs::create_dir(&bin)?;
     fs::create_dir(&work)?;
     chown(&work, uid, uid)?;
-    fs::write(bin.join("cargo"), CARGO)?;
+    fs::write(bin.join("cargo"), FAKE_CARGO)?;
     fs::set_permissions(bin.join("cargo"), fs::Permissions::from_mode(0o755))?;
     symlink(stage.join("examples"), work.join("examples"))?;
     let script = home.join("script.sh");
@@ -112,11 +112,11 @@ fn script(session: &Session<'_>, text: &str, uid: Option<u32>) -> Result<Option<
     let mut command = command_as(uid, "bash");
     command.arg("-x").arg(&script);
     command.current_dir(&work).env("PATH", path);
-    at_home(&mut command, &home);
-    // Root would keep its state in /var/lib otherwise, and find that of an earlier run there.
+    set_home(&mut command, &home);
+    // Otherwise root would use /var/lib and find the state of an earlier run there.
     command.env("XDG_STATE_HOME", home.join(".local/state"));
-    let ended = session.run(&mut command).context("running a script")?;
-    Ok((!ended.ok).then_some(ended.output))
+    let outcome = session.run(&mut command).context("running a script")?;
+    Ok((!outcome.ok).then_some(outcome.output))
 }
 
 fn blocks(markdown: &str) -> Vec<String> {
@@ -126,12 +126,15 @@ fn blocks(markdown: &str) -> Vec<String> {
         match &mut open {
             None if line == "```sh" => open = Some((true, String::new())),
             None if line == "```yaml" => open = Some((false, String::new())),
-            None if line == SERVER_LINE => blocks.push(SERVER.to_owned()),
+            None if line == SERVER_LINE => blocks.push(START_SERVER.to_owned()),
             None => {}
-            Some(_) if line == "```" => blocks.extend(
-                open.take()
-                    .and_then(|(sh, text)| if sh { Some(text) } else { file(&text) }),
-            ),
+            Some(_) if line == "```" => blocks.extend(open.take().and_then(|(sh, text)| {
+                if sh {
+                    Some(text)
+                } else {
+                    write_file_command(&text)
+                }
+            })),
             Some((_, text)) => {
                 text.push_str(line);
                 text.push('\n');
@@ -141,11 +144,11 @@ fn blocks(markdown: &str) -> Vec<String> {
     blocks
 }
 
-/// What writes a file whose name is in its first line.
-fn file(text: &str) -> Option<String> {
+/// Converts a YAML block whose first line names a file into a command that writes that file.
+fn write_file_command(text: &str) -> Option<String> {
     let name = text.lines().next()?.strip_prefix("# ")?;
-    let plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    (name.ends_with(".yaml") && name.chars().all(plain))
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    (name.ends_with(".yaml") && name.chars().all(is_safe))
         .then(|| format!("cat > {name} <<'END_OF_FILE'\n{text}END_OF_FILE\n"))
 }
 
@@ -154,9 +157,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sh_blocks_named_files_and_the_server_are_taken() {
+    fn sh_blocks_named_files_and_the_server_line_are_extracted() {
         let text = "a\n```sh\none\n```\n```yaml\ntwo: 2\n```\n```yaml\n# f.yaml\nx: 1\n```\n    prismd dev\n```sh\nthree\n```\n";
         let file = "cat > f.yaml <<'END_OF_FILE'\n# f.yaml\nx: 1\nEND_OF_FILE\n";
-        assert_eq!(blocks(text), ["one\n", file, SERVER, "three\n"]);
+        assert_eq!(blocks(text), ["one\n", file, START_SERVER, "three\n"]);
     }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::session::{BUILD_LIMIT, Session};
+use super::session::{BUILD_TIMEOUT, Session};
 
 /// An earlier release that tests upgrade from.
 pub struct Release {
@@ -70,7 +70,7 @@ pub fn binaries(session: &Session<'_>, release: &Release) -> Result<PathBuf> {
 /// Builds outside the checkout, whose cargo configuration would otherwise apply.
 fn build(session: &Session<'_>, commit: &str) -> Result<PathBuf> {
     let run = |command: &mut Command| -> Result<()> {
-        let ended = session.run_within(command, BUILD_LIMIT)?;
+        let ended = session.run_within(command, BUILD_TIMEOUT)?;
         ensure!(ended.ok, "{:?}: {}", command.get_program(), ended.output);
         Ok(())
     };

@@ -12,22 +12,22 @@ pub struct Counts {
     pub passed: u64,
     /// Tests that failed.
     pub failed: u64,
-    /// Tests that were left out.
+    /// Tests that were skipped.
     pub skipped: u64,
 }
 
-/// What became of a group.
+/// The result of a test group.
 pub enum Outcome {
-    /// It ran to its end.
+    /// The group ran.
     Ran {
-        /// Its tests.
+        /// The group's test counts.
         counts: Counts,
-        /// All of it went well.
+        /// Whether the whole group succeeded.
         ok: bool,
-        /// What it printed, for when it did not.
+        /// The group's output, printed on failure.
         output: String,
     },
-    /// It cannot run on this machine, because of this.
+    /// The group cannot run on this machine, for the given reason.
     Skipped(String),
 }
 
@@ -41,28 +41,28 @@ impl Outcome {
         }
     }
 
-    /// This and what ran beside it, as one.
+    /// Combines two outcomes. The result is skipped if either one is.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         match (self, other) {
             (
                 Self::Ran { counts, ok, output },
                 Self::Ran {
-                    counts: more,
-                    ok: well,
-                    output: said,
+                    counts: other_counts,
+                    ok: other_ok,
+                    output: other_output,
                 },
             ) => Self::Ran {
-                counts: counts.plus(more),
-                ok: ok && well,
-                output: output + &said,
+                counts: counts.plus(other_counts),
+                ok: ok && other_ok,
+                output: output + &other_output,
             },
-            (Self::Skipped(why), _) | (_, Self::Skipped(why)) => Self::Skipped(why),
+            (Self::Skipped(reason), _) | (_, Self::Skipped(reason)) => Self::Skipped(reason),
         }
     }
 
-    /// It failed before any test of its own could.
-    pub fn broken(output: String) -> Self {
+    /// A failure that occurred before any test could run.
+    pub fn setup_failure(output: String) -> Self {
         Self::Ran {
             counts: Counts::default(),
             ok: false,
@@ -72,9 +72,9 @@ impl Outcome {
 }
 
 impl Counts {
-    /// Reads every `test result:` line of an output; without any, the lines of the tests themselves, which is what test
-    /// programs with a main of their own print.
-    pub fn of(output: &str) -> Self {
+    /// Sums the `test result:` lines of an output. If there are none, counts the per-test lines
+    /// that custom harnesses print.
+    pub fn parse(output: &str) -> Self {
         let mut counts = Self::default();
         if !output.contains("test result: ") {
             for line in output.lines().filter(|l| l.starts_with("test ")) {
@@ -111,7 +111,7 @@ impl Counts {
         }
     }
 
-    /// Both together.
+    /// Adds two sets of counts.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self {
@@ -122,16 +122,16 @@ impl Counts {
     }
 }
 
-/// The table and its sum.
+/// The results table and its totals.
 pub struct Report {
     require_all: bool,
-    sum: Counts,
+    total: Counts,
     failed: Vec<String>,
     skipped: Vec<String>,
 }
 
 impl Report {
-    /// An empty table.
+    /// Prints the table header and returns an empty report.
     pub fn new(require_all: bool) -> Self {
         println!(
             "{:<14}{:>8}{:>8}{:>8}{:>10}",
@@ -139,31 +139,31 @@ impl Report {
         );
         Self {
             require_all,
-            sum: Counts::default(),
+            total: Counts::default(),
             failed: Vec::new(),
             skipped: Vec::new(),
         }
     }
 
-    /// Prints the row of a group, and what it printed if it failed.
-    pub fn add(&mut self, name: &str, took: Duration, outcome: Outcome) {
-        let seconds = took.as_secs_f64();
+    /// Prints a group's row, followed by its output if it failed.
+    pub fn add(&mut self, name: &str, elapsed: Duration, outcome: Outcome) {
+        let seconds = elapsed.as_secs_f64();
         match outcome {
-            Outcome::Skipped(why) => {
-                self.sum.skipped += 1;
+            Outcome::Skipped(reason) => {
+                self.total.skipped += 1;
                 println!("{name:<14}{:>8}{:>8}{:>8}{seconds:>10.1}", "-", "-", "all");
-                self.skipped.push(format!("{name}: skipped, {why}"));
+                self.skipped.push(format!("{name}: skipped, {reason}"));
             }
             Outcome::Ran {
                 mut counts,
                 ok,
                 output,
             } => {
-                // A check that is not a test, or a test program that did not get to its end, counts as one.
+                // Count a failed check or a crashed test program as one failure.
                 if !ok && counts.failed == 0 {
                     counts.failed = 1;
                 }
-                self.sum = self.sum.plus(counts);
+                self.total = self.total.plus(counts);
                 let Counts {
                     passed,
                     failed,
@@ -181,7 +181,7 @@ impl Report {
         }
     }
 
-    /// Prints the reasons and the sum.
+    /// Prints the skip reasons and totals, and returns the exit code.
     pub fn finish(self, skips: &[SkippedTest]) -> ExitCode {
         for skip in skips {
             let kind = if skip.optional { " (optional)" } else { "" };
@@ -194,17 +194,17 @@ impl Report {
             println!("failed: {}", self.failed.join(", "));
         }
         let optional = skips.iter().filter(|skip| skip.optional).count() as u64;
-        let short = self.require_all && self.sum.skipped > optional;
-        if short {
+        let has_required_skips = self.require_all && self.total.skipped > optional;
+        if has_required_skips {
             println!("failed: --require all, and a group or a required test was skipped");
         }
         let Counts {
             passed,
             failed,
             skipped,
-        } = self.sum;
+        } = self.total;
         println!("{passed} passed, {failed} failed, {skipped} skipped");
-        if failed > 0 || short {
+        if failed > 0 || has_required_skips {
             ExitCode::FAILURE
         } else {
             ExitCode::SUCCESS
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn require_all_tolerates_only_optional_skips() {
         let finish = |require_all, optional| {
-            let counts = Counts::of("test a ... ok").with_skips(1);
+            let counts = Counts::parse("test a ... ok").with_skips(1);
             assert_eq!((counts.passed, counts.skipped), (0, 1));
             let mut report = Report::new(require_all);
             report.add(
@@ -253,13 +253,13 @@ mod tests {
             failed: 2,
             skipped: 1,
         };
-        assert_eq!(Counts::of(output), expected);
-        let own = "test runtime::a (root) ... ok 3ms\ntest runtime::b (root) ... FAILED 1s\n";
+        assert_eq!(Counts::parse(output), expected);
+        let custom = "test runtime::a (root) ... ok 3ms\ntest runtime::b (root) ... FAILED 1s\n";
         let expected = Counts {
             passed: 1,
             failed: 1,
             skipped: 0,
         };
-        assert_eq!(Counts::of(own), expected);
+        assert_eq!(Counts::parse(custom), expected);
     }
 }

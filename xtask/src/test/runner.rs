@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 use super::catalog::{Suite, TestRun};
 use super::report::{Counts, Outcome};
-use super::session::{RunAs, Session, at_home, command_as};
+use super::session::{RunAs, Session, command_as, set_home};
 use super::skips;
 
 /// Runs all of `runs` and sums their results.
@@ -51,7 +51,7 @@ fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs) -> Result<Outcome> 
         // The long tier runs as many cases as each property asks for.
         command.env("PROPTEST_CASES", "16");
     }
-    at_home(&mut command, &session.home(uid)?);
+    set_home(&mut command, &session.home(uid)?);
     let skip_file = session.directory()?.join("skips");
     fs::write(&skip_file, "")?;
     // A test may change to another account before it skips.
@@ -60,19 +60,19 @@ fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs) -> Result<Outcome> 
     let account = if uid.is_some() { " (user)" } else { "" };
     let label = run.label() + account;
     let skips = fs::read_to_string(&skip_file).with_context(|| format!("reading {skip_file:?}"))?;
-    let origin = format!("{}{account}", run.program.package);
+    let origin = format!("{}{account}", run.program.package_name);
     let skipped = session.skips.add_file(&origin, &skips);
     let output = match ended.ok {
         true => String::new(),
         false => format!(
             "FAILED {label} ({} s):\n{}\n",
-            ended.took.as_secs(),
+            ended.elapsed.as_secs(),
             ended.output
         ),
     };
-    session.timings.add_test(ended.took, &label);
+    session.timings.add_test(ended.elapsed, &label);
     Ok(Outcome::Ran {
-        counts: Counts::of(&ended.output).with_skips(skipped),
+        counts: Counts::parse(&ended.output).with_skips(skipped),
         ok: ended.ok,
         output,
     })

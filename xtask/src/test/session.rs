@@ -25,9 +25,9 @@ const ACCOUNT: &str = "prism-test";
 const NOBODY: u32 = 65_534;
 
 /// Time limit of one test process.
-const LIMIT: Duration = Duration::from_secs(1_500);
+const TEST_TIMEOUT: Duration = Duration::from_secs(1_500);
 /// Time limit of the build and of clippy, generous because compilers are slow rather than stuck.
-pub const BUILD_LIMIT: Duration = Duration::from_secs(3 * 3_600);
+pub const BUILD_TIMEOUT: Duration = Duration::from_secs(3 * 3_600);
 
 /// The account that runs a test.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -89,16 +89,16 @@ impl<'a> Session<'a> {
     pub fn build(&mut self) -> Result<Outcome> {
         let mut output = String::new();
         for mut command in build::commands(self.repo, self.options)? {
-            let ended = self.run_within(&mut command, BUILD_LIMIT)?;
-            if !ended.ok {
-                let mut errors = build::read(&ended.output)?.diagnostics;
-                let from_cargo = ended.output.lines().filter(|l| !l.starts_with('{'));
+            let outcome = self.run_within(&mut command, BUILD_TIMEOUT)?;
+            if !outcome.ok {
+                let mut errors = build::parse_output(&outcome.output)?.diagnostics;
+                let from_cargo = outcome.output.lines().filter(|l| !l.starts_with('{'));
                 errors.extend(from_cargo.map(str::to_owned));
-                return Ok(Outcome::broken(errors.join("\n")));
+                return Ok(Outcome::setup_failure(errors.join("\n")));
             }
-            output += &ended.output;
+            output += &outcome.output;
         }
-        let built = build::read(&output)?;
+        let built = build::parse_output(&output)?;
         self.runs = catalog::select(self.repo, &built.tests, self.options)?;
         if !self.options.no_run {
             self.fill_stage(&built)?;
@@ -134,7 +134,7 @@ impl<'a> Session<'a> {
 
     /// Runs a command to completion.
     pub fn run(&self, command: &mut Command) -> Result<CommandOutcome> {
-        self.run_within(command, LIMIT)
+        self.run_within(command, TEST_TIMEOUT)
     }
 
     /// Runs a command, killing it after `limit`.
@@ -145,11 +145,11 @@ impl<'a> Session<'a> {
 
     /// Runs a command whose exit status is the result.
     pub fn check(&self, command: &mut Command) -> Result<Outcome> {
-        let ended = self.run(command)?;
+        let outcome = self.run(command)?;
         Ok(Outcome::Ran {
-            counts: Counts::of(&ended.output),
-            ok: ended.ok,
-            output: ended.output,
+            counts: Counts::parse(&outcome.output),
+            ok: outcome.ok,
+            output: outcome.output,
         })
     }
 
@@ -171,8 +171,8 @@ impl<'a> Session<'a> {
     }
 
     /// The account to change to, if a change is needed.
-    pub fn account(&self, who: RunAs) -> Option<u32> {
-        (who == RunAs::User && is_root()).then(|| {
+    pub fn account(&self, run_as: RunAs) -> Option<u32> {
+        (run_as == RunAs::User && is_root()).then(|| {
             let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
             accounts
                 .lines()
@@ -201,8 +201,8 @@ pub fn is_root() -> bool {
     fs::metadata("/proc/self").is_ok_and(|m| m.uid() == 0)
 }
 
-/// Lets a command find only this home and temporary directory.
-pub fn at_home(command: &mut Command, home: &Path) {
+/// Isolates a command from the caller's configuration, using `home` for its home and temporary files.
+pub fn set_home(command: &mut Command, home: &Path) {
     for name in [
         "XDG_CONFIG_HOME",
         "XDG_DATA_HOME",

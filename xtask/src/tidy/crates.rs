@@ -18,7 +18,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
     for package in metadata["packages"].as_array().into_iter().flatten() {
         let manifest = package["manifest_path"].as_str().unwrap_or_default();
         let path = relative(repo, manifest);
-        problems.extend(of_manifest(&path, &repo.read(&path)?));
+        problems.extend(check_manifest(&path, &repo.read(&path)?));
         for target in package["targets"].as_array().into_iter().flatten() {
             let source = relative(repo, target["src_path"].as_str().unwrap_or_default());
             if !repo.read(&source)?.starts_with("//! ") {
@@ -26,7 +26,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
                     "{source}:1: expected a `//!` line that says what it is for"
                 ));
             }
-            problems.extend(of_tests(&source, target, &tested));
+            problems.extend(check_test_flag(&source, target, &tested));
         }
         problems.extend(unlinked_tests(repo, &path)?);
         if package["name"] == "prism" && package["default_run"] != "prismctl" {
@@ -35,7 +35,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
             ));
         }
     }
-    problems.extend(clippy_lists(
+    problems.extend(check_clippy_config(
         &repo.read("clippy.toml")?,
         &repo.read("crates/core/clippy.toml")?,
     ));
@@ -76,8 +76,8 @@ fn has_tests(text: &str) -> bool {
     })
 }
 
-/// A library or a program without tests within is not compiled as one of tests as well, and one that has some is.
-fn of_tests(source: &str, target: &Value, tested: &[&str]) -> Option<String> {
+/// Checks that a library or binary has `test = false` exactly when it contains no unit tests.
+fn check_test_flag(source: &str, target: &Value, tested: &[&str]) -> Option<String> {
     let kinds = target["kind"].as_array()?;
     if !kinds.iter().any(|k| k == "lib" || k == "bin") {
         return None;
@@ -86,8 +86,8 @@ fn of_tests(source: &str, target: &Value, tested: &[&str]) -> Option<String> {
         Some((directory, "lib.rs" | "main.rs")) => format!("{directory}/"),
         _ => source.to_owned(),
     };
-    let has = tested.iter().any(|path| path.starts_with(&directory));
-    match (has, target["test"] == true) {
+    let has_unit_tests = tested.iter().any(|path| path.starts_with(&directory));
+    match (has_unit_tests, target["test"] == true) {
         (true, false) => Some(format!(
             "{source}: has tests that never run: `test = false` is in its manifest"
         )),
@@ -105,11 +105,11 @@ fn relative(repo: &Repo, path: &str) -> String {
     path.trim_start_matches('/').to_owned()
 }
 
-fn of_manifest(path: &str, text: &str) -> Vec<String> {
+fn check_manifest(path: &str, text: &str) -> Vec<String> {
     let mut problems = Vec::new();
     let mut section = "";
     let mut lints = false;
-    for (at, line) in text.lines().enumerate() {
+    for (index, line) in text.lines().enumerate() {
         let line = line.trim();
         if line.starts_with('[') {
             section = line.trim_matches(['[', ']']);
@@ -117,11 +117,12 @@ fn of_manifest(path: &str, text: &str) -> Vec<String> {
         }
         lints |= section == "lints" && line == "workspace = true";
         let dependency = section.ends_with("dependencies") && section != "workspace.dependencies";
-        let named = !line.is_empty() && !line.starts_with('#');
-        if dependency && named && !line.contains("workspace = true") && !line.contains("path = ") {
+        let is_entry = !line.is_empty() && !line.starts_with('#');
+        if dependency && is_entry && !line.contains("workspace = true") && !line.contains("path = ")
+        {
             problems.push(format!(
                 "{path}:{}: versions live in the root Cargo.toml; expected `workspace = true`",
-                at + 1
+                index + 1
             ));
         }
     }
@@ -131,8 +132,8 @@ fn of_manifest(path: &str, text: &str) -> Vec<String> {
     problems
 }
 
-/// Clippy reads only the nearest clippy.toml, so the core's has to repeat what holds everywhere.
-fn clippy_lists(common: &str, core: &str) -> Vec<String> {
+/// Clippy reads only the nearest clippy.toml, so the core's file must repeat the workspace's rules.
+fn check_clippy_config(common: &str, core: &str) -> Vec<String> {
     common
         .lines()
         .map(str::trim)
@@ -150,13 +151,13 @@ mod tests {
     #[test]
     fn a_version_or_missing_lints_in_a_member_is_found() {
         let good = "[lints]\nworkspace = true\n[dependencies]\n# why\nserde.workspace = true\n";
-        assert_eq!(of_manifest("a", good), Vec::<String>::new());
+        assert_eq!(check_manifest("a", good), Vec::<String>::new());
         let bad = "[dependencies]\nserde = \"1\"\n";
-        assert_eq!(of_manifest("a", bad).len(), 2);
+        assert_eq!(check_manifest("a", bad).len(), 2);
     }
 
     #[test]
-    fn a_rule_that_the_core_forgot_is_found() {
-        assert_eq!(clippy_lists("a = 1\nb = 2\n", "a = 1\n").len(), 1);
+    fn a_clippy_rule_missing_from_the_core_is_reported() {
+        assert_eq!(check_clippy_config("a = 1\nb = 2\n", "a = 1\n").len(), 1);
     }
 }

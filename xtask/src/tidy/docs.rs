@@ -1,4 +1,4 @@
-//! The docs say nothing that is not there: links, paths of the repository, ADR numbers, a page for each error code.
+//! Checks the docs for broken links and repository paths, duplicate ADR numbers, and error codes without a page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -7,8 +7,8 @@ use anyhow::Result;
 
 use crate::repo::{Repo, TextFile};
 
-/// First folders of paths of this repository, as they stand in backticks.
-const FOLDERS: &[&str] = &[
+/// Top-level directories that mark backticked text as a repository path.
+const TOP_LEVEL_DIRS: &[&str] = &[
     "crates/",
     "src/",
     "docs/",
@@ -25,13 +25,17 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     let texts = repo.texts(&[".md"])?;
     for text in &texts {
-        let folder = Path::new(&text.path).parent().unwrap_or(Path::new(""));
-        for (at, line) in text.text.lines().enumerate() {
+        let dir = Path::new(&text.path).parent().unwrap_or(Path::new(""));
+        for (index, line) in text.text.lines().enumerate() {
             let absent = links(line)
-                .filter(|link| !repo.root.join(folder).join(link).exists())
+                .filter(|link| !repo.root.join(dir).join(link).exists())
                 .chain(paths(line).filter(|path| !repo.root.join(path).exists()));
             for path in absent {
-                problems.push(format!("{}:{}: {path} does not exist", text.path, at + 1));
+                problems.push(format!(
+                    "{}:{}: {path} does not exist",
+                    text.path,
+                    index + 1
+                ));
             }
         }
     }
@@ -46,8 +50,8 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
 fn links(line: &str) -> impl Iterator<Item = &str> {
     line.split("](").skip(1).filter_map(|rest| {
         let target = rest.split([')', '#', ' ']).next()?;
-        let outside = target.contains("://") || target.starts_with("mailto:");
-        (!target.is_empty() && !outside).then_some(target)
+        let is_external = target.contains("://") || target.starts_with("mailto:");
+        (!target.is_empty() && !is_external).then_some(target)
     })
 }
 
@@ -58,7 +62,7 @@ fn paths(line: &str) -> impl Iterator<Item = &str> {
         let plain = path
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || b"._-/".contains(&b));
-        (plain && FOLDERS.iter().any(|f| path.starts_with(f))).then_some(path)
+        (plain && TOP_LEVEL_DIRS.iter().any(|f| path.starts_with(f))).then_some(path)
     })
 }
 
@@ -85,7 +89,7 @@ fn adr_numbers(texts: &[TextFile]) -> Vec<String> {
     problems
 }
 
-/// Every code of the source has a page, and every page a code.
+/// Checks that error codes in the source and error pages correspond one to one.
 fn error_pages(source: &str, texts: &[TextFile]) -> Vec<String> {
     let codes: BTreeSet<&str> = source
         .split('"')

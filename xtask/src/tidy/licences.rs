@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use crate::repo::Repo;
 
-/// Checks every crate that is built on this kind of machine.
+/// Checks every crate that is built for the host platform.
 pub fn check(repo: &Repo) -> Result<Vec<String>> {
     let deny = repo.read("deny.toml")?;
     let allowed = list(&deny, "licenses", "allow").context("deny.toml has no [licenses] allow")?;
     let banned = list(&deny, "bans", "deny").context("deny.toml has no [bans] deny")?;
-    let metadata = repo.metadata(&["--locked", &host()])?;
+    let metadata = repo.metadata(&["--locked", &platform_filter()])?;
     let mut problems = Vec::new();
     for package in metadata["packages"].as_array().into_iter().flatten() {
         let name = package["name"].as_str().unwrap_or_default();
@@ -28,7 +28,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
         }
         match package["license"].as_str() {
             None => problems.push(format!("{name} names no licence")),
-            Some(text) if !permits(text, &allowed) && !excepted(&deny, name, text) => {
+            Some(text) if !permits(text, &allowed) && !has_exception(&deny, name, text) => {
                 problems.push(format!(
                     "{name} has the licence {text}, which deny.toml does not allow"
                 ));
@@ -47,14 +47,14 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
     Ok(problems)
 }
 
-/// Whether a crate may have a licence that others may not: a line of `exceptions` names both.
-fn excepted(deny: &str, name: &str, licence: &str) -> bool {
+/// Whether `exceptions` in `deny.toml` allows this licence for this crate.
+fn has_exception(deny: &str, name: &str, licence: &str) -> bool {
     let mut lines = deny.lines().map(str::trim);
     lines.any(|line| line == format!("{{ crate = \"{name}\", allow = [\"{licence}\"] }},"))
 }
 
-/// Limits cargo to what was downloaded for this machine.
-fn host() -> String {
+/// The flag that limits `cargo metadata` to the host platform, whose crates are already downloaded.
+fn platform_filter() -> String {
     let system = if cfg!(target_env = "musl") {
         "linux-musl"
     } else {
@@ -66,7 +66,7 @@ fn host() -> String {
     )
 }
 
-/// The texts of `key = [...]` in a section, which may go over lines; in `{ crate = "x" }` the x.
+/// Extracts the strings of the multi-line list `key = [...]` in a section. For `{ crate = "x" }`, returns `x`.
 fn list<'t>(toml: &'t str, section: &str, key: &str) -> Option<BTreeSet<&'t str>> {
     let (_, rest) = toml.split_once(&format!("\n[{section}]\n"))?;
     let rest = rest.split("\n[").next()?;
@@ -76,48 +76,49 @@ fn list<'t>(toml: &'t str, section: &str, key: &str) -> Option<BTreeSet<&'t str>
     Some(lines.filter_map(|l| l.split('"').nth(1)).collect())
 }
 
-/// Whether an SPDX expression can be met with allowed licences alone. `OR` binds weakest, `/` is an old `OR`.
+/// Whether allowed licences alone satisfy an SPDX expression. `OR` has the lowest precedence, and
+/// `/` is its legacy spelling.
 fn permits(expression: &str, allowed: &BTreeSet<&str>) -> bool {
     let spaced = expression
         .replace('/', " OR ")
         .replace('(', " ( ")
         .replace(')', " ) ");
-    let words: Vec<&str> = spaced.split_whitespace().collect();
-    let mut at = 0;
-    either(&words, &mut at, allowed) && at == words.len()
+    let tokens: Vec<&str> = spaced.split_whitespace().collect();
+    let mut pos = 0;
+    eval_or(&tokens, &mut pos, allowed) && pos == tokens.len()
 }
 
-fn either(words: &[&str], at: &mut usize, allowed: &BTreeSet<&str>) -> bool {
-    let mut ok = both(words, at, allowed);
-    while words.get(*at) == Some(&"OR") {
-        *at += 1;
-        ok |= both(words, at, allowed);
+fn eval_or(tokens: &[&str], pos: &mut usize, allowed: &BTreeSet<&str>) -> bool {
+    let mut ok = eval_and(tokens, pos, allowed);
+    while tokens.get(*pos) == Some(&"OR") {
+        *pos += 1;
+        ok |= eval_and(tokens, pos, allowed);
     }
     ok
 }
 
-fn both(words: &[&str], at: &mut usize, allowed: &BTreeSet<&str>) -> bool {
-    let mut ok = one(words, at, allowed);
-    while words.get(*at) == Some(&"AND") {
-        *at += 1;
-        ok &= one(words, at, allowed);
+fn eval_and(tokens: &[&str], pos: &mut usize, allowed: &BTreeSet<&str>) -> bool {
+    let mut ok = eval_term(tokens, pos, allowed);
+    while tokens.get(*pos) == Some(&"AND") {
+        *pos += 1;
+        ok &= eval_term(tokens, pos, allowed);
     }
     ok
 }
 
-fn one(words: &[&str], at: &mut usize, allowed: &BTreeSet<&str>) -> bool {
-    let Some(word) = words.get(*at) else {
+fn eval_term(tokens: &[&str], pos: &mut usize, allowed: &BTreeSet<&str>) -> bool {
+    let Some(word) = tokens.get(*pos) else {
         return false;
     };
-    *at += 1;
+    *pos += 1;
     if *word == "(" {
-        let ok = either(words, at, allowed);
-        *at += 1;
+        let ok = eval_or(tokens, pos, allowed);
+        *pos += 1;
         return ok;
     }
-    match (words.get(*at), words.get(*at + 1)) {
+    match (tokens.get(*pos), tokens.get(*pos + 1)) {
         (Some(&"WITH"), Some(exception)) => {
-            *at += 2;
+            *pos += 2;
             allowed.contains(word) || allowed.contains(format!("{word} WITH {exception}").as_str())
         }
         _ => allowed.contains(word),
@@ -131,8 +132,11 @@ mod tests {
     #[test]
     fn an_exception_is_for_one_crate_and_one_licence() {
         let deny = "exceptions = [\n    { crate = \"foca\", allow = [\"MPL-2.0\"] },\n]\n";
-        assert!(excepted(deny, "foca", "MPL-2.0"));
-        assert!(!excepted(deny, "foca", "GPL-3.0-only") && !excepted(deny, "other", "MPL-2.0"));
+        assert!(has_exception(deny, "foca", "MPL-2.0"));
+        assert!(
+            !has_exception(deny, "foca", "GPL-3.0-only")
+                && !has_exception(deny, "other", "MPL-2.0")
+        );
     }
 
     #[test]

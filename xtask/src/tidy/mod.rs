@@ -25,7 +25,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("vendored", crate::vendored::check),
 ];
 
-/// Every problem of the tree.
+/// Runs all checks and returns their findings.
 pub fn problems(repo: &Repo) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for (name, check) in CHECKS {
@@ -38,7 +38,7 @@ pub fn problems(repo: &Repo) -> Result<Vec<String>> {
     Ok(problems)
 }
 
-/// Prints them.
+/// Runs all checks and prints their findings. Fails if there are any.
 pub fn main(repo: &Repo) -> Result<ExitCode> {
     let problems = problems(repo)?;
     for problem in &problems {

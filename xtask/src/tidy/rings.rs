@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::repo::Repo;
 
-/// Folders, from the inside out.
+/// The directory of each ring, from lowest to highest.
 const RINGS: &[&str] = &[
     "crates/core/",
     "crates/contract/",
@@ -17,8 +17,8 @@ const RINGS: &[&str] = &[
     "crates/surface/",
 ];
 
-/// Who may use whom within a ring. Wiring is left to `prism-daemon` and `prism-server`.
-const WITHIN: &[(&str, &[&str])] = &[
+/// Dependencies allowed within a ring. Only `prism-daemon` and `prism-server` wire components together.
+const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-agents", &["prism-types"]),
     ("prism-diagnostics", &["prism-types"]),
     ("prism-spec", &["prism-types"]),
@@ -157,8 +157,8 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-cli", &["prism-client", "prism-local"]),
 ];
 
-/// Lower, but still not for them: (who, whom, why).
-const NEVER: &[(&str, &[&str], &str)] = &[
+/// Forbidden dependencies on lower rings: (path prefix of the dependent, dependencies, reason).
+const FORBIDDEN: &[(&str, &[&str], &str)] = &[
     (
         "crates/driver/",
         &["prism-state", "prism-scheduler", "prism-protocol"],
@@ -238,7 +238,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
     ),
 ];
 
-/// What the core may use of others' crates: nothing that touches the world.
+/// Third-party crates that the core may use, none of which performs I/O for it.
 const PURE: &[&str] = &[
     "base64",
     "croner",
@@ -275,7 +275,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
             )
         })
         .collect();
-    let home = |name: &str| {
+    let manifest_of = |name: &str| {
         packages
             .iter()
             .find(|(n, ..)| *n == name)
@@ -286,12 +286,12 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
         for dependency in dependencies.as_array().into_iter().flatten() {
             let other = dependency["name"].as_str().unwrap_or_default();
             let dev = dependency["kind"] == "dev";
-            let problem = match home(other) {
+            let problem = match manifest_of(other) {
                 _ if other == *name => None,
-                Some(there) => edge((name, path), (other, there), dev),
-                None => outside(path, other, dev),
+                Some(other_path) => check_internal((name, path), (other, other_path), dev),
+                None => check_external(path, other, dev),
             };
-            problems.extend(problem.map(|why| format!("{path}: {name} uses {other}: {why}")));
+            problems.extend(problem.map(|reason| format!("{path}: {name} uses {other}: {reason}")));
         }
     }
     Ok(problems)
@@ -304,33 +304,37 @@ fn ring(path: &str) -> usize {
         .unwrap_or(RINGS.len())
 }
 
-/// Why one crate of ours may not use another, if so. Tests may use everything below.
-fn edge((name, path): (&str, &str), (other, there): (&str, &str), dev: bool) -> Option<String> {
-    // It has no dependencies, and tests in every ring report skips.
+/// Returns the reason if a dependency between workspace crates is forbidden. Tests may use any lower ring.
+fn check_internal(
+    (name, path): (&str, &str),
+    (other, other_path): (&str, &str),
+    dev: bool,
+) -> Option<String> {
+    // The test kit has no dependencies, and tests in every ring use it to report skips.
     if dev && other == "prism-test-kit" {
         return None;
     }
-    let never = NEVER
+    let forbidden = FORBIDDEN
         .iter()
-        .find(|(who, whom, _)| !dev && path.starts_with(who) && whom.contains(&other));
-    if let Some((_, _, why)) = never {
-        return Some((*why).to_owned());
+        .find(|(prefix, banned, _)| !dev && path.starts_with(prefix) && banned.contains(&other));
+    if let Some((_, _, reason)) = forbidden {
+        return Some((*reason).to_owned());
     }
-    match ring(path).cmp(&ring(there)) {
+    match ring(path).cmp(&ring(other_path)) {
         std::cmp::Ordering::Greater => None,
-        std::cmp::Ordering::Less => Some(format!("{there} is in a higher ring")),
+        std::cmp::Ordering::Less => Some(format!("{other_path} is in a higher ring")),
         std::cmp::Ordering::Equal if ring(path) == RINGS.len() => None,
         std::cmp::Ordering::Equal => {
-            let listed = WITHIN
+            let listed = SAME_RING_ALLOWED
                 .iter()
-                .any(|(n, may)| *n == name && may.contains(&other));
+                .any(|(n, allowed)| *n == name && allowed.contains(&other));
             (!listed).then(|| "the same ring, and not listed in xtask/src/tidy/rings.rs".to_owned())
         }
     }
 }
 
-/// Why a crate of ours may not use someone else's, if so.
-fn outside(path: &str, other: &str, dev: bool) -> Option<String> {
+/// Returns the reason if a dependency on a third-party crate is forbidden.
+fn check_external(path: &str, other: &str, dev: bool) -> Option<String> {
     let pure = ring(path) > 0 || PURE.contains(&other) || (dev && other == "tempfile");
     (!pure).then(|| {
         "the core uses only crates that touch nothing (PURE in xtask/src/tidy/rings.rs)".to_owned()
@@ -348,16 +352,16 @@ mod tests {
         let control = ("prism-control", "crates/plane/control/Cargo.toml");
         let worker = ("prism-worker", "crates/plane/worker/Cargo.toml");
         let sandbox = ("prism-sandbox", "crates/engine/sandbox/Cargo.toml");
-        assert_eq!(edge(state, spec, false), None);
-        assert_eq!(edge(control, state, false), None);
-        assert!(edge(spec, state, false).is_some());
-        assert!(edge(state, control, false).is_some());
-        assert!(edge(control, worker, false).is_some());
-        assert!(edge(worker, sandbox, false).is_some());
-        assert_eq!(edge(worker, sandbox, true), None);
-        assert!(outside("crates/core/state/Cargo.toml", "tokio", false).is_some());
+        assert_eq!(check_internal(state, spec, false), None);
+        assert_eq!(check_internal(control, state, false), None);
+        assert!(check_internal(spec, state, false).is_some());
+        assert!(check_internal(state, control, false).is_some());
+        assert!(check_internal(control, worker, false).is_some());
+        assert!(check_internal(worker, sandbox, false).is_some());
+        assert_eq!(check_internal(worker, sandbox, true), None);
+        assert!(check_external("crates/core/state/Cargo.toml", "tokio", false).is_some());
         assert_eq!(
-            outside("crates/plane/control/Cargo.toml", "tokio", false),
+            check_external("crates/plane/control/Cargo.toml", "tokio", false),
             None
         );
     }

@@ -4,16 +4,16 @@ use anyhow::Result;
 
 use crate::repo::{Repo, TextFile};
 
-/// Longest file, in lines.
-const LINES: usize = 800;
+/// Maximum file length, in lines.
+const LINES_MAX: usize = 800;
 
 /// Templates, style sheets and scripts.
 const WEB_SOURCES: &[&str] = &[".html", ".css", ".js", ".mjs"];
 
-/// Longer files that are left for now, with their length. The list may only shrink.
-const LONG: &[(&str, usize)] = &[];
+/// Files temporarily allowed to exceed the limit, with their length. The list may only shrink.
+const LENGTH_EXCEPTIONS: &[(&str, usize)] = &[];
 
-/// Needles are written in two halves, so that this file does not hold them.
+/// Markers of unfinished work. Each is split in two so that this file does not match.
 const UNFINISHED: &[&str] = &[
     concat!("TO", "DO"),
     concat!("FIX", "ME"),
@@ -22,7 +22,7 @@ const UNFINISHED: &[&str] = &[
     concat!("#[ig", "nore"),
 ];
 
-const MACHINES: &[&str] = &[
+const HOST_SPECIFIC: &[&str] = &[
     concat!("/work", "/main"),
     concat!("/work", "/shared"),
     concat!("/fa", "rm/"),
@@ -34,7 +34,7 @@ const MACHINES: &[&str] = &[
     concat!("registry.", "npmjs"),
 ];
 
-/// The world, as it is called in source.
+/// Source patterns that indicate I/O or nondeterminism.
 const IMPURE: &[&str] = &[
     "tokio::",
     "std::fs",
@@ -49,26 +49,26 @@ const IMPURE: &[&str] = &[
     "HashSet",
 ];
 
-/// Checks every text of the tree.
+/// Checks every text file in the repository.
 pub fn check(repo: &Repo) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for text in repo.texts(&[])? {
         if text.path == "Cargo.lock" || crate::vendored::directory_of(&text.path).is_some() {
             continue;
         }
-        lines_with(
+        report_matches(
             &text,
-            MACHINES,
+            HOST_SPECIFIC,
             "a machine's path or a registry's host",
             &mut problems,
         );
         let is_web = WEB_SOURCES.iter().any(|e| text.path.ends_with(e));
         if is_web {
-            length(&text, &mut problems);
+            check_length(&text, &mut problems);
         }
         let code = is_web || [".rs", ".py", ".sh"].iter().any(|e| text.path.ends_with(e));
         if code || text.path.starts_with("scripts/") || text.path.starts_with(".ci/") {
-            lines_with(
+            report_matches(
                 &text,
                 UNFINISHED,
                 "unfinished work, or a test that never runs",
@@ -76,16 +76,16 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
             );
         }
         if text.path.ends_with(".rs") {
-            length(&text, &mut problems);
-            rust(&text, &mut problems);
+            check_length(&text, &mut problems);
+            check_rust(&text, &mut problems);
         }
     }
     Ok(problems)
 }
 
-fn rust(text: &TextFile, problems: &mut Vec<String>) {
+fn check_rust(text: &TextFile, problems: &mut Vec<String>) {
     if text.path.starts_with("crates/core/") && text.path.contains("/src/") {
-        lines_with(
+        report_matches(
             text,
             IMPURE,
             "the core is pure: no I/O, clock, randomness or unordered maps",
@@ -94,14 +94,14 @@ fn rust(text: &TextFile, problems: &mut Vec<String>) {
     }
     let word = concat!("un", "safe");
     if !text.path.starts_with("crates/engine/sys/") {
-        for (at, line) in text.text.lines().enumerate() {
+        for (index, line) in text.text.lines().enumerate() {
             // A hyphenated word is not the keyword; content security policies have such words.
             let words = line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '-');
             if !is_comment(line) && words.into_iter().any(|w| w == word) {
                 problems.push(format!(
                     "{}:{}: {word} outside crates/engine/sys",
                     text.path,
-                    at + 1
+                    index + 1
                 ));
             }
         }
@@ -112,28 +112,32 @@ fn is_comment(line: &str) -> bool {
     line.trim_start().starts_with("//")
 }
 
-fn lines_with(text: &TextFile, needles: &[&str], what: &str, problems: &mut Vec<String>) {
+fn report_matches(text: &TextFile, needles: &[&str], message: &str, problems: &mut Vec<String>) {
     // Only the tidy checks themselves have to spell out what they look for.
     if text.path.starts_with("xtask/src/tidy/") {
         return;
     }
-    for (at, line) in text.text.lines().enumerate() {
+    for (index, line) in text.text.lines().enumerate() {
         if let Some(needle) = needles.iter().find(|n| line.contains(**n)) {
-            problems.push(format!("{}:{}: {needle:?}: {what}", text.path, at + 1));
+            problems.push(format!(
+                "{}:{}: {needle:?}: {message}",
+                text.path,
+                index + 1
+            ));
         }
     }
 }
 
-fn length(text: &TextFile, problems: &mut Vec<String>) {
+fn check_length(text: &TextFile, problems: &mut Vec<String>) {
     let lines = text.text.lines().count();
     let path = &text.path;
-    match LONG.iter().find(|(p, _)| p == path) {
+    match LENGTH_EXCEPTIONS.iter().find(|(p, _)| p == path) {
         Some((_, known)) if lines < *known => problems.push(format!(
             "{path}: {lines} lines, shorter than its exception of {known}; lower or remove that in xtask/src/tidy/sources.rs"
         )),
-        Some((_, known)) if lines == *known && lines > LINES => {}
-        None if lines <= LINES => {}
-        _ => problems.push(format!("{path}: {lines} lines; at most {LINES}, so split it")),
+        Some((_, known)) if lines == *known && lines > LINES_MAX => {}
+        None if lines <= LINES_MAX => {}
+        _ => problems.push(format!("{path}: {lines} lines; at most {LINES_MAX}, so split it")),
     }
 }
 
@@ -147,14 +151,14 @@ mod tests {
             text: text.to_owned(),
         };
         let mut problems = Vec::new();
-        rust(&text, &mut problems);
-        length(&text, &mut problems);
-        lines_with(&text, UNFINISHED, "unfinished", &mut problems);
+        check_rust(&text, &mut problems);
+        check_length(&text, &mut problems);
+        report_matches(&text, UNFINISHED, "unfinished", &mut problems);
         problems
     }
 
     #[test]
-    fn each_ban_is_found_where_it_holds() {
+    fn each_rule_applies_only_to_its_paths() {
         let word = concat!("un", "safe");
         assert_eq!(
             problems("crates/core/a/src/b.rs", "use std::fs;\n").len(),

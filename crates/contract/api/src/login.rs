@@ -61,6 +61,6 @@ impl CallerView {
             nouns: self.resources.clone().map(FromIterator::from_iter),
             verbs: self.verbs.clone().map(FromIterator::from_iter),
         };
-        Route::of(op).admits(self.role, &scope).is_ok()
+        Route::of(op).authorize(self.role, &scope).is_ok()
     }
 }

@@ -163,14 +163,14 @@ pub struct Route {
     /// HTTP status on success.
     pub success: u16,
     /// Response body on success.
-    pub answer: Payload,
+    pub response: Payload,
     /// Alternative response body, selected by a parameter.
-    pub or_answer: Option<Payload>,
+    pub alternate_response: Option<Payload>,
 }
 
 impl Route {
     /// Whether the route changes state and therefore accepts an `Idempotency-Key`.
-    pub const fn changes(&self) -> bool {
+    pub const fn is_mutating(&self) -> bool {
         !matches!(self.method, Method::Get)
     }
 
@@ -223,11 +223,11 @@ impl Route {
     }
 
     /// Checks that a token may call the route. The handler must still filter resources with
-    /// [`Scope::sees`].
+    /// [`Scope::allows_namespace`].
     ///
     /// # Errors
     /// Returns the reason for the denial.
-    pub fn admits(&self, role: Role, scope: &Scope) -> Result<(), Denied> {
+    pub fn authorize(&self, role: Role, scope: &Scope) -> Result<(), Denied> {
         let Access::Token(needed) = self.access else {
             return Ok(());
         };
@@ -237,7 +237,7 @@ impl Route {
         if self.reach != Reach::Caller && !scope.allows(self.noun, self.verb) {
             return Err(Denied::Scope);
         }
-        if self.reach == Reach::Cluster && !scope.is_everywhere() {
+        if self.reach == Reach::Cluster && !scope.allows_all_namespaces() {
             return Err(Denied::Namespaces);
         }
         Ok(())

@@ -257,8 +257,8 @@ pub(crate) const fn row(
         request_optional: false,
         body_max: BODY_MAX,
         success: 204,
-        answer: Payload::Empty,
-        or_answer: None,
+        response: Payload::Empty,
+        alternate_response: None,
     }
 }
 
@@ -330,7 +330,7 @@ impl Route {
     }
 
     pub(crate) const fn answers(mut self, answer: Payload) -> Self {
-        self.answer = answer;
+        self.response = answer;
         if self.success == 204 {
             self.success = 200;
         }
@@ -338,7 +338,7 @@ impl Route {
     }
 
     pub(crate) const fn or(mut self, answer: Payload) -> Self {
-        self.or_answer = Some(answer);
+        self.alternate_response = Some(answer);
         self
     }
 

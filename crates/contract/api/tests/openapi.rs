@@ -12,12 +12,12 @@ fn operation<'a>(document: &'a Value, route: &Route) -> &'a Value {
 }
 
 #[test]
-fn every_operation_has_exactly_one_row() {
+fn every_operation_has_exactly_one_route() {
     let ops: BTreeSet<Op> = ROUTES.iter().map(|r| r.op).collect();
     assert_eq!(ops.len(), ROUTES.len());
     assert_eq!(ops.len(), Op::ALL.len());
-    let places: BTreeSet<(Method, &str)> = ROUTES.iter().map(|r| (r.method, r.path)).collect();
-    assert_eq!(places.len(), ROUTES.len());
+    let endpoints: BTreeSet<(Method, &str)> = ROUTES.iter().map(|r| (r.method, r.path)).collect();
+    assert_eq!(endpoints.len(), ROUTES.len());
 }
 
 #[test]
@@ -31,10 +31,10 @@ fn every_route_is_in_the_document_and_nothing_else_is() {
         assert!(operation["responses"]["default"].is_object());
         let open = matches!(route.access, Access::Open);
         assert_eq!(operation["security"].as_array().unwrap().is_empty(), open);
-        let named = operation["parameters"].as_array().unwrap();
+        let parameters = operation["parameters"].as_array().unwrap();
         let expected =
-            route.path_params().count() + route.query.len() + usize::from(route.changes());
-        assert!(named.len() >= expected, "{}", route.path);
+            route.path_params().count() + route.query.len() + usize::from(route.is_mutating());
+        assert!(parameters.len() >= expected, "{}", route.path);
     }
     let all: usize = document["paths"]
         .as_object()
@@ -46,11 +46,15 @@ fn every_route_is_in_the_document_and_nothing_else_is() {
 }
 
 #[test]
-fn every_type_prints_what_its_schema_says() {
+fn every_sample_matches_its_schema() {
     let document = openapi("1.2.3");
     let mut checked = 0;
     for route in ROUTES {
-        let payloads = [Some(route.request), Some(route.answer), route.or_answer];
+        let payloads = [
+            Some(route.request),
+            Some(route.response),
+            route.alternate_response,
+        ];
         for payload in payloads.into_iter().flatten() {
             let (Payload::Json { schema, sample }
             | Payload::Lines { schema, sample }
@@ -70,7 +74,7 @@ fn every_type_prints_what_its_schema_says() {
 }
 
 #[test]
-fn a_missing_or_unknown_field_is_noticed_by_the_validator() {
+fn the_validator_detects_missing_and_unknown_fields() {
     let document = openapi("1.2.3");
     let schema = serde_json::json!({"$ref": "#/components/schemas/TokenView"});
     let mut token =
@@ -86,7 +90,7 @@ fn a_missing_or_unknown_field_is_noticed_by_the_validator() {
 }
 
 #[test]
-fn every_reference_leads_somewhere() {
+fn every_schema_reference_resolves() {
     fn walk(document: &Value, value: &Value) {
         match value {
             Value::Object(map) => {
@@ -122,11 +126,11 @@ fn only_health_metrics_the_document_and_push_webhooks_are_open() {
 }
 
 #[test]
-fn what_is_changed_under_a_condition_can_be_read_with_its_tag() {
+fn every_conditional_write_has_a_read_route_with_an_etag() {
     let tagged = || ROUTES.iter().filter(|route| route.has_etag());
     for route in tagged() {
         assert!(
-            tagged().any(|read| !read.changes() && route.path.starts_with(read.path)),
+            tagged().any(|read| !read.is_mutating() && route.path.starts_with(read.path)),
             "{}",
             route.path
         );

@@ -95,7 +95,7 @@ fn sweeps() -> Vec<Value> {
 }
 
 #[test]
-fn what_the_schemas_describe_is_accepted_and_printed_back() {
+fn the_job_and_sweep_schemas_match_the_parser() {
     let document = openapi("1.2.3");
     for (kind, name, bodies) in [
         (WireKind::Job, "JobSubmission", jobs()),
@@ -104,9 +104,9 @@ fn what_the_schemas_describe_is_accepted_and_printed_back() {
         let mut used: Vec<String> = Vec::new();
         for body in &bodies {
             check(&document, name, body);
-            let read = parse_wire(kind, serde_json::to_vec(body).unwrap());
-            let read = read.unwrap_or_else(|e| panic!("{e}: {body}"));
-            check(&document, name, &read.to_wire());
+            let parsed = parse_wire(kind, serde_json::to_vec(body).unwrap());
+            let parsed = parsed.unwrap_or_else(|e| panic!("{e}: {body}"));
+            check(&document, name, &parsed.to_wire());
             used.extend(body.as_object().unwrap().keys().cloned());
         }
         for property in properties(&document, name) {
@@ -119,7 +119,7 @@ fn what_the_schemas_describe_is_accepted_and_printed_back() {
 }
 
 #[test]
-fn sandboxes_as_well() {
+fn the_sandbox_schema_matches_the_parser() {
     let document = openapi("1.2.3");
     let body = json!({
         "name": "box", "namespace": "lab", "image": "app:1", "snapshot": "snap-1", "pids": 5,
@@ -129,15 +129,15 @@ fn sandboxes_as_well() {
         "constraints": {"disk": "ssd"}, "services": "web", "isolation": "sandbox", "cold_boot": true,
         "pause": {"on_timeout": true, "wake": true, "retention": "1h"}, "annotations": {"a": "b"},
     });
-    let read = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
-    let printed = sandbox_to_wire(&read);
+    let parsed = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
+    let printed = sandbox_to_wire(&parsed);
     for property in properties(&document, "SandboxSubmission") {
         assert!(
             property == "sandbox" || body.get(&property).is_some(),
             "{property}"
         );
     }
-    let shown: Value = printed
+    let without_nulls: Value = printed
         .as_object()
         .unwrap()
         .iter()
@@ -145,7 +145,7 @@ fn sandboxes_as_well() {
         .map(|(k, v)| (k.clone(), v.clone()))
         .collect::<serde_json::Map<_, _>>()
         .into();
-    check(&document, "SandboxSubmission", &shown);
+    check(&document, "SandboxSubmission", &without_nulls);
 }
 
 fn pool(provider: &str) -> Value {
@@ -241,7 +241,7 @@ fn the_workload_schema_matches_the_parser() {
 }
 
 #[test]
-fn a_field_that_the_schema_does_not_know_is_refused_by_both() {
+fn the_schema_and_the_parser_reject_unknown_fields() {
     let document = openapi("1.2.3");
     let body = with(jobs()[0].clone(), json!({"arrray": 3}));
     let schema = json!({"$ref": "#/components/schemas/JobSubmission"});

@@ -8,17 +8,17 @@ use prism_types::{Name, Noun, Scope, Verb};
 use proptest::prelude::*;
 
 #[test]
-fn every_operation_has_one_row_and_every_path_and_method_one_operation() {
+fn operations_and_endpoints_map_one_to_one() {
     for op in Op::ALL {
         let rows = ROUTES.iter().filter(|r| r.op == *op).count();
         assert_eq!(rows, 1, "{}", op.name());
     }
-    let places: BTreeSet<_> = ROUTES.iter().map(|r| (r.path, r.method)).collect();
-    assert_eq!(places.len(), ROUTES.len());
+    let endpoints: BTreeSet<_> = ROUTES.iter().map(|r| (r.path, r.method)).collect();
+    assert_eq!(endpoints.len(), ROUTES.len());
 }
 
 #[rustfmt::skip]
-const ROWS: &[(Op, Noun, Verb, Role, Reach)] = &[
+const EXPECTED_PERMISSIONS: &[(Op, Noun, Verb, Role, Reach)] = &[
     (Op::JobSubmit, Noun::Jobs, Verb::Create, Role::Submitter, Reach::Namespaced),
     (Op::JobList, Noun::Jobs, Verb::Read, Role::Viewer, Reach::Namespaced),
     (Op::JobCancel, Noun::Jobs, Verb::Change, Role::Submitter, Reach::Namespaced),
@@ -86,12 +86,12 @@ const ROWS: &[(Op, Noun, Verb, Role, Reach)] = &[
 ];
 
 #[test]
-fn rows_say_what_they_are_meant_to() {
-    for (op, noun, verb, role, reach) in ROWS.iter().copied() {
+fn routes_have_the_expected_permissions() {
+    for (op, noun, verb, role, reach) in EXPECTED_PERMISSIONS.iter().copied() {
         let r = Route::of(op);
-        let said = (r.noun, r.verb, r.access, r.reach);
+        let actual = (r.noun, r.verb, r.access, r.reach);
         assert_eq!(
-            said,
+            actual,
             (noun, verb, Access::Token(role), reach),
             "{}",
             op.name()
@@ -112,8 +112,8 @@ fn rows_say_what_they_are_meant_to() {
             "StackPush"
         ]
     );
-    // Whatever changes the machines or the cluster is nothing for a token of some namespaces.
-    for r in ROUTES.iter().filter(|r| r.changes()) {
+    // A token limited to some namespaces must not be able to change nodes or the cluster.
+    for r in ROUTES.iter().filter(|r| r.is_mutating()) {
         assert_ne!(r.reach, Reach::Shared, "{}", r.op.name());
     }
 }
@@ -131,7 +131,7 @@ fn scope() -> impl Strategy<Value = Scope> {
 }
 
 /// Returns the intersection of two scopes.
-fn meet(a: &Scope, b: &Scope) -> Scope {
+fn intersect(a: &Scope, b: &Scope) -> Scope {
     Scope {
         namespaces: common(&a.namespaces, &b.namespaces),
         nouns: common(&a.nouns, &b.nouns),
@@ -152,16 +152,16 @@ fn role() -> impl Strategy<Value = Role> {
 
 proptest! {
     #[test]
-    fn a_larger_role_and_a_scope_that_covers_open_whatever_the_smaller_do(
+    fn a_higher_role_and_wider_scope_never_reduce_access(
         (small, large) in (scope(), scope()),
         (low, high) in (role(), role()),
     ) {
-        let small = meet(&small, &large);
+        let small = intersect(&small, &large);
         prop_assert!(large.covers(&small));
         let (low, high) = (low.min(high), low.max(high));
         for route in ROUTES {
-            if route.admits(low, &small).is_ok() {
-                prop_assert_eq!(route.admits(high, &large), Ok(()), "{}", route.op.name());
+            if route.authorize(low, &small).is_ok() {
+                prop_assert_eq!(route.authorize(high, &large), Ok(()), "{}", route.op.name());
             }
         }
     }
@@ -170,19 +170,19 @@ proptest! {
     fn a_route_is_open_exactly_when_role_noun_verb_and_reach_allow_it(scope in scope(), role in role()) {
         for route in ROUTES {
             let Access::Token(needed) = route.access else {
-                prop_assert_eq!(route.admits(role, &scope), Ok(()));
+                prop_assert_eq!(route.authorize(role, &scope), Ok(()));
                 continue;
             };
-            let named = scope.nouns.as_ref().is_none_or(|all| all.contains(&route.noun))
+            let in_scope = scope.nouns.as_ref().is_none_or(|all| all.contains(&route.noun))
                 && scope.verbs.as_ref().is_none_or(|all| all.contains(&route.verb));
-            let wide = route.reach != Reach::Cluster || scope.namespaces.is_none();
-            let wanted = match () {
+            let in_reach = route.reach != Reach::Cluster || scope.namespaces.is_none();
+            let expected = match () {
                 () if role < needed => Err(Denied::Role(needed)),
-                () if !named && route.reach != Reach::Caller => Err(Denied::Scope),
-                () if !wide => Err(Denied::Namespaces),
+                () if !in_scope && route.reach != Reach::Caller => Err(Denied::Scope),
+                () if !in_reach => Err(Denied::Namespaces),
                 () => Ok(()),
             };
-            prop_assert_eq!(route.admits(role, &scope), wanted);
+            prop_assert_eq!(route.authorize(role, &scope), expected);
         }
     }
 }

@@ -11,18 +11,18 @@ pub enum BackupError {
     Io(#[from] io::Error),
     /// The file is not a Prism backup.
     #[error("the file is not a Prism backup")]
-    Foreign,
+    NotABackup,
     /// The file is encrypted and needs a passphrase.
     #[error("the backup is encrypted and requires a passphrase")]
-    Sealed,
+    Encrypted,
     /// A passphrase was given for an unencrypted file.
     #[error("the backup is not encrypted; omit the passphrase")]
-    NotSealed,
+    NotEncrypted,
     /// The file uses a newer format.
     #[error(
         "the backup uses format {found}, but this version of Prism reads up to format {known}; use the version that created it or a newer one"
     )]
-    Newer {
+    NewerFormat {
         /// Format version of the file.
         found: u32,
         /// Newest supported format version.
@@ -38,7 +38,7 @@ pub enum BackupError {
     },
     /// The file is truncated.
     #[error("the backup is truncated after {size} bytes; it was not written or copied completely")]
-    Cut {
+    Truncated {
         /// File size in bytes.
         size: u64,
     },
@@ -47,7 +47,7 @@ pub enum BackupError {
     WrongPassphrase,
     /// The passphrase is too short.
     #[error("the passphrase must have at least {PASSPHRASE_MIN} characters", PASSPHRASE_MIN = crate::PASSPHRASE_MIN)]
-    Short,
+    PassphraseTooShort,
 }
 
 impl From<BackupError> for io::Error {
@@ -61,7 +61,7 @@ impl From<BackupError> for io::Error {
 
 impl BackupError {
     /// Recovers the original error that [`crate::DecryptingReader`] wrapped in an `io::Error`.
-    pub(crate) fn of(error: io::Error) -> Self {
+    pub(crate) fn from_io(error: io::Error) -> Self {
         match error.downcast::<Self>() {
             Ok(known) => known,
             Err(error) => Self::Io(error),

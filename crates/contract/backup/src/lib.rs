@@ -12,16 +12,16 @@
 
 #![forbid(unsafe_code)]
 
+mod encryption;
 mod error;
 mod read;
-mod seal;
 mod write;
 
 use serde::{Deserialize, Serialize};
 
+pub use encryption::{DecryptingReader, ENCRYPTED_MAGIC, EncryptingWriter, PASSPHRASE_MIN};
 pub use error::BackupError;
 pub use read::Reader;
-pub use seal::{DecryptingReader, EncryptingWriter, PASSPHRASE_MIN, SEALED_MAGIC};
 pub use write::Writer;
 
 /// Magic bytes at the start of a backup.
@@ -34,17 +34,17 @@ pub const KEY_MAX: usize = 4096;
 pub const VALUE_MAX: usize = 160 << 20;
 
 /// Buffered bytes at which a block is written.
-const BLOCK: usize = 256 << 10;
+const BLOCK_BYTES: usize = 256 << 10;
 /// Maximum size of a block body.
-const BLOCK_MAX: usize = VALUE_MAX + KEY_MAX + ITEM_HEAD + BLOCK;
+const BLOCK_MAX: usize = VALUE_MAX + KEY_MAX + ITEM_HEADER_BYTES + BLOCK_BYTES;
 /// Size of a block header.
-const BLOCK_HEAD: usize = 9;
+const BLOCK_HEADER_BYTES: usize = 9;
 /// Size of an item header.
-const ITEM_HEAD: usize = 8;
+const ITEM_HEADER_BYTES: usize = 8;
 /// Maximum size of the metadata block.
-const HEAD_MAX: usize = 16 << 10;
+const METADATA_BYTES_MAX: usize = 16 << 10;
 /// Size of the trailer.
-const END: usize = 48;
+const TRAILER_BYTES: usize = 48;
 
 const KIND_HEAD: u8 = 1;
 const KIND_ITEMS: u8 = 2;

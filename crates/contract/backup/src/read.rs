@@ -5,8 +5,9 @@ use std::io::{self, Read};
 use sha2::{Digest, Sha256};
 
 use crate::{
-    BLOCK_HEAD, BLOCK_MAX, BackupError, BackupHeader, END, HEAD_MAX, ITEM_HEAD, Item, KEY_MAX,
-    KIND_END, KIND_HEAD, KIND_ITEMS, MAGIC, SEALED_MAGIC, Summary, VALUE_MAX, VERSION, checksum,
+    BLOCK_HEADER_BYTES, BLOCK_MAX, BackupError, BackupHeader, ENCRYPTED_MAGIC, ITEM_HEADER_BYTES,
+    Item, KEY_MAX, KIND_END, KIND_HEAD, KIND_ITEMS, MAGIC, METADATA_BYTES_MAX, Summary,
+    TRAILER_BYTES, VALUE_MAX, VERSION, checksum,
 };
 
 /// Read size. Reading in steps keeps a forged length from causing a large allocation.
@@ -70,13 +71,13 @@ impl<R: Read> Reader<R> {
         let magic = reader.exactly(MAGIC.len());
         match magic {
             Ok(magic) if magic == MAGIC => {}
-            Ok(magic) if magic == SEALED_MAGIC => return Err(BackupError::Sealed),
-            Ok(_) | Err(BackupError::Cut { .. }) => return Err(BackupError::Foreign),
+            Ok(magic) if magic == ENCRYPTED_MAGIC => return Err(BackupError::Encrypted),
+            Ok(_) | Err(BackupError::Truncated { .. }) => return Err(BackupError::NotABackup),
             Err(other) => return Err(other),
         }
         let version = four(&reader.exactly(4)?);
         if version > VERSION {
-            return Err(BackupError::Newer {
+            return Err(BackupError::NewerFormat {
                 found: version,
                 known: VERSION,
             });
@@ -86,7 +87,7 @@ impl<R: Read> Reader<R> {
         }
         reader.begin = reader.at;
         let (kind, body) = reader.next_block()?;
-        if kind != KIND_HEAD || body.len() > HEAD_MAX {
+        if kind != KIND_HEAD || body.len() > METADATA_BYTES_MAX {
             return Err(reader.damaged("the metadata block is missing"));
         }
         let head = serde_json::from_slice(&body);
@@ -112,13 +113,13 @@ impl<R: Read> Reader<R> {
             let read = loop {
                 match self.source.read(&mut bytes[before..]) {
                     Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                    read => break read.map_err(BackupError::of)?,
+                    read => break read.map_err(BackupError::from_io)?,
                 }
             };
             bytes.truncate(before + read);
             if read == 0 {
                 let size = self.at + before as u64;
-                return Err(BackupError::Cut { size });
+                return Err(BackupError::Truncated { size });
             }
         }
         self.at += length as u64;
@@ -132,7 +133,7 @@ impl<R: Read> Reader<R> {
             self.hash.update(MAGIC);
             self.hash.update(VERSION.to_le_bytes());
         }
-        let head = self.exactly(BLOCK_HEAD)?;
+        let head = self.exactly(BLOCK_HEADER_BYTES)?;
         let (kind, length) = (head[0], four(&head[1..5]));
         if size(length) > BLOCK_MAX {
             return Err(self.damaged("a block exceeds the size limit"));
@@ -187,7 +188,7 @@ impl<R: Read> Reader<R> {
     fn item(&mut self) -> Result<Item, BackupError> {
         let short = "an item is longer than its block";
         let rest = &self.block[self.used..];
-        let Some((lengths, rest)) = rest.split_at_checked(ITEM_HEAD) else {
+        let Some((lengths, rest)) = rest.split_at_checked(ITEM_HEADER_BYTES) else {
             return Err(self.damaged(short));
         };
         let (key, value) = (size(four(&lengths[..4])), size(four(&lengths[4..])));
@@ -202,12 +203,12 @@ impl<R: Read> Reader<R> {
             key: key.to_vec(),
             value: value.to_vec(),
         };
-        self.used += ITEM_HEAD + bytes.len();
+        self.used += ITEM_HEADER_BYTES + bytes.len();
         Ok(item)
     }
 
     fn finish(&mut self, end: &[u8]) -> Result<(), BackupError> {
-        if end.len() != END {
+        if end.len() != TRAILER_BYTES {
             return Err(self.damaged("the trailer has the wrong length"));
         }
         let (items, bytes) = (eight(&end[..8]), eight(&end[8..16]));
@@ -225,7 +226,7 @@ impl<R: Read> Reader<R> {
                 Ok(0) => break,
                 Ok(_) => return Err(self.damaged("unexpected data after the trailer")),
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Err(BackupError::of(e)),
+                Err(e) => return Err(BackupError::from_io(e)),
             }
         }
         self.end = Some(digest);

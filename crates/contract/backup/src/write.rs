@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use sha2::{Digest, Sha256};
 
 use crate::{
-    BLOCK, BackupHeader, ITEM_HEAD, KEY_MAX, KIND_END, KIND_HEAD, KIND_ITEMS, MAGIC, Summary,
-    VALUE_MAX, VERSION, checksum,
+    BLOCK_BYTES, BackupHeader, ITEM_HEADER_BYTES, KEY_MAX, KIND_END, KIND_HEAD, KIND_ITEMS, MAGIC,
+    Summary, VALUE_MAX, VERSION, checksum,
 };
 
 /// Writes a backup. Dropping it before [`Writer::finish`] leaves a file that is rejected as
@@ -84,7 +84,7 @@ impl<W: Write> Writer<W> {
         self.last = Some(key.to_vec());
         self.items += 1;
         self.bytes += (key.len() + value.len()) as u64;
-        if self.block.len() >= BLOCK {
+        if self.block.len() >= BLOCK_BYTES {
             self.flush_block()?;
         }
         Ok(())
@@ -94,7 +94,7 @@ impl<W: Write> Writer<W> {
         let mut body = std::mem::take(&mut self.block);
         self.block(KIND_ITEMS, &body)?;
         body.clear();
-        body.shrink_to(BLOCK + ITEM_HEAD + KEY_MAX);
+        body.shrink_to(BLOCK_BYTES + ITEM_HEADER_BYTES + KEY_MAX);
         self.block = body;
         Ok(())
     }
@@ -108,7 +108,7 @@ impl<W: Write> Writer<W> {
             self.flush_block()?;
         }
         let digest: [u8; 32] = self.hash.clone().finalize().into();
-        let mut end = Vec::with_capacity(crate::END);
+        let mut end = Vec::with_capacity(crate::TRAILER_BYTES);
         end.extend(self.items.to_le_bytes());
         end.extend(self.bytes.to_le_bytes());
         end.extend(digest);

@@ -3,8 +3,8 @@
 use std::io::{Read, Write};
 
 use prism_backup::{
-    BackupError, BackupHeader, DecryptingReader, EncryptingWriter, Item, MAGIC, Reader,
-    SEALED_MAGIC, Summary, Writer,
+    BackupError, BackupHeader, DecryptingReader, ENCRYPTED_MAGIC, EncryptingWriter, Item, MAGIC,
+    Reader, Summary, Writer,
 };
 use proptest::prelude::*;
 
@@ -27,7 +27,7 @@ fn items(count: u32, bytes: usize) -> Vec<Item> {
     (0..count).map(item).collect()
 }
 
-fn written(items: &[Item]) -> (Vec<u8>, Summary) {
+fn write_backup(items: &[Item]) -> (Vec<u8>, Summary) {
     let mut writer = Writer::new(Vec::new(), head()).unwrap();
     for item in items {
         writer.put(&item.key, &item.value).unwrap();
@@ -47,28 +47,28 @@ fn read(bytes: &[u8]) -> Result<Vec<Item>, BackupError> {
     Ok(all)
 }
 
-fn sealed(content: &[u8]) -> Vec<u8> {
-    let mut sealer = EncryptingWriter::new(Vec::new(), PASSPHRASE, [7; 16]).unwrap();
-    sealer.write_all(content).unwrap();
-    sealer.finish().unwrap()
+fn encrypt(content: &[u8]) -> Vec<u8> {
+    let mut writer = EncryptingWriter::new(Vec::new(), PASSPHRASE, [7; 16]).unwrap();
+    writer.write_all(content).unwrap();
+    writer.finish().unwrap()
 }
 
-fn opened(bytes: &[u8], passphrase: &str) -> Result<Vec<u8>, String> {
-    let mut opener = DecryptingReader::new(bytes, passphrase).map_err(|e| e.to_string())?;
+fn decrypt(bytes: &[u8], passphrase: &str) -> Result<Vec<u8>, String> {
+    let mut reader = DecryptingReader::new(bytes, passphrase).map_err(|e| e.to_string())?;
     let mut content = Vec::new();
-    let read = opener.read_to_end(&mut content);
+    let read = reader.read_to_end(&mut content);
     read.map(|_| content).map_err(|e| e.to_string())
 }
 
 #[test]
-fn what_is_written_is_read() {
+fn backups_round_trip() {
     for all in [
         items(0, 0),
         items(1, 0),
         items(1000, 100),
         items(3, 1 << 20),
     ] {
-        let (bytes, summary) = written(&all);
+        let (bytes, summary) = write_backup(&all);
         assert_eq!(read(&bytes).unwrap(), all);
         let checked = Reader::open(&bytes[..]).unwrap().check().unwrap();
         assert_eq!(checked.size, bytes.len() as u64);
@@ -80,7 +80,7 @@ fn what_is_written_is_read() {
 }
 
 #[test]
-fn keys_ascend_and_are_short_enough() {
+fn unordered_and_oversized_keys_are_rejected() {
     let mut writer = Writer::new(Vec::new(), head()).unwrap();
     writer.put(b"b", b"").unwrap();
     assert!(writer.put(b"b", b"").is_err() && writer.put(b"a", b"").is_err());
@@ -89,15 +89,15 @@ fn keys_ascend_and_are_short_enough() {
 }
 
 #[test]
-fn every_cut_and_every_flipped_bit_is_found() {
-    let (bytes, _) = written(&items(40, 50));
+fn every_truncation_and_bit_flip_is_detected() {
+    let (bytes, _) = write_backup(&items(40, 50));
     for end in 0..bytes.len() {
-        let why = read(&bytes[..end]).unwrap_err();
+        let error = read(&bytes[..end]).unwrap_err();
         let expected = match end {
-            0..8 => matches!(why, BackupError::Foreign),
-            _ => matches!(why, BackupError::Cut { .. }),
+            0..8 => matches!(error, BackupError::NotABackup),
+            _ => matches!(error, BackupError::Truncated { .. }),
         };
-        assert!(expected, "{end}: {why}");
+        assert!(expected, "{end}: {error}");
     }
     for at in 0..bytes.len() {
         let mut bad = bytes.clone();
@@ -106,13 +106,13 @@ fn every_cut_and_every_flipped_bit_is_found() {
     }
     let mut more = bytes;
     more.push(0);
-    let why = read(&more).unwrap_err().to_string();
-    assert!(why.contains("after the trailer"), "{why}");
+    let error = read(&more).unwrap_err().to_string();
+    assert!(error.contains("after the trailer"), "{error}");
 }
 
 #[test]
-fn other_files_and_other_versions_are_refused_by_name() {
-    let (bytes, _) = written(&items(1, 1));
+fn wrong_formats_and_versions_get_specific_errors() {
+    let (bytes, _) = write_backup(&items(1, 1));
     let version = |n: u32| {
         let mut other = bytes.clone();
         other[8..12].copy_from_slice(&n.to_le_bytes());
@@ -129,13 +129,13 @@ fn other_files_and_other_versions_are_refused_by_name() {
         &tar,
         b"\x7fELF and so on",
     ] {
-        let why = read(foreign).unwrap_err().to_string();
-        assert!(why.contains("not a Prism backup"), "{why}");
+        let error = read(foreign).unwrap_err().to_string();
+        assert!(error.contains("not a Prism backup"), "{error}");
     }
-    let why = read(&sealed(&bytes)).unwrap_err().to_string();
-    assert!(why.contains("requires a passphrase"), "{why}");
-    let why = opened(&bytes, PASSPHRASE).unwrap_err();
-    assert!(why.contains("not encrypted"), "{why}");
+    let error = read(&encrypt(&bytes)).unwrap_err().to_string();
+    assert!(error.contains("requires a passphrase"), "{error}");
+    let error = decrypt(&bytes, PASSPHRASE).unwrap_err();
+    assert!(error.contains("not encrypted"), "{error}");
 }
 
 /// Encodes a block with a valid checksum.
@@ -152,81 +152,81 @@ fn block(kind: u8, length: u32, body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn whoever_makes_a_file_to_do_harm_is_refused_at_once() {
-    let said = serde_json::to_vec(&head()).unwrap();
+fn malicious_files_are_rejected_early() {
+    let header_json = serde_json::to_vec(&head()).unwrap();
     let length = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap();
-    let begin = |head: &[u8]| {
+    let file_prefix = |head: &[u8]| {
         let mut all = MAGIC.to_vec();
         all.extend(1u32.to_le_bytes());
         all.extend(block(1, length(head), head));
         all
     };
-    let with = |rest: &[u8]| {
-        let mut all = begin(&said);
+    let error_for = |rest: &[u8]| {
+        let mut all = file_prefix(&header_json);
         all.extend(rest);
         read(&all).unwrap_err().to_string()
     };
-    // Lengths of what never comes take no memory.
-    assert!(with(&block(2, u32::MAX, b"x")).contains("size limit"));
-    assert!(with(&block(2, 150 << 20, b"x")).contains("truncated"));
+    // A declared length must not allocate memory before the data arrives.
+    assert!(error_for(&block(2, u32::MAX, b"x")).contains("size limit"));
+    assert!(error_for(&block(2, 150 << 20, b"x")).contains("truncated"));
     let item = |key: u32, value: u32, rest: &[u8]| {
         let mut body = key.to_le_bytes().to_vec();
         body.extend(value.to_le_bytes());
         body.extend(rest);
         block(2, length(&body), &body)
     };
-    assert!(with(&item(4097, 0, &[0; 5000])).contains("size limit"));
-    assert!(with(&item(1, u32::MAX, b"ab")).contains("size limit"));
-    assert!(with(&item(1, 5, b"ab")).contains("longer than its block"));
-    assert!(with(&block(2, 3, b"abc")).contains("longer than its block"));
-    assert!(with(&block(2, 0, b"")).contains("block type"));
-    assert!(with(&block(9, 0, b"")).contains("block type"));
-    assert!(with(&block(1, length(&said), &said)).contains("block type"));
-    assert!(with(&block(3, 2, b"ab")).contains("wrong length"));
-    assert!(with(&block(3, 48, &[0; 48])).contains("file checksum"));
-    assert!(with(&block(3, 48, &[1; 48])).contains("totals"));
+    assert!(error_for(&item(4097, 0, &[0; 5000])).contains("size limit"));
+    assert!(error_for(&item(1, u32::MAX, b"ab")).contains("size limit"));
+    assert!(error_for(&item(1, 5, b"ab")).contains("longer than its block"));
+    assert!(error_for(&block(2, 3, b"abc")).contains("longer than its block"));
+    assert!(error_for(&block(2, 0, b"")).contains("block type"));
+    assert!(error_for(&block(9, 0, b"")).contains("block type"));
+    assert!(error_for(&block(1, length(&header_json), &header_json)).contains("block type"));
+    assert!(error_for(&block(3, 2, b"ab")).contains("wrong length"));
+    assert!(error_for(&block(3, 48, &[0; 48])).contains("file checksum"));
+    assert!(error_for(&block(3, 48, &[1; 48])).contains("totals"));
     let twice = [item(1, 1, b"ab"), item(1, 1, b"ac")].concat();
-    assert!(with(&twice).contains("out of order"));
+    assert!(error_for(&twice).contains("out of order"));
     for head in [&b"no"[..], b"{}", br#"{"cluster":1}"#] {
-        assert!(read(&begin(head)).is_err());
+        assert!(read(&file_prefix(head)).is_err());
     }
 }
 
 #[test]
-fn what_is_sealed_opens_with_its_passphrase_only() {
+fn decryption_requires_the_right_passphrase() {
     for size in [0, 1, 65_536, 65_537, 131_072] {
         let content: Vec<u8> = (0..size).map(|n| u8::try_from(n % 251).unwrap()).collect();
-        let bytes = sealed(&content);
-        assert!(bytes.starts_with(&SEALED_MAGIC));
-        assert_eq!(opened(&bytes, PASSPHRASE).unwrap(), content, "{size}");
+        let bytes = encrypt(&content);
+        assert!(bytes.starts_with(&ENCRYPTED_MAGIC));
+        assert_eq!(decrypt(&bytes, PASSPHRASE).unwrap(), content, "{size}");
     }
-    let wrong = opened(&sealed(b"x"), "another passphrase").unwrap_err();
+    let wrong = decrypt(&encrypt(b"x"), "another passphrase").unwrap_err();
     assert!(wrong.contains("wrong passphrase"), "{wrong}");
     let short = EncryptingWriter::new(Vec::new(), "too short", [0; 16]).unwrap_err();
     assert!(short.to_string().contains("at least 12"), "{short}");
 }
 
 #[test]
-fn what_is_sealed_shows_nothing_and_every_change_of_it_is_found() {
-    let (plain, _) = written(&items(900, 100));
-    let bytes = sealed(&plain);
-    let shown = |needle: &[u8]| bytes.windows(needle.len()).any(|w| w == needle);
-    assert!(!shown(b"k/0000") && !shown(b"01k8z3v6m0") && !shown(&MAGIC));
-    // Pieces out of order, left out, or from another file are not opened: each says where it belongs.
+fn encryption_hides_content_and_detects_tampering() {
+    let (plain, _) = write_backup(&items(900, 100));
+    let bytes = encrypt(&plain);
+    let contains = |needle: &[u8]| bytes.windows(needle.len()).any(|w| w == needle);
+    assert!(!contains(b"k/0000") && !contains(b"01k8z3v6m0") && !contains(&MAGIC));
+    // Each chunk authenticates its position, so reordered, missing or foreign chunks fail to decrypt.
     let mut swapped = bytes.clone();
     let (a, b) = (40, 40 + 65_552);
     assert!(bytes.len() > b + 100);
     swapped.copy_within(b..b + 100, a);
-    opened(&swapped, PASSPHRASE).unwrap_err();
+    decrypt(&swapped, PASSPHRASE).unwrap_err();
     for end in [0, 7, 39, 50, 65_592, bytes.len() - 1] {
-        opened(&bytes[..end], PASSPHRASE).unwrap_err();
+        decrypt(&bytes[..end], PASSPHRASE).unwrap_err();
     }
     for at in [0, 11, 25, 40, 65_592, bytes.len() - 1] {
         let mut bad = bytes.clone();
         bad[at] ^= 0x10;
-        opened(&bad, PASSPHRASE).unwrap_err();
+        decrypt(&bad, PASSPHRASE).unwrap_err();
     }
-    // Whoever makes a file that asks for all memory, or for ever, gets nothing.
+    // A header that demands excessive memory or time for key derivation is rejected.
     for (at, number) in [
         (12, u32::MAX),
         (16, u32::MAX),
@@ -237,34 +237,34 @@ fn what_is_sealed_shows_nothing_and_every_change_of_it_is_found() {
     ] {
         let mut bad = bytes.clone();
         bad[at..at + 4].copy_from_slice(&u32::to_le_bytes(number));
-        let why = opened(&bad, PASSPHRASE).unwrap_err();
-        assert!(why.contains("encryption parameters"), "{why}");
+        let error = decrypt(&bad, PASSPHRASE).unwrap_err();
+        assert!(error.contains("encryption parameters"), "{error}");
     }
     let mut newer = bytes;
     newer[8] = 2;
-    let why = opened(&newer, PASSPHRASE).unwrap_err();
-    assert!(why.contains("format 2"), "{why}");
+    let error = decrypt(&newer, PASSPHRASE).unwrap_err();
+    assert!(error.contains("format 2"), "{error}");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn any_items_come_back(all in prop::collection::btree_map(
+    fn arbitrary_items_round_trip(all in prop::collection::btree_map(
         prop::collection::vec(any::<u8>(), 0..40),
         prop::collection::vec(any::<u8>(), 0..2000),
         0..60,
     )) {
         let all: Vec<Item> = all.into_iter().map(|(key, value)| Item { key, value }).collect();
-        let (bytes, _) = written(&all);
+        let (bytes, _) = write_backup(&all);
         prop_assert_eq!(read(&bytes).unwrap(), all);
     }
 
     #[test]
-    fn any_bytes_are_refused_and_harm_nobody(tail in prop::collection::vec(any::<u8>(), 0..4000), whole: bool) {
+    fn arbitrary_bytes_are_rejected_without_a_panic(tail in prop::collection::vec(any::<u8>(), 0..4000), whole: bool) {
         let mut bytes = Vec::new();
         if whole {
-            bytes = written(&items(2, 10)).0;
+            bytes = write_backup(&items(2, 10)).0;
             bytes.truncate(bytes.len() - 57);
         }
         bytes.extend(tail);
@@ -272,8 +272,8 @@ proptest! {
     }
 
     #[test]
-    fn any_changes_are_found(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..20)) {
-        let (good, _) = written(&items(20, 30));
+    fn arbitrary_corruption_is_detected(changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..20)) {
+        let (good, _) = write_backup(&items(20, 30));
         let mut bad = good.clone();
         for (at, byte) in changes {
             let at = at.index(bad.len());

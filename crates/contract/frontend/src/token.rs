@@ -6,13 +6,13 @@ use sha2::{Digest, Sha256};
 
 /// Hexadecimal digits of a secret: 256 bits.
 const SECRET_DIGITS: usize = 64;
-/// Hexadecimal digits of the check: 32 bits.
-const CHECK_DIGITS: usize = 8;
+/// Hexadecimal digits of the checksum: 32 bits.
+const CHECKSUM_DIGITS: usize = 8;
 
-/// A token that was just made: its text for the user, and the hash for the state.
+/// A newly created token: the text for the user, and the hash to store.
 #[derive(Clone)]
 pub struct NewToken {
-    /// `pt_<id>_<secret><check>`; show it once, keep it nowhere.
+    /// `pt_<id>_<secret><check>`. Show it once and never store it.
     pub text: String,
     /// SHA-256 of the secret.
     pub hash: [u8; 32],
@@ -24,29 +24,29 @@ impl std::fmt::Debug for NewToken {
     }
 }
 
-/// Makes a token of an id and 256 random bits.
+/// Creates a token from an ID and 256 random bits.
 pub fn new_token(id: TokenId, secret: [u8; 32]) -> NewToken {
     let digits: String = secret.iter().map(|b| format!("{b:02x}")).collect();
     let hash = Sha256::digest(digits.as_bytes()).into();
     NewToken {
-        text: format!("pt_{id}_{digits}{}", check_of(&id.to_string(), &digits)),
+        text: format!("pt_{id}_{digits}{}", checksum(&id.to_string(), &digits)),
         hash,
     }
 }
 
-fn check_of(id: &str, digits: &str) -> String {
-    let all: [u8; 32] = Sha256::digest(format!("pt_{id}_{digits}")).into();
-    let some = &all[..CHECK_DIGITS / 2];
-    some.iter().map(|b| format!("{b:02x}")).collect()
+fn checksum(id: &str, digits: &str) -> String {
+    let digest: [u8; 32] = Sha256::digest(format!("pt_{id}_{digits}")).into();
+    let prefix = &digest[..CHECKSUM_DIGITS / 2];
+    prefix.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-/// The id and the hash of a token's text, or `None` if it is no token.
+/// Parses a token into its ID and the hash of its secret. Returns `None` if it is malformed.
 pub fn read_token(text: &str) -> Option<(TokenId, [u8; 32])> {
     let (id_text, digits) = text.strip_prefix("pt_")?.split_once('_')?;
     let id = id_text.parse().ok()?;
     let (secret, check) = digits.split_at_checked(SECRET_DIGITS)?;
-    let whole = check.is_empty() || check == check_of(id_text, secret);
-    let well_formed = whole
+    let checksum_ok = check.is_empty() || check == checksum(id_text, secret);
+    let well_formed = checksum_ok
         && secret
             .bytes()
             .all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
@@ -58,12 +58,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_reads_back_and_nothing_else_does() {
+    fn valid_tokens_parse_and_malformed_ones_do_not() {
         let id = TokenId::new(1_700_000_000_000, 9);
         let token = new_token(id, [7; 32]);
         assert_eq!(read_token(&token.text), Some((id, token.hash)));
-        // As texts were before they had a check.
-        let old = &token.text[..token.text.len() - CHECK_DIGITS];
+        // The older format has no checksum.
+        let old = &token.text[..token.text.len() - CHECKSUM_DIGITS];
         assert_eq!(read_token(old), Some((id, token.hash)));
         let upper = token.text.to_uppercase();
         let mut mistyped = token.text.clone();

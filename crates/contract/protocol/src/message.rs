@@ -16,7 +16,7 @@ use crate::resume::{HashSum, InventoryDiff, Summary};
 use crate::{NodeFacts, Readings, TableKeys};
 
 /// Queue capacity in messages. A full queue blocks the sender.
-const QUEUE: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 
 /// A worker's opening message. Its work is listed here or summarised in a [`Resume`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -311,13 +311,13 @@ pub struct WorkerEnd {
     pub from_control: mpsc::Receiver<ToWorker>,
     /// Whether the control plane supports [`ToControl::Resume`]. True unless the transport
     /// overrides it.
-    pub resumes: bool,
+    pub supports_resume: bool,
 }
 
 /// Creates both ends of an in-process session.
 pub fn pair() -> (ControlEnd, WorkerEnd) {
-    let (to_worker, from_control) = mpsc::channel(QUEUE);
-    let (to_control, from_worker) = mpsc::channel(QUEUE);
+    let (to_worker, from_control) = mpsc::channel(QUEUE_CAPACITY);
+    let (to_control, from_worker) = mpsc::channel(QUEUE_CAPACITY);
     (
         ControlEnd {
             to_worker,
@@ -326,7 +326,7 @@ pub fn pair() -> (ControlEnd, WorkerEnd) {
         WorkerEnd {
             to_control,
             from_control,
-            resumes: true,
+            supports_resume: true,
         },
     )
 }

@@ -288,11 +288,11 @@ pub trait NodeRpc: Send + Sync + 'static {
         Box::pin(async { Err(too_old()) })
     }
     /// Whether the worker can stage a job's inputs. Older workers cannot.
-    fn stages(&self) -> bool {
+    fn supports_staging(&self) -> bool {
         true
     }
     /// Whether the worker supports task leases. Older workers do not.
-    fn keeps_leases(&self) -> bool {
+    fn supports_leases(&self) -> bool {
         true
     }
     /// Latest round-trip time; `None` until measured and for an in-process node.
@@ -302,8 +302,8 @@ pub trait NodeRpc: Send + Sync + 'static {
 }
 
 /// Builds a [`NodeError`] for a missing resource.
-pub fn not_found(what: impl Into<String>) -> NodeError {
-    Rejection::new(Reason::NotFound, what)
+pub fn not_found(message: impl Into<String>) -> NodeError {
+    Rejection::new(Reason::NotFound, message)
 }
 
 /// Builds a [`NodeError`] for a call that the node's version does not support.

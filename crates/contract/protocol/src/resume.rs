@@ -16,7 +16,7 @@ pub const BUCKETS_MAX: usize = 1024;
 
 /// Target items per bucket. Each bucket costs one sum, and each difference costs all the items in
 /// its bucket.
-const SHARE: usize = 16;
+const ITEMS_PER_BUCKET: usize = 16;
 
 /// State of a task or instance on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -91,7 +91,7 @@ impl SyncItem {
         let (kind, id, a, b, phase) = match self {
             Self::Task(t, phase) => (0, t.job.0, t.index, t.attempt, phase as u8),
             Self::Instance(id, phase, run) => (1, id.0, run.restarts, run.flags(), phase as u8),
-            Self::Job(id, lanes) => (2, id.0, lanes, 0, 0),
+            Self::Job(id, slots) => (2, id.0, slots, 0, 0),
         };
         let mut out = [0; 26];
         out[0] = kind;
@@ -131,8 +131,8 @@ pub struct WorkerInventory {
     pub jobs: Vec<(JobId, u32)>,
 }
 
-fn task(task: TaskRef, holding: TaskPhase) -> SyncItem {
-    let phase = match holding {
+fn task(task: TaskRef, task_phase: TaskPhase) -> SyncItem {
+    let phase = match task_phase {
         TaskPhase::Waiting => SyncPhase::Waiting,
         TaskPhase::Running(_) => SyncPhase::Running,
         TaskPhase::Over => SyncPhase::Over,
@@ -143,13 +143,13 @@ fn task(task: TaskRef, holding: TaskPhase) -> SyncItem {
 impl WorkerInventory {
     /// Returns the state as comparable items.
     pub fn items(&self) -> impl Iterator<Item = SyncItem> {
-        let tasks = self.tasks.iter().map(|(t, how)| task(*t, *how));
+        let tasks = self.tasks.iter().map(|(t, state)| task(*t, *state));
         let instances = self.instances.iter();
         let instances = instances.map(|(id, status)| SyncItem::instance(*id, status.as_ref()));
         let jobs = self
             .jobs
             .iter()
-            .map(|(job, lanes)| SyncItem::Job(*job, *lanes));
+            .map(|(job, slots)| SyncItem::Job(*job, *slots));
         tasks.chain(instances).chain(jobs)
     }
 }
@@ -194,7 +194,7 @@ impl std::error::Error for Mismatch {}
 struct ItemHash {
     sum: u128,
     /// Determines the item's bucket, given the number of buckets.
-    place: u16,
+    bucket_key: u16,
 }
 
 impl ItemHash {
@@ -204,17 +204,17 @@ impl ItemHash {
             .chain_update(item.bytes())
             .finalize()
             .into();
-        let (mut sum, mut place) = ([0; 16], [0; 2]);
+        let (mut sum, mut bucket_key) = ([0; 16], [0; 2]);
         sum.copy_from_slice(&hash[..16]);
-        place.copy_from_slice(&hash[16..18]);
+        bucket_key.copy_from_slice(&hash[16..18]);
         Self {
             sum: u128::from_le_bytes(sum),
-            place: u16::from_le_bytes(place),
+            bucket_key: u16::from_le_bytes(bucket_key),
         }
     }
 
-    fn bucket(self, of: usize) -> usize {
-        usize::from(self.place) % of
+    fn bucket(self, bucket_count: usize) -> usize {
+        usize::from(self.bucket_key) % bucket_count
     }
 }
 
@@ -222,32 +222,32 @@ impl ItemHash {
 #[derive(Clone, Debug)]
 struct HashedItems {
     nonce: Nonce,
-    marks: BTreeMap<SyncItem, ItemHash>,
+    hashes: BTreeMap<SyncItem, ItemHash>,
 }
 
 impl HashedItems {
     fn new(nonce: Nonce, items: impl IntoIterator<Item = SyncItem>) -> Self {
         let items = items.into_iter();
-        let marks = items
+        let hashes = items
             .map(|item| (item, ItemHash::of(&nonce, item)))
             .collect();
-        Self { nonce, marks }
+        Self { nonce, hashes }
     }
 
     fn summary(&self) -> Summary {
-        let sums = self.marks.values().map(|mark| mark.sum);
+        let sums = self.hashes.values().map(|hash| hash.sum);
         Summary {
             nonce: self.nonce,
-            count: u32::try_from(self.marks.len()).unwrap_or(u32::MAX),
+            count: u32::try_from(self.hashes.len()).unwrap_or(u32::MAX),
             sum: sums.fold(0, u128::wrapping_add).to_le_bytes(),
         }
     }
 
     fn sums(&self, buckets: usize) -> Vec<HashSum> {
         let mut sums = vec![0_u128; buckets];
-        for mark in self.marks.values() {
-            let sum = &mut sums[mark.bucket(buckets)];
-            *sum = sum.wrapping_add(mark.sum);
+        for hash in self.hashes.values() {
+            let sum = &mut sums[hash.bucket(buckets)];
+            *sum = sum.wrapping_add(hash.sum);
         }
         sums.into_iter().map(u128::to_le_bytes).collect()
     }
@@ -278,27 +278,34 @@ impl ReportedInventory {
     ///
     /// # Errors
     /// Fails if there are no sums or too many.
-    pub fn answer(&self, theirs: &[HashSum]) -> Result<InventoryDiff, Mismatch> {
-        if !(1..=BUCKETS_MAX).contains(&theirs.len()) {
-            return Err(Mismatch::Count(theirs.len()));
+    pub fn diff_against(&self, leader_sums: &[HashSum]) -> Result<InventoryDiff, Mismatch> {
+        if !(1..=BUCKETS_MAX).contains(&leader_sums.len()) {
+            return Err(Mismatch::Count(leader_sums.len()));
         }
-        let ours = self.view.sums(theirs.len());
-        let differs: Vec<bool> = ours.iter().zip(theirs).map(|(a, b)| a != b).collect();
-        let named = |item: SyncItem| {
-            let mark = self.view.marks.get(&item);
-            mark.is_some_and(|mark| differs[mark.bucket(theirs.len())])
+        let own_sums = self.view.sums(leader_sums.len());
+        let differs: Vec<bool> = own_sums
+            .iter()
+            .zip(leader_sums)
+            .map(|(a, b)| a != b)
+            .collect();
+        let in_differing_bucket = |item: SyncItem| {
+            let hash = self.view.hashes.get(&item);
+            hash.is_some_and(|hash| differs[hash.bucket(leader_sums.len())])
         };
         let WorkerInventory {
             tasks,
             instances,
             jobs,
         } = &self.holdings;
-        let tasks = tasks.iter().filter(|(t, how)| named(task(*t, *how)));
+        let tasks = tasks
+            .iter()
+            .filter(|(t, state)| in_differing_bucket(task(*t, *state)));
         let instances = instances.iter();
-        let instances = instances.filter(|(id, how)| named(SyncItem::instance(*id, how.as_ref())));
+        let instances = instances
+            .filter(|(id, state)| in_differing_bucket(SyncItem::instance(*id, state.as_ref())));
         let jobs = jobs
             .iter()
-            .filter(|(j, lanes)| named(SyncItem::Job(*j, *lanes)));
+            .filter(|(j, slots)| in_differing_bucket(SyncItem::Job(*j, *slots)));
         let numbers = (0_u16..).zip(&differs);
         Ok(InventoryDiff {
             buckets: numbers.filter(|(_, d)| **d).map(|(n, _)| n).collect(),
@@ -311,7 +318,7 @@ impl ReportedInventory {
     }
 
     /// Returns the captured work minus the work that the leader rejected.
-    pub fn keep(
+    pub fn retained_work(
         self,
         unwanted: &[TaskRef],
         gone: &[InstanceId],
@@ -339,26 +346,29 @@ pub enum SummaryMatch {
 #[derive(Clone, Debug)]
 pub struct Comparison {
     view: HashedItems,
-    theirs: Summary,
+    worker_summary: Summary,
     buckets: usize,
 }
 
 /// Compares a worker's summary with the leader's view of that worker.
-pub fn compare(theirs: Summary, own: impl IntoIterator<Item = SyncItem>) -> SummaryMatch {
-    let view = HashedItems::new(theirs.nonce, own);
-    if view.summary() == theirs {
-        return SummaryMatch::Known(view.marks.into_keys().collect());
+pub fn compare(
+    worker_summary: Summary,
+    leader_items: impl IntoIterator<Item = SyncItem>,
+) -> SummaryMatch {
+    let view = HashedItems::new(worker_summary.nonce, leader_items);
+    if view.summary() == worker_summary {
+        return SummaryMatch::Known(view.hashes.into_keys().collect());
     }
-    // A worker that has nothing has nothing to name.
-    if theirs.count == 0 && theirs.sum == [0; 16] {
+    // A worker with no items needs no bucket exchange.
+    if worker_summary.count == 0 && worker_summary.sum == [0; 16] {
         return SummaryMatch::Known(BTreeSet::new());
     }
-    // What one end alone has differs anyway.
-    let both = view.marks.len().min(theirs.count as usize);
-    let buckets = both.div_ceil(SHARE).clamp(1, BUCKETS_MAX);
+    // Size the buckets by the smaller side, because the larger side's surplus differs in any case.
+    let shared_max = view.hashes.len().min(worker_summary.count as usize);
+    let buckets = shared_max.div_ceil(ITEMS_PER_BUCKET).clamp(1, BUCKETS_MAX);
     SummaryMatch::Differs(Comparison {
         view,
-        theirs,
+        worker_summary,
         buckets,
     })
 }
@@ -370,38 +380,38 @@ impl Comparison {
     }
 
     /// Whether the leader's view contains this item.
-    pub fn sees(&self, item: SyncItem) -> bool {
-        self.view.marks.contains_key(&item)
+    pub fn contains(&self, item: SyncItem) -> bool {
+        self.view.hashes.contains_key(&item)
     }
 
     /// Reconstructs the worker's complete state from its response.
     ///
     /// # Errors
     /// Fails if the response does not match the request or the summary.
-    pub fn settle(self, answer: &InventoryDiff) -> Result<BTreeSet<SyncItem>, Mismatch> {
+    pub fn reconstruct(self, diff: &InventoryDiff) -> Result<BTreeSet<SyncItem>, Mismatch> {
         let mut differs = vec![false; self.buckets];
-        let mut before = None;
-        for number in &answer.buckets {
+        let mut previous = None;
+        for number in &diff.buckets {
             match differs.get_mut(usize::from(*number)) {
-                Some(named) if before < Some(*number) => *named = true,
+                Some(listed) if previous < Some(*number) => *listed = true,
                 _ => return Err(Mismatch::Bucket(*number)),
             }
-            before = Some(*number);
+            previous = Some(*number);
         }
-        let nonce = self.theirs.nonce;
-        let mut marks = self.view.marks;
-        marks.retain(|_, mark| !differs[mark.bucket(self.buckets)]);
-        for item in answer.holdings.items() {
-            let mark = ItemHash::of(&nonce, item);
-            if !differs[mark.bucket(self.buckets)] {
+        let nonce = self.worker_summary.nonce;
+        let mut hashes = self.view.hashes;
+        hashes.retain(|_, hash| !differs[hash.bucket(self.buckets)]);
+        for item in diff.holdings.items() {
+            let hash = ItemHash::of(&nonce, item);
+            if !differs[hash.bucket(self.buckets)] {
                 return Err(Mismatch::Stray);
             }
-            marks.insert(item, mark);
+            hashes.insert(item, hash);
         }
-        let theirs = HashedItems { nonce, marks };
-        if theirs.summary() != self.theirs {
+        let reconstructed = HashedItems { nonce, hashes };
+        if reconstructed.summary() != self.worker_summary {
             return Err(Mismatch::Sum);
         }
-        Ok(theirs.marks.into_keys().collect())
+        Ok(reconstructed.hashes.into_keys().collect())
     }
 }

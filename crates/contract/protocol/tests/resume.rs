@@ -40,28 +40,30 @@ fn status(phase: SyncPhase, run: RunDigest) -> Option<InstanceStatus> {
 }
 
 /// Builds worker state from items.
-fn holdings(items: &BTreeSet<SyncItem>) -> WorkerInventory {
-    let mut held = WorkerInventory::default();
+fn inventory_of(items: &BTreeSet<SyncItem>) -> WorkerInventory {
+    let mut inventory = WorkerInventory::default();
     for item in items {
         match *item {
-            SyncItem::Task(t, SyncPhase::Waiting) => held.tasks.push((t, TaskPhase::Waiting)),
+            SyncItem::Task(t, SyncPhase::Waiting) => inventory.tasks.push((t, TaskPhase::Waiting)),
             SyncItem::Task(t, SyncPhase::Running) => {
-                held.tasks.push((t, TaskPhase::Running(TimeMs(9))))
+                inventory.tasks.push((t, TaskPhase::Running(TimeMs(9))))
             }
-            SyncItem::Task(t, SyncPhase::Over) => held.tasks.push((t, TaskPhase::Over)),
-            SyncItem::Instance(id, phase, run) => held.instances.push((id, status(phase, run))),
-            SyncItem::Job(job, lanes) => held.jobs.push((job, lanes)),
+            SyncItem::Task(t, SyncPhase::Over) => inventory.tasks.push((t, TaskPhase::Over)),
+            SyncItem::Instance(id, phase, run) => {
+                inventory.instances.push((id, status(phase, run)))
+            }
+            SyncItem::Job(job, slots) => inventory.jobs.push((job, slots)),
         }
     }
-    held
+    inventory
 }
 
 /// The data transferred in an exchange.
 #[derive(Debug, Default)]
-struct Crossed {
+struct Traffic {
     rounds: u32,
     sums: usize,
-    named: usize,
+    items_sent: usize,
 }
 
 /// Runs a full exchange and returns the leader's resulting view of the worker.
@@ -69,23 +71,23 @@ fn exchange(
     nonce: [u8; 16],
     worker: &BTreeSet<SyncItem>,
     leader: &BTreeSet<SyncItem>,
-) -> (BTreeSet<SyncItem>, Crossed) {
-    let told = ReportedInventory::new(nonce, holdings(worker));
-    let mut crossed = Crossed::default();
-    let known = match compare(told.summary(), leader.iter().copied()) {
+) -> (BTreeSet<SyncItem>, Traffic) {
+    let reported = ReportedInventory::new(nonce, inventory_of(worker));
+    let mut traffic = Traffic::default();
+    let known = match compare(reported.summary(), leader.iter().copied()) {
         SummaryMatch::Known(known) => known,
         SummaryMatch::Differs(comparison) => {
             let sums = comparison.sums();
-            let answer = told.answer(&sums).unwrap();
-            crossed = Crossed {
+            let diff = reported.diff_against(&sums).unwrap();
+            traffic = Traffic {
                 rounds: 1,
                 sums: sums.len(),
-                named: answer.holdings.items().count(),
+                items_sent: diff.holdings.items().count(),
             };
-            comparison.settle(&answer).unwrap()
+            comparison.reconstruct(&diff).unwrap()
         }
     };
-    (known, crossed)
+    (known, traffic)
 }
 
 fn phase() -> impl Strategy<Value = SyncPhase> {
@@ -100,7 +102,7 @@ fn item() -> impl Strategy<Value = SyncItem> {
     prop_oneof![
         6 => (0..2_000_u32, 1..3_u32, phase()).prop_map(|(i, a, p)| SyncItem::Task(task(i, a), p)),
         1 => (0..50_u128, phase()).prop_map(|(n, p)| SyncItem::Instance(InstanceId::new(1, n), p, RunDigest::default())),
-        1 => (0..50_u128, 0..4_u32).prop_map(|(n, lanes)| SyncItem::Job(JobId::new(1, n), lanes)),
+        1 => (0..50_u128, 0..4_u32).prop_map(|(n, slots)| SyncItem::Job(JobId::new(1, n), slots)),
     ]
 }
 
@@ -108,7 +110,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn in_the_end_both_know_exactly_what_differs(
+    fn reconciliation_finds_the_exact_difference(
         common in prop::collection::btree_set(item(), 0..800),
         at_worker in prop::collection::btree_set(item(), 0..40),
         at_leader in prop::collection::btree_set(item(), 0..40),
@@ -116,53 +118,53 @@ proptest! {
     ) {
         let worker: BTreeSet<SyncItem> = common.union(&at_worker).copied().collect();
         let leader: BTreeSet<SyncItem> = common.union(&at_leader).copied().collect();
-        let (known, crossed) = exchange(nonce, &worker, &leader);
+        let (known, traffic) = exchange(nonce, &worker, &leader);
         prop_assert_eq!(&known, &worker);
-        prop_assert_eq!(crossed.rounds == 0, worker == leader || worker.is_empty());
-        prop_assert!(crossed.sums <= BUCKETS_MAX);
-        // The worker learns the rest: what it is to go on holding.
+        prop_assert_eq!(traffic.rounds == 0, worker == leader || worker.is_empty());
+        prop_assert!(traffic.sums <= BUCKETS_MAX);
+        // The worker can then derive which tasks to retain.
         let tasks = |items: &BTreeSet<SyncItem>| -> BTreeSet<TaskRef> {
             items.iter().filter_map(|i| match i { SyncItem::Task(t, _) => Some(*t), _ => None }).collect()
         };
         let unwanted: Vec<TaskRef> = tasks(&known).difference(&tasks(&leader)).copied().collect();
-        let (kept, _) = ReportedInventory::new(nonce, holdings(&worker)).keep(&unwanted, &[]);
+        let (kept, _) = ReportedInventory::new(nonce, inventory_of(&worker)).retained_work(&unwanted, &[]);
         let wanted: BTreeSet<TaskRef> = tasks(&worker).intersection(&tasks(&leader)).copied().collect();
         prop_assert_eq!(kept, wanted);
     }
 
     /// Any response is either rejected or correct, and never adds items that were not sent.
     #[test]
-    fn an_answer_that_is_not_the_truth_is_refused(
+    fn an_incorrect_diff_is_rejected(
         worker in prop::collection::btree_set(item(), 1..200),
         leader in prop::collection::btree_set(item(), 0..200),
         said in prop::collection::btree_set(item(), 0..60),
         buckets in prop::collection::vec(0..64_u16, 0..20),
         whole in any::<bool>(),
     ) {
-        let told = ReportedInventory::new([7; 16], holdings(&worker));
-        let SummaryMatch::Differs(comparison) = compare(told.summary(), leader) else {
+        let reported = ReportedInventory::new([7; 16], inventory_of(&worker));
+        let SummaryMatch::Differs(comparison) = compare(reported.summary(), leader) else {
             return Ok(());
         };
         let buckets = match whole {
             true => (0..u16::try_from(comparison.sums().len()).unwrap()).collect(),
             false => buckets,
         };
-        let answer = InventoryDiff { buckets, holdings: holdings(&said) };
-        if let Ok(known) = comparison.settle(&answer) {
+        let diff = InventoryDiff { buckets, holdings: inventory_of(&said) };
+        if let Ok(known) = comparison.reconstruct(&diff) {
             prop_assert_eq!(known, worker);
         }
     }
 
     #[test]
-    fn any_sums_are_answered_or_refused(
+    fn arbitrary_sums_produce_a_diff_or_an_error(
         worker in prop::collection::btree_set(item(), 0..200),
         sums in prop::collection::vec(any::<[u8; 16]>(), 0..1_100),
     ) {
         let count = sums.len();
-        match ReportedInventory::new([7; 16], holdings(&worker)).answer(&sums) {
-            Ok(answer) => {
+        match ReportedInventory::new([7; 16], inventory_of(&worker)).diff_against(&sums) {
+            Ok(diff) => {
                 prop_assert!((1..=BUCKETS_MAX).contains(&count));
-                prop_assert!(answer.holdings.items().count() <= worker.len());
+                prop_assert!(diff.holdings.items().count() <= worker.len());
             }
             Err(why) => prop_assert_eq!(why, Mismatch::Count(count)),
         }
@@ -175,33 +177,32 @@ fn running(range: std::ops::Range<u32>) -> BTreeSet<SyncItem> {
         .collect()
 }
 
-/// Traffic grows with the number of differences.
 #[test]
-fn what_crosses_grows_with_the_differences() {
+fn traffic_grows_with_the_number_of_differences() {
     let all = running(0..10_000);
-    let (known, crossed) = exchange([1; 16], &all, &all);
-    assert!(known == all && crossed.rounds == 0);
+    let (known, traffic) = exchange([1; 16], &all, &all);
+    assert!(known == all && traffic.rounds == 0);
     let mut before = 0;
     for differ in [1, 10, 100] {
         let leader = running(differ..10_000);
-        let (known, crossed) = exchange([1; 16], &all, &leader);
+        let (known, traffic) = exchange([1; 16], &all, &leader);
         assert_eq!(known, all);
-        assert_eq!(crossed.rounds, 1);
-        assert!(crossed.sums <= 700, "{crossed:?}");
+        assert_eq!(traffic.rounds, 1);
+        assert!(traffic.sums <= 700, "{traffic:?}");
         assert!(
-            crossed.named > before && crossed.named < 40 * differ as usize,
-            "{crossed:?}"
+            traffic.items_sent > before && traffic.items_sent < 40 * differ as usize,
+            "{traffic:?}"
         );
-        before = crossed.named;
+        before = traffic.items_sent;
     }
-    // A worker whose leader knows nothing of what it holds names all of it, once.
-    let (_, crossed) = exchange([1; 16], &all, &BTreeSet::new());
-    assert_eq!((crossed.sums, crossed.named), (1, 10_000));
+    // If the leader knows none of the worker's items, the worker lists each exactly once.
+    let (_, traffic) = exchange([1; 16], &all, &BTreeSet::new());
+    assert_eq!((traffic.sums, traffic.items_sent), (1, 10_000));
 }
 
 /// The hash depends on every field of an item and on the nonce.
 #[test]
-fn every_part_of_an_item_counts() {
+fn the_hash_covers_every_field() {
     let t = task(5, 1);
     let other = TaskRef {
         job: JobId::new(1, 99),
@@ -236,13 +237,14 @@ fn every_part_of_an_item_counts() {
         SyncItem::Job(t.job, 5),
         SyncItem::Job(t.job, 6),
     ];
-    let sum =
-        |nonce, item| ReportedInventory::new(nonce, holdings(&BTreeSet::from([item]))).summary();
+    let sum = |nonce, item| {
+        ReportedInventory::new(nonce, inventory_of(&BTreeSet::from([item]))).summary()
+    };
     let sums: BTreeSet<HashSum> = items.iter().map(|item| sum([1; 16], *item).sum).collect();
     assert_eq!(sums.len(), items.len());
     assert_ne!(sum([1; 16], items[0]).sum, sum([2; 16], items[0]).sum);
-    // Named twice is held once.
-    let mut twice = holdings(&BTreeSet::from([items[0]]));
+    // A duplicate item counts once.
+    let mut twice = inventory_of(&BTreeSet::from([items[0]]));
     twice.tasks.push(twice.tasks[0]);
     assert_eq!(
         ReportedInventory::new([1; 16], twice).summary(),
@@ -253,23 +255,23 @@ fn every_part_of_an_item_counts() {
 #[test]
 fn hostile_counts_are_bounded() {
     for count in [0, 1, 1_000_000, u32::MAX] {
-        let theirs = Summary {
+        let worker_summary = Summary {
             nonce: [3; 16],
             count,
             sum: [1; 16],
         };
         for own in [running(0..0), running(0..3_000)] {
-            let SummaryMatch::Differs(comparison) = compare(theirs, own.clone()) else {
+            let SummaryMatch::Differs(comparison) = compare(worker_summary, own.clone()) else {
                 panic!("{count} items that sum to something are not {own:?}");
             };
             let sums = comparison.sums().len();
             assert!((1..=BUCKETS_MAX).contains(&sums), "{sums}");
             let bad = |buckets: Vec<u16>, items: BTreeSet<SyncItem>| {
-                let answer = InventoryDiff {
+                let diff = InventoryDiff {
                     buckets,
-                    holdings: holdings(&items),
+                    holdings: inventory_of(&items),
                 };
-                comparison.clone().settle(&answer).unwrap_err()
+                comparison.clone().reconstruct(&diff).unwrap_err()
             };
             assert_eq!(bad(vec![60_000], running(0..0)), Mismatch::Bucket(60_000));
             assert_eq!(bad(vec![0, 0], running(0..0)), Mismatch::Bucket(0));
@@ -287,7 +289,8 @@ fn a_sandbox_keeps_its_released_hash() {
         (SyncPhase::Over, 2),
     ] {
         let item = SyncItem::Instance(InstanceId(Id(8)), phase, RunDigest::default());
-        let summary = ReportedInventory::new([7; 16], holdings(&BTreeSet::from([item]))).summary();
+        let summary =
+            ReportedInventory::new([7; 16], inventory_of(&BTreeSet::from([item]))).summary();
         let released = [&[7_u8; 16][..], &[1, 8], &[0; 23], &[byte]].concat();
         assert_eq!(summary.sum[..], Sha256::digest(released)[..16]);
     }

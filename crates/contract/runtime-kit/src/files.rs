@@ -25,7 +25,7 @@ impl HostFiles for NoFiles {
         none()
     }
 
-    fn take_room(&self, _: (PathBuf, u64), _: u64) -> Result<(), RuntimeError> {
+    fn reserve_space(&self, _: (PathBuf, u64), _: u64) -> Result<(), RuntimeError> {
         none()
     }
 

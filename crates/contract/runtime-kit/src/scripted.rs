@@ -24,7 +24,7 @@ pub struct Script {
     /// Runs that `observe` returns.
     pub observed: Mutex<Vec<RunObservation>>,
     /// Number of upcoming `observe` calls that fail.
-    pub unanswered: AtomicU32,
+    pub observe_failures: AtomicU32,
     sink: Mutex<Option<EventSink>>,
 }
 
@@ -36,7 +36,7 @@ impl Script {
     }
 
     /// Emits events as a runtime's thread would.
-    pub fn tell(&self, events: Vec<RunEvent>) {
+    pub fn emit(&self, events: Vec<RunEvent>) {
         let sink = self.sink.lock().expect("no holder of this lock panics");
         std::thread::scope(|scope| {
             scope.spawn(|| sink.as_ref().expect("a runtime was made of it")(events));
@@ -103,9 +103,10 @@ impl Runtime for ScriptedRuntime {
         Ok(())
     }
     fn observe(&self) -> Result<Vec<RunObservation>, RuntimeError> {
-        let left = &self.0.unanswered;
-        let less = left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
-        if less.is_ok() {
+        let remaining = &self.0.observe_failures;
+        let decremented =
+            remaining.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
+        if decremented.is_ok() {
             return Err(RuntimeError::Unavailable("no answer".into()));
         }
         Ok(self

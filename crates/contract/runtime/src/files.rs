@@ -50,7 +50,7 @@ pub struct SnapshotSize {
 
 /// Name prefix of pulled images, followed by the digest. [`HostFiles::image`] finds them by any
 /// `NAME@sha256:DIGEST`, and [`HostFiles::images`] omits them.
-pub const PULLED: &str = "prism-pulled/";
+pub const PULLED_PREFIX: &str = "prism-pulled/";
 
 /// An unpacked image, ready for use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub trait HostFiles: Send + Sync + 'static {
     ///
     /// # Errors
     /// `Invalid` if the limit would be exceeded.
-    fn take_room(&self, disk: (PathBuf, u64), bytes: u64) -> Result<(), RuntimeError>;
+    fn reserve_space(&self, disk: (PathBuf, u64), bytes: u64) -> Result<(), RuntimeError>;
 
     /// Creates or replaces a file owned by the sandbox's root user, creating parent directories.
     ///
@@ -187,7 +187,7 @@ pub trait HostFiles: Send + Sync + 'static {
     }
 
     /// Prepares a scratch directory at `to` ahead of a launch. Returns false on failure.
-    fn fresh(&self, to: &Path) -> bool {
+    fn prepare_scratch(&self, to: &Path) -> bool {
         let _ = to;
         false
     }
@@ -225,7 +225,7 @@ pub trait HostFiles: Send + Sync + 'static {
     ///
     /// # Errors
     /// `Unavailable` on a disk error.
-    fn taken(&self, _dir: &Path) -> Result<u64, RuntimeError> {
+    fn dir_usage(&self, _dir: &Path) -> Result<u64, RuntimeError> {
         Ok(0)
     }
 

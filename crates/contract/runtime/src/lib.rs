@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod byte_string;
+pub mod checksummed;
 mod container;
 mod files;
 pub mod guest_net;
@@ -11,13 +12,14 @@ mod inode_placement;
 mod layers;
 mod own_group;
 mod readers;
-pub mod sealed;
 mod service_link;
 mod volume;
 
 pub use container::{ContainerSettings, HOST_GATEWAY, MemoryMount, ProcessSettings, ResourceLimit};
-pub use files::{Entry, EntryKind, HostFiles, ImageInfo, OpenedChannel, PULLED, SnapshotSize};
-pub use inode_placement::each_apart;
+pub use files::{
+    Entry, EntryKind, HostFiles, ImageInfo, OpenedChannel, PULLED_PREFIX, SnapshotSize,
+};
+pub use inode_placement::spread_subdirectories;
 pub use layers::{LAYER_LIST, LayerOp, LayerReport, UPPER_DIR};
 pub use own_group::make_own;
 pub use prism_types::BootMs;
@@ -239,8 +241,8 @@ impl Launch {
     /// The signal for the main program, if a stop signals only that program.
     pub fn stop_signal(&self) -> Option<i32> {
         const SIGTERM: i32 = 15;
-        let stated = self.workload.as_ref().map(|options| options.stop_signal);
-        stated.or(self.monitor.map(|_| SIGTERM))
+        let configured = self.workload.as_ref().map(|options| options.stop_signal);
+        configured.or(self.monitor.map(|_| SIGTERM))
     }
 
     /// The container settings, if the run is a workload.
@@ -522,7 +524,7 @@ pub trait Runtime: Send + Sync + 'static {
     }
 
     /// Returns the user namespace that owns sandbox files, if it differs from this process's.
-    fn users(&self) -> Option<PathBuf> {
+    fn user_namespace(&self) -> Option<PathBuf> {
         None
     }
 

@@ -13,7 +13,7 @@ use rcgen::{
 use tempfile::TempDir;
 
 /// Timeout for every operation.
-pub const LIMIT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Whether etcd is installed.
 pub fn has_etcd() -> bool {
@@ -48,7 +48,7 @@ pub struct Etcd {
     pub url: String,
     dir: TempDir,
     /// Extra arguments for `etcdctl`.
-    with: Vec<String>,
+    ctl_args: Vec<String>,
 }
 
 impl Etcd {
@@ -57,20 +57,20 @@ impl Etcd {
     /// # Panics
     /// If etcd does not start.
     pub fn start(arguments: &[&str]) -> Self {
-        Self::start_over("http", arguments)
+        Self::start_with_scheme("http", arguments)
     }
 
     /// Starts a single-member cluster with the given client URL scheme.
     ///
     /// # Panics
     /// If etcd does not start.
-    pub fn start_over(scheme: &str, arguments: &[&str]) -> Self {
-        // Another program may take a port in between.
+    pub fn start_with_scheme(scheme: &str, arguments: &[&str]) -> Self {
+        // Retry, because another process may take a port before etcd binds it.
         for _ in 0..5 {
             let [client, peer] = free_ports();
             let mut etcd = Self::member("one", client, peer, &[("one", peer)], scheme, arguments);
             etcd.run();
-            if etcd.answers() {
+            if etcd.wait_listening() {
                 return etcd;
             }
         }
@@ -81,7 +81,7 @@ impl Etcd {
     ///
     /// # Panics
     /// If a member does not start.
-    pub fn three() -> [Self; 3] {
+    pub fn start_three() -> [Self; 3] {
         let [a, b, c, d, e, f] = free_ports();
         let members = [("one", d), ("two", e), ("three", f)];
         let mut all = [("one", a, d), ("two", b, e), ("three", c, f)]
@@ -89,8 +89,8 @@ impl Etcd {
         for etcd in &mut all {
             etcd.run();
         }
-        assert!(all.iter().all(Self::answers), "three members start");
-        // They listen before they have found each other.
+        assert!(all.iter().all(Self::wait_listening), "three members start");
+        // Members start listening before they have a quorum.
         all.iter().for_each(Self::wait_healthy);
         all
     }
@@ -100,9 +100,9 @@ impl Etcd {
     /// # Panics
     /// On timeout.
     pub fn wait_healthy(&self) {
-        let until = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         while !self.is_healthy() {
-            assert!(Instant::now() < until, "the members find each other");
+            assert!(Instant::now() < deadline, "the members find each other");
         }
     }
 
@@ -112,7 +112,7 @@ impl Etcd {
         peer: u16,
         members: &[(&str, u16)],
         scheme: &str,
-        more: &[&str],
+        extra_args: &[&str],
     ) -> Self {
         let dir = tempfile::tempdir().expect("the temporary directory can be written");
         let url = format!("{scheme}://127.0.0.1:{client}");
@@ -138,13 +138,13 @@ impl Etcd {
         for (key, value) in pairs {
             arguments.extend([key.to_owned(), value.to_owned()]);
         }
-        arguments.extend(more.iter().map(|a| (*a).to_owned()));
+        arguments.extend(extra_args.iter().map(|a| (*a).to_owned()));
         Self {
             child: None,
             arguments,
             url,
             dir,
-            with: Vec::new(),
+            ctl_args: Vec::new(),
         }
     }
 
@@ -174,10 +174,14 @@ impl Etcd {
     /// # Panics
     /// On timeout, with etcd's log.
     pub fn run_until_healthy(&mut self) {
-        let until = Instant::now() + 2 * LIMIT;
+        let deadline = Instant::now() + 2 * TIMEOUT;
         self.run();
         while !self.is_healthy() {
-            assert!(Instant::now() < until, "etcd is not back: {}", self.log());
+            assert!(
+                Instant::now() < deadline,
+                "etcd is not back: {}",
+                self.log()
+            );
             let child = self.child.as_mut().expect("it was started");
             if child.try_wait().expect("it is our own").is_some() {
                 self.run();
@@ -196,9 +200,9 @@ impl Etcd {
     }
 
     /// Whether etcd starts listening before the timeout.
-    fn answers(&self) -> bool {
-        let until = Instant::now() + Duration::from_secs(20);
-        while Instant::now() < until {
+    fn wait_listening(&self) -> bool {
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while Instant::now() < deadline {
             if TcpStream::connect(self.address()).is_ok() {
                 return true;
             }
@@ -237,18 +241,18 @@ impl Etcd {
     }
 
     fn is_healthy(&self) -> bool {
-        self.ask(&["endpoint", "health"]).status.success()
+        self.try_ctl(&["endpoint", "health"]).status.success()
     }
 
     /// Runs `etcdctl` and returns its output and status.
     ///
     /// # Panics
     /// If `etcdctl` is not installed.
-    pub fn ask(&self, arguments: &[&str]) -> Output {
+    pub fn try_ctl(&self, arguments: &[&str]) -> Output {
         Command::new("etcdctl")
             .env("ETCDCTL_API", "3")
             .arg(format!("--endpoints={}", self.url))
-            .args(&self.with)
+            .args(&self.ctl_args)
             .args(arguments)
             .output()
             .expect("etcdctl is here")
@@ -259,7 +263,7 @@ impl Etcd {
     /// # Panics
     /// If the command fails.
     pub fn ctl(&self, arguments: &[&str]) -> String {
-        let output = self.ask(arguments);
+        let output = self.try_ctl(arguments);
         assert!(
             output.status.success(),
             "etcdctl {arguments:?}: {}",
@@ -269,8 +273,8 @@ impl Etcd {
     }
 
     /// Sets extra arguments, such as certificates, for later `etcdctl` calls.
-    pub fn tell_ctl(&mut self, arguments: &[&str]) {
-        self.with = arguments.iter().map(|a| (*a).to_owned()).collect();
+    pub fn set_ctl_args(&mut self, arguments: &[&str]) {
+        self.ctl_args = arguments.iter().map(|a| (*a).to_owned()).collect();
     }
 
     /// Enables authentication with the users `root` (password `secret`) and `prism` (password
@@ -278,11 +282,11 @@ impl Etcd {
     ///
     /// # Panics
     /// If a command fails.
-    pub fn have_users(&self, prefix: &str) {
-        // Some versions make this role by themselves.
-        let _made = self.ask(&["role", "add", "root"]);
+    pub fn enable_auth(&self, prefix: &str) {
+        // Some etcd versions create this role automatically.
+        let _ = self.try_ctl(&["role", "add", "root"]);
         let grant = format!("role grant-permission prism readwrite {prefix} --prefix");
-        for words in [
+        for command in [
             "user add root:secret",
             "user grant-role root root",
             "role add prism",
@@ -291,7 +295,7 @@ impl Etcd {
             "user grant-role prism prism",
             "auth enable",
         ] {
-            self.ctl(&words.split(' ').collect::<Vec<_>>());
+            self.ctl(&command.split(' ').collect::<Vec<_>>());
         }
     }
 
@@ -299,9 +303,9 @@ impl Etcd {
     ///
     /// # Panics
     /// If a command fails.
-    pub fn make_room(&self, key: &str) {
-        let now = self.revision(key);
-        self.ctl(&["compact", &now, "--physical"]);
+    pub fn reclaim_space(&self, key: &str) {
+        let revision = self.revision(key);
+        self.ctl(&["compact", &revision, "--physical"]);
         self.ctl(&["defrag"]);
         self.ctl(&["alarm", "disarm"]);
     }
@@ -311,17 +315,17 @@ impl Etcd {
     /// # Panics
     /// If the response has no revision.
     pub fn revision(&self, key: &str) -> String {
-        let now = self.ctl(&["get", key, "--write-out=json"]);
-        let now = now.split("\"revision\":").nth(1).expect("it says so");
-        now.chars().take_while(char::is_ascii_digit).collect()
+        let output = self.ctl(&["get", key, "--write-out=json"]);
+        let output = output.split("\"revision\":").nth(1).expect("it says so");
+        output.chars().take_while(char::is_ascii_digit).collect()
     }
 }
 
 impl Drop for Etcd {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            let _ended = child.kill();
-            let _waited = child.wait();
+            let _ = child.kill();
+            let _ = child.wait();
         }
     }
 }
@@ -339,7 +343,7 @@ impl Certificates {
     /// # Panics
     /// If generation fails.
     pub fn new() -> Self {
-        let made = || -> Result<TempDir, Box<dyn std::error::Error>> {
+        let generate = || -> Result<TempDir, Box<dyn std::error::Error>> {
             let dir = tempfile::tempdir()?;
             let mut params = CertificateParams::new(Vec::<String>::new())?;
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -351,7 +355,7 @@ impl Certificates {
                 if name == "named" {
                     params.distinguished_name.push(DnType::CommonName, name);
                 }
-                // The gateway calls etcd itself with the server's certificate.
+                // etcd's gRPC gateway uses the server certificate as its client certificate.
                 params.extended_key_usages = vec![
                     ExtendedKeyUsagePurpose::ServerAuth,
                     ExtendedKeyUsagePurpose::ClientAuth,
@@ -364,7 +368,7 @@ impl Certificates {
             Ok(dir)
         };
         Self {
-            dir: made().expect("certificates can be made"),
+            dir: generate().expect("certificates can be made"),
         }
     }
 
@@ -374,7 +378,7 @@ impl Certificates {
     }
 
     /// Returns the path of a file as a string.
-    pub fn text(&self, name: &str) -> String {
+    pub fn path_string(&self, name: &str) -> String {
         self.path(name).display().to_string()
     }
 
@@ -388,23 +392,23 @@ impl Certificates {
     /// # Panics
     /// If etcd does not start.
     pub fn etcd(&self) -> Etcd {
-        let mut etcd = Etcd::start_over(
+        let mut etcd = Etcd::start_with_scheme(
             "https",
             &[
                 "--cert-file",
-                &self.text("server.pem"),
+                &self.path_string("server.pem"),
                 "--key-file",
-                &self.text("server.key"),
+                &self.path_string("server.key"),
                 "--trusted-ca-file",
-                &self.text("ca.pem"),
+                &self.path_string("ca.pem"),
                 "--client-cert-auth",
             ],
         );
-        let with = ["cacert=ca.pem", "cert=client.pem", "key=client.key"].map(|pair| {
+        let ctl_args = ["cacert=ca.pem", "cert=client.pem", "key=client.key"].map(|pair| {
             let (flag, name) = pair.split_once('=').expect("it is a pair");
-            format!("--{flag}={}", self.text(name))
+            format!("--{flag}={}", self.path_string(name))
         });
-        etcd.tell_ctl(&with.each_ref().map(String::as_str));
+        etcd.set_ctl_args(&ctl_args.each_ref().map(String::as_str));
         etcd
     }
 }

@@ -86,7 +86,7 @@ impl Default for FakeStore {
 impl Store for FakeStore {
     fn lead(&self) -> BoxFuture<'_, Result<Leadership, StoreError>> {
         Box::pin(async {
-            self.table.running()?;
+            self.table.check_running()?;
             let fence = self.table.update(Table::grant);
             Ok(self.table.leadership(fence))
         })
@@ -94,7 +94,7 @@ impl Store for FakeStore {
 
     fn commit(&self, fence: Fence, batch: Batch) -> BoxFuture<'_, Result<Revision, StoreError>> {
         Box::pin(async move {
-            self.table.running()?;
+            self.table.check_running()?;
             if let Some(why) = self.refusal() {
                 return Err(why);
             }
@@ -136,7 +136,7 @@ impl Store for FakeStore {
     }
 
     fn snapshot(&self) -> Result<SnapshotPin, StoreError> {
-        self.table.running()?;
+        self.table.check_running()?;
         Ok(self.table.pin())
     }
 
@@ -146,7 +146,7 @@ impl Store for FakeStore {
 
     fn compact(&self, to: Revision) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
-            self.table.running()?;
+            self.table.check_running()?;
             self.table
                 .update(|table| table.compact(to))
                 .map_err(|refusal: TableRejection| refusal.into_error(Fence(0), to))
@@ -154,6 +154,6 @@ impl Store for FakeStore {
     }
 
     fn status(&self) -> Status {
-        self.table.status(self.table.running().is_ok())
+        self.table.status(self.table.check_running().is_ok())
     }
 }

@@ -12,7 +12,7 @@ async fn the_fake_passes_the_suite() {
 }
 
 #[tokio::test]
-async fn a_stopped_store_refuses_and_ends_its_watches() {
+async fn a_stopped_store_rejects_commits_and_closes_watches() {
     let store = FakeStore::default();
     let mut leadership = store.lead().await.unwrap();
     let mut watch = store.watch("".into(), Revision(0)).await.unwrap();

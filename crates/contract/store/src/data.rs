@@ -15,11 +15,11 @@ use crate::{MAX_BATCH_BYTES, MAX_KEY_BYTES, StoreError};
 pub type Value = Bytes;
 
 /// Inline capacity of a key. All of Prism's keys fit, so comparisons need no heap access.
-const IN_PLACE: usize = 56;
+const INLINE_KEY_BYTES: usize = 56;
 
 /// A byte string key, ordered lexicographically.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Key(SmallVec<[u8; IN_PLACE]>);
+pub struct Key(SmallVec<[u8; INLINE_KEY_BYTES]>);
 
 impl Key {
     /// The bytes.
@@ -143,7 +143,7 @@ impl Batch {
     #[must_use]
     pub fn put(mut self, key: impl Into<Key>, value: impl Into<Value>) -> Self {
         if self.puts.capacity() == 0 {
-            // Most batches have one.
+            // Most batches have a single put, so avoid over-allocating.
             self.puts.reserve_exact(1);
         }
         self.puts.push((key.into(), value.into()));

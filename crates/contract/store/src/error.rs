@@ -33,7 +33,7 @@ pub enum StoreError {
     )]
     Compacted {
         /// The requested revision.
-        asked: Revision,
+        requested: Revision,
         /// The oldest revision that can be read or watched from.
         oldest: Revision,
     },
@@ -41,7 +41,7 @@ pub enum StoreError {
     #[error("revision {asked} is ahead of the store, which is at {latest}")]
     Ahead {
         /// The requested revision.
-        asked: Revision,
+        requested: Revision,
         /// The latest revision.
         latest: Revision,
     },

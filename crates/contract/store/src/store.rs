@@ -35,14 +35,14 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// [`StoreError::NotLeader`] or [`StoreError::Stopped`].
     fn confirm(&self, fence: Fence) -> BoxFuture<'_, Result<(), StoreError>> {
         let status = self.status();
-        let answer = if status.leader && status.fence == fence {
+        let result = if status.leader && status.fence == fence {
             Ok(())
         } else {
             Err(StoreError::NotLeader {
                 leader: "a newer leader was elected".to_owned(),
             })
         };
-        Box::pin(std::future::ready(answer))
+        Box::pin(std::future::ready(result))
     }
 
     /// Reads a key at the given or latest revision.
@@ -123,8 +123,8 @@ impl Leadership {
     /// Waits until a newer term starts or the store stops.
     pub async fn lost(&mut self) {
         let fence = self.fence.0;
-        // An error means that the sender, and with it the store, is gone: lost as well.
-        let _gone = self.latest.wait_for(|latest| *latest > fence).await;
+        // An error means that the store was dropped, which also ends the term.
+        let _ = self.latest.wait_for(|latest| *latest > fence).await;
     }
 }
 

@@ -37,10 +37,10 @@ pub enum TableRejection {
 
 impl TableRejection {
     /// Converts to a store error, given the caller's fencing token and revision.
-    pub fn into_error(self, given: Fence, asked: Revision) -> StoreError {
+    pub fn into_error(self, given: Fence, requested: Revision) -> StoreError {
         match self {
             Self::Fenced(latest) => StoreError::Fenced { given, latest },
-            Self::Ahead(latest) => StoreError::Ahead { asked, latest },
+            Self::Ahead(latest) => StoreError::Ahead { requested, latest },
         }
     }
 }
@@ -96,8 +96,8 @@ pub struct Table {
     pub(crate) entries: BTreeSet<TableEntry>,
     /// Number of keys, excluding tombstones.
     live: usize,
-    past: VecDeque<RetainedCommit>,
-    past_cost: usize,
+    history: VecDeque<RetainedCommit>,
+    history_bytes: usize,
     revision: u64,
     floor: u64,
     fence: u64,
@@ -111,8 +111,8 @@ impl Table {
         Self {
             entries: BTreeSet::new(),
             live: 0,
-            past: VecDeque::new(),
-            past_cost: 0,
+            history: VecDeque::new(),
+            history_bytes: 0,
             revision: 0,
             floor: 0,
             fence: 0,
@@ -186,12 +186,12 @@ impl Table {
             replaced.push(before);
             true
         });
-        self.past_cost += cost;
+        self.history_bytes += cost;
         let commit = Commit {
             revision: Revision(revision),
             changes,
         };
-        self.past.push_back(RetainedCommit {
+        self.history.push_back(RetainedCommit {
             commit,
             replaced,
             cost,
@@ -213,16 +213,16 @@ impl Table {
     }
 
     /// Returns a key's value at a retained revision, and the revision that set it.
-    pub(crate) fn shown(&self, latest: &TableEntry, at: Revision) -> Option<(Value, Revision)> {
+    pub(crate) fn value_at(&self, latest: &TableEntry, at: Revision) -> Option<(Value, Revision)> {
         let (key, mut version) = (latest.key(), latest.to_version());
         while version.revision > at.0 {
             let nth = usize::try_from(version.revision - self.floor - 1).ok()?;
-            let past = self.past.get(nth)?;
-            let changes = &past.commit.changes;
+            let retained = self.history.get(nth)?;
+            let changes = &retained.commit.changes;
             let change = changes
                 .binary_search_by(|c| c.key.as_bytes().cmp(key))
                 .ok()?;
-            version = past.replaced.get(change)?.clone();
+            version = retained.replaced.get(change)?.clone();
         }
         Some((version.value?, Revision(version.revision)))
     }
@@ -235,16 +235,16 @@ impl Table {
         if to.0 > self.revision {
             return Err(TableRejection::Ahead(Revision(self.revision)));
         }
-        self.drop_past(to.0);
+        self.drop_history(to.0);
         Ok(())
     }
 
     fn trim(&mut self) {
-        while self.past.len() > self.window.revisions
-            || (self.past_cost > self.window.bytes && self.past.len() > 1)
+        while self.history.len() > self.window.revisions
+            || (self.history_bytes > self.window.bytes && self.history.len() > 1)
         {
             let before = self.floor;
-            self.drop_past(before + 1);
+            self.drop_history(before + 1);
             if self.floor == before {
                 return;
             }
@@ -252,23 +252,23 @@ impl Table {
     }
 
     /// Advances the oldest revision to `to`, but not past a pinned revision.
-    fn drop_past(&mut self, to: u64) {
+    fn drop_history(&mut self, to: u64) {
         let to = self.pins.iter().fold(to, |to, pin| to.min(*pin));
         while self.floor < to {
-            let Some(past) = self.past.pop_front() else {
+            let Some(retained) = self.history.pop_front() else {
                 break;
             };
-            self.past_cost -= past.cost;
-            self.floor = past.commit.revision.0;
-            let removed = past.commit.changes.iter().filter(|c| c.value.is_none());
+            self.history_bytes -= retained.cost;
+            self.floor = retained.commit.revision.0;
+            let removed = retained.commit.changes.iter().filter(|c| c.value.is_none());
             for change in removed {
-                self.forget(&change.key);
+                self.drop_tombstone(&change.key);
             }
         }
     }
 
     /// Drops a tombstone unless the key was set again or its old value is still visible.
-    fn forget(&mut self, key: &[u8]) {
+    fn drop_tombstone(&mut self, key: &[u8]) {
         let gone = |latest: &TableEntry| latest.is_tombstone() && latest.revision() <= self.floor;
         if self.entries.get(key).is_some_and(gone) {
             self.entries.remove(key);
@@ -303,12 +303,12 @@ impl Table {
         let mut found = Vec::new();
         let mut seen = after;
         let skip = usize::try_from(after.0 - self.floor).unwrap_or(usize::MAX);
-        for past in self.past.iter().skip(skip) {
+        for retained in self.history.iter().skip(skip) {
             if found.len() >= limit {
                 break;
             }
-            seen = past.commit.revision;
-            let changes = touched(&past.commit.changes, prefix);
+            seen = retained.commit.revision;
+            let changes = changes_with_prefix(&retained.commit.changes, prefix);
             if !changes.is_empty() {
                 found.push(Commit {
                     revision: seen,
@@ -320,14 +320,14 @@ impl Table {
     }
 
     /// Whether a revision can be read or watched from.
-    pub(crate) fn check(&self, asked: Revision) -> Result<(), StoreError> {
-        if asked.0 < self.floor {
+    pub(crate) fn check(&self, requested: Revision) -> Result<(), StoreError> {
+        if requested.0 < self.floor {
             let oldest = Revision(self.floor);
-            return Err(StoreError::Compacted { asked, oldest });
+            return Err(StoreError::Compacted { requested, oldest });
         }
-        if asked.0 > self.revision {
+        if requested.0 > self.revision {
             let latest = Revision(self.revision);
-            return Err(StoreError::Ahead { asked, latest });
+            return Err(StoreError::Ahead { requested, latest });
         }
         Ok(())
     }
@@ -349,7 +349,7 @@ fn merged(batch: &Batch) -> Vec<Change> {
     });
     let mut changes = Vec::with_capacity(batch.deletes.len() + batch.puts.len());
     changes.extend(removed.chain(set));
-    // Stable, so that of equal keys the one that counts comes last.
+    // The sort is stable, so the winning change of each key comes last.
     changes.sort_by(|a, b| a.key.cmp(&b.key));
     changes.dedup_by(|later, kept| {
         let same = later.key == kept.key;
@@ -362,7 +362,7 @@ fn merged(batch: &Batch) -> Vec<Change> {
 }
 
 /// The part of sorted changes whose keys begin with `prefix`.
-fn touched<'a>(changes: &'a [Change], prefix: &[u8]) -> &'a [Change] {
+fn changes_with_prefix<'a>(changes: &'a [Change], prefix: &[u8]) -> &'a [Change] {
     let from = changes.partition_point(|c| c.key.as_bytes() < prefix);
     let count = changes[from..].partition_point(|c| c.key.starts_with(prefix));
     &changes[from..from + count]

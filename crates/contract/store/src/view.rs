@@ -58,7 +58,7 @@ impl Table {
 
     /// Returns a key's item at a revision.
     fn item(&self, latest: &TableEntry, at: Revision) -> Option<Item> {
-        let (value, revision) = self.shown(latest, at)?;
+        let (value, revision) = self.value_at(latest, at)?;
         Some(Item {
             key: latest.key().into(),
             value,

@@ -13,14 +13,14 @@ use crate::{
 };
 
 /// Number of commits that a watch reads per batch.
-const TAKE: usize = 64;
+const COMMITS_PER_READ: usize = 64;
 
 /// A table that supports concurrent reads and watches.
 #[derive(Debug)]
 pub struct SharedTable {
     table: RwLock<Table>,
-    moved: watch::Sender<u64>,
-    granted: watch::Sender<u64>,
+    revision_tx: watch::Sender<u64>,
+    fence_tx: watch::Sender<u64>,
     stopped: OnceLock<String>,
 }
 
@@ -28,8 +28,8 @@ impl SharedTable {
     /// Shares a table.
     pub fn new(table: Table) -> Arc<Self> {
         Arc::new(Self {
-            moved: watch::Sender::new(table.revision().0),
-            granted: watch::Sender::new(table.fence().0),
+            revision_tx: watch::Sender::new(table.revision().0),
+            fence_tx: watch::Sender::new(table.fence().0),
             table: RwLock::new(table),
             stopped: OnceLock::new(),
         })
@@ -49,22 +49,22 @@ impl SharedTable {
 
     /// Modifies the table, then wakes the watchers.
     pub fn update<T>(&self, change: impl FnOnce(&mut Table) -> T) -> T {
-        let (answer, revision, fence) = {
+        let (result, revision, fence) = {
             let mut table = self.write();
-            let answer = change(&mut table);
-            (answer, table.revision().0, table.fence().0)
+            let result = change(&mut table);
+            (result, table.revision().0, table.fence().0)
         };
-        self.moved.send_if_modified(|now| {
-            let modified = *now != revision;
-            *now = revision;
+        self.revision_tx.send_if_modified(|current| {
+            let modified = *current != revision;
+            *current = revision;
             modified
         });
-        self.granted.send_if_modified(|now| {
-            let modified = *now != fence;
-            *now = fence;
+        self.fence_tx.send_if_modified(|current| {
+            let modified = *current != fence;
+            *current = fence;
             modified
         });
-        answer
+        result
     }
 
     /// Reads a key; see [`Table::get`].
@@ -72,7 +72,7 @@ impl SharedTable {
     /// # Errors
     /// As [`Table::get`], or [`StoreError::Stopped`].
     pub fn get(&self, key: &[u8], at: Option<Revision>) -> Result<Option<Item>, StoreError> {
-        self.running()?;
+        self.check_running()?;
         self.read().get(key, at)
     }
 
@@ -86,7 +86,7 @@ impl SharedTable {
         at: Option<Revision>,
         limit: usize,
     ) -> Result<Page, StoreError> {
-        self.running()?;
+        self.check_running()?;
         self.read().range(range, at, limit)
     }
 
@@ -107,10 +107,10 @@ impl SharedTable {
     /// # Errors
     /// [`StoreError::Compacted`], [`StoreError::Ahead`] or [`StoreError::Stopped`].
     pub fn watch(self: &Arc<Self>, prefix: Key, after: Revision) -> Result<Watch, StoreError> {
-        self.running()?;
+        self.check_running()?;
         self.read().check(after)?;
         Ok(Watch::new(TableWatch {
-            moved: self.moved.subscribe(),
+            revision_rx: self.revision_tx.subscribe(),
             table: Arc::clone(self),
             prefix,
             seen: after,
@@ -120,25 +120,25 @@ impl SharedTable {
 
     /// Returns the leadership handle for a granted fencing token.
     pub fn leadership(&self, fence: Fence) -> Leadership {
-        Leadership::new(fence, self.granted.subscribe())
+        Leadership::new(fence, self.fence_tx.subscribe())
     }
 
     /// Marks the store as stopped, which ends all watches and leadership terms.
-    pub fn stop(&self, why: impl Into<String>) {
-        // Only the first reason counts.
-        let _first = self.stopped.set(why.into());
-        self.moved.send_modify(|_| {});
-        self.granted.send_modify(|fence| *fence = u64::MAX);
+    pub fn stop(&self, reason: impl Into<String>) {
+        // Only the first reason is retained.
+        let _ = self.stopped.set(reason.into());
+        self.revision_tx.send_modify(|_| {});
+        self.fence_tx.send_modify(|fence| *fence = u64::MAX);
     }
 
     /// Checks that the store is running.
     ///
     /// # Errors
     /// [`StoreError::Stopped`].
-    pub fn running(&self) -> Result<(), StoreError> {
+    pub fn check_running(&self) -> Result<(), StoreError> {
         match self.stopped.get() {
             None => Ok(()),
-            Some(why) => Err(StoreError::Stopped(why.clone())),
+            Some(reason) => Err(StoreError::Stopped(reason.clone())),
         }
     }
 
@@ -184,7 +184,7 @@ impl Drop for SnapshotPin {
 
 struct TableWatch {
     table: Arc<SharedTable>,
-    moved: watch::Receiver<u64>,
+    revision_rx: watch::Receiver<u64>,
     prefix: Key,
     seen: Revision,
     ready: VecDeque<Commit>,
@@ -196,18 +196,18 @@ impl TableWatch {
             if let Some(commit) = self.ready.pop_front() {
                 return Ok(commit);
             }
-            self.table.running()?;
+            self.table.check_running()?;
             // Marked as seen before the read, so that a change during it wakes us again.
-            let latest = *self.moved.borrow_and_update();
-            let (found, seen) = self
-                .table
-                .read()
-                .commits_after(&self.prefix, self.seen, TAKE)?;
+            let latest = *self.revision_rx.borrow_and_update();
+            let (found, seen) =
+                self.table
+                    .read()
+                    .commits_after(&self.prefix, self.seen, COMMITS_PER_READ)?;
             self.seen = seen;
             self.ready.extend(found);
             if self.ready.is_empty() && seen.0 >= latest {
-                // The sender lives in the table that this watch holds, so it cannot be gone.
-                let _changed = self.moved.changed().await;
+                // Cannot fail: this watch holds the table that owns the sender.
+                let _ = self.revision_rx.changed().await;
             }
         }
     }

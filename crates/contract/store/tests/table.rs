@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 const KEYS: u64 = 12;
 
-type Shown = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
+type Model = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 
 fn key(n: u64) -> Vec<u8> {
     format!("k{n:02}").into_bytes()
@@ -25,58 +25,58 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     vec(step, 1..150)
 }
 
-/// Builds a batch from the changes and applies them to the model `now`.
-fn batch(changes: Vec<(u64, Option<usize>)>, now: &mut Shown, revision: u64) -> Batch {
+/// Builds a batch from the changes and applies them to `model`.
+fn batch(changes: Vec<(u64, Option<usize>)>, model: &mut Model, revision: u64) -> Batch {
     let mut batch = Batch::new();
-    // One change a key: what a batch says twice of one key is the conformance suite's matter.
+    // One change per key. The conformance suite covers repeated keys in a batch.
     let changes: BTreeMap<u64, Option<usize>> = changes.into_iter().collect();
     for (n, value) in changes {
         let name = key(n);
         if let Some(length) = value {
             let value = vec![b'v'; length];
-            now.insert(name.clone(), (value.clone(), revision));
+            model.insert(name.clone(), (value.clone(), revision));
             batch = batch.put(name, value);
         } else {
-            now.remove(&name);
+            model.remove(&name);
             batch = batch.delete(name);
         }
     }
     batch
 }
 
-fn check(table: &Table, at: u64, shown: &Shown) {
+fn check(table: &Table, at: u64, expected: &Model) {
     let revision = Some(Revision(at));
     for n in 0..KEYS {
         let item = table.get(&key(n), revision).unwrap();
         let found = item.map(|item| (item.value.to_vec(), item.revision.0));
-        assert_eq!(found.as_ref(), shown.get(&key(n)), "key {n} at {at}");
+        assert_eq!(found.as_ref(), expected.get(&key(n)), "key {n} at {at}");
     }
     let page = table.range(&KeyRange::all(), revision, 100).unwrap();
     let items = page.items.iter().map(|item| {
         let value = item.value.to_vec();
         (item.key.as_bytes().to_vec(), (value, item.revision.0))
     });
-    assert_eq!(items.collect::<Shown>(), *shown, "all at {at}");
+    assert_eq!(items.collect::<Model>(), *expected, "all at {at}");
 }
 
-fn reads_as_it_was(window: HistoryLimits, steps: Vec<Step>) {
+fn check_history(window: HistoryLimits, steps: Vec<Step>) {
     let mut table = Table::new(window);
     let fence = table.grant();
-    let mut past: BTreeMap<u64, Shown> = BTreeMap::from([(0, Shown::new())]);
-    for (revision, (changes, behind)) in (1..).zip(steps) {
-        let mut now = past[&(revision - 1)].clone();
-        let batch = batch(changes, &mut now, revision);
+    let mut history: BTreeMap<u64, Model> = BTreeMap::from([(0, Model::new())]);
+    for (revision, (changes, retained)) in (1..).zip(steps) {
+        let mut model = history[&(revision - 1)].clone();
+        let batch = batch(changes, &mut model, revision);
         assert_eq!(table.apply(fence, &batch), Ok(Revision(revision)));
-        assert_eq!(table.keys(), now.len());
-        past.insert(revision, now);
-        if let Some(behind) = behind {
-            let to = revision.saturating_sub(behind);
+        assert_eq!(table.keys(), model.len());
+        history.insert(revision, model);
+        if let Some(retained) = retained {
+            let to = revision.saturating_sub(retained);
             table.compact(Revision(to)).unwrap();
         }
         let oldest = table.oldest().0;
         assert!(revision - oldest <= window.revisions as u64);
-        for (at, shown) in past.range(oldest..) {
-            check(&table, *at, shown);
+        for (at, expected) in history.range(oldest..) {
+            check(&table, *at, expected);
         }
         if oldest > 0 {
             let gone = table.get(b"k00", Some(Revision(oldest - 1)));
@@ -87,11 +87,11 @@ fn reads_as_it_was(window: HistoryLimits, steps: Vec<Step>) {
 
 proptest! {
     #[test]
-    fn every_revision_of_the_window_reads_as_it_was(
+    fn every_retained_revision_matches_the_model(
         revisions in 1_usize..10,
         bytes in prop_oneof![Just(1 << 20), Just(900)],
         steps in steps(),
     ) {
-        reads_as_it_was(HistoryLimits { revisions, bytes }, steps);
+        check_history(HistoryLimits { revisions, bytes }, steps);
     }
 }

@@ -63,7 +63,7 @@ fn parsed(bytes: &[u8]) -> Option<HttpRequest> {
 pub(crate) fn send(stream: &mut impl Write, answer: &FakeResponse) -> io::Result<()> {
     let text = match answer {
         FakeResponse::Raw(text) => text.clone(),
-        FakeResponse::To(path) => {
+        FakeResponse::Redirect(path) => {
             format!(
                 "HTTP/1.1 307 Temporary Redirect\r\nlocation: {path}\r\ncontent-length: 0\r\n\r\n"
             )

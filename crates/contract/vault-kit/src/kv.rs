@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::{FakeResponse, StandIn, no};
+use crate::{FakeResponse, FakeVault, error_response};
 
 #[derive(Default)]
 pub(crate) struct KvStore {
@@ -14,7 +14,7 @@ pub(crate) struct KvStore {
     secrets: BTreeMap<String, Value>,
 }
 
-impl StandIn {
+impl FakeVault {
     /// Stores a secret in a KV mount of version 1 or 2.
     pub fn put_secret(&self, mount: &str, version: u8, path: &str, fields: Value) {
         let (route, data) = match version {
@@ -37,7 +37,10 @@ impl KvStore {
                     .iter()
                     .find(|(mount, _)| path.starts_with(mount.as_str()))
                 else {
-                    return Some(no(403, "preflight capability check returned 403"));
+                    return Some(error_response(
+                        403,
+                        "preflight capability check returned 403",
+                    ));
                 };
                 json!({"path": mount, "type": "kv", "options": {"version": version.to_string()}})
             }

@@ -34,23 +34,23 @@ pub const ROLE: &str = "prism-member";
 pub enum SigningMode {
     /// Behaves like Vault.
     #[default]
-    Well,
+    Normal,
     /// Certifies a different key.
     WrongKey,
     /// Uses different names.
-    Named(Vec<String>),
+    WrongNames(Vec<String>),
     /// Adds a DNS name.
-    NamedBeside(String),
+    ExtraDnsName(String),
     /// Issues a CA certificate.
-    Authority,
+    CaCertificate,
     /// Extends the requested lifetime by this many seconds.
-    Longer(i64),
+    LongerLifetime(i64),
     /// Issues an expired certificate.
-    Over,
+    Expired,
     /// Issues a certificate that is not yet valid.
-    NotYet,
+    NotYetValid,
     /// Omits client authentication from the key usage.
-    NoClient,
+    NoClientAuth,
     /// Signs with an unrelated CA and reports that CA as the issuer.
     WrongChain,
     /// Signs with an unrelated CA but reports the correct issuer.
@@ -58,13 +58,13 @@ pub enum SigningMode {
     /// Returns this status and these errors.
     Refuse(u16, Vec<String>),
     /// Returns a body of this many bytes.
-    Giant(usize),
+    HugeBody(usize),
     /// Redirects to another path on the same server.
-    SendOn,
+    Redirect,
     /// Responds after this delay.
     Slow(Duration),
     /// Returns this text with status 200.
-    Says(String),
+    Body(String),
     /// Sends this text instead of an HTTP response.
     Raw(String),
 }
@@ -75,35 +75,35 @@ pub struct IssueRecord {
     /// URI subject alternative name.
     pub uri: String,
     /// Zero-based index of the issuer.
-    pub by: usize,
+    pub issuer_index: usize,
 }
 
 struct State {
-    manner: SigningMode,
+    mode: SigningMode,
     token: String,
     namespace: Option<String>,
     /// The role's maximum TTL in seconds.
-    most: i64,
+    max_ttl_secs: i64,
     /// Seconds by which certificates are backdated.
-    earlier: i64,
+    backdate_secs: i64,
     issuers: Vec<Ca>,
     /// Index of the default issuer.
     default: usize,
     signed: Vec<IssueRecord>,
-    asked: Vec<String>,
+    requests: Vec<String>,
     kv: kv::KvStore,
 }
 
 /// A fake Vault server.
-pub struct StandIn {
+pub struct FakeVault {
     state: Arc<Mutex<State>>,
     tls: Arc<rustls::ServerConfig>,
-    web: String,
+    tls_ca_pem: String,
     address: SocketAddr,
     running: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
 }
 
-impl std::fmt::Debug for StandIn {
+impl std::fmt::Debug for FakeVault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("StandIn")
             .field("address", &self.address)
@@ -115,7 +115,7 @@ fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl StandIn {
+impl FakeVault {
     /// Starts a server that accepts this token.
     ///
     /// # Panics
@@ -123,36 +123,36 @@ impl StandIn {
     pub fn start(token: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let (tls, web) = pki::web();
+        let (tls, tls_ca_pem) = pki::server_tls();
         let state = State {
-            manner: SigningMode::Well,
+            mode: SigningMode::Normal,
             token: token.to_owned(),
             namespace: None,
-            most: 24 * 3600,
-            earlier: 30,
+            max_ttl_secs: 24 * 3600,
+            backdate_secs: 30,
             issuers: vec![Ca::new("prism", true)],
             default: 0,
             signed: Vec::new(),
-            asked: Vec::new(),
+            requests: Vec::new(),
             kv: kv::KvStore::default(),
         };
-        let mut made = Self {
+        let mut vault = Self {
             state: Arc::new(Mutex::new(state)),
             tls,
-            web,
+            tls_ca_pem,
             address,
             running: None,
         };
-        made.listen(listener);
-        made
+        vault.listen(listener);
+        vault
     }
 
     fn listen(&mut self, listener: TcpListener) {
         let stop = Arc::new(AtomicBool::new(false));
-        let (state, tls, ends) = (self.state.clone(), self.tls.clone(), stop.clone());
+        let (state, tls, stopping) = (self.state.clone(), self.tls.clone(), stop.clone());
         let thread = std::thread::spawn(move || {
             for stream in listener.incoming() {
-                if ends.load(Ordering::Relaxed) {
+                if stopping.load(Ordering::Relaxed) {
                     return;
                 }
                 let Ok(stream) = stream else { continue };
@@ -173,29 +173,29 @@ impl StandIn {
     }
 
     /// Returns the CA of the server's TLS certificate, as PEM.
-    pub fn web(&self) -> &str {
-        &self.web
+    pub fn tls_ca_pem(&self) -> &str {
+        &self.tls_ca_pem
     }
 
     /// Sets the behaviour for later requests.
-    pub fn behave(&self, manner: SigningMode) {
-        self.state().manner = manner;
+    pub fn set_mode(&self, mode: SigningMode) {
+        self.state().mode = mode;
     }
 
     /// Sets the accepted token.
-    pub fn take(&self, token: &str) {
+    pub fn set_token(&self, token: &str) {
         token.clone_into(&mut self.state().token);
     }
 
     /// Sets the mount's Vault namespace.
-    pub fn within(&self, namespace: &str) {
+    pub fn set_namespace(&self, namespace: &str) {
         self.state().namespace = Some(namespace.to_owned());
     }
 
     /// Sets the role's maximum TTL and backdating, in seconds.
-    pub fn lives(&self, most: i64, earlier: i64) {
+    pub fn set_lifetimes(&self, max_ttl_secs: i64, backdate_secs: i64) {
         let mut state = self.state();
-        (state.most, state.earlier) = (most, earlier);
+        (state.max_ttl_secs, state.backdate_secs) = (max_ttl_secs, backdate_secs);
     }
 
     /// Lists the certificates issued so far.
@@ -204,8 +204,8 @@ impl StandIn {
     }
 
     /// Lists the method and path of every request.
-    pub fn asked(&self) -> Vec<String> {
-        self.state().asked.clone()
+    pub fn requests(&self) -> Vec<String> {
+        self.state().requests.clone()
     }
 
     /// SHA-256 of the public key of an issuer, in hex.
@@ -215,8 +215,8 @@ impl StandIn {
 
     /// Creates a new root without making it the default, like `root/rotate`.
     pub fn rotate(&self) {
-        let made = Ca::new("prism next", false);
-        self.state().issuers.push(made);
+        let issuer = Ca::new("prism next", false);
+        self.state().issuers.push(issuer);
     }
 
     /// Makes the newest root the default, like `root/replace`.
@@ -229,11 +229,11 @@ impl StandIn {
     ///
     /// # Panics
     /// If the server thread panicked.
-    pub fn away(&mut self) {
+    pub fn stop_listening(&mut self) {
         if let Some((stop, thread)) = self.running.take() {
             stop.store(true, Ordering::Relaxed);
-            // So that it looks.
-            let _woken = TcpStream::connect(self.address);
+            // Wake the accept loop so that it sees the flag.
+            let _ = TcpStream::connect(self.address);
             thread.join().unwrap();
         }
     }
@@ -242,65 +242,67 @@ impl StandIn {
     ///
     /// # Panics
     /// If the address is in use.
-    pub fn back(&mut self) {
+    pub fn resume_listening(&mut self) {
         let listener = TcpListener::bind(self.address).unwrap();
         self.listen(listener);
     }
 }
 
-impl Drop for StandIn {
+impl Drop for FakeVault {
     fn drop(&mut self) {
-        self.away();
+        self.stop_listening();
     }
 }
 
 fn serve(stream: TcpStream, tls: &Arc<rustls::ServerConfig>, state: &Mutex<State>) {
-    let limit = Some(Duration::from_secs(20));
-    let _best_effort = (
-        stream.set_read_timeout(limit),
-        stream.set_write_timeout(limit),
+    let timeout = Some(Duration::from_secs(20));
+    let _ = (
+        stream.set_read_timeout(timeout),
+        stream.set_write_timeout(timeout),
     );
     let Ok(connection) = ServerConnection::new(tls.clone()) else {
         return;
     };
     let mut stream = StreamOwned::new(connection, stream);
-    let Some(asked) = http::receive(&mut stream) else {
+    let Some(request) = http::receive(&mut stream) else {
         return;
     };
-    let answer = answer(&asked, state);
-    // Whoever asked may have gone.
-    let _sent = http::send(&mut stream, &answer);
+    let response = respond(&request, state);
+    // The client may have disconnected.
+    let _ = http::send(&mut stream, &response);
 }
 
 /// A response.
 enum FakeResponse {
     Json(u16, Value),
-    To(String),
+    Redirect(String),
     Raw(String),
 }
 
-fn no(status: u16, why: &str) -> FakeResponse {
+fn error_response(status: u16, why: &str) -> FakeResponse {
     FakeResponse::Json(status, json!({"errors": [why]}))
 }
 
-fn answer(asked: &HttpRequest, state: &Mutex<State>) -> FakeResponse {
-    let manner = {
+fn respond(request: &HttpRequest, state: &Mutex<State>) -> FakeResponse {
+    let mode = {
         let mut state = locked(state);
-        state.asked.push(format!("{} {}", asked.method, asked.path));
-        if asked.header("x-vault-namespace") != state.namespace.as_deref() {
-            return no(404, "no handler for route");
+        state
+            .requests
+            .push(format!("{} {}", request.method, request.path));
+        if request.header("x-vault-namespace") != state.namespace.as_deref() {
+            return error_response(404, "no handler for route");
         }
-        let open = asked.path.contains("/issuer/");
-        if !open && asked.header("x-vault-token") != Some(&state.token) {
-            return no(403, "permission denied");
+        let is_public = request.path.contains("/issuer/");
+        if !is_public && request.header("x-vault-token") != Some(&state.token) {
+            return error_response(403, "permission denied");
         }
-        if let Some(response) = state.kv.respond(&asked.path) {
+        if let Some(response) = state.kv.respond(&request.path) {
             return response;
         }
-        state.manner.clone()
+        state.mode.clone()
     };
     let issuer = format!("/v1/{MOUNT}/issuer/");
-    if let Some(name) = asked.path.strip_prefix(&issuer) {
+    if let Some(name) = request.path.strip_prefix(&issuer) {
         let state = locked(state);
         let at = match name.strip_suffix("/json") {
             Some("default") => Some(state.default),
@@ -312,65 +314,70 @@ fn answer(asked: &HttpRequest, state: &Mutex<State>) -> FakeResponse {
                 200,
                 json!({"data": {"certificate": state.issuers[at].pem()}}),
             ),
-            None => no(500, "unable to find PKI issuer for reference: next"),
+            None => error_response(500, "unable to find PKI issuer for reference: next"),
         };
     }
-    if asked.method != "POST" || asked.path != format!("/v1/{MOUNT}/sign/{ROLE}") {
-        return no(404, "no handler for route");
+    if request.method != "POST" || request.path != format!("/v1/{MOUNT}/sign/{ROLE}") {
+        return error_response(404, "no handler for route");
     }
-    match manner {
+    match mode {
         SigningMode::Refuse(status, errors) => {
             FakeResponse::Json(status, json!({"errors": errors}))
         }
-        SigningMode::Giant(bytes) => FakeResponse::Json(200, json!({"data": "x".repeat(bytes)})),
-        SigningMode::SendOn => FakeResponse::To("/v1/elsewhere".to_owned()),
-        SigningMode::Says(text) => FakeResponse::Raw(format!(
+        SigningMode::HugeBody(bytes) => FakeResponse::Json(200, json!({"data": "x".repeat(bytes)})),
+        SigningMode::Redirect => FakeResponse::Redirect("/v1/elsewhere".to_owned()),
+        SigningMode::Body(text) => FakeResponse::Raw(format!(
             "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{text}",
             text.len()
         )),
         SigningMode::Raw(text) => FakeResponse::Raw(text),
         SigningMode::Slow(time) => {
             std::thread::sleep(time);
-            sign(asked, state, &SigningMode::Well)
+            sign(request, state, &SigningMode::Normal)
         }
-        manner => sign(asked, state, &manner),
+        mode => sign(request, state, &mode),
     }
 }
 
-fn sign(asked: &HttpRequest, state: &Mutex<State>, manner: &SigningMode) -> FakeResponse {
+fn sign(request: &HttpRequest, state: &Mutex<State>, mode: &SigningMode) -> FakeResponse {
     let mut state = locked(state);
-    let text = |key: &str| asked.body[key].as_str().unwrap_or_default().to_owned();
+    let text = |key: &str| request.body[key].as_str().unwrap_or_default().to_owned();
     let uri = text("uri_sans");
     if !uri.starts_with("spiffe://") || uri.contains(',') {
-        return no(400, &format!("URI {uri} isn't allowed by this role"));
+        return error_response(400, &format!("URI {uri} isn't allowed by this role"));
     }
     if !text("common_name").is_empty() || !text("alt_names").is_empty() {
-        return no(400, "common name not allowed by this role");
+        return error_response(400, "common name not allowed by this role");
     }
     let ttl = text("ttl");
     let Some(ttl) = ttl.strip_suffix('s').and_then(|t| t.parse::<i64>().ok()) else {
-        return no(400, "the ttl is none");
+        return error_response(400, "the ttl is none");
     };
-    let asked_for = pki::Leaf {
+    let leaf_params = pki::Leaf {
         uri: uri.clone(),
-        seconds: ttl.min(state.most),
-        earlier: state.earlier,
+        secs: ttl.min(state.max_ttl_secs),
+        backdate_secs: state.backdate_secs,
     };
-    let by = state.default;
-    let made = match pki::leaf(&text("csr"), &asked_for, &state.issuers[by], manner) {
-        Ok(made) => made,
-        Err(why) => return no(400, &why),
+    let issuer_index = state.default;
+    let issued = match pki::leaf(
+        &text("csr"),
+        &leaf_params,
+        &state.issuers[issuer_index],
+        mode,
+    ) {
+        Ok(issued) => issued,
+        Err(why) => return error_response(400, &why),
     };
-    state.signed.push(IssueRecord { uri, by });
+    state.signed.push(IssueRecord { uri, issuer_index });
     FakeResponse::Json(
         200,
         json!({
             "lease_id": "",
             "renewable": false,
             "data": {
-                "certificate": made.certificate,
-                "issuing_ca": made.issuer,
-                "ca_chain": [made.issuer],
+                "certificate": issued.certificate,
+                "issuing_ca": issued.issuer,
+                "ca_chain": [issued.issuer],
                 "serial_number": "01:02",
             },
             "warnings": null,

@@ -29,8 +29,8 @@ pub(crate) struct Ca {
 /// Parameters of a certificate to issue.
 pub(crate) struct Leaf {
     pub(crate) uri: String,
-    pub(crate) seconds: i64,
-    pub(crate) earlier: i64,
+    pub(crate) secs: i64,
+    pub(crate) backdate_secs: i64,
 }
 
 /// An issued certificate, as PEM.
@@ -44,8 +44,8 @@ fn now() -> i64 {
     i64::try_from(since.as_secs()).unwrap()
 }
 
-fn at(seconds: i64) -> OffsetDateTime {
-    OffsetDateTime::from_unix_timestamp(seconds).unwrap()
+fn datetime(secs: i64) -> OffsetDateTime {
+    OffsetDateTime::from_unix_timestamp(secs).unwrap()
 }
 
 impl Ca {
@@ -60,7 +60,8 @@ impl Ca {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        (params.not_before, params.not_after) = (at(now() - 300), at(now() + 3_000_000));
+        (params.not_before, params.not_after) =
+            (datetime(now() - 300), datetime(now() + 3_000_000));
         let certificate = params.self_signed(&key).unwrap();
         Self { certificate, key }
     }
@@ -76,7 +77,7 @@ impl Ca {
 }
 
 /// Returns the fake server's TLS configuration and its CA as PEM.
-pub(crate) fn web() -> (Arc<rustls::ServerConfig>, String) {
+pub(crate) fn server_tls() -> (Arc<rustls::ServerConfig>, String) {
     let ca = Ca::new("web", false);
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
@@ -84,16 +85,16 @@ pub(crate) fn web() -> (Arc<rustls::ServerConfig>, String) {
         SanType::IpAddress([127, 0, 0, 1].into()),
         SanType::DnsName("localhost".try_into().unwrap()),
     ];
-    (params.not_before, params.not_after) = (at(now() - 300), at(now() + 3_000_000));
-    let above = Issuer::from_ca_cert_der(ca.certificate.der(), &ca.key).unwrap();
-    let made = params.signed_by(&key, &above).unwrap();
+    (params.not_before, params.not_after) = (datetime(now() - 300), datetime(now() + 3_000_000));
+    let issuer = Issuer::from_ca_cert_der(ca.certificate.der(), &ca.key).unwrap();
+    let certificate = params.signed_by(&key, &issuer).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .with_no_client_auth()
         .with_single_cert(
-            vec![made.der().clone()],
+            vec![certificate.der().clone()],
             PrivatePkcs8KeyDer::from(key.serialize_der()).into(),
         )
         .unwrap();
@@ -122,9 +123,9 @@ fn names(uris: &[String], dns: Option<&str>) -> CustomExtension {
 
 pub(crate) fn leaf(
     csr: &str,
-    asked: &Leaf,
-    by: &Ca,
-    manner: &SigningMode,
+    requested: &Leaf,
+    ca: &Ca,
+    mode: &SigningMode,
 ) -> Result<IssuedPem, String> {
     let request = CertificateSigningRequestDer::from_pem_slice(csr.as_bytes());
     let request = request.map_err(|why| format!("the CSR is no PEM: {why}"))?;
@@ -139,42 +140,42 @@ pub(crate) fn leaf(
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
-    // No two certificates are the same, whenever they are signed.
+    // Unique serial numbers distinguish certificates that are signed in the same second.
     params.serial_number = Some(SERIAL.fetch_add(1, Ordering::Relaxed).into());
-    let mut life = (now - asked.earlier, now + asked.seconds);
-    let (mut uris, mut dns) = (vec![asked.uri.clone()], None);
-    match manner {
-        SigningMode::Named(others) => uris.clone_from(others),
-        SigningMode::NamedBeside(name) => dns = Some(name.as_str()),
-        SigningMode::Longer(seconds) => life.1 += seconds,
-        SigningMode::Over => life = (now - 7200, now - 3600),
-        SigningMode::NotYet => life = (now + 3600, now + 7200),
-        SigningMode::NoClient => params.extended_key_usages.truncate(1),
-        SigningMode::Authority => {
+    let mut validity = (now - requested.backdate_secs, now + requested.secs);
+    let (mut uris, mut dns) = (vec![requested.uri.clone()], None);
+    match mode {
+        SigningMode::WrongNames(others) => uris.clone_from(others),
+        SigningMode::ExtraDnsName(name) => dns = Some(name.as_str()),
+        SigningMode::LongerLifetime(secs) => validity.1 += secs,
+        SigningMode::Expired => validity = (now - 7200, now - 3600),
+        SigningMode::NotYetValid => validity = (now + 3600, now + 7200),
+        SigningMode::NoClientAuth => params.extended_key_usages.truncate(1),
+        SigningMode::CaCertificate => {
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
             params.key_usages.push(KeyUsagePurpose::KeyCertSign);
         }
         _ => {}
     }
-    (params.not_before, params.not_after) = (at(life.0), at(life.1));
+    (params.not_before, params.not_after) = (datetime(validity.0), datetime(validity.1));
     if !uris.is_empty() || dns.is_some() {
         params.custom_extensions = vec![names(&uris, dns)];
     }
-    let other = matches!(manner, SigningMode::WrongChain | SigningMode::WrongSigner)
+    let other = matches!(mode, SigningMode::WrongChain | SigningMode::WrongSigner)
         .then(|| Ca::new("prism", false));
-    let signer = other.as_ref().unwrap_or(by);
-    let named = match manner {
+    let signer = other.as_ref().unwrap_or(ca);
+    let reported_issuer = match mode {
         SigningMode::WrongChain => signer,
-        _ => by,
+        _ => ca,
     };
     let der: &CertificateDer<'_> = signer.certificate.der();
     let issuer = Issuer::from_ca_cert_der(der, &signer.key).unwrap();
-    let made = match manner {
+    let certificate = match mode {
         SigningMode::WrongKey => params.signed_by(&KeyPair::generate().unwrap(), &issuer),
         _ => params.signed_by(&request.public_key, &issuer),
     };
     Ok(IssuedPem {
-        certificate: made.unwrap().pem(),
-        issuer: named.pem(),
+        certificate: certificate.unwrap().pem(),
+        issuer: reported_issuer.pem(),
     })
 }

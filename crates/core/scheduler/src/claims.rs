@@ -146,7 +146,7 @@ pub(crate) fn claim<'a>(
             None if !state.is_queued(job) => lanes,
             None => 0,
         };
-        claim_option(pool, n, &need, own.seen().waits_since(), &given)
+        claim_option(pool, n, &need, own.stats().waits_since(), &given)
     };
     let slots = 0..pool.slots.len();
     let mut found: Vec<_> = slots.clone().filter_map(|n| could(n, false)).collect();
@@ -228,7 +228,9 @@ fn await_ends(
         if slot.claimed.is_none()
             && jobs.any(|job| {
                 pool.urgency.of(job) < pool.urgency.of(share.job)
-                    && share.resources().fits(&slot.free.plus(job.each(), 1))
+                    && share
+                        .resources()
+                        .fits(&slot.free.plus(job.task_resources(), 1))
             })
         {
             slot.awaited_by.get_or_insert(share.job.id());
@@ -251,7 +253,7 @@ fn reclaimable(
         };
         let mut given = given(job, *lanes);
         if let Some(short) = within.filter(|_| given > 0) {
-            given = given.min(lanes - job.seen().slow_on(no, *lanes, short, state.time()));
+            given = given.min(lanes - job.stats().slow_on(no, *lanes, short, state.time()));
         }
         room = match given == *lanes {
             true => room.plus(&job.granted_on(no), 1),
@@ -266,7 +268,7 @@ fn reclaimable(
 fn spare(state: &State, slot: &CandidateNode<'_>, need: &Resources) -> Resources {
     let (mut spare, mut without_small) = (slot.free, slot.free);
     for job in slot.node.lanes().keys().filter_map(|id| state.job(*id)) {
-        let after_one = slot.free.plus(job.each(), 1);
+        let after_one = slot.free.plus(job.task_resources(), 1);
         if need.fits(&after_one) {
             let left = after_one.minus(need, 1);
             spare = Resources {

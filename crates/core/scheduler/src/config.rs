@@ -2,28 +2,28 @@
 
 use crate::Utilization;
 
-/// What the leader has heard from a node; not replicated.
+/// A node's latest report to the leader. Not replicated.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct NodeView {
-    /// How many tasks the node wants to have waiting, besides those it can run at once. Short tasks want more, so that
-    /// none needs a round trip; 0 for none.
+    /// Number of tasks that the node wants queued in addition to those it can run. Higher for short
+    /// tasks, so that none waits for a round trip; 0 disables queueing.
     pub credits: u32,
-    /// Round trip to it in milliseconds.
+    /// Round-trip time in milliseconds.
     pub rtt_ms: f64,
-    /// Share of its processors that is busy, 0 to 1 (more when overloaded).
+    /// CPU utilisation from 0 to 1, or higher when overloaded.
     pub load: f64,
-    /// Its pressure guard is on: it takes nothing new.
+    /// Whether the node rejects new work because of memory or disk pressure.
     pub pressure: bool,
-    /// Much of what was sent to it waits on its way: it gets nothing new before that has left.
-    pub behind: bool,
-    /// Decayed share of runs that it did not lose, 0 to 1.
+    /// Whether the send queue to the node is backed up. The node gets no new work until it drains.
+    pub backlogged: bool,
+    /// Decaying average of the fraction of runs that the node did not lose, from 0 to 1.
     pub reliability: f64,
-    /// Whether it keeps leases: what may run once only is placed nowhere else.
-    pub leases: bool,
-    /// Whether its version knows projects, networks, secrets and the like.
-    pub stages: bool,
+    /// Whether the node supports leases, which single-instance jobs require.
+    pub supports_leases: bool,
+    /// Whether the node's version supports staging of projects, networks, secrets and similar inputs.
+    pub supports_staging: bool,
     /// Whether its session protocol (10 or later) supports `constraints` and `preempt`.
-    pub current: bool,
+    pub current_protocol: bool,
     /// Measured usage, which affects only workloads.
     pub utilization: Utilization,
 }
@@ -35,11 +35,11 @@ impl Default for NodeView {
             rtt_ms: 0.0,
             load: 0.0,
             pressure: false,
-            behind: false,
+            backlogged: false,
             reliability: 1.0,
-            leases: true,
-            stages: true,
-            current: true,
+            supports_leases: true,
+            supports_staging: true,
+            current_protocol: true,
             utilization: Utilization::default(),
         }
     }
@@ -48,15 +48,15 @@ impl Default for NodeView {
 /// Coefficients of the score; lower scores are better.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Weights {
-    /// For each 100 ms of round trip. Default 1.
+    /// Penalty per 100 ms of round-trip time. Default 1.
     pub rtt: f64,
-    /// For all processors busy. Default 1.
+    /// Penalty at full CPU utilisation. Default 1.
     pub load: f64,
-    /// For as many tasks waiting as can run at once, counted up to 4 times that. Default 0.5.
+    /// Penalty per queued task per concurrency slot, capped at 4 tasks per slot. Default 0.5.
     pub queue: f64,
-    /// For a node that loses every run. Default 4.
+    /// Penalty for a node that loses every run. Default 4.
     pub unreliability: f64,
-    /// For a node that would still be empty: fills nodes before it opens new ones. Negative spreads. Default 0.5.
+    /// Penalty for capacity left unused. Positive values pack nodes; negative values spread work. Default 0.5.
     pub pack: f64,
 }
 
@@ -72,7 +72,7 @@ impl Default for Weights {
     }
 }
 
-/// Most jobs that one plan places tasks of, unless told otherwise. Whoever sends what was placed has to have room for as many.
+/// Default maximum number of jobs per plan. The queues that send assignments must have capacity for this many.
 pub const JOBS_MAX: usize = 256;
 
 /// Coefficients and bounds of one planning round.
@@ -80,13 +80,13 @@ pub const JOBS_MAX: usize = 256;
 pub struct Config {
     /// Coefficients of the score.
     pub weights: Weights,
-    /// Most tasks in one plan. Default 20,000.
+    /// Maximum number of tasks per plan. Default 20,000.
     pub tasks_max: u32,
-    /// Most instances in one plan. Default 2,000.
+    /// Maximum number of instances per plan. Default 2,000.
     pub instances_max: u32,
-    /// Most jobs that one plan places tasks of. Default [`JOBS_MAX`].
+    /// Maximum number of jobs per plan. Default [`JOBS_MAX`].
     pub jobs_max: usize,
-    /// Nodes that are scored for one job, of those with room. Default 128.
+    /// Number of nodes with free capacity that are scored per job. Default 128.
     pub sample: usize,
     /// Nodes that are examined for one instance, unless none of them fits. Default 32.
     pub instance_sample: usize,

@@ -9,39 +9,39 @@ use prism_types::{
 
 use crate::claims::Claimant;
 use crate::holders::{CapacityRequester, ResourceKind, holders};
-use crate::pool::{PlacementNeeds, Pool, closed, port_misfit};
+use crate::pool::{PlacementNeeds, Pool, port_misfit, unschedulable_reason};
 use crate::{Config, NodeView, Score};
 
-/// Nodes named in a sentence.
-const NAMED_MAX: usize = 6;
+/// Maximum number of nodes listed in an explanation.
+const LISTED_NODES_MAX: usize = 6;
 
-/// Why something is where it is.
+/// Explains the scheduling state of a job or instance.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Explanation {
-    /// For people.
+    /// Human-readable summary.
     pub sentence: String,
-    /// What each node is to it.
+    /// The verdict for each node.
     pub nodes: Vec<NodeVerdict>,
 }
 
-/// What one node is to it.
+/// The scheduler's assessment of one node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeVerdict {
-    /// The node.
+    /// Node ID.
     pub node: NodeId,
-    /// Its name.
+    /// Node name.
     pub name: String,
-    /// What it is.
+    /// Whether the work fits.
     pub verdict: NodeFit,
 }
 
-/// Whether it can be placed on a node.
+/// Whether work can be scheduled on a node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NodeFit {
-    /// It could be placed there; the lowest score is chosen.
+    /// The work fits. The node with the lowest score is chosen.
     Fits(Score),
-    /// Not there, for this reason.
-    Dropped(NodeMisfit),
+    /// The node was filtered out for this reason.
+    Rejected(NodeMisfit),
 }
 
 /// The work that the remaining quota of a job's namespace is reserved for.
@@ -59,36 +59,42 @@ pub fn explain_job(
     job: &Job,
 ) -> Explanation {
     let spec = job.spec();
-    let asks = CapacityRequester {
+    let requester = CapacityRequester {
         namespace: &spec.namespace,
         job: Some(job.id()),
     };
-    let mut nodes = verdicts(state, views, config, &PlacementNeeds::of(state, job), asks);
-    let kept = match state.is_queued(job) {
+    let mut nodes = verdicts(
+        state,
+        views,
+        config,
+        &PlacementNeeds::of(state, job),
+        requester,
+    );
+    let reserved = match state.is_queued(job) {
         true => crate::round(state, views, config, |outcome| {
-            name_claims(
+            annotate_claims(
                 outcome.pool,
                 Claimant::Job(job.id()),
                 &spec.namespace,
                 &mut nodes,
             );
             ReservedQuota {
-                job: outcome.quotas.kept_for(job),
-                for_instance: outcome.quotas.is_kept_for_instance(&spec.namespace),
+                job: outcome.quotas.reserved_for(job),
+                for_instance: outcome.quotas.is_reserved_for_instance(&spec.namespace),
             }
         }),
         false => ReservedQuota::default(),
     };
-    let mut sentence = job_sentence(state, job, &nodes, &kept);
+    let mut sentence = job_sentence(state, job, &nodes, &reserved);
     if spec.single_instance && !job.record().state.is_final() {
         sentence.push_str("; ");
-        sentence.push_str(&bound());
+        sentence.push_str(&single_instance_note());
     }
     Explanation { sentence, nodes }
 }
 
 /// Adds to each verdict the work that the planner reserves the node for.
-pub(crate) fn name_claims(
+pub(crate) fn annotate_claims(
     pool: &Pool<'_>,
     own: Claimant,
     namespace: &Name,
@@ -105,34 +111,36 @@ pub(crate) fn name_claims(
         let Some(claimant) = slot.claimed else {
             continue;
         };
-        let whom = match claimant == own {
+        let claimant_name = match claimant == own {
             true => format!("this {}", own.noun()),
             false => claimant.describe(state, namespace),
         };
         match &mut node.verdict {
-            NodeFit::Dropped(why) if slot.is_preempting => {
-                why.message += &format!(" (tasks are being preempted for {whom})");
+            NodeFit::Rejected(why) if slot.is_preempting => {
+                why.message += &format!(" (tasks are being preempted for {claimant_name})");
             }
-            NodeFit::Dropped(why) => {
-                why.message += &format!(" (freed capacity is reserved for {whom})");
+            NodeFit::Rejected(why) => {
+                why.message += &format!(" (freed capacity is reserved for {claimant_name})");
             }
             NodeFit::Fits(_) if claimant == own => {}
             fits @ NodeFit::Fits(_) => {
                 let needs = match claimant {
-                    Claimant::Job(id) => state.job(id).map(|job| amount(job.each())),
+                    Claimant::Job(id) => state
+                        .job(id)
+                        .map(|job| format_resources(job.task_resources())),
                     Claimant::Workload(_) | Claimant::Sandbox(_) | Claimant::Agents(_) => None,
                 };
                 let needs = needs.as_deref().unwrap_or("capacity");
-                *fits = NodeFit::Dropped(NodeMisfit::other(format!(
-                    "is reserved for {whom}, which is waiting for {needs}"
+                *fits = NodeFit::Rejected(NodeMisfit::other(format!(
+                    "is reserved for {claimant_name}, which is waiting for {needs}"
                 )));
             }
         }
     }
 }
 
-/// The bound within which no two runs of a task of a single-instance job live.
-fn bound() -> String {
+/// Describes the lease timing that prevents overlapping attempts in a single-instance job.
+fn single_instance_note() -> String {
     format!(
         "single instance: an attempt is killed {LEASE_KILL} after a leader last renewed its node's lease, and the next attempt starts no sooner than {LEASE_WAIT} after that node's last heartbeat"
     )
@@ -157,7 +165,12 @@ fn dependency_sentence(state: &State, job: &Job) -> Option<String> {
     })
 }
 
-fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &ReservedQuota) -> String {
+fn job_sentence(
+    state: &State,
+    job: &Job,
+    nodes: &[NodeVerdict],
+    reserved: &ReservedQuota,
+) -> String {
     let r = job.record();
     let counts = job.counts();
     if r.state.is_final() || r.cancel.is_some() {
@@ -186,19 +199,20 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &Reserved
             "{waiting} because {UNVERIFIED_MAX} tasks are being verified, the limit for a job"
         );
     }
-    if job.lanes_left() == 0 {
+    if job.slots_left() == 0 {
         let limit = job.spec().concurrency.unwrap_or_default();
         return format!("{waiting} because the job has reached its concurrency limit of {limit}");
     }
     let spec = job.spec();
-    // No quota is the reason where no node could run it.
+    // Do not blame the quota if no node could run the task anyway.
     let need = PlacementNeeds::of(state, job);
     if state.nodes().any(|node| need.fits_empty(node, None)) {
         let used = state.usage(&spec.namespace);
-        if let Some(quota) = quota_sentence(state, &spec.namespace, &used, job.each(), 1) {
+        if let Some(quota) = quota_sentence(state, &spec.namespace, &used, job.task_resources(), 1)
+        {
             return format!("{waiting}: {quota}");
         }
-        if kept.for_instance {
+        if reserved.for_instance {
             let mut pending = state.instances_pending();
             let holder = match pending.find(|i| i.spec.namespace == spec.namespace) {
                 Some(instance) if instance.is_sandbox() => "a sandbox",
@@ -207,15 +221,18 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &Reserved
             };
             return format!("{waiting}: the remaining namespace quota is reserved for {holder}");
         }
-        if let Some(first) = kept.job.and_then(|id| state.job(id)) {
-            let (namespace, name, needs) =
-                (&spec.namespace, &first.spec().name, amount(first.each()));
+        if let Some(first) = reserved.job.and_then(|id| state.job(id)) {
+            let (namespace, name, needs) = (
+                &spec.namespace,
+                &first.spec().name,
+                format_resources(first.task_resources()),
+            );
             return format!(
                 "{waiting}: the remaining quota of namespace {namespace} is reserved for job {name}, which is waiting for {needs}"
             );
         }
     }
-    let wait = wait_sentence(job.each(), nodes);
+    let wait = wait_sentence(job.task_resources(), nodes);
     format!("{waiting}; each {wait}")
 }
 
@@ -233,7 +250,7 @@ fn waiting_tasks(job: &Job) -> String {
     }
 }
 
-/// Such as `quota of namespace team: cpu 4 of 4 in use`, if that is what something waits for.
+/// Describes the quota that blocks the work, if any, such as `quota of namespace team: cpu 4 of 4 in use`.
 pub(crate) fn quota_sentence(
     state: &State,
     namespace: &Name,
@@ -242,18 +259,18 @@ pub(crate) fn quota_sentence(
     tasks: u32,
 ) -> Option<String> {
     let quota = &state.namespace(namespace)?.quota;
-    if let Some(never) = quota.never(need, tasks) {
+    if let Some(requirement) = quota.infeasible_reason(need, tasks) {
         return Some(format!(
-            "the quota of namespace {namespace} is too small: it needs {never}"
+            "the quota of namespace {namespace} is too small: it needs {requirement}"
         ));
     }
-    let lacks = quota.used_up(used, need, tasks)?;
-    Some(format!("quota of namespace {namespace}: {lacks}"))
+    let exhausted = quota.exhausted_reason(used, need, tasks)?;
+    Some(format!("quota of namespace {namespace}: {exhausted}"))
 }
 
 /// Such as `needs 2 cpu, 4Gi memory: n1 has 1.2Gi memory free: job fit holds 6Gi memory; n3 cordoned`.
 pub(crate) fn wait_sentence(need: &Resources, nodes: &[NodeVerdict]) -> String {
-    let needs = format!("needs {}", amount(need));
+    let needs = format!("needs {}", format_resources(need));
     if nodes.is_empty() {
         return format!("{needs}: the cluster has no nodes");
     }
@@ -266,21 +283,21 @@ pub(crate) fn wait_sentence(need: &Resources, nodes: &[NodeVerdict]) -> String {
     }
     let mut parts: Vec<String> = nodes
         .iter()
-        .take(NAMED_MAX)
+        .take(LISTED_NODES_MAX)
         .filter_map(|n| match &n.verdict {
-            NodeFit::Dropped(why) => Some(format!("{} {why}", n.name)),
+            NodeFit::Rejected(why) => Some(format!("{} {why}", n.name)),
             NodeFit::Fits(_) => None,
         })
         .collect();
-    if nodes.len() > NAMED_MAX {
-        parts.push(format!("and {} more", nodes.len() - NAMED_MAX));
+    if nodes.len() > LISTED_NODES_MAX {
+        parts.push(format!("and {} more", nodes.len() - LISTED_NODES_MAX));
     }
-    // Who holds a node is a list itself.
-    let between = match parts.iter().any(|part| part.contains(": ")) {
+    // A node's entry can itself contain a comma-separated list.
+    let separator = match parts.iter().any(|part| part.contains(": ")) {
         true => "; ",
         false => ", ",
     };
-    format!("{needs}: {}", parts.join(between))
+    format!("{needs}: {}", parts.join(separator))
 }
 
 pub(crate) fn verdicts(
@@ -288,24 +305,24 @@ pub(crate) fn verdicts(
     views: &BTreeMap<NodeId, NodeView>,
     config: &Config,
     need: &PlacementNeeds<'_>,
-    asks: CapacityRequester<'_>,
+    requester: CapacityRequester<'_>,
 ) -> Vec<NodeVerdict> {
-    let each = state.nodes().map(|node| {
+    let per_node = state.nodes().map(|node| {
         let record = node.record();
         let view = views.get(&record.id);
-        let verdict = match (dropped(state, node, view, need, asks), view) {
-            (Some(why), _) => NodeFit::Dropped(why),
+        let verdict = match (rejection_reason(state, node, view, need, requester), view) {
+            (Some(why), _) => NodeFit::Rejected(why),
             (None, view) => {
                 let view = view.copied().unwrap_or_default();
-                let lanes = node.lanes().values().sum();
-                let waiting = node.tasks().saturating_sub(lanes);
+                let task_slots = node.lanes().values().sum();
+                let waiting = node.tasks().saturating_sub(task_slots);
                 let left = node.free().minus(need.resources, 1);
                 let w = &config.weights;
                 NodeFit::Fits(Score::new(
                     w,
                     &view,
                     waiting,
-                    lanes,
+                    task_slots,
                     &left,
                     &record.capacity,
                 ))
@@ -317,15 +334,15 @@ pub(crate) fn verdicts(
             verdict,
         }
     });
-    each.collect()
+    per_node.collect()
 }
 
-fn dropped(
+fn rejection_reason(
     state: &State,
     node: &Node,
     view: Option<&NodeView>,
     need: &PlacementNeeds<'_>,
-    asks: CapacityRequester<'_>,
+    requester: CapacityRequester<'_>,
 ) -> Option<NodeMisfit> {
     let record = node.record();
     let too_small = (!need.limit.fits(&record.capacity)).then(|| {
@@ -335,8 +352,8 @@ fn dropped(
             format!("has only {total} in total"),
         )
     });
-    if let Some(why) = closed(node, view) {
-        // Nobody is to wait for a machine to come back that could not run it then.
+    if let Some(why) = unschedulable_reason(node, view) {
+        // Report the size first, so that users do not wait for a node that could never run the work.
         return Some(match too_small {
             Some(small) => NodeMisfit::new(FailureCause::NodeTooSmall, format!("{small} ({why})")),
             None => why,
@@ -352,53 +369,53 @@ fn dropped(
     if let Some(port) = taken.filter(|_| need.instance.is_some()) {
         return Some(port_misfit(port));
     }
-    let wants = need.resources;
-    if wants.fits(&node.free()) {
+    let requested = need.resources;
+    if requested.fits(&node.free()) {
         return None;
     }
-    let free = format!("has {} free", lacking(wants, &node.free()));
-    let held =
-        ResourceKind::lacking(wants, &node.free()).map(|part| holders(state, node, asks, part));
+    let free = format!("has {} free", lacking(requested, &node.free()));
+    let held = ResourceKind::lacking(requested, &node.free())
+        .map(|part| holders(state, node, requester, part));
     match held.filter(|held| !held.is_empty()) {
         Some(held) => Some(NodeMisfit::other(format!("{free}: {held}"))),
         None => Some(NodeMisfit::other(free)),
     }
 }
 
-/// The amounts of which there is too little.
-pub fn lacking(wants: &Resources, has: &Resources) -> String {
-    short_amounts(wants, has, has)
+/// Formats the available amount of each insufficient resource.
+pub fn lacking(requested: &Resources, available: &Resources) -> String {
+    short_amounts(requested, available, available)
 }
 
 /// The requested amounts that exceed what is available.
-pub fn exceeding(wants: &Resources, has: &Resources) -> String {
-    short_amounts(wants, has, wants)
+pub fn exceeding(requested: &Resources, available: &Resources) -> String {
+    short_amounts(requested, available, requested)
 }
 
-fn short_amounts(wants: &Resources, has: &Resources, shown: &Resources) -> String {
+fn short_amounts(requested: &Resources, available: &Resources, shown: &Resources) -> String {
     let mut parts = Vec::new();
-    if wants.cpu > has.cpu {
+    if requested.cpu > available.cpu {
         parts.push(format!("{} cpu", shown.cpu));
     }
-    if wants.memory > has.memory {
-        parts.push(format!("{} memory", size(shown.memory.0)));
+    if requested.memory > available.memory {
+        parts.push(format!("{} memory", format_bytes(shown.memory.0)));
     }
-    if wants.disk > has.disk {
-        parts.push(format!("{} disk", size(shown.disk.0)));
+    if requested.disk > available.disk {
+        parts.push(format!("{} disk", format_bytes(shown.disk.0)));
     }
-    if wants.gpu > has.gpu {
+    if requested.gpu > available.gpu {
         parts.push(format!("{} gpu", shown.gpu));
     }
     parts.join(" and ")
 }
 
-fn amount(r: &Resources) -> String {
+fn format_resources(r: &Resources) -> String {
     let mut parts = vec![
         format!("{} cpu", r.cpu),
-        format!("{} memory", size(r.memory.0)),
+        format!("{} memory", format_bytes(r.memory.0)),
     ];
     if r.disk.0 > 0 {
-        parts.push(format!("{} disk", size(r.disk.0)));
+        parts.push(format!("{} disk", format_bytes(r.disk.0)));
     }
     if !r.gpu.is_none() {
         parts.push(format!("{} gpu", r.gpu));
@@ -406,8 +423,8 @@ fn amount(r: &Resources) -> String {
     parts.join(", ")
 }
 
-/// A size for people: `1.2Gi`.
-pub(crate) fn size(bytes: u64) -> String {
+/// Formats a byte count, such as `1.2Gi`.
+pub(crate) fn format_bytes(bytes: u64) -> String {
     let units = [(40, "Ti"), (30, "Gi"), (20, "Mi"), (10, "Ki")];
     for (shift, unit) in units {
         if bytes >= 1 << shift {

@@ -7,7 +7,7 @@ use prism_state::{InstanceRecord, NodeMisfit, State};
 use prism_types::{InstanceState, NodeId, Resources};
 
 use crate::claims::Claimant;
-use crate::explain::{name_claims, quota_sentence, verdicts, wait_sentence};
+use crate::explain::{annotate_claims, quota_sentence, verdicts, wait_sentence};
 use crate::holders::CapacityRequester;
 use crate::node_search::required_node;
 use crate::pool::{PlacementNeeds, Pool};
@@ -30,7 +30,7 @@ pub fn explain_instance(
     let mut nodes = verdicts(state, views, config, &need, asks);
     if let Some(required) = required_node(instance.affinity) {
         for other in nodes.iter_mut().filter(|n| n.node != required) {
-            other.verdict = NodeFit::Dropped(NodeMisfit::other(
+            other.verdict = NodeFit::Rejected(NodeMisfit::other(
                 "is not the node that the instance is pinned to",
             ));
         }
@@ -101,7 +101,7 @@ fn pending_sentence(
         {
             return false;
         }
-        name_claims(outcome.pool, Claimant::of(instance), namespace, nodes);
+        annotate_claims(outcome.pool, Claimant::of(instance), namespace, nodes);
         outcome.over_share.contains(&Claimant::of(instance))
     });
     let wait = no_node_sentence(spec, required_node(instance.affinity), nodes);

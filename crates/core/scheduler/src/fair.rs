@@ -107,7 +107,7 @@ impl FairQueue {
             0 => (
                 0,
                 !class[*n].job.spec().attached.placement.preempt,
-                class[*n].job.seen().ticket(),
+                class[*n].job.stats().ticket(),
             ),
             lanes => (lanes, false, 0),
         });
@@ -117,7 +117,7 @@ impl FairQueue {
             let team = *numbers.entry(namespace).or_insert_with(|| {
                 teams.push(NamespaceShare {
                     held: state.usage(namespace).resources,
-                    rested: state.rested(namespace),
+                    rested: state.last_release_turn(namespace),
                     jobs: VecDeque::new(),
                 });
                 teams.len() - 1

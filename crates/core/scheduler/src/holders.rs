@@ -3,7 +3,7 @@
 use prism_state::{Node, State};
 use prism_types::{JobId, Name, Resources};
 
-use crate::explain::size;
+use crate::explain::format_bytes;
 
 /// Holders that are named.
 const NAMED_MAX: usize = 2;
@@ -49,9 +49,9 @@ impl ResourceKind {
     fn text(self, r: &Resources) -> String {
         match self {
             Self::Cpu => format!("{} cpu", r.cpu),
-            Self::Memory => format!("{} memory", size(r.memory.0)),
+            Self::Memory => format!("{} memory", format_bytes(r.memory.0)),
             Self::Gpu => format!("{} gpu", r.gpu),
-            Self::Disk => format!("{} disk", size(r.disk.0)),
+            Self::Disk => format!("{} disk", format_bytes(r.disk.0)),
         }
     }
 }

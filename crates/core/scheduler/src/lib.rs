@@ -40,19 +40,19 @@ pub use pressure::Utilization;
 pub use preview::{InstancePreview, preview_instances};
 pub use score::Score;
 
-/// Whether anything may want a place. Without it there is nothing to plan, however many nodes there are.
+/// Whether any job or instance is waiting to be scheduled. If not, planning can be skipped.
 pub fn has_work(state: &State) -> bool {
     state.queue().next().is_some() || state.instances_pending().next().is_some()
 }
 
-/// Whether another plan may place more at once: this one, made of this state, is at a bound. A bound keeps a round short, and must
-/// not keep what waits behind it until something else happens.
-pub fn is_cut(state: &State, plan: &Plan, config: &Config) -> bool {
+/// Whether the plan hit a per-round limit. The caller should then plan again immediately, so that
+/// the remaining work does not wait for an unrelated event.
+pub fn is_truncated(state: &State, plan: &Plan, config: &Config) -> bool {
     let tasks = plan.placements.iter().map(|p| p.tasks.len()).sum::<usize>();
-    let few = |n: usize, most: u32| u32::try_from(n).is_ok_and(|n| n < most);
-    plan.places()
-        && (!few(tasks, config.tasks_max)
-            || !few(plan.instances.len(), config.instances_max)
+    let is_below = |n: usize, max: u32| u32::try_from(n).is_ok_and(|n| n < max);
+    plan.has_placements()
+        && (!is_below(tasks, config.tasks_max)
+            || !is_below(plan.instances.len(), config.instances_max)
             || state.queue().nth(config.jobs_max).is_some())
 }
 
@@ -85,12 +85,19 @@ fn round<T>(
         pool.load_all();
     }
     // This sets the priority offsets, which also rank workloads.
-    let lines = queue::ShapeQueues::new(state, &mut pool);
+    let queues = queue::ShapeQueues::new(state, &mut pool);
     sandboxes::plan(&mut pool, &quotas, config, &mut plan);
     let mut workloads = workloads::WorkloadQueue::new(&pool, config);
-    tasks::plan(lines, &mut workloads, &mut pool, &quotas, config, &mut plan);
-    // After a cut, free capacity may be due to jobs that the next round reaches.
-    if plan.placements.is_empty() || !is_cut(state, &plan, config) {
+    tasks::plan(
+        queues,
+        &mut workloads,
+        &mut pool,
+        &quotas,
+        config,
+        &mut plan,
+    );
+    // If the plan was truncated, the free capacity may belong to jobs that the next round will reach.
+    if plan.placements.is_empty() || !is_truncated(state, &plan, config) {
         workloads.plan_down_to(i32::MIN, &mut pool, &quotas, &mut plan);
         workloads.plan_over_share(&mut pool, &quotas, &mut plan);
     }

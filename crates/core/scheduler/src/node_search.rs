@@ -110,7 +110,9 @@ impl<'a> NodeSearch<'a> {
     /// The slot for the next instance. Without a required node, `None` means that every node was loaded and refused.
     pub fn find(&mut self, pool: &mut Pool<'a>, affinity: Option<NodeAffinity>) -> Option<usize> {
         if let Some(NodeAffinity::Required(node) | NodeAffinity::Preferred(node)) = affinity {
-            let slot = pool.load(node).filter(|slot| pool.takes(*slot, &self.need));
+            let slot = pool
+                .load(node)
+                .filter(|slot| pool.fits_now(*slot, &self.need));
             if slot.is_some() || required_node(affinity).is_some() {
                 return slot;
             }
@@ -178,7 +180,10 @@ impl<'a> NodeSearch<'a> {
             let Some(node) = self.unseen.next() else {
                 return false;
             };
-            if let Some(slot) = pool.load(node).filter(|slot| pool.takes(*slot, &self.need)) {
+            if let Some(slot) = pool
+                .load(node)
+                .filter(|slot| pool.fits_now(*slot, &self.need))
+            {
                 let rank = self.rank(pool, slot);
                 let value = self.spread.value_of(pool.slots[slot].node);
                 self.domains
@@ -203,7 +208,9 @@ impl<'a> NodeSearch<'a> {
             });
             let (.., stored) = firsts.min()?;
             let slot = stored.slot;
-            let fresh = pool.takes(slot, &self.need).then(|| self.rank(pool, slot));
+            let fresh = pool
+                .fits_now(slot, &self.need)
+                .then(|| self.rank(pool, slot));
             if fresh == Some(stored) {
                 return Some(slot);
             }

@@ -13,16 +13,16 @@ use prism_types::{FailureCause, JobId, Name, NodeId, NodeNo, PublishedPort, Reso
 use crate::claims::Claimant;
 use crate::{Config, NodeView, Score, Weights, borrowed};
 
-/// A node in the round.
+/// A node's state during a scheduling round.
 pub(crate) struct CandidateNode<'a> {
     pub node: &'a Node,
     pub view: NodeView,
     pub free: Resources,
-    /// Tasks it holds, this round's included.
+    /// Number of assigned tasks, including those of this round.
     pub tasks: u32,
-    /// Tasks it may run at once, this round's included.
+    /// Number of concurrency slots, including those of this round.
     pub lanes: u32,
-    /// Who waits for room on it that others hold.
+    /// The work for which capacity is reserved as it becomes free.
     pub claimed: Option<Claimant>,
     /// Whether the claimant is waiting for preempted tasks to stop.
     pub is_preempting: bool,
@@ -30,29 +30,30 @@ pub(crate) struct CandidateNode<'a> {
     pub ports: Vec<PublishedPort>,
     /// Space in storage pools assigned in this round.
     pub disks: PoolDemand,
-    /// Who is more urgent than a task here, and takes its place if that ends before the claimed one: so nothing is to wait here.
+    /// A higher-priority job that will use this node if a task here finishes before one on its
+    /// claimed node. No tasks may be queued here meanwhile.
     pub awaited_by: Option<JobId>,
-    /// What others may have of its free room then.
+    /// The free capacity that other work may use while the node is claimed.
     pub spare: Resources,
 }
 
 impl CandidateNode<'_> {
     /// The capacity that `claimant` may take here.
     pub fn free_for(&self, claimant: Option<Claimant>) -> &Resources {
-        if self.is_for(claimant) {
+        if self.is_available_to(claimant) {
             &self.free
         } else {
             &self.spare
         }
     }
 
-    /// Whether it is a machine of a pool.
+    /// Whether the node was borrowed by a pool.
     pub fn is_borrowed(&self) -> bool {
         self.node.record().pool.is_some()
     }
 
     /// Whether no other work has a claim here.
-    pub fn is_for(&self, claimant: Option<Claimant>) -> bool {
+    pub fn is_available_to(&self, claimant: Option<Claimant>) -> bool {
         self.claimed.is_none() || self.claimed == claimant
     }
 
@@ -84,14 +85,14 @@ impl CandidateNode<'_> {
     }
 }
 
-/// What a thing needs of a node.
+/// The requirements that a task or instance places on a node.
 #[derive(Clone, Copy)]
 pub(crate) struct PlacementNeeds<'a> {
     pub resources: &'a Resources,
-    /// The most that it may use, which the node must have in all.
+    /// The resource limit, which must fit the node's total capacity.
     pub limit: Resources,
-    /// Whether it may run once only.
-    pub single: bool,
+    /// Whether the job is single-instance.
+    pub single_instance: bool,
     pub is_staged: bool,
     /// Whether the spec sets image settings, `constraints`, `preempt` or `services`.
     pub has_rules: bool,
@@ -105,11 +106,12 @@ pub(crate) struct PlacementNeeds<'a> {
     pub disk_owners: Option<&'a State>,
     /// The slot that is being placed. Its existing disks need no more space.
     pub workload_slot: Option<WorkloadSlot>,
-    /// The job, if it is one's.
+    /// The job, if a task is being scheduled.
     pub job: Option<&'a Job>,
     /// The spec, if an instance is being scheduled.
     pub instance: Option<&'a InstanceSpec>,
-    /// The time now, if nodes that fail its tasks are left out: only while it has another open node.
+    /// The current time, if nodes that fail this job's tasks are to be avoided. Set only while
+    /// another schedulable node can run the job.
     pub avoids_failing_nodes: Option<TimeMs>,
     /// Set if all of a verified job's startable tasks had their first run on this run's node.
     pub excluded: Option<&'a FirstRun>,
@@ -127,28 +129,30 @@ impl<'a> PlacementNeeds<'a> {
             avoids_failing_nodes: Some(state.time()),
             ..Self::of_second_runs(state, job)
         };
-        let serves = |node: &Node| {
-            closed(node, Some(&NodeView::default())).is_none() && need.fits_empty(node, None)
+        let is_usable = |node: &Node| {
+            unschedulable_reason(node, Some(&NodeView::default())).is_none()
+                && need.fits_empty(node, None)
         };
-        need.avoids_failing_nodes = state.nodes().any(serves).then(|| state.time());
+        need.avoids_failing_nodes = state.nodes().any(is_usable).then(|| state.time());
         need
     }
 
-    /// [`Self::of_line`] without the node that a verified job cannot use now.
+    /// [`Self::of_shape`] without the node that a verified job cannot use now.
     pub(crate) fn of_second_runs(state: &State, job: &'a Job) -> Self {
         Self {
             excluded: job.excluded_node(),
-            ..Self::of_line(state, job)
+            ..Self::of_shape(state, job)
         }
     }
 
-    /// What it has in common with the jobs of its line: the nodes that it leaves out may serve those.
-    pub(crate) fn of_line(state: &State, job: &'a Job) -> Self {
+    /// The requirements that the job shares with its shape queue. Omits job-specific exclusions,
+    /// because those nodes may suit the other jobs.
+    pub(crate) fn of_shape(state: &State, job: &'a Job) -> Self {
         let spec = job.spec();
         Self {
             job: Some(job),
-            resources: job.each(),
-            limit: *job.each(),
+            resources: job.task_resources(),
+            limit: *job.task_resources(),
             instance: None,
             has_rules: spec.attached.needs_current_node(),
             is_workload: false,
@@ -157,7 +161,7 @@ impl<'a> PlacementNeeds<'a> {
             port_owners: None,
             disk_owners: None,
             workload_slot: None,
-            single: spec.single_instance,
+            single_instance: spec.single_instance,
             is_staged: spec.needs_staging(),
             excluded: None,
             starts: Some(state.time()),
@@ -176,7 +180,7 @@ impl<'a> PlacementNeeds<'a> {
             instance: Some(spec),
             resources: &spec.requests,
             limit: spec.charged(),
-            single: false,
+            single_instance: false,
             has_rules: spec.attached.needs_current_node(),
             is_workload: !matches!(claimant, Some(Claimant::Sandbox(_) | Claimant::Agents(_))),
             ports: &spec.attached.publish,
@@ -197,35 +201,35 @@ impl<'a> PlacementNeeds<'a> {
             .pool_misfit(node, self.instance?, self.workload_slot, planned)
     }
 
-    /// Whether a node could run it if nothing else were there.
+    /// Whether the work would fit the node if the node were idle.
     pub(crate) fn fits_empty(&self, node: &Node, view: Option<&NodeView>) -> bool {
         self.limit.fits(&node.record().capacity) && self.infeasible_reason(node, view).is_none()
     }
 
-    /// Why a node can never run it, room left aside.
+    /// Why the node cannot run the work, regardless of capacity.
     pub(crate) fn infeasible_reason(
         &self,
         node: &Node,
         view: Option<&NodeView>,
     ) -> Option<NodeMisfit> {
-        if self.single && view.is_some_and(|view| !view.leases) {
+        if self.single_instance && view.is_some_and(|view| !view.supports_leases) {
             return Some(NodeMisfit::other(
                 "runs an older version that does not support single-instance leases",
             ));
         }
-        if self.is_staged && view.is_some_and(|view| !view.stages) {
+        if self.is_staged && view.is_some_and(|view| !view.supports_staging) {
             return Some(NodeMisfit::other(
                 "runs an older version that does not support every field of this spec",
             ));
         }
-        if view.is_some_and(|view| !view.current)
+        if view.is_some_and(|view| !view.current_protocol)
             && self.job.is_some_and(|job| job.spec().attached.verify)
         {
             return Some(NodeMisfit::other(
                 "runs an older version that does not support `verify`",
             ));
         }
-        if self.has_rules && view.is_some_and(|view| !view.current) {
+        if self.has_rules && view.is_some_and(|view| !view.current_protocol) {
             return Some(NodeMisfit::other(
                 "runs an older version that does not support image settings, `constraints`, `preempt` or `services`",
             ));
@@ -233,12 +237,12 @@ impl<'a> PlacementNeeds<'a> {
         let has_inputs = self
             .job
             .is_some_and(|job| !job.spec().attached.inputs.is_empty());
-        if has_inputs && view.is_some_and(|view| !view.current) {
+        if has_inputs && view.is_some_and(|view| !view.current_protocol) {
             return Some(NodeMisfit::other(
                 "runs an older version that does not support `inputs`",
             ));
         }
-        if view.is_some_and(|view| !view.current)
+        if view.is_some_and(|view| !view.current_protocol)
             && self
                 .job
                 .is_some_and(|job| job.spec().uses_args_no_hyphens())
@@ -260,7 +264,7 @@ impl<'a> PlacementNeeds<'a> {
         }
         let record = node.record();
         let avoiding = self.job.zip(self.avoids_failing_nodes);
-        if let Some(why) = avoiding.and_then(|(job, now)| left_out(node, job, now)) {
+        if let Some(why) = avoiding.and_then(|(job, now)| exclusion_reason(node, job, now)) {
             return Some(NodeMisfit::other(format!("is excluded: {why}")));
         }
         match self.job {
@@ -279,8 +283,8 @@ impl<'a> PlacementNeeds<'a> {
             .or_else(|| borrowed::lifetime_misfit(node, job.spec(), self.starts?))
     }
 
-    /// The most of its waiting tasks that could use `node`.
-    pub(crate) fn most_on(&self, node: &Node) -> u32 {
+    /// Maximum number of the job's waiting tasks that could run on `node`.
+    pub(crate) fn max_tasks_on(&self, node: &Node) -> u32 {
         match self.job.filter(|job| job.has_first_runs()) {
             Some(job) => job.startable_len() - job.awaiting_second_run(node.record()),
             None => u32::MAX,
@@ -301,18 +305,18 @@ pub(crate) struct Pool<'a> {
     pub urgency: crate::urgency::PriorityOffsets<'a>,
     pub views: &'a BTreeMap<NodeId, NodeView>,
     by_no: BTreeMap<NodeNo, usize>,
-    /// Slots by free processor time at the start of the round, least first.
+    /// Indices into `slots`, in ascending order of free CPU at the start of the round.
     by_cpu: Vec<(u32, usize)>,
-    /// The slots that are machines of pools.
+    /// Indices of the nodes that were borrowed by pools.
     borrowed: Vec<usize>,
     sample: usize,
     weights: Weights,
-    /// Grows with every look, so that samples differ.
-    turn: usize,
+    /// Advances with every search, so that samples differ.
+    sample_offset: usize,
 }
 
-/// Why a node takes nothing new, whatever it is.
-pub(crate) fn closed(node: &Node, view: Option<&NodeView>) -> Option<NodeMisfit> {
+/// Why a node accepts no new work of any kind.
+pub(crate) fn unschedulable_reason(node: &Node, view: Option<&NodeView>) -> Option<NodeMisfit> {
     let record = node.record();
     if let Some(drain) = record.drain {
         return Some(match drain.phase {
@@ -323,7 +327,7 @@ pub(crate) fn closed(node: &Node, view: Option<&NodeView>) -> Option<NodeMisfit>
     if record.cordoned {
         return Some(NodeMisfit::other("cordoned"));
     }
-    if !node.is_open() {
+    if !node.is_schedulable() {
         return Some(NodeMisfit::other(record.state.as_str().to_lowercase()));
     }
     match view {
@@ -332,18 +336,18 @@ pub(crate) fn closed(node: &Node, view: Option<&NodeView>) -> Option<NodeMisfit>
             FailureCause::NodePressure,
             "under memory or disk pressure",
         )),
-        Some(view) if view.behind => {
+        Some(view) if view.backlogged => {
             Some(NodeMisfit::other("still processing earlier assignments"))
         }
         Some(_) => None,
     }
 }
 
-/// Which failures keep a job from a node.
-fn left_out(node: &Node, job: &Job, now: TimeMs) -> Option<String> {
+/// Describes the past failures that exclude a node for this job, if any.
+fn exclusion_reason(node: &Node, job: &Job, now: TimeMs) -> Option<String> {
     let no = node.record().no;
     let others = job.lanes().keys().any(|other| *other != no);
-    if let Some(failed) = job.seen().only_fails_on(no, others) {
+    if let Some(failed) = job.stats().only_fails_on(no, others) {
         Some(format!(
             "{failed} of the job's tasks failed there and none completed, unlike on other nodes"
         ))
@@ -370,7 +374,7 @@ impl<'a> Pool<'a> {
             borrowed: Vec::new(),
             sample: config.sample.max(1),
             weights: config.weights,
-            turn: 0,
+            sample_offset: 0,
         }
     }
 
@@ -386,7 +390,7 @@ impl<'a> Pool<'a> {
         self.by_cpu.sort_unstable();
     }
 
-    /// The slot of a node, or `None` if the node accepts no work.
+    /// Loads a node and returns its index in `slots`, or `None` if it accepts no work.
     pub fn load(&mut self, id: NodeId) -> Option<usize> {
         let views = self.views;
         self.load_with(id, views.get(&id)?)
@@ -394,7 +398,7 @@ impl<'a> Pool<'a> {
 
     fn load_with(&mut self, id: NodeId, view: &NodeView) -> Option<usize> {
         let node = self.state.node(id)?;
-        if closed(node, Some(view)).is_some() {
+        if unschedulable_reason(node, Some(view)).is_some() {
             return None;
         }
         let slot = *self
@@ -422,7 +426,7 @@ impl<'a> Pool<'a> {
         Some(slot)
     }
 
-    /// Whether a node hears what it is told, though it may take nothing new.
+    /// Whether the node has a session, even if it accepts no new work.
     pub fn is_connected(&self, node: NodeId) -> bool {
         self.views.contains_key(&node)
     }
@@ -431,8 +435,8 @@ impl<'a> Pool<'a> {
         self.by_no.get(&no).copied()
     }
 
-    /// Slots that have room for at least one of it and can run it, best first: a sample of the cluster's own nodes,
-    /// then the machines of pools.
+    /// Returns the indices of the nodes that can run at least one task now, best first: a sample of
+    /// the cluster's own nodes, then the borrowed ones.
     pub fn candidates(&mut self, need: &PlacementNeeds<'_>) -> Vec<usize> {
         let from = self
             .by_cpu
@@ -441,13 +445,14 @@ impl<'a> Pool<'a> {
         if all == 0 {
             return Vec::new();
         }
-        // Beginning somewhere else each time spreads the load over a large pool; only looks are bounded, not luck.
-        self.turn = self.turn.wrapping_add(self.sample);
-        let start = self.turn % all;
-        let around = (start..all).chain(0..start);
-        let mut found: Vec<(f64, usize)> = around
+        // Rotate the starting point to spread load over a large cluster. The sample size limits
+        // only the matches, so a suitable node is always found.
+        self.sample_offset = self.sample_offset.wrapping_add(self.sample);
+        let start = self.sample_offset % all;
+        let rotated = (start..all).chain(0..start);
+        let mut found: Vec<(f64, usize)> = rotated
             .map(|i| self.by_cpu[from + i].1)
-            .filter(|slot| !self.slots[*slot].is_borrowed() && self.takes(*slot, need))
+            .filter(|slot| !self.slots[*slot].is_borrowed() && self.fits_now(*slot, need))
             .take(self.sample)
             .map(|slot| (self.score(slot, need.resources).total(), slot))
             .collect();
@@ -466,26 +471,26 @@ impl<'a> Pool<'a> {
             return Vec::new();
         }
         let mut found = self.borrowed.clone();
-        found.retain(|slot| self.takes(*slot, need));
+        found.retain(|slot| self.fits_now(*slot, need));
         found.sort_unstable_by(|a, b| borrowed::fullest_first(&self.slots[*a], &self.slots[*b]));
         found
     }
 
-    /// Whether a slot can run the work now.
-    pub fn takes(&self, slot: usize, need: &PlacementNeeds<'_>) -> bool {
+    /// Whether the node at this index can run the work now.
+    pub fn fits_now(&self, slot: usize, need: &PlacementNeeds<'_>) -> bool {
         let slot = &self.slots[slot];
         need.resources.fits(slot.free_for(need.claimant)) && slot.suits(need)
     }
 
-    /// Whether some node has room for one of it.
-    pub fn has_room(&self, need: &PlacementNeeds<'_>) -> bool {
+    /// Whether any node can run one task or instance now.
+    pub fn has_capacity(&self, need: &PlacementNeeds<'_>) -> bool {
         let cpu = need.resources.cpu.0;
         let from = self.by_cpu.partition_point(|(free, _)| *free < cpu);
         let mut rest = self.by_cpu[from..].iter();
-        rest.any(|(_, slot)| self.takes(*slot, need))
+        rest.any(|(_, slot)| self.fits_now(*slot, need))
     }
 
-    /// Whether some loaded node could run one of it if it were the only one there.
+    /// Whether the work would fit any loaded node if that node were idle.
     pub fn could_run(&self, need: &PlacementNeeds<'_>) -> bool {
         let mut slots = self.slots.iter();
         slots.any(|slot| need.fits_empty(slot.node, Some(&slot.view)))

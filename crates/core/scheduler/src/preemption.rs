@@ -83,7 +83,9 @@ pub(crate) fn preempt(
     {
         nodes[n].accept(&victims, need.resources);
         freed += 1;
-        if need.ports.is_empty() && nodes[n].freed < need.most_on(pool.slots[nodes[n].slot].node) {
+        if need.ports.is_empty()
+            && nodes[n].freed < need.max_tasks_on(pool.slots[nodes[n].slot].node)
+        {
             offers.extend(offer(n, &nodes[n]));
         }
     }
@@ -118,7 +120,7 @@ impl<'a> NodeVictims<'a> {
                     .preempting(candidate.node.record().id, *id)
                     .min(*lanes),
             };
-            room = room.plus(job.each(), stopping);
+            room = room.plus(job.task_resources(), stopping);
             if preemptor.outranks(pool, job) {
                 jobs.push(VictimJob {
                     job,
@@ -145,13 +147,13 @@ impl<'a> NodeVictims<'a> {
             let missing = need.minus(&room, 1);
             let n = (0..eligible.len())
                 .filter(|n| running[*n] > 0)
-                .min_by_key(|n| shortfall(&missing, eligible[*n].job.each()))?;
+                .min_by_key(|n| shortfall(&missing, eligible[*n].job.task_resources()))?;
             running[n] -= 1;
-            room = room.plus(eligible[n].job.each(), 1);
+            room = room.plus(eligible[n].job.task_resources(), 1);
             victims.push(n);
         }
         victims.retain(|n| {
-            let without = room.minus(eligible[*n].job.each(), 1);
+            let without = room.minus(eligible[*n].job.task_resources(), 1);
             let is_spared = need.fits(&without);
             if is_spared {
                 room = without;
@@ -169,7 +171,7 @@ impl<'a> NodeVictims<'a> {
         let (mut room, mut end) = (self.room, 0);
         while !need.fits(&room) {
             for victim in classes.next()? {
-                room = room.plus(victim.job.each(), victim.running);
+                room = room.plus(victim.job.task_resources(), victim.running);
                 end += 1;
             }
         }
@@ -181,7 +183,7 @@ impl<'a> NodeVictims<'a> {
             let victim = &mut self.jobs[*n];
             victim.running -= 1;
             victim.chosen += 1;
-            self.room = self.room.plus(victim.job.each(), 1);
+            self.room = self.room.plus(victim.job.task_resources(), 1);
         }
         self.room = self.room.minus(need, 1);
         self.freed += 1;

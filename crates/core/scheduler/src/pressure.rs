@@ -3,7 +3,7 @@
 use prism_state::NodeMisfit;
 use prism_types::FailureCause;
 
-use crate::explain::size;
+use crate::explain::format_bytes;
 
 const THRESHOLD: f64 = 0.8;
 
@@ -49,9 +49,9 @@ impl Utilization {
             let message = format!(
                 "is under disk pressure ({:.0}% used, {} free; workloads need at most {:.0}% used or {} free)",
                 self.disk * 100.0,
-                size(self.disk_free),
+                format_bytes(self.disk_free),
                 THRESHOLD * 100.0,
-                size(DISK_FREE_MIN)
+                format_bytes(DISK_FREE_MIN)
             );
             NodeMisfit::new(FailureCause::NodePressure, message)
         })

@@ -134,7 +134,7 @@ fn wait_reason(
         let Some(slot) = slot.filter(|slot| need.fits_empty(node, Some(&slot.view))) else {
             continue;
         };
-        verdict.verdict = NodeFit::Dropped(match need.resources.fits(&slot.free) {
+        verdict.verdict = NodeFit::Rejected(match need.resources.fits(&slot.free) {
             true => need
                 .pool_misfit(node, &slot.disks)
                 .unwrap_or_else(|| NodeMisfit::other("already has a replica")),

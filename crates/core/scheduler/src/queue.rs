@@ -41,7 +41,7 @@ impl<'a> ShapeQueues<'a> {
     pub fn new(state: &'a State, pool: &mut Pool<'a>) -> Self {
         let of = |jobs: &'a BTreeSet<QueueKey>| jobs.iter().filter_map(|(_, id)| state.job(*id));
         let mut teams = state
-            .queued_alike()
+            .queue_by_shape()
             .filter_map(|jobs| Some(&of(jobs).next()?.spec().namespace));
         let is_alone = teams
             .next()
@@ -51,14 +51,18 @@ impl<'a> ShapeQueues<'a> {
             |job: &&Job| (is_alone || !is_throttled(job)) && !lacks_second_node(pool, job);
         let first = |jobs| of(jobs).find(is_planned);
         let firsts = state
-            .queued_alike()
+            .queue_by_shape()
             .filter_map(|jobs| Some((jobs, first(jobs)?)));
         let firsts: Vec<_> = firsts
-            .filter(|(_, first)| pool.could_run(&PlacementNeeds::of_line(state, first)))
+            .filter(|(_, first)| pool.could_run(&PlacementNeeds::of_shape(state, first)))
             .collect();
         for (_, first) in &firsts {
             let namespace = state.namespace(&first.spec().namespace);
-            if namespace.is_none_or(|n| n.quota.never(first.each(), 1).is_none()) {
+            if namespace.is_none_or(|n| {
+                n.quota
+                    .infeasible_reason(first.task_resources(), 1)
+                    .is_none()
+            }) {
                 pool.urgency.add(first);
             }
         }
@@ -122,12 +126,12 @@ impl<'a> ShapeQueues<'a> {
             let Some(job) = self.state.job(id).filter(|_| !class.contains(&id)) else {
                 continue;
             };
-            if lacks_second_node(pool, job) || quotas.holds_back(self.state, job) {
+            if lacks_second_node(pool, job) || quotas.blocks(self.state, job) {
                 continue;
             }
-            let has_room = *line
-                .has_room
-                .get_or_insert_with(|| pool.has_room(&PlacementNeeds::of_line(self.state, job)));
+            let has_room = *line.has_room.get_or_insert_with(|| {
+                pool.has_capacity(&PlacementNeeds::of_shape(self.state, job))
+            });
             if has_room && !waits_for_second_node(pool, job) {
                 *places -= 1;
                 taken[line.namespace] += 1;
@@ -159,7 +163,7 @@ fn lacks_second_node(pool: &Pool<'_>, job: &Job) -> bool {
 
 /// Whether a verified job has only second runs left, and no node has capacity for them.
 fn waits_for_second_node(pool: &Pool<'_>, job: &Job) -> bool {
-    second_run_needs(pool, job).is_some_and(|need| !pool.has_room(&need))
+    second_run_needs(pool, job).is_some_and(|need| !pool.has_capacity(&need))
 }
 
 fn second_run_needs<'a>(pool: &Pool<'_>, job: &'a Job) -> Option<PlacementNeeds<'a>> {

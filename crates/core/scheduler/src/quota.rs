@@ -9,7 +9,8 @@ use prism_types::{JobId, Name, Resources};
 
 use crate::pool::{PlacementNeeds, Pool};
 
-/// Who is served first within a quota is greater: the more urgent, then who has been without a place for longer.
+/// Order of service within a quota. The greater rank goes first: higher priority, then longer wait
+/// without a concurrency slot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct QuotaRank {
     priority: i32,
@@ -19,7 +20,7 @@ struct QuotaRank {
 impl QuotaRank {
     fn of(job: &Job) -> Self {
         let ticket = match job.lanes_total() {
-            0 => job.seen().ticket(),
+            0 => job.stats().ticket(),
             _ => u64::MAX,
         };
         Self {
@@ -29,170 +30,179 @@ impl QuotaRank {
     }
 }
 
-/// One namespace with a limit.
+/// The remaining quota of one limited namespace.
 struct QuotaBalance {
-    room: QuotaHeadroom,
-    /// What is left when each job of the round that has nothing yet gets its first lane.
+    headroom: QuotaHeadroom,
+    /// The headroom that remains once every planned job without a concurrency slot gets its first.
     promised: QuotaHeadroom,
-    /// The last in rank of those.
+    /// The lowest rank among the jobs that were promised a slot.
     last_promised: Option<QuotaRank>,
-    /// More is in use than allowed: what runs goes on, and nothing follows it.
+    /// Whether usage exceeds the quota. Running tasks continue, but no new ones start.
     exceeded: bool,
-    /// What there is once its tasks have ended; reckoned when a job is held back.
+    /// The headroom once all tasks have finished. Computed lazily, when work is blocked.
     without_tasks: Option<QuotaHeadroom>,
-    /// The first in rank of the jobs that only the quota keeps from having anything until then.
-    waits: Option<(QuotaRank, JobId)>,
-    /// Of the jobs that run and would run more but for the quota: the highest priority, and the fewest lanes of that.
-    short: Option<(i32, Reverse<u32>)>,
-    /// An instance waits so; as on a node, it goes before all tasks.
-    instance_waits: bool,
+    /// The highest-ranked job that has no slot only because other tasks use up the quota.
+    first_waiting: Option<(QuotaRank, JobId)>,
+    /// Among the running jobs that the quota limits: the highest priority, and the lowest slot count at that priority.
+    first_limited: Option<(i32, Reverse<u32>)>,
+    /// Whether an instance is waiting for quota. As on a node, it takes precedence over all tasks.
+    instance_waiting: bool,
 }
 
-/// Shared by everything that a round plans.
+/// The quota balances shared by all planning in a round.
 pub(crate) struct Quotas<'a>(RefCell<BTreeMap<&'a Name, QuotaBalance>>);
 
 impl<'a> Quotas<'a> {
     pub fn new(state: &'a State) -> Self {
         let limited = state.namespaces().filter(|(r, _)| !r.quota.is_unlimited());
-        let left = limited.map(|(record, used)| {
-            let room = record.quota.room(&used);
-            let left = QuotaBalance {
-                room,
-                promised: room,
+        let balance = limited.map(|(record, used)| {
+            let headroom = record.quota.headroom(&used);
+            let balance = QuotaBalance {
+                headroom,
+                promised: headroom,
                 last_promised: None,
                 exceeded: record.quota.is_exceeded(&used),
                 without_tasks: None,
-                waits: None,
-                short: None,
-                instance_waits: false,
+                first_waiting: None,
+                first_limited: None,
+                instance_waiting: false,
             };
-            (&record.name, left)
+            (&record.name, balance)
         });
-        Self(RefCell::new(left.collect()))
+        Self(RefCell::new(balance.collect()))
     }
 
-    /// How many more lanes of `each` a namespace may have, at most `most`.
-    pub fn lanes(&self, namespace: &Name, each: &Resources, most: u32) -> u32 {
-        let left = self.0.borrow();
-        left.get(namespace)
-            .map_or(most, |left| left.room.lanes(each, most))
+    /// Number of additional concurrency slots of size `each` that the quota allows, up to `max`.
+    pub fn lanes(&self, namespace: &Name, each: &Resources, max: u32) -> u32 {
+        let balance = self.0.borrow();
+        balance
+            .get(namespace)
+            .map_or(max, |balance| balance.headroom.lanes(each, max))
     }
 
-    /// How many more instances of `each` a namespace may have, at most `most`.
-    pub fn instances(&self, namespace: &Name, each: &Resources, most: u32) -> u32 {
-        let left = self.0.borrow();
-        left.get(namespace)
-            .map_or(most, |left| each.times_in(&left.room.resources, most))
+    /// Number of additional instances of size `each` that the quota allows, up to `max`.
+    pub fn instances(&self, namespace: &Name, each: &Resources, max: u32) -> u32 {
+        let balance = self.0.borrow();
+        balance.get(namespace).map_or(max, |balance| {
+            each.times_in(&balance.headroom.resources, max)
+        })
     }
 
     /// Whether the quota allows another instance. If not, reserves the quota that tasks release.
     pub fn admits(&self, pool: &Pool<'_>, namespace: &Name, need: &PlacementNeeds<'_>) -> bool {
         let admits = self.instances(namespace, &need.limit, 1) > 0;
         let has_jobs = pool.state.queue().next().is_some();
-        if !admits && has_jobs && !self.is_kept_for_instance(namespace) && pool.could_run(need) {
-            self.keep_for_instance(pool.state, namespace, &need.limit);
+        if !admits && has_jobs && !self.is_reserved_for_instance(namespace) && pool.could_run(need)
+        {
+            self.reserve_for_instance(pool.state, namespace, &need.limit);
         }
         admits
     }
 
-    /// Keeps what comes free for an instance that has no room in the quota, if it has once tasks have ended.
-    fn keep_for_instance(&self, state: &State, namespace: &Name, need: &Resources) {
-        if let Some(left) = self.0.borrow_mut().get_mut(namespace) {
-            let reckon = || room_without_tasks(state, namespace).unwrap_or(left.room);
-            left.instance_waits |=
-                need.fits(&left.without_tasks.get_or_insert_with(reckon).resources);
+    /// Reserves released quota for a blocked instance, if it will fit once the tasks have finished.
+    fn reserve_for_instance(&self, state: &State, namespace: &Name, need: &Resources) {
+        if let Some(balance) = self.0.borrow_mut().get_mut(namespace) {
+            let compute = || headroom_without_tasks(state, namespace).unwrap_or(balance.headroom);
+            balance.instance_waiting |=
+                need.fits(&balance.without_tasks.get_or_insert_with(compute).resources);
         }
     }
 
-    /// Whether what comes free of a namespace's quota is kept for an instance.
-    pub fn is_kept_for_instance(&self, namespace: &Name) -> bool {
+    /// Whether the namespace's released quota is reserved for an instance.
+    pub fn is_reserved_for_instance(&self, namespace: &Name) -> bool {
         self.0
             .borrow()
             .get(namespace)
-            .is_some_and(|left| left.instance_waits)
+            .is_some_and(|balance| balance.instance_waiting)
     }
 
-    /// Takes `lanes` lanes of `each`.
-    pub fn take(&self, namespace: &Name, each: &Resources, lanes: u32) {
-        if let Some(left) = self.0.borrow_mut().get_mut(namespace) {
-            left.room.take(each, lanes);
+    /// Charges the quota for `slots` concurrency slots of size `each`.
+    pub fn take(&self, namespace: &Name, each: &Resources, slots: u32) {
+        if let Some(balance) = self.0.borrow_mut().get_mut(namespace) {
+            balance.headroom.take(each, slots);
         }
     }
 
-    /// Takes an instance's resources.
+    /// Charges the quota for an instance.
     pub fn take_instance(&self, namespace: &Name, need: &Resources) {
-        if let Some(left) = self.0.borrow_mut().get_mut(namespace) {
-            left.room.resources = left.room.resources.minus(need, 1);
+        if let Some(balance) = self.0.borrow_mut().get_mut(namespace) {
+            balance.headroom.resources = balance.headroom.resources.minus(need, 1);
         }
     }
 
-    /// Whether a job has nothing, and may have nothing by its quota alone. Remembers that it waits.
-    pub fn holds_back(&self, state: &State, job: &Job) -> bool {
-        let mut left = self.0.borrow_mut();
+    /// Whether the quota denies a job its first concurrency slot. If so, records that the job is waiting.
+    pub fn blocks(&self, state: &State, job: &Job) -> bool {
+        let mut balance = self.0.borrow_mut();
         let spec = job.spec();
-        let Some(left) = left.get_mut(&spec.namespace) else {
+        let Some(balance) = balance.get_mut(&spec.namespace) else {
             return false;
         };
-        let first = |room: &QuotaHeadroom| room.lanes(job.each(), 1) > 0;
+        let allows_one = |headroom: &QuotaHeadroom| headroom.lanes(job.task_resources(), 1) > 0;
         let rank = QuotaRank::of(job);
-        let goes_before = left.last_promised.is_some_and(|last| rank > last);
-        let has_room = first(&left.room) && (goes_before || first(&left.promised));
-        let back = job.lanes_total() == 0 && !has_room;
-        let reckon = || room_without_tasks(state, &spec.namespace).unwrap_or(left.room);
-        if back && first(left.without_tasks.get_or_insert_with(reckon)) {
-            left.waits = left.waits.max(Some((rank, job.id())));
+        let outranks = balance.last_promised.is_some_and(|last| rank > last);
+        let fits = allows_one(&balance.headroom) && (outranks || allows_one(&balance.promised));
+        let blocked = job.lanes_total() == 0 && !fits;
+        let compute = || headroom_without_tasks(state, &spec.namespace).unwrap_or(balance.headroom);
+        if blocked && allows_one(balance.without_tasks.get_or_insert_with(compute)) {
+            balance.first_waiting = balance.first_waiting.max(Some((rank, job.id())));
         }
-        back
+        blocked
     }
 
-    /// Promises a job that is planned its first lane, so that those behind it that the quota has no room for are passed over.
+    /// Promises a planned job its first concurrency slot, so that later jobs that exceed the quota are skipped.
     pub fn promise(&self, job: &Job) {
-        let mut left = self.0.borrow_mut();
+        let mut balance = self.0.borrow_mut();
         let spec = job.spec();
-        if let Some(left) = left.get_mut(&spec.namespace)
+        if let Some(balance) = balance.get_mut(&spec.namespace)
             && job.lanes_total() == 0
         {
-            left.promised.take(job.each(), 1);
+            balance.promised.take(job.task_resources(), 1);
             let rank = QuotaRank::of(job);
-            left.last_promised = Some(left.last_promised.map_or(rank, |last| last.min(rank)));
+            balance.last_promised = Some(balance.last_promised.map_or(rank, |last| last.min(rank)));
         }
     }
 
-    /// Remembers a job that has so many lanes and tasks for more, if the quota has no room for another.
-    pub fn note_short(&self, job: &Job, lanes: u32) {
+    /// Records that a job with `slots` concurrency slots wants more, if the quota allows no more.
+    pub fn record_limited(&self, job: &Job, slots: u32) {
         let spec = job.spec();
-        if let Some(left) = self.0.borrow_mut().get_mut(&spec.namespace)
-            && left.room.lanes(job.each(), 1) == 0
+        if let Some(balance) = self.0.borrow_mut().get_mut(&spec.namespace)
+            && balance.headroom.lanes(job.task_resources(), 1) == 0
         {
-            left.short = left.short.max(Some((spec.priority, Reverse(lanes))));
+            balance.first_limited = balance
+                .first_limited
+                .max(Some((spec.priority, Reverse(slots))));
         }
     }
 
-    /// Whether a job is to get nothing after what it has, so that its lanes come free as its tasks end: its namespace uses
-    /// more than it may, or an instance or a job that is as urgent or more waits for the quota, or a job is short of it that is more urgent,
-    /// or as urgent with two lanes fewer.
-    pub fn gives_way(&self, job: &Job) -> bool {
-        let left = self.0.borrow();
+    /// Whether a job must get no more tasks, so that it releases its concurrency slots as tasks
+    /// finish. This applies if:
+    ///
+    /// - its namespace exceeds the quota;
+    /// - an instance, or a job of at least its priority, is waiting for quota; or
+    /// - the quota limits a running job of higher priority, or of equal priority with at least two fewer slots.
+    pub fn must_yield(&self, job: &Job) -> bool {
+        let balance = self.0.borrow();
         let spec = job.spec();
-        left.get(&spec.namespace).is_some_and(|l| {
+        balance.get(&spec.namespace).is_some_and(|l| {
             l.exceeded
-                || l.instance_waits
-                || l.short > Some((spec.priority, Reverse(job.lanes_total().saturating_sub(1))))
-                || l.waits
+                || l.instance_waiting
+                || l.first_limited
+                    > Some((spec.priority, Reverse(job.lanes_total().saturating_sub(1))))
+                || l.first_waiting
                     .is_some_and(|(rank, _)| rank.priority >= spec.priority)
         })
     }
 
-    /// For whom what comes free of a job's quota is kept: one that goes before it may need more than one lane gives back.
-    pub fn kept_for(&self, job: &Job) -> Option<JobId> {
-        let left = self.0.borrow();
-        let (rank, id) = left.get(&job.spec().namespace)?.waits?;
+    /// The higher-ranked job for which released quota is reserved. That job may need more than a single slot releases.
+    pub fn reserved_for(&self, job: &Job) -> Option<JobId> {
+        let balance = self.0.borrow();
+        let (rank, id) = balance.get(&job.spec().namespace)?.first_waiting?;
         (rank > QuotaRank::of(job)).then_some(id)
     }
 }
 
-/// What a namespace's quota leaves beside its instances.
-fn room_without_tasks(state: &State, namespace: &Name) -> Option<QuotaHeadroom> {
+/// The namespace's headroom if only its instances were counted.
+fn headroom_without_tasks(state: &State, namespace: &Name) -> Option<QuotaHeadroom> {
     let mut used = state.usage(namespace);
     used.instances = 0;
     for node in state.nodes() {
@@ -201,5 +211,5 @@ fn room_without_tasks(state: &State, namespace: &Name) -> Option<QuotaHeadroom> 
             used.resources = used.resources.minus(&job.granted_on(node.record().no), 1);
         }
     }
-    Some(state.namespace(namespace)?.quota.room(&used))
+    Some(state.namespace(namespace)?.quota.headroom(&used))
 }

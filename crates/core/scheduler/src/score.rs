@@ -4,58 +4,58 @@ use prism_types::Resources;
 
 use crate::{NodeView, Weights};
 
-/// The weighted terms of a score; the lowest sum is placed on.
+/// The weighted terms of a node's score. The node with the lowest sum is chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Score {
-    /// For the round trip.
+    /// Penalty for round-trip time.
     pub rtt: f64,
-    /// For busy processors.
+    /// Penalty for CPU utilisation.
     pub load: f64,
-    /// For tasks that wait there.
+    /// Penalty for tasks queued on the node.
     pub queue: f64,
-    /// For runs that it lost.
+    /// Penalty for runs that the node lost.
     pub unreliability: f64,
-    /// For room that would be left.
+    /// Penalty for capacity that would remain unused.
     pub pack: f64,
 }
 
 impl Score {
-    /// Scores a node by its view, the tasks waiting and running at once there, and its room.
+    /// Scores a node from its latest report, its queued tasks per concurrency slot and its remaining capacity.
     pub(crate) fn new(
-        w: &Weights,
+        weights: &Weights,
         view: &NodeView,
         waiting: u32,
-        lanes: u32,
-        left: &Resources,
+        task_slots: u32,
+        free: &Resources,
         capacity: &Resources,
     ) -> Self {
-        let queue = f64::from(waiting) / f64::from(lanes.max(1));
+        let queue = f64::from(waiting) / f64::from(task_slots.max(1));
         Self {
-            rtt: w.rtt * sane(view.rtt_ms) / 100.0,
-            load: w.load * sane(view.load),
-            queue: w.queue * queue.min(4.0),
-            unreliability: w.unreliability * (1.0 - sane(view.reliability).min(1.0)),
-            pack: w.pack * share_left(left, capacity),
+            rtt: weights.rtt * sanitize(view.rtt_ms) / 100.0,
+            load: weights.load * sanitize(view.load),
+            queue: weights.queue * queue.min(4.0),
+            unreliability: weights.unreliability * (1.0 - sanitize(view.reliability).min(1.0)),
+            pack: weights.pack * free_fraction(free, capacity),
         }
     }
 
-    /// The score.
+    /// The sum of all terms.
     pub fn total(&self) -> f64 {
         self.rtt + self.load + self.queue + self.unreliability + self.pack
     }
 }
 
-/// A reading that can be reckoned with: nothing negative, infinite or undefined.
-fn sane(x: f64) -> f64 {
+/// Replaces a negative, infinite or NaN reading with zero.
+fn sanitize(x: f64) -> f64 {
     if x.is_finite() { x.max(0.0) } else { 0.0 }
 }
 
-/// Mean share of cpu and memory that is left.
-fn share_left(left: &Resources, capacity: &Resources) -> f64 {
-    let share = |left: u64, all: u64| match all {
+/// The mean of the free fractions of CPU and memory.
+fn free_fraction(free: &Resources, capacity: &Resources) -> f64 {
+    let share = |free: u64, total: u64| match total {
         0 => 0.0,
-        all => left as f64 / all as f64,
+        total => free as f64 / total as f64,
     };
-    let cpu = share(left.cpu.0.into(), capacity.cpu.0.into());
-    (cpu + share(left.memory.0, capacity.memory.0)) / 2.0
+    let cpu = share(free.cpu.0.into(), capacity.cpu.0.into());
+    (cpu + share(free.memory.0, capacity.memory.0)) / 2.0
 }

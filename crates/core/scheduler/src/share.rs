@@ -13,20 +13,20 @@ pub(crate) struct JobAllocation<'a> {
     need: PlacementNeeds<'a>,
     quotas: &'a Quotas<'a>,
     ready: Box<dyn Iterator<Item = u32> + 'a>,
-    /// Tasks that were passed over on a node because they failed or had their first run there.
-    aside: Vec<u32>,
-    /// Whether those may go there again.
-    again: bool,
-    /// Ready tasks not yet given away.
-    pub left: u32,
-    /// Tasks that wait on nodes, for which there is no lane yet.
+    /// Tasks that were skipped on a node because they failed or had their first run there.
+    skipped: Vec<u32>,
+    /// Whether tasks may return to a node on which they failed.
+    allow_failed_nodes: bool,
+    /// Number of ready tasks that are not yet assigned.
+    pub unassigned: u32,
+    /// Number of tasks queued on nodes without a concurrency slot.
     stranded: u32,
-    /// Lanes that are kept free for such tasks until they are back.
+    /// Concurrency slots reserved for stranded tasks until their recall completes.
     pub reserved: u32,
-    /// Tasks it may run at once, this round's included.
+    /// The job's concurrency slots, including those of this round.
     pub lanes: u32,
-    /// Lanes (in all) and tasks by slot.
-    given: BTreeMap<usize, (u32, Vec<u32>)>,
+    /// The total concurrency slots and the newly assigned tasks, by node index in the pool.
+    assigned: BTreeMap<usize, (u32, Vec<u32>)>,
 }
 
 impl<'a> JobAllocation<'a> {
@@ -36,13 +36,13 @@ impl<'a> JobAllocation<'a> {
             need: PlacementNeeds::of(state, job),
             quotas,
             ready: startable(job),
-            aside: Vec::new(),
-            again: false,
-            left: job.startable_len(),
+            skipped: Vec::new(),
+            allow_failed_nodes: false,
+            unassigned: job.startable_len(),
             stranded,
             reserved: 0,
             lanes: job.lanes_total(),
-            given: BTreeMap::new(),
+            assigned: BTreeMap::new(),
         }
     }
 
@@ -51,149 +51,175 @@ impl<'a> JobAllocation<'a> {
     }
 
     pub fn resources(&self) -> &'a Resources {
-        self.job.each()
+        self.job.task_resources()
     }
 
-    /// How many more lanes it could use.
-    pub fn wants(&self) -> u32 {
+    /// Number of additional concurrency slots that the job could use within its quota.
+    pub fn slots_wanted(&self) -> u32 {
         let spec = self.job.spec();
-        if self.quotas.kept_for(self.job).is_some()
-            || self.quotas.is_kept_for_instance(&spec.namespace)
+        if self.quotas.reserved_for(self.job).is_some()
+            || self.quotas.is_reserved_for_instance(&spec.namespace)
         {
             return 0;
         }
         self.quotas.lanes(
             &spec.namespace,
             self.resources(),
-            self.wants_without_quota(),
+            self.slots_wanted_without_quota(),
         )
     }
 
-    pub fn wants_without_quota(&self) -> u32 {
-        let all = self.job.spec().concurrency.unwrap_or(u32::MAX);
-        all.saturating_sub(self.lanes)
-            .min(self.left.saturating_add(self.stranded))
+    pub fn slots_wanted_without_quota(&self) -> u32 {
+        let concurrency = self.job.spec().concurrency.unwrap_or(u32::MAX);
+        concurrency
+            .saturating_sub(self.lanes)
+            .min(self.unassigned.saturating_add(self.stranded))
     }
 
-    fn lanes_on(&self, pool: &Pool<'_>, slot: usize) -> u32 {
-        match self.given.get(&slot) {
-            Some((lanes, _)) => *lanes,
-            None => self.job.lanes_on(pool.slots[slot].node.record().no),
+    fn task_slots_on(&self, pool: &Pool<'_>, node_index: usize) -> u32 {
+        match self.assigned.get(&node_index) {
+            Some((task_slots, _)) => *task_slots,
+            None => self.job.lanes_on(pool.slots[node_index].node.record().no),
         }
     }
 
-    /// Tasks of it on a slot, this round's included.
-    fn placed_on(&self, pool: &Pool<'_>, slot: usize) -> u32 {
-        let given = self.given.get(&slot).map_or(0, |(_, tasks)| tasks.len());
-        let before = self.job.placed_on(pool.slots[slot].node.record().no);
-        before.saturating_add(u32::try_from(given).unwrap_or(u32::MAX))
+    /// Number of the job's tasks on a node, including those of this round.
+    fn placed_on(&self, pool: &Pool<'_>, node_index: usize) -> u32 {
+        let assigned = self
+            .assigned
+            .get(&node_index)
+            .map_or(0, |(_, tasks)| tasks.len());
+        let before = self.job.placed_on(pool.slots[node_index].node.record().no);
+        before.saturating_add(u32::try_from(assigned).unwrap_or(u32::MAX))
     }
 
-    /// Gives it up to `offered` more lanes on a slot, with a task for each that has none yet. When the queue has run out, the room is kept for
-    /// tasks that wait elsewhere.
-    pub fn widen(&mut self, pool: &mut Pool<'_>, slot: usize, offered: u32) -> u32 {
-        let now = self.lanes_on(pool, slot);
-        let placed = self.placed_on(pool, slot);
-        let wanted = (now + offered).saturating_sub(placed);
-        let tasks = self.give(pool, slot, wanted);
-        // A lane without a task is refused, so never ask for one.
-        let lanes = offered.min((placed + tasks).saturating_sub(now));
-        self.stranded = self.stranded.saturating_sub(lanes.saturating_sub(tasks));
-        let reserved = match self.left {
-            0 => (offered - lanes).min(self.stranded),
+    /// Grants up to `offered` more concurrency slots on a node and assigns a task to each empty
+    /// one. If the queue runs out, reserves the capacity for stranded tasks. Returns the number of
+    /// tasks assigned.
+    pub fn grant_slots(&mut self, pool: &mut Pool<'_>, node_index: usize, offered: u32) -> u32 {
+        let current = self.task_slots_on(pool, node_index);
+        let placed = self.placed_on(pool, node_index);
+        let wanted = (current + offered).saturating_sub(placed);
+        let tasks = self.assign_tasks(pool, node_index, wanted);
+        // The state machine rejects a concurrency slot without a task.
+        let task_slots = offered.min((placed + tasks).saturating_sub(current));
+        self.stranded = self
+            .stranded
+            .saturating_sub(task_slots.saturating_sub(tasks));
+        let reserved = match self.unassigned {
+            0 => (offered - task_slots).min(self.stranded),
             _ => 0,
         };
         self.stranded -= reserved;
         self.reserved += reserved;
         let resources = *self.resources();
-        let target = &mut pool.slots[slot];
-        target.allocate(&self.need, lanes + reserved);
-        target.lanes += lanes;
-        self.lanes += lanes + reserved;
+        let target = &mut pool.slots[node_index];
+        target.allocate(&self.need, task_slots + reserved);
+        target.lanes += task_slots;
+        self.lanes += task_slots + reserved;
         let namespace = &self.job.spec().namespace;
-        self.quotas.take(namespace, &resources, lanes + reserved);
-        let entry = self.given.entry(slot).or_insert((now, Vec::new()));
-        entry.0 = now + lanes;
+        self.quotas
+            .take(namespace, &resources, task_slots + reserved);
+        let entry = self
+            .assigned
+            .entry(node_index)
+            .or_insert((current, Vec::new()));
+        entry.0 = current + task_slots;
         tasks
     }
 
-    /// Whether tasks are left that failed on the nodes that had room.
-    pub fn has_aside(&self) -> bool {
-        !self.aside.is_empty()
+    /// Whether any tasks were skipped on all the nodes that had capacity.
+    pub fn has_skipped(&self) -> bool {
+        !self.skipped.is_empty()
     }
 
-    /// Lets them go to the same nodes again.
-    pub fn take_back_aside(&mut self) {
-        let aside = std::mem::take(&mut self.aside);
+    /// Requeues the skipped tasks and allows them on the nodes where they failed.
+    pub fn requeue_skipped(&mut self) {
+        let skipped = std::mem::take(&mut self.skipped);
         let rest = std::mem::replace(&mut self.ready, Box::new(std::iter::empty()));
-        self.again = true;
-        self.ready = Box::new(aside.into_iter().chain(rest));
+        self.allow_failed_nodes = true;
+        self.ready = Box::new(skipped.into_iter().chain(rest));
     }
 
-    /// Gives it up to `most` tasks on a slot; how many there were.
-    pub fn give(&mut self, pool: &mut Pool<'_>, slot: usize, most: u32) -> u32 {
-        if most == 0 {
+    /// Assigns up to `limit` tasks to a node, and returns the number assigned.
+    pub fn assign_tasks(&mut self, pool: &mut Pool<'_>, node_index: usize, limit: u32) -> u32 {
+        if limit == 0 {
             return 0;
         }
-        let lanes = self.lanes_on(pool, slot);
-        let (_, tasks) = self.given.entry(slot).or_insert((lanes, Vec::new()));
+        let task_slots = self.task_slots_on(pool, node_index);
+        let (_, tasks) = self
+            .assigned
+            .entry(node_index)
+            .or_insert((task_slots, Vec::new()));
         let before = tasks.len();
-        let (job, node, again) = (self.job, pool.slots[slot].node.record(), self.again);
+        let (job, node, allow_failed_nodes) = (
+            self.job,
+            pool.slots[node_index].node.record(),
+            self.allow_failed_nodes,
+        );
         let avoids = |index: &u32| {
-            !again && job.seen().failed_on(*index, node.no) || job.first_ran_on(*index, node)
+            !allow_failed_nodes && job.stats().failed_on(*index, node.no)
+                || job.first_ran_on(*index, node)
         };
-        let elsewhere = self.aside.extract_if(.., |index| !avoids(index));
-        tasks.extend(elsewhere.take(most as usize));
-        while tasks.len() - before < most as usize {
+        let elsewhere = self.skipped.extract_if(.., |index| !avoids(index));
+        tasks.extend(elsewhere.take(limit as usize));
+        while tasks.len() - before < limit as usize {
             match self.ready.next() {
-                Some(index) if avoids(&index) => self.aside.push(index),
+                Some(index) if avoids(&index) => self.skipped.push(index),
                 Some(index) => tasks.push(index),
                 None => break,
             }
         }
-        let given = u32::try_from(tasks.len() - before).unwrap_or(u32::MAX);
-        self.left = self.left.saturating_sub(given);
-        pool.slots[slot].tasks += given;
-        given
+        let assigned = u32::try_from(tasks.len() - before).unwrap_or(u32::MAX);
+        self.unassigned = self.unassigned.saturating_sub(assigned);
+        pool.slots[node_index].tasks += assigned;
+        assigned
     }
 
-    /// Slots on which it has lanes, with their number.
-    pub fn slots(&self, pool: &Pool<'_>) -> Vec<(usize, u32)> {
+    /// The index and slot count of each node on which the job has concurrency slots.
+    pub fn node_indices(&self, pool: &Pool<'_>) -> Vec<(usize, u32)> {
         let before = self.job.lanes().keys();
         let before = before.filter_map(|no| pool.slot_of(*no));
-        let mut slots: Vec<usize> = before.chain(self.given.keys().copied()).collect();
-        slots.sort_unstable();
-        slots.dedup();
-        let with_lanes = slots.into_iter().map(|s| (s, self.lanes_on(pool, s)));
-        with_lanes.filter(|(_, lanes)| *lanes > 0).collect()
+        let mut node_indices: Vec<usize> = before.chain(self.assigned.keys().copied()).collect();
+        node_indices.sort_unstable();
+        node_indices.dedup();
+        let with_counts = node_indices
+            .into_iter()
+            .map(|s| (s, self.task_slots_on(pool, s)));
+        with_counts
+            .filter(|(_, task_slots)| *task_slots > 0)
+            .collect()
     }
 
-    /// Its tasks on a slot that can not run at once.
-    pub fn waiting_on(&self, pool: &Pool<'_>, slot: usize) -> u32 {
-        self.placed_on(pool, slot)
-            .saturating_sub(self.lanes_on(pool, slot))
+    /// Number of the job's tasks on a node in excess of its concurrency slots there.
+    pub fn waiting_on(&self, pool: &Pool<'_>, node_index: usize) -> u32 {
+        self.placed_on(pool, node_index)
+            .saturating_sub(self.task_slots_on(pool, node_index))
     }
 
     pub fn into_placements(self, pool: &Pool<'_>) -> impl Iterator<Item = Placement> {
         let job = self.job;
-        let given = self.given.into_iter().map(move |(slot, (lanes, tasks))| {
-            let node = pool.slots[slot].node.record();
-            let widened = lanes > job.lanes_on(node.no);
-            let placement = Placement {
-                job: job.id(),
-                node: node.id,
-                lanes,
-                tasks,
-            };
-            (placement, widened)
-        });
-        given
-            .filter(|(p, widened)| *widened || !p.tasks.is_empty())
+        let assigned = self
+            .assigned
+            .into_iter()
+            .map(move |(node_index, (task_slots, tasks))| {
+                let node = pool.slots[node_index].node.record();
+                let gained_slots = task_slots > job.lanes_on(node.no);
+                let placement = Placement {
+                    job: job.id(),
+                    node: node.id,
+                    lanes: task_slots,
+                    tasks,
+                };
+                (placement, gained_slots)
+            });
+        assigned
+            .filter(|(p, gained_slots)| *gained_slots || !p.tasks.is_empty())
             .map(|(p, _)| p)
     }
 }
 
-/// The tasks to place, in order. A verified job finishes the tasks that it has begun before it begins others.
+/// The tasks to schedule, in order. For a verified job, second runs come before new first runs.
 fn startable(job: &Job) -> Box<dyn Iterator<Item = u32> + '_> {
     let ready = job.ready().flatten();
     if !job.spec().attached.verify {

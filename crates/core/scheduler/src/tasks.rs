@@ -16,7 +16,7 @@ use crate::{Config, recalls};
 
 /// Plans each priority in turn: its workloads, then its jobs.
 pub(crate) fn plan<'a>(
-    mut lines: ShapeQueues<'a>,
+    mut queues: ShapeQueues<'a>,
     workloads: &mut WorkloadQueue<'a>,
     pool: &mut Pool<'a>,
     quotas: &'a Quotas<'a>,
@@ -24,26 +24,26 @@ pub(crate) fn plan<'a>(
     plan: &mut Plan,
 ) {
     let state = pool.state;
-    let mut left = config.tasks_max;
-    let mut places = config.jobs_max;
-    while left > 0
-        && places > 0
-        && let Some(priority) = lines.next_priority()
+    let mut task_budget = config.tasks_max;
+    let mut job_budget = config.jobs_max;
+    while task_budget > 0
+        && job_budget > 0
+        && let Some(priority) = queues.next_priority()
     {
         workloads.plan_down_to(priority.min(0), pool, quotas, plan);
-        let Some(class) = lines.next_class(pool, quotas, &mut places) else {
+        let Some(class) = queues.next_class(pool, quotas, &mut job_budget) else {
             break;
         };
         let share =
             |job| JobAllocation::new(state, job, quotas, recalls::stranded(state, pool, job));
         let mut class: Vec<JobAllocation<'a>> = class.into_iter().map(share).collect();
-        plan_class(state, pool, quotas, &mut class, &mut left);
+        plan_class(state, pool, quotas, &mut class, &mut task_budget);
         let recalls = &mut plan.recalls;
         for share in class {
             recalls.extend(recalls::for_claims(state, pool, share.job.id()));
             recalls.extend(recalls::left_out(state, pool, share.job));
             recalls.extend(recalls::for_room(state, pool, &share));
-            if quotas.gives_way(share.job) {
+            if quotas.must_yield(share.job) {
                 recalls.extend(recalls::all(state, pool, share.job));
             }
             plan.placements.extend(share.into_placements(pool));
@@ -57,7 +57,7 @@ fn plan_class<'a>(
     pool: &mut Pool<'a>,
     quotas: &Quotas<'_>,
     class: &mut [JobAllocation<'a>],
-    left: &mut u32,
+    task_budget: &mut u32,
 ) {
     let parts = fair::parts(state, pool, class);
     // A preemptor takes its guaranteed share first, so that its equals do not get the capacity that it freed.
@@ -65,52 +65,63 @@ fn plan_class<'a>(
     for (share, freeing) in class.iter_mut().zip(&mut freeing) {
         if share.job.spec().attached.placement.preempt {
             let guaranteed = parts[&share.job.id()].guaranteed;
-            widen(pool, share, guaranteed.saturating_sub(share.lanes), left);
-            let lacks = guaranteed.saturating_sub(share.lanes).min(share.wants());
-            *freeing = preempt_for(pool, share, lacks.min(*left));
+            grant_slots(
+                pool,
+                share,
+                guaranteed.saturating_sub(share.lanes),
+                task_budget,
+            );
+            let missing = guaranteed
+                .saturating_sub(share.lanes)
+                .min(share.slots_wanted());
+            *freeing = preempt_for(pool, share, missing.min(*task_budget));
         }
     }
-    let mut turns = FairQueue::new(state, pool, class);
+    let mut fair_queue = FairQueue::new(state, pool, class);
     let mut order = Vec::with_capacity(class.len());
-    while let Some(n) = turns.next() {
+    while let Some(n) = fair_queue.next() {
         let share = &mut class[n];
         let part = &parts[&share.job.id()];
         let (fair, before) = (part.fair, part.lanes);
-        widen(pool, share, fair.saturating_sub(share.lanes), left);
-        let lacks = match fair.saturating_sub(share.lanes).min(share.wants()) {
-            // One that has nothing yet begins with one place, which may be a whole node.
-            lacks if share.lanes == 0 => lacks.min(1),
-            lacks => lacks,
+        grant_slots(pool, share, fair.saturating_sub(share.lanes), task_budget);
+        let missing = match fair.saturating_sub(share.lanes).min(share.slots_wanted()) {
+            // A job with no concurrency slot claims only one at first, since one may take a whole node.
+            missing if share.lanes == 0 => missing.min(1),
+            missing => missing,
         };
         if part.guaranteed == 0 {
-            freeing[n] = preempt_for(pool, share, lacks.min(*left));
+            freeing[n] = preempt_for(pool, share, missing.min(*task_budget));
         }
-        if lacks > freeing[n] && *left > 0 {
-            claim(state, pool, share, &parts, lacks - freeing[n]);
+        if missing > freeing[n] && *task_budget > 0 {
+            claim(state, pool, share, &parts, missing - freeing[n]);
         }
-        if share.lanes > 0 && share.wants_without_quota() > 0 {
-            quotas.note_short(share.job, share.lanes);
+        if share.lanes > 0 && share.slots_wanted_without_quota() > 0 {
+            quotas.record_limited(share.job, share.lanes);
         }
-        turns.charge(share.resources(), share.lanes - before + lacks);
+        fair_queue.charge(share.resources(), share.lanes - before + missing);
         order.push(n);
     }
     for n in order {
         let share = &mut class[n];
-        widen(pool, share, u32::MAX, left);
-        // A point that is chosen ahead learns nothing from those that end meanwhile.
-        let learns = share.job.spec().sweep().is_some_and(|sweep| sweep.learns());
+        grant_slots(pool, share, u32::MAX, task_budget);
+        // An adaptive search must not prefetch: a point chosen early cannot use the results that arrive meanwhile.
+        let is_adaptive = share
+            .job
+            .spec()
+            .sweep()
+            .is_some_and(|sweep| sweep.is_adaptive());
         // A prefetched second run would be recalled again and again for capacity on the node that it cannot use.
         let verifies = share.job.spec().attached.verify;
-        if !quotas.gives_way(share.job) && !learns && !verifies {
-            send_ahead(pool, share, left);
+        if !quotas.must_yield(share.job) && !is_adaptive && !verifies {
+            prefetch(pool, share, task_budget);
         }
     }
 }
 
-/// Returns how many of the missing lanes preemption frees.
-fn preempt_for(pool: &mut Pool<'_>, share: &JobAllocation<'_>, lacks: u32) -> u32 {
+/// Preempts tasks for a job, and returns how many of its missing concurrency slots that frees.
+fn preempt_for(pool: &mut Pool<'_>, share: &JobAllocation<'_>, missing: u32) -> u32 {
     let spec = share.job.spec();
-    if lacks == 0 || !spec.attached.placement.preempt {
+    if missing == 0 || !spec.attached.placement.preempt {
         return 0;
     }
     let preemptor = Preemptor {
@@ -119,40 +130,50 @@ fn preempt_for(pool: &mut Pool<'_>, share: &JobAllocation<'_>, lacks: u32) -> u3
         priority: spec.priority,
         urgency: pool.urgency.of(share.job),
     };
-    let slots = 0..pool.slots.len();
-    preempt(pool, &preemptor, slots, lacks)
+    let node_indices = 0..pool.slots.len();
+    preempt(pool, &preemptor, node_indices, missing)
 }
 
-/// Gives a job more lanes. What failed on a node goes to another if there is room.
-fn widen(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, most: u32, left: &mut u32) {
+/// Grants a job up to `limit` more concurrency slots. A failed task goes to a different node if one has capacity.
+fn grant_slots(
+    pool: &mut Pool<'_>,
+    share: &mut JobAllocation<'_>,
+    limit: u32,
+    task_budget: &mut u32,
+) {
     let before = share.lanes;
-    widen_once(pool, share, most, left);
-    if share.has_aside() {
-        share.take_back_aside();
-        let more = most.saturating_sub(share.lanes - before);
-        widen_once(pool, share, more, left);
+    grant_slots_once(pool, share, limit, task_budget);
+    if share.has_skipped() {
+        share.requeue_skipped();
+        let more = limit.saturating_sub(share.lanes - before);
+        grant_slots_once(pool, share, more, task_budget);
     }
 }
 
-fn widen_once(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, most: u32, left: &mut u32) {
-    let mut more = most.min(share.wants()).min(*left);
+fn grant_slots_once(
+    pool: &mut Pool<'_>,
+    share: &mut JobAllocation<'_>,
+    limit: u32,
+    task_budget: &mut u32,
+) {
+    let mut more = limit.min(share.slots_wanted()).min(*task_budget);
     if more == 0 {
         return;
     }
     let need = share.need();
-    for slot in pool.candidates(&need) {
-        if is_preempted_on(pool, share, slot) {
+    for node_index in pool.candidates(&need) {
+        if is_preempted_on(pool, share, node_index) {
             continue;
         }
-        let lanes = need
+        let task_slots = need
             .resources
-            .times_in(pool.slots[slot].free_for(need.claimant), more);
+            .times_in(pool.slots[node_index].free_for(need.claimant), more);
         let before = share.lanes;
-        let tasks = share.widen(pool, slot, lanes);
-        *left = left.saturating_sub(tasks);
-        more = most
-            .min(share.wants())
-            .min(*left)
+        let tasks = share.grant_slots(pool, node_index, task_slots);
+        *task_budget = task_budget.saturating_sub(tasks);
+        more = limit
+            .min(share.slots_wanted())
+            .min(*task_budget)
             .min(more.saturating_sub(share.lanes - before));
         if more == 0 {
             return;
@@ -160,36 +181,36 @@ fn widen_once(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, most: u32, lef
     }
 }
 
-/// Tasks that wait on nodes save the round trip when one ends. Never more than half of a lane's part of what is left, so
-/// that the last tasks are spread evenly.
-fn send_ahead(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, left: &mut u32) {
-    let lanes_all = share.lanes.max(1);
-    let ready = share.left;
-    for (slot, lanes) in share.slots(pool) {
-        let part = u64::from(ready) * u64::from(lanes) / (2 * u64::from(lanes_all));
+/// Queues extra tasks on nodes, which saves a round trip when a task finishes. Each concurrency
+/// slot gets at most half its share of the remaining tasks, so that the last ones spread evenly.
+fn prefetch(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, task_budget: &mut u32) {
+    let total_slots = share.lanes.max(1);
+    let ready = share.unassigned;
+    for (node_index, task_slots) in share.node_indices(pool) {
+        let part = u64::from(ready) * u64::from(task_slots) / (2 * u64::from(total_slots));
         let part = u32::try_from(part).unwrap_or(u32::MAX);
-        let target = &pool.slots[slot];
+        let target = &pool.slots[node_index];
         let fits = share
             .need()
             .infeasible_reason(target.node, Some(&target.view))
             .is_none();
         if !fits
-            || is_preempted_on(pool, share, slot)
+            || is_preempted_on(pool, share, node_index)
             || target.awaited_by.is_some()
-            || !target.is_for(share.need().claimant)
+            || !target.is_available_to(share.need().claimant)
         {
             continue;
         }
         let waiting = target.tasks.saturating_sub(target.lanes);
         let wanted = target.view.credits.saturating_sub(waiting);
-        let room = part.saturating_sub(share.waiting_on(pool, slot));
-        let given = share.give(pool, slot, wanted.min(room).min(*left));
-        *left -= given;
+        let headroom = part.saturating_sub(share.waiting_on(pool, node_index));
+        let assigned = share.assign_tasks(pool, node_index, wanted.min(headroom).min(*task_budget));
+        *task_budget -= assigned;
     }
 }
 
 /// The state refuses new tasks of a job on a node until its preempted tasks there have stopped.
-fn is_preempted_on(pool: &Pool<'_>, share: &JobAllocation<'_>, slot: usize) -> bool {
-    let node = pool.slots[slot].node.record().id;
+fn is_preempted_on(pool: &Pool<'_>, share: &JobAllocation<'_>, node_index: usize) -> bool {
+    let node = pool.slots[node_index].node.record().id;
     pool.state.preempting(node, share.job.id()) > 0
 }

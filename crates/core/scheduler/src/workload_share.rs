@@ -35,16 +35,16 @@ pub(crate) struct WorkloadShare {
 impl<'a> Competition<'a> {
     pub fn new(pool: &Pool<'a>, quotas: &Quotas<'_>, namespace: &Name) -> Self {
         let state = pool.state;
-        let firsts = state.queued_alike().filter_map(|line| {
+        let firsts = state.queue_by_shape().filter_map(|line| {
             let mut jobs = line
                 .iter()
                 .take(CHECKED_MAX)
                 .filter_map(|(_, id)| state.job(*id));
-            jobs.find(|job| job.lanes_left() > 0)
+            jobs.find(|job| job.slots_left() > 0)
         });
         let jobs: Vec<&Job> = firsts
             .filter(|job| job.spec().namespace != *namespace)
-            .filter(|job| quotas.lanes(&job.spec().namespace, job.each(), 1) > 0)
+            .filter(|job| quotas.lanes(&job.spec().namespace, job.task_resources(), 1) > 0)
             .collect();
         let mut held: BTreeMap<usize, Resources> = BTreeMap::new();
         if jobs.is_empty() {
@@ -107,7 +107,7 @@ impl<'a> Competition<'a> {
                 .any(|(slot, room)| task.resources.fits(room) && slot.suits(&task))
             {
                 rivals.insert(&job.spec().namespace);
-                share.wanted = share.wanted.plus(job.each(), 1);
+                share.wanted = share.wanted.plus(job.task_resources(), 1);
             }
         }
         share.rivals = rivals.len() as u64;

@@ -50,10 +50,10 @@ fn agents_leave_other_namespaces_their_share() {
         assert_eq!(
             (
                 w.state.placed_runs_in(&name("team")).count(),
-                lanes(&w, job)
+                slot_count(&w, job)
             ),
             (2, 2)
         );
-        end_one_per_lane(&mut w, 1, &success());
+        finish_one_per_slot(&mut w, 1, &success());
     }
 }

@@ -43,7 +43,7 @@ fn only_the_job_that_opted_in_uses_the_pool_whichever_is_older() {
         let (mut w, v) = cluster(0, 1);
         let (plain, opted) = (w.submit(plain, array(1)), w.submit(opted, opted_in(1)));
         round(&mut w, &v);
-        assert_eq!((lanes(&w, plain), lanes(&w, opted)), (0, 1));
+        assert_eq!((slot_count(&w, plain), slot_count(&w, opted)), (0, 1));
     }
 }
 
@@ -77,7 +77,7 @@ fn a_task_is_not_placed_on_a_machine_that_leaves_within_its_timeout() {
     let long = w.submit(1, limited(Millis(2 * HOUR.0)));
     let short = w.submit(2, limited(Millis(HOUR.0 / 2)));
     round(&mut w, &v);
-    assert_eq!((lanes(&w, long), lanes(&w, short)), (0, 1));
+    assert_eq!((slot_count(&w, long), slot_count(&w, short)), (0, 1));
     let why = explain_job(&w.state, &v, &Config::default(), w.job(long)).sentence;
     assert!(why.contains("n0 leaves the cluster in 3600s"), "{why}");
 }

@@ -62,7 +62,7 @@ fn a_published_port_blocks_jobs_but_not_further_replicas() {
 #[test]
 fn constraints_need_a_matching_node_of_a_current_version() {
     let (mut w, mut v) = zoned_cluster(&["a", "b", "b"]);
-    v.get_mut(&node_id(1)).unwrap().current = false;
+    v.get_mut(&node_id(1)).unwrap().current_protocol = false;
     deploy(
         &mut w,
         service(1, 2, |s| s.attached.placement.constraints = in_zone("b")),
@@ -74,7 +74,10 @@ fn constraints_need_a_matching_node_of_a_current_version() {
     }
     round(&mut w, &v);
     assert_eq!(layout(&w, 1), [0, 0, 2]);
-    assert_eq!((lanes(&w, job_id(1)), lanes(&w, job_id(2))), (0, 2));
+    assert_eq!(
+        (slot_count(&w, job_id(1)), slot_count(&w, job_id(2))),
+        (0, 2)
+    );
 }
 
 #[test]
@@ -123,7 +126,7 @@ fn a_small_full_disk_blocks_workloads_but_not_jobs() {
     let ids = deploy(&mut w, service(1, 1, |_| {}));
     let job = w.submit(1, array(10));
     round(&mut w, &v);
-    assert_eq!(lanes(&w, job), 4);
+    assert_eq!(slot_count(&w, job), 4);
     assert_explains(&w, &v, ids[0], "disk pressure (90% used, 1Gi free");
 }
 
@@ -152,8 +155,8 @@ fn args_no_hyphens_needs_a_node_of_a_current_version() {
     job.env.insert("ARGS".into(), "{args_no_hyphens}".into());
     w.submit(1, job);
     for current in [false, true] {
-        v.get_mut(&node_id(0)).unwrap().current = current;
+        v.get_mut(&node_id(0)).unwrap().current_protocol = current;
         round(&mut w, &v);
-        assert_eq!(lanes(&w, job_id(1)) > 0, current);
+        assert_eq!(slot_count(&w, job_id(1)) > 0, current);
     }
 }

@@ -13,11 +13,11 @@ use proptest::prelude::*;
 use rounds::*;
 
 #[test]
-fn a_job_fills_every_node_and_sends_some_tasks_ahead() {
+fn a_job_fills_every_node_and_prefetches_tasks() {
     let mut w = World::new(3, 2);
     let job = w.submit(1, array(1000));
     let (accepted, plan) = round(&mut w, &views(3, 10));
-    assert_eq!(lanes(&w, job), 12);
+    assert_eq!(slot_count(&w, job), 12);
     assert_eq!(plan.placements.len(), 3);
     assert_eq!(accepted, 12 + 30);
     assert!(
@@ -40,18 +40,18 @@ fn the_last_tasks_are_spread_evenly() {
 }
 
 #[test]
-fn higher_priority_goes_first_and_gets_room_as_tasks_end() {
+fn a_higher_priority_job_gets_capacity_as_tasks_finish() {
     let mut w = World::new(1, 2);
     let low = w.submit(1, array(100));
     round(&mut w, &views(1, 0));
-    assert_eq!(lanes(&w, low), 4);
+    assert_eq!(slot_count(&w, low), 4);
     let mut s = array(100);
     s.priority = 10;
     let high = w.submit(2, s);
     assert!(plan_is_empty(&w, &views(1, 0)), "the low one is not fed");
-    end_one_per_lane(&mut w, 1, &success());
+    finish_one_per_slot(&mut w, 1, &success());
     round(&mut w, &views(1, 0));
-    assert_eq!((lanes(&w, low), lanes(&w, high)), (0, 4));
+    assert_eq!((slot_count(&w, low), slot_count(&w, high)), (0, 4));
 }
 
 #[test]
@@ -59,19 +59,23 @@ fn equal_jobs_share_evenly() {
     let mut w = World::new(2, 2);
     let a = w.submit(1, array(100));
     round(&mut w, &views(2, 4));
-    assert_eq!(lanes(&w, a), 8);
+    assert_eq!(slot_count(&w, a), 8);
     let b = w.submit(2, array(100));
     for _ in 0..4 {
-        end_one_per_lane(&mut w, 2, &success());
+        finish_one_per_slot(&mut w, 2, &success());
         round(&mut w, &views(2, 4));
     }
-    assert_eq!((lanes(&w, a), lanes(&w, b)), (4, 4));
+    assert_eq!((slot_count(&w, a), slot_count(&w, b)), (4, 4));
     w.ok(Command::PauseJob { id: b });
     for _ in 0..4 {
-        end_one_per_lane(&mut w, 2, &success());
+        finish_one_per_slot(&mut w, 2, &success());
         round(&mut w, &views(2, 4));
     }
-    assert_eq!((lanes(&w, a), lanes(&w, b)), (8, 0), "room never idles");
+    assert_eq!(
+        (slot_count(&w, a), slot_count(&w, b)),
+        (8, 0),
+        "room never idles"
+    );
 }
 
 #[test]
@@ -83,12 +87,12 @@ fn a_large_task_is_not_starved_by_younger_small_ones() {
     round(&mut w, &views(1, 0));
     let large = w.submit(2, s);
     let small = w.submit(3, array(1000));
-    assert_eq!(lanes(&w, hog), 4);
+    assert_eq!(slot_count(&w, hog), 4);
     let mut rounds = 0;
     while !w.job_state(large).is_final() {
         rounds += 1;
         assert!(rounds < 20, "it starves");
-        end_one_per_lane(&mut w, 1, &success());
+        finish_one_per_slot(&mut w, 1, &success());
         round(&mut w, &views(1, 0));
     }
     let between = w.job(small).counts().of(TaskState::Completed);
@@ -96,7 +100,7 @@ fn a_large_task_is_not_starved_by_younger_small_ones() {
 }
 
 #[test]
-fn a_job_that_fits_nowhere_holds_nobody_up() {
+fn an_unschedulable_job_does_not_block_others() {
     let mut w = World::new(2, 2);
     let mut s = array(2);
     s.resources = cores(64_000, 256);
@@ -104,7 +108,7 @@ fn a_job_that_fits_nowhere_holds_nobody_up() {
     let huge = w.submit(1, s);
     let job = w.submit(2, array(10));
     round(&mut w, &views(2, 0));
-    assert_eq!((lanes(&w, huge), lanes(&w, job)), (0, 8));
+    assert_eq!((slot_count(&w, huge), slot_count(&w, job)), (0, 8));
     let why = explain_job(&w.state, &views(2, 0), &Config::default(), w.job(huge));
     assert_eq!(
         why.sentence,
@@ -125,7 +129,7 @@ fn nodes_are_filtered_and_the_best_is_chosen() {
     });
     let mut v = views(6, 0);
     v.get_mut(&node_id(2)).unwrap().pressure = true;
-    v.get_mut(&node_id(5)).unwrap().behind = true;
+    v.get_mut(&node_id(5)).unwrap().backlogged = true;
     v.get_mut(&node_id(3)).unwrap().reliability = 0.5;
     let mut s = array(1);
     s.concurrency = Some(1);
@@ -135,7 +139,7 @@ fn nodes_are_filtered_and_the_best_is_chosen() {
         .nodes
         .iter()
         .map(|n| match &n.verdict {
-            NodeFit::Dropped(why) => why.message.clone(),
+            NodeFit::Rejected(why) => why.message.clone(),
             NodeFit::Fits(score) => format!("{:.2}", score.total()),
         })
         .collect();
@@ -155,7 +159,7 @@ fn nodes_are_filtered_and_the_best_is_chosen() {
 }
 
 #[test]
-fn what_a_bound_cut_off_is_placed_by_the_plans_that_follow() {
+fn later_plans_schedule_the_rest_of_a_truncated_plan() {
     let config = Config::default();
     let mut w = World::new(1, 1_000);
     let jobs = config.jobs_max * 2 + 10;
@@ -163,19 +167,22 @@ fn what_a_bound_cut_off_is_placed_by_the_plans_that_follow() {
         w.submit(n + 1, array(1));
     }
     let v = views(1, 0);
-    for (placed, cut) in [(256, true), (256, true), (10, false)] {
+    for (placed, truncated) in [(256, true), (256, true), (10, false)] {
         let before = w.state.clone();
         let (accepted, plan) = round(&mut w, &v);
-        assert_eq!((accepted, is_cut(&before, &plan, &config)), (placed, cut));
+        assert_eq!(
+            (accepted, is_truncated(&before, &plan, &config)),
+            (placed, truncated)
+        );
     }
-    // With no room left, more plans are not to be asked for.
+    // Once the node is full, no further plan should be requested.
     for n in 1_000..1_600 {
         w.submit(n, array(1));
     }
     let before = w.state.clone();
     let (accepted, plan) = round(&mut w, &v);
     assert_eq!(accepted, 256);
-    assert!(is_cut(&before, &plan, &config));
+    assert!(is_truncated(&before, &plan, &config));
     w.submit(1_999, array(5_000));
     while !plan_is_empty(&w, &v) {
         round(&mut w, &v);
@@ -183,15 +190,15 @@ fn what_a_bound_cut_off_is_placed_by_the_plans_that_follow() {
     for n in 2_000..2_300 {
         w.submit(n, array(1));
     }
-    // Enough to be cut, and no room for any: nobody is to plan again and again for that.
+    // The queue exceeds the job limit, but nothing fits, so this must not cause a replanning loop.
     let last = prism_scheduler::plan(&w.state, &v, &config);
-    assert!(!is_cut(&w.state, &last, &config));
+    assert!(!is_truncated(&w.state, &last, &config));
 }
 
 #[test]
-fn sandboxes_find_room_and_say_why_not() {
+fn sandboxes_fill_nodes_and_pending_ones_are_explained() {
     let mut w = World::new(2, 2);
-    // Their memory counts, and not their processor time.
+    // Sandboxes reserve memory but not CPU.
     for n in 1..=10 {
         w.ok(Command::CreateSandbox {
             id: sandbox_id(n),
@@ -223,11 +230,11 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// Whatever is asked for, each fresh plan is accepted whole and commits no node beyond its capacity (`round` checks
-    /// both), and every job ends while nodes live.
+    /// For any set of jobs, each plan is accepted in full and overcommits no node (`round` checks
+    /// both), and every job finishes while nodes are available.
     #[test]
     fn every_job_ends(
-        wishes in prop::collection::vec(wish(), 1..8),
+        wishes in prop::collection::vec(job_params(), 1..8),
         nodes in 1u32..5,
         credits in 0u32..40,
         faults in prop::collection::vec((0u8..6, 0u32..5), 0..30),
@@ -254,7 +261,7 @@ proptest! {
                 let id = node_id(n % nodes);
                 match kind {
                     0 => { w.ok(Command::SetNodeState { id, state: NodeState::Offline }); }
-                    // One that was given up is back only with a greeting.
+                    // An offline node can only return by registering again.
                     1 if w.state.node(id).is_some_and(|n| n.record().state != NodeState::Offline) => {
                         w.ok(Command::SetNodeState { id, state: NodeState::Suspect });
                     }
@@ -267,7 +274,7 @@ proptest! {
                     w.ok(Command::RegisterNode(Box::new(registration(n, 2))));
                 }
             }
-            end_one_per_lane(&mut w, nodes, &report);
+            finish_one_per_slot(&mut w, nodes, &report);
         }
         prop_assert!(false, "some job never ends");
     }
@@ -286,7 +293,7 @@ fn sentence(w: &World, views: &Views, id: JobId) -> String {
 }
 
 #[test]
-fn who_waits_is_told_who_holds_a_node_and_of_other_namespaces_only_how_much() {
+fn explain_names_capacity_holders_only_within_the_namespace() {
     let mut w = World::new(1, 2);
     let views = views(1, 0);
     w.ok(namespace("team", quota(None, None)));
@@ -303,19 +310,22 @@ fn who_waits_is_told_who_holds_a_node_and_of_other_namespaces_only_how_much() {
     let job = w.submit(2, array(5));
     round(&mut w, &views);
     let held = "this job holds 1500m cpu and others 500m cpu";
-    let told = sentence(&w, &views, job);
+    let explanation = sentence(&w, &views, job);
     assert!(
-        told.contains(&format!("n0 has 0 cpu free: {held}")),
-        "{told}"
+        explanation.contains(&format!("n0 has 0 cpu free: {held}")),
+        "{explanation}"
     );
     let next = w.submit(3, within("team", array(1)));
-    let told = sentence(&w, &views, next);
+    let explanation = sentence(&w, &views, next);
     let held = format!(
         "job {} holds 500m cpu and others 1500m cpu",
         w.job(other).spec().name
     );
     let claim = "(freed capacity is reserved for this job)";
-    assert!(told.ends_with(&format!("{held} {claim}")), "{told}");
+    assert!(
+        explanation.ends_with(&format!("{held} {claim}")),
+        "{explanation}"
+    );
 }
 
 #[test]
@@ -323,36 +333,46 @@ fn a_quota_bounds_a_namespace_and_leaves_the_rest_to_others() {
     let mut w = World::new(2, 2);
     let views = views(2, 4);
     w.ok(namespace("team", quota(Some(1500), None)));
-    let bound = w.submit(1, within("team", array(100)));
+    let limited = w.submit(1, within("team", array(100)));
     let second = w.submit(2, within("team", array(100)));
     let free = w.submit(3, array(100));
     round(&mut w, &views);
     assert_eq!(
-        (lanes(&w, bound) + lanes(&w, second), lanes(&w, free)),
+        (
+            slot_count(&w, limited) + slot_count(&w, second),
+            slot_count(&w, free)
+        ),
         (3, 5)
     );
     for _ in 0..3 {
-        end_one_per_lane(&mut w, 2, &success());
+        finish_one_per_slot(&mut w, 2, &success());
         round(&mut w, &views);
         assert_eq!(
-            (lanes(&w, bound) + lanes(&w, second), lanes(&w, free)),
+            (
+                slot_count(&w, limited) + slot_count(&w, second),
+                slot_count(&w, free)
+            ),
             (3, 5)
         );
     }
-    let said = sentence(&w, &views, bound);
+    let explanation = sentence(&w, &views, limited);
     assert!(
-        said.contains("tasks are waiting: quota of namespace team: cpu 1500m of 1500m in use")
-            || said.contains("cpu 1.5 of 1.5 in use"),
-        "{said}"
+        explanation
+            .contains("tasks are waiting: quota of namespace team: cpu 1500m of 1500m in use")
+            || explanation.contains("cpu 1.5 of 1.5 in use"),
+        "{explanation}"
     );
     assert!(!sentence(&w, &views, free).contains("quota"));
     w.ok(namespace("team", quota(None, Some(3))));
-    let said = sentence(&w, &views, second);
-    assert!(said.contains("instances 3 of 3 in use"), "{said}");
+    let explanation = sentence(&w, &views, second);
+    assert!(
+        explanation.contains("instances 3 of 3 in use"),
+        "{explanation}"
+    );
 }
 
 #[test]
-fn thousands_that_wait_for_their_quota_take_no_turn_of_others() {
+fn thousands_of_quota_blocked_jobs_do_not_delay_others() {
     let mut w = World::new(1, 8);
     w.ok(namespace("team", quota(Some(500), None)));
     for n in 1..=5_000 {
@@ -367,7 +387,7 @@ fn thousands_that_wait_for_their_quota_take_no_turn_of_others() {
         "{placed:?}"
     );
     w.ok(Command::Assign(plan));
-    assert_eq!(lanes(&w, free), 4);
+    assert_eq!(slot_count(&w, free), 4);
     assert_eq!(w.state.usage(&name("team")).instances, 1);
 }
 
@@ -378,19 +398,19 @@ fn a_lowered_quota_is_reached_as_tasks_end_and_stops_nothing() {
     w.ok(namespace("team", Quota::default()));
     let job = w.submit(1, within("team", array(200)));
     round(&mut w, &views);
-    assert_eq!(lanes(&w, job), 8);
+    assert_eq!(slot_count(&w, job), 8);
     w.ok(namespace("team", quota(Some(1000), None)));
     round(&mut w, &views);
-    assert_eq!(lanes(&w, job), 8, "what runs goes on");
+    assert_eq!(slot_count(&w, job), 8, "what runs goes on");
     for _ in 0..6 {
-        end_one_per_lane(&mut w, 1, &success());
+        finish_one_per_slot(&mut w, 1, &success());
         round(&mut w, &views);
     }
-    assert_eq!(lanes(&w, job), 2);
+    assert_eq!(slot_count(&w, job), 2);
 }
 
 #[test]
-fn within_a_quota_the_higher_priority_gets_what_comes_free() {
+fn released_quota_goes_to_the_higher_priority() {
     let mut w = World::new(1, 8);
     let views = views(1, 4);
     w.ok(namespace("team", quota(Some(1000), None)));
@@ -401,18 +421,18 @@ fn within_a_quota_the_higher_priority_gets_what_comes_free() {
     let high = w.submit(2, s);
     for _ in 0..6 {
         round(&mut w, &views);
-        end_one_per_lane(&mut w, 1, &success());
+        finish_one_per_slot(&mut w, 1, &success());
     }
     assert_eq!(w.job_state(high), JobState::Completed);
     for _ in 0..60 {
         round(&mut w, &views);
-        end_one_per_lane(&mut w, 1, &success());
+        finish_one_per_slot(&mut w, 1, &success());
     }
     assert_eq!(w.job_state(low), JobState::Completed);
 }
 
 #[test]
-fn sandboxes_wait_for_their_quota_and_hold_nobody_up() {
+fn quota_blocked_sandboxes_do_not_block_others() {
     let mut w = World::new(1, 8);
     w.ok(namespace("team", quota(Some(1000), None)));
     let create = |n, space: &str| Command::CreateSandbox {
@@ -429,19 +449,20 @@ fn sandboxes_wait_for_their_quota_and_hold_nobody_up() {
     let (_, plan) = round(&mut w, &views(1, 0));
     let placed: Vec<InstanceId> = plan.instances.iter().map(|(id, _)| *id).collect();
     assert_eq!(placed, [sandbox_id(1), sandbox_id(30)]);
-    let waits = w.state.sandbox(sandbox_id(2)).unwrap();
-    let said = explain_instance(&w.state, &views(1, 0), &Config::default(), waits).sentence;
+    let pending = w.state.sandbox(sandbox_id(2)).unwrap();
+    let explanation =
+        explain_instance(&w.state, &views(1, 0), &Config::default(), pending).sentence;
     assert!(
-        said.contains("quota of namespace team: cpu 1 of 1 in use"),
-        "{said}"
+        explanation.contains("quota of namespace team: cpu 1 of 1 in use"),
+        "{explanation}"
     );
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
-    /// Jobs of three namespaces, of which two are limited, with any priorities: every plan is accepted as it is, no quota is
-    /// exceeded, and every job comes to its end.
+    /// With three namespaces, two of them limited, and random priorities: every plan is accepted in
+    /// full, no quota is exceeded and every job finishes.
     #[test]
     fn every_job_ends_under_quotas(
         jobs in proptest::collection::vec((0usize..3, 1u32..12, 0i32..3, 1u32..4), 1..12),
@@ -468,7 +489,7 @@ proptest! {
                 let used = w.state.usage(&name(space));
                 prop_assert!(!limit.is_exceeded(&used), "{space}: {used:?}");
             }
-            end_one_per_lane(&mut w, 2, &success());
+            finish_one_per_slot(&mut w, 2, &success());
             if all.iter().all(|id| w.job_state(*id).is_final()) {
                 break;
             }

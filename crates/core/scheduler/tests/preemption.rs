@@ -58,7 +58,7 @@ fn a_workload_preempts_once_and_gets_the_capacity() {
     assert_eq!(victims(&mut w, &v), [(low, 2)]);
     assert_explains(&w, &v, ids[0], "being preempted for this workload");
     stop_victims(&mut w, &v);
-    assert_eq!((layout(&w, 1), lanes(&w, low)), (vec![1], 2));
+    assert_eq!((layout(&w, 1), slot_count(&w, low)), (vec![1], 2));
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_job_gets_the_capacity_that_it_freed_before_an_older_job() {
         let high = w.submit(3, preemptor(1, 1000));
         assert_eq!(victims(&mut w, &v), [(low, 2)]);
         stop_victims(&mut w, &v);
-        assert_eq!((lanes(&w, high), lanes(&w, low)), (1, 2));
+        assert_eq!((slot_count(&w, high), slot_count(&w, low)), (1, 2));
     }
 }
 

@@ -35,21 +35,21 @@ fn who_waits_for_one_node_holds_up_no_other() {
     let v = views(3, 4);
     let tools = w.submit(1, plain(40));
     round(&mut w, &v);
-    assert_eq!(lanes(&w, tools), 4);
+    assert_eq!(slot_count(&w, tools), 4);
     let mut urgent = plain(1);
     urgent.priority = 10;
     let urgent = w.submit(2, urgent);
     let after = w.submit(3, array(2));
     let (_, plan) = round(&mut w, &v);
-    assert_eq!((lanes(&w, urgent), lanes(&w, after)), (0, 2));
+    assert_eq!((slot_count(&w, urgent), slot_count(&w, after)), (0, 2));
     assert_eq!(
         plan.recalls,
         [(tools, node_id(0))],
         "what waits there is called back"
     );
-    end_one_per_lane(&mut w, 3, &success());
+    finish_one_per_slot(&mut w, 3, &success());
     round(&mut w, &v);
-    assert_eq!(lanes(&w, urgent), 1);
+    assert_eq!(slot_count(&w, urgent), 1);
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn thousands_that_find_no_room_hold_up_nobody() {
     round(&mut w, &v);
     let small = w.submit(6_000, array(1));
     round(&mut w, &v);
-    assert_eq!(lanes(&w, small), 0, "the node is full");
+    assert_eq!(slot_count(&w, small), 0, "the node is full");
     let mut w = World::new(2, 4);
     for n in 1..=5_000 {
         let mut spec = array(2);
@@ -74,7 +74,7 @@ fn thousands_that_find_no_room_hold_up_nobody() {
     }
     let small = w.submit(6_000, array(1));
     round(&mut w, &views(2, 0));
-    assert_eq!(lanes(&w, small), 1);
+    assert_eq!(slot_count(&w, small), 1);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn those_at_their_own_limit_hold_up_nobody() {
     }
     let late = w.submit(700, array(3));
     round(&mut w, &v);
-    assert_eq!(lanes(&w, late), 3);
+    assert_eq!(slot_count(&w, late), 3);
 }
 
 #[test]
@@ -105,13 +105,13 @@ fn a_job_that_wants_a_whole_node_gets_one_and_the_others_work_on() {
     let whole = w.submit(2, spec);
     for _ in 0..4 {
         round(&mut w, &v);
-        if lanes(&w, whole) == 1 {
+        if slot_count(&w, whole) == 1 {
             break;
         }
-        assert!(lanes(&w, small) >= 8, "two nodes work on");
-        end_one_per_lane(&mut w, 3, &success());
+        assert!(slot_count(&w, small) >= 8, "two nodes work on");
+        finish_one_per_slot(&mut w, 3, &success());
     }
-    assert_eq!(lanes(&w, whole), 1);
+    assert_eq!(slot_count(&w, whole), 1);
 }
 
 #[test]
@@ -130,13 +130,13 @@ fn a_job_that_wants_the_only_node_is_not_overtaken_by_younger_ones() {
     let younger = [3, 4, 5].map(|n| w.submit(n, spec.clone()));
     for _ in 0..8 {
         round(&mut w, &v);
-        if lanes(&w, whole) == 1 {
+        if slot_count(&w, whole) == 1 {
             break;
         }
-        assert!(younger.iter().all(|id| lanes(&w, *id) == 0));
-        end_one_per_lane(&mut w, 1, &success());
+        assert!(younger.iter().all(|id| slot_count(&w, *id) == 0));
+        finish_one_per_slot(&mut w, 1, &success());
     }
-    assert_eq!(lanes(&w, whole), 1);
+    assert_eq!(slot_count(&w, whole), 1);
 }
 
 #[test]
@@ -152,8 +152,8 @@ fn a_node_that_fails_what_others_complete_is_left_out() {
     for _ in 0..200 {
         round(&mut w, &v);
         failed += w.job(job).lanes_on(bad);
-        end_one_per_lane_on(&mut w, 0, &exit(1));
-        end_one_per_lane_on(&mut w, 1, &success());
+        finish_one_per_slot_on(&mut w, 0, &exit(1));
+        finish_one_per_slot_on(&mut w, 1, &success());
         w.pass(60_000);
         w.ok(Command::Tick);
     }
@@ -170,8 +170,8 @@ fn the_last_open_node_is_not_left_out() {
     let no = w.state.node(node_id(0)).unwrap().record().no;
     for _ in 0..3 {
         round(&mut w, &v);
-        end_one_per_lane_on(&mut w, 0, &exit(1));
-        end_one_per_lane_on(&mut w, 1, &success());
+        finish_one_per_slot_on(&mut w, 0, &exit(1));
+        finish_one_per_slot_on(&mut w, 1, &success());
     }
     round(&mut w, &v);
     assert_eq!(w.job(job).lanes_on(no), 0);
@@ -207,9 +207,13 @@ fn a_namespace_gets_half_however_many_jobs_the_other_has() {
             for step in 0..12 {
                 round(&mut w, &v);
                 if !is_late || step > 5 {
-                    assert_eq!(lanes(&w, one), 4, "{jobs} jobs, {is_late}, step {step}");
+                    assert_eq!(
+                        slot_count(&w, one),
+                        4,
+                        "{jobs} jobs, {is_late}, step {step}"
+                    );
                 }
-                end_one_per_lane(&mut w, 2, &success());
+                finish_one_per_slot(&mut w, 2, &success());
             }
         }
     }
@@ -225,7 +229,7 @@ fn namespaces_take_turns_where_one_task_fills_all() {
     let late = w.submit(100, spec);
     for _ in 0..2 {
         round(&mut w, &v);
-        end_one_per_lane(&mut w, 1, &success());
+        finish_one_per_slot(&mut w, 1, &success());
     }
     assert_eq!(w.job_state(late), JobState::Completed);
 }
@@ -239,12 +243,12 @@ fn a_node_that_cannot_run_a_job_is_no_part_of_its_share() {
     let second = w.submit(2, plain(1));
     for _ in 0..4 {
         round(&mut w, &v);
-        if lanes(&w, second) == 1 {
+        if slot_count(&w, second) == 1 {
             break;
         }
-        end_one_per_lane(&mut w, 2, &success());
+        finish_one_per_slot(&mut w, 2, &success());
     }
-    assert_eq!(lanes(&w, second), 1);
+    assert_eq!(slot_count(&w, second), 1);
 }
 
 #[test]
@@ -254,7 +258,7 @@ fn what_waits_behind_long_tasks_goes_to_a_node_that_has_run_out() {
     let job = w.submit(1, array(100));
     for _ in 0..60 {
         round(&mut w, &v);
-        end_one_per_lane_on(&mut w, 1, &success());
+        finish_one_per_slot_on(&mut w, 1, &success());
     }
     assert_eq!(w.job(job).counts().of(TaskState::Completed), 96);
     assert!(plan_is_empty(&w, &v));
@@ -270,7 +274,7 @@ fn what_waits_behind_long_tasks_comes_before_less_urgent_work() {
     w.submit(2, array(10_000));
     for _ in 0..60 {
         round(&mut w, &v);
-        end_one_per_lane_on(&mut w, 1, &success());
+        finish_one_per_slot_on(&mut w, 1, &success());
     }
     assert_eq!(w.job(job).counts().of(TaskState::Completed), 96);
 }
@@ -286,10 +290,10 @@ fn an_urgent_array_takes_every_place_that_comes_free() {
     let urgent = w.submit(2, spec);
     for n in [0, 1] {
         round(&mut w, &v);
-        end_one_per_lane_on(&mut w, n, &success());
+        finish_one_per_slot_on(&mut w, n, &success());
     }
     round(&mut w, &v);
-    assert_eq!(lanes(&w, urgent), 8);
+    assert_eq!(slot_count(&w, urgent), 8);
 }
 
 #[test]
@@ -307,10 +311,10 @@ fn a_priority_takes_nothing_from_another_namespace_and_a_low_one_gives_way() {
         let other = w.submit(3, job("default", quiet));
         for _ in 0..6 {
             round(&mut w, &v);
-            end_one_per_lane(&mut w, 2, &success());
+            finish_one_per_slot(&mut w, 2, &success());
         }
         round(&mut w, &v);
-        let held = [urgent, behind, other].map(|job| lanes(&w, job));
+        let held = [urgent, behind, other].map(|job| slot_count(&w, job));
         assert_eq!(held, [8 - gets, 0, gets], "{loud} beside {quiet}");
     }
 }
@@ -334,10 +338,10 @@ fn within_a_quota_who_has_nothing_gets_its_turn_and_who_never_fits_holds_up_nobo
             continue;
         }
         round(&mut w, &v);
-        end_one_per_lane(&mut w, 2, &success());
+        finish_one_per_slot(&mut w, 2, &success());
         round(&mut w, &v);
-        assert_eq!(lanes(&w, job_id(2)), gets, "{priority} {cpu}");
-        assert!(gets > 0 || lanes(&w, bulk) == 2);
+        assert_eq!(slot_count(&w, job_id(2)), gets, "{priority} {cpu}");
+        assert!(gets > 0 || slot_count(&w, bulk) == 2);
     }
 }
 
@@ -372,14 +376,14 @@ fn within_a_quota_a_wide_job_gets_its_turn_and_those_behind_it_are_told() {
         why(&w, small)
     );
     for n in [0, 1, 0, 1] {
-        end_one_per_lane_on(&mut w, n, &success());
+        finish_one_per_slot_on(&mut w, n, &success());
         round(&mut w, &v);
     }
     assert_eq!(
         [wide, small].map(|id| w.job_state(id)),
         [JobState::Completed; 2]
     );
-    assert_eq!(lanes(&w, bulk), 2);
+    assert_eq!(slot_count(&w, bulk), 2);
 }
 
 proptest! {
@@ -387,7 +391,7 @@ proptest! {
 
     /// Whatever is kept for whom, a quota is never left to nobody.
     #[test]
-    fn within_a_quota_all_jobs_end(wishes in prop::collection::vec(wish(), 1..10), halves in 4u32..10) {
+    fn within_a_quota_all_jobs_end(wishes in prop::collection::vec(job_params(), 1..10), halves in 4u32..10) {
         let mut w = World::new(2, 2);
         let v = views(2, 2);
         w.ok(namespace("team", Quota { cpu: Some(MilliCpu(halves * 500)), ..Quota::default() }));
@@ -402,7 +406,7 @@ proptest! {
             if w.state.nodes().all(|node| node.tasks() == 0) {
                 break;
             }
-            end_one_per_lane_on(&mut w, n % 2, &success());
+            finish_one_per_slot_on(&mut w, n % 2, &success());
         }
         prop_assert!(w.state.jobs().all(|job| job.record().state == JobState::Completed));
     }
@@ -428,7 +432,7 @@ fn a_claim_moves_to_the_node_whose_tasks_are_short() {
     for _ in 0..6 {
         round(&mut w, &v);
         w.pass(1_000);
-        end_one_per_lane_on(&mut w, 1, &success());
+        finish_one_per_slot_on(&mut w, 1, &success());
     }
     assert_eq!(w.job_state(job_id(3)), JobState::Completed);
 }
@@ -463,7 +467,7 @@ proptest! {
     /// When nothing more is placed, room that a waiting task fits into is kept for a job that wants more than is free there.
     #[test]
     fn nobody_waits_beside_room(
-        wishes in prop::collection::vec((wish(), any::<bool>()), 1..10), nodes in 1u32..5, ends in 0u32..6,
+        wishes in prop::collection::vec((job_params(), any::<bool>()), 1..10), nodes in 1u32..5, ends in 0u32..6,
     ) {
         let mut w = one_special(nodes);
         let v = views(nodes, 2);
@@ -480,7 +484,7 @@ proptest! {
                     break;
                 }
             }
-            let waits = |job: &&Job| job.lanes_left() > 0;
+            let waits = |job: &&Job| job.slots_left() > 0;
             for node in w.state.nodes() {
                 let runs = |job: &Job| infeasible_reason(node.record(), job.spec()).is_none();
                 let fits = |job: &Job| runs(job) && job.spec().resources.fits(&node.free());
@@ -491,7 +495,7 @@ proptest! {
                 let claimed = w.state.queue().filter(waits).any(claims);
                 prop_assert!(beside.is_none() || claimed, "{:?} beside {:?}", beside.map(Job::id), node.free());
             }
-            end_one_per_lane(&mut w, nodes, &success());
+            finish_one_per_slot(&mut w, nodes, &success());
         }
     }
 }
@@ -500,7 +504,7 @@ proptest! {
 fn settle(w: &mut World, v: &Views) {
     for _ in 0..6 {
         round(w, v);
-        end_one_per_lane(w, 2, &success());
+        finish_one_per_slot(w, 2, &success());
     }
     round(w, v);
 }
@@ -522,7 +526,7 @@ fn a_priority_counts_within_a_quota() {
     let bulk = w.submit(2, within("team", array(10_000)));
     w.place(bulk, 1, 0..3);
     settle(&mut w, &v);
-    assert_eq!((lanes(&w, urgent), lanes(&w, bulk)), (4, 0));
+    assert_eq!((slot_count(&w, urgent), slot_count(&w, bulk)), (4, 0));
 }
 
 #[test]
@@ -536,7 +540,10 @@ fn a_throttled_urgent_job_leaves_the_rest_of_the_share_to_its_team() {
     let bulk = w.submit(2, within("team", array(10_000)));
     let other = w.submit(3, array(10_000));
     settle(&mut w, &v);
-    assert_eq!([urgent, bulk, other].map(|job| lanes(&w, job)), [1, 3, 4]);
+    assert_eq!(
+        [urgent, bulk, other].map(|job| slot_count(&w, job)),
+        [1, 3, 4]
+    );
 }
 
 #[test]
@@ -548,7 +555,7 @@ fn processors_are_used_beside_a_claim_to_memory() {
     round(&mut w, &v);
     let (waits, small) = (w.submit(2, large), w.submit(3, array(1)));
     round(&mut w, &v);
-    assert_eq!((lanes(&w, waits), lanes(&w, small)), (0, 1));
+    assert_eq!((slot_count(&w, waits), slot_count(&w, small)), (0, 1));
 }
 
 #[test]
@@ -559,7 +566,7 @@ fn an_array_has_turns_while_single_jobs_keep_coming() {
         round(&mut w, &v);
         w.submit(2 * n, array(1));
         w.submit(2 * n + 1, array(1));
-        end_one_per_lane(&mut w, 1, &success());
+        finish_one_per_slot(&mut w, 1, &success());
     }
     assert_eq!(w.job_state(old), JobState::Completed);
 }
@@ -578,9 +585,9 @@ fn an_urgent_task_takes_the_first_place_on_whichever_node() {
             },
         );
         round(&mut w, &v);
-        end_one_per_lane_on(&mut w, node, &success());
+        finish_one_per_slot_on(&mut w, node, &success());
         round(&mut w, &v);
-        assert_eq!(lanes(&w, urgent), 1, "{node}");
+        assert_eq!(slot_count(&w, urgent), 1, "{node}");
     }
 }
 
@@ -598,7 +605,7 @@ fn the_retry_of_a_slow_failure_goes_to_an_idle_node() {
     for _ in 0..4 {
         let node = round(&mut w, &v).1.placements[0].node;
         assert_ne!(last.replace(node), Some(node));
-        end_one_per_lane(&mut w, 2, &slow);
+        finish_one_per_slot(&mut w, 2, &slow);
         w.pass(120_000);
         w.ok(Command::Tick);
     }

@@ -65,8 +65,8 @@ fn a_huge_workload_leaves_half_to_the_jobs_of_another_namespace() {
     let job = w.submit(1, tasks_of("team", 0, 10_000));
     for _ in 0..6 {
         round(&mut w, &views(2, 0));
-        assert_eq!((layout(&w, 1), lanes(&w, job)), (vec![2, 2], 4));
-        end_one_per_lane(&mut w, 2, &success());
+        assert_eq!((layout(&w, 1), slot_count(&w, job)), (vec![2, 2], 4));
+        finish_one_per_slot(&mut w, 2, &success());
     }
     assert_explains(&w, &v, ids[19], "has reached its fair share");
 }
@@ -77,7 +77,7 @@ fn a_workload_gets_the_capacity_that_jobs_leave() {
     deploy(&mut w, service(1, 20, |_| {}));
     let job = w.submit(1, tasks_of("team", 0, 1));
     round(&mut w, &v);
-    assert_eq!((layout(&w, 1), lanes(&w, job)), (vec![3], 1));
+    assert_eq!((layout(&w, 1), slot_count(&w, job)), (vec![3], 1));
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn a_workload_goes_between_jobs_of_higher_and_lower_priority() {
     let high = w.submit(1, tasks_of("default", 1, 3));
     w.submit(2, tasks_of("default", -1, 100));
     round(&mut w, &v);
-    assert_eq!((lanes(&w, high), layout(&w, 1)), (3, vec![1]));
+    assert_eq!((slot_count(&w, high), layout(&w, 1)), (3, vec![1]));
 }
 
 #[test]
@@ -127,5 +127,5 @@ fn a_rollout_above_the_fair_share_keeps_its_capacity() {
         w.report_phase(id, w.instance(id).generation, InstancePhase::Gone);
         round(&mut w, &v);
     }
-    assert_eq!((layout(&w, 1), lanes(&w, job)), (vec![4], 0));
+    assert_eq!((layout(&w, 1), slot_count(&w, job)), (vec![4], 0));
 }

@@ -93,7 +93,7 @@ fn jobs_that_wait_for_a_second_node_do_not_block_the_jobs_behind_them() {
         succeed_on(&mut w, 0);
         let last = w.submit(2 + count, verified(1));
         round(&mut w, &v);
-        assert_eq!(lanes(&w, last), 1);
+        assert_eq!(slot_count(&w, last), 1);
     }
 }
 
@@ -131,7 +131,7 @@ fn a_second_run_preempts_only_on_another_node() {
 #[test]
 fn an_older_node_gets_no_verified_task() {
     let (mut w, mut v) = cluster(1, 1);
-    v.get_mut(&node_id(0)).unwrap().current = false;
+    v.get_mut(&node_id(0)).unwrap().current_protocol = false;
     let job = w.submit(1, verified(1));
     assert!(plan_is_empty(&w, &v));
     assert!(explanation(&w, &v, job).contains("`verify`"));

@@ -2,13 +2,13 @@
 
 use prism_types::JobId;
 
-use crate::expand::{InlineFile, TaskCommand, filled, of_its_share};
+use crate::expand::{InlineFile, TaskCommand, fill_command, thread_count_env};
 use crate::job::{FileSpec, JobSpec};
 use crate::placeholder::{fill, names};
 use crate::search::ChosenPoint;
 use crate::shell_line;
 use crate::sweep::{Runner, SweepWork};
-use crate::values::{Values, get, object, plain, values};
+use crate::values::{Values, get, object, unquoted, values};
 
 /// Stands for the whole point as flags: `--lr=0.1 --depth=3`.
 pub(crate) const ARGS: &str = "args";
@@ -16,8 +16,8 @@ pub(crate) const ARGS: &str = "args";
 /// Stands for the whole point as assignments: `lr=0.1 depth=3`.
 pub(crate) const ARGS_NO_HYPHENS: &str = "args_no_hyphens";
 
-/// The variable that has a parameter.
-pub fn variable(name: &str) -> String {
+/// The name of a parameter's environment variable.
+pub fn env_name(name: &str) -> String {
     format!(
         "PRISM_PARAM_{}",
         name.to_ascii_uppercase().replace(['.', '-'], "_")
@@ -44,8 +44,8 @@ impl JobSpec {
     ) -> Option<TaskCommand<'a>> {
         if sweep.is_aggregate(index) {
             let aggregate = sweep.aggregate.as_ref()?;
-            let mut task = self.base(aggregate.command.clone());
-            for (name, value) in of_its_share(self.resources_of(index).cpu) {
+            let mut task = self.base_task(aggregate.command.clone());
+            for (name, value) in thread_count_env(self.resources_of(index).cpu) {
                 if !self.env.contains_key(name) {
                     task.env.set(name, value);
                 }
@@ -74,7 +74,8 @@ impl JobSpec {
         Some(task)
     }
 
-    /// Puts values into the job's own variables. One that names a parameter which the task lacks is not set.
+    /// Expands placeholders in the job's environment. Unsets a variable that refers to a parameter
+    /// which the task lacks.
     fn fill_env(
         &self,
         task: &mut TaskCommand<'_>,
@@ -83,26 +84,27 @@ impl JobSpec {
     ) {
         for (name, text) in self.env.iter().filter(|(_, text)| text.contains('{')) {
             let parameters = sweep.parameters();
-            let lacks = |used: &str| value(used).is_none() && parameters.iter().any(|p| p == used);
-            match names(text).any(lacks) {
+            let is_missing =
+                |used: &str| value(used).is_none() && parameters.iter().any(|p| p == used);
+            match names(text).any(is_missing) {
                 true => task.env.remove(name),
                 false => task.env.set(name, fill(text, false, value)),
             }
         }
     }
 
-    /// Where a beam keeps its checkpoint, as beams see it.
+    /// The path of a beam's checkpoint, as seen from inside a task.
     pub fn checkpoint(&self, job: JobId, beam: u32) -> Option<String> {
         Some(format!("{}/{job}-{beam}", self.checkpoints.as_ref()?))
     }
 
     fn beam_task<'a>(&'a self, runner: &'a Runner, point: &Values, index: u32) -> TaskCommand<'a> {
-        let mut task = self.base(arguments(runner, point, index));
+        let mut task = self.base_task(arguments(runner, point, index));
         add_files(&mut task.files, &runner.files);
         let params = object(point);
         task.env.set("PRISM_RUNNER", &runner.name);
         for (name, value) in point {
-            task.env.set(&variable(name), plain(value));
+            task.env.set(&env_name(name), unquoted(value));
         }
         task.env.set("PRISM_PARAMS", &params);
         task.inline_files.push(InlineFile {
@@ -123,14 +125,14 @@ fn point_arguments(placeholder: &str, point: &Values) -> Option<Vec<String>> {
     };
     let each = point
         .iter()
-        .map(|(name, value)| format!("{prefix}{name}={}", plain(value)));
+        .map(|(name, value)| format!("{prefix}{name}={}", unquoted(value)));
     Some(each.collect())
 }
 
-/// What a name in braces stands for in a beam.
+/// The value of the placeholder `{name}` in a beam.
 fn value_of(name: &str, runner: &Runner, point: &Values, index: u32) -> Option<String> {
     match (get(point, name), name) {
-        (Some(value), _) => Some(plain(value)),
+        (Some(value), _) => Some(unquoted(value)),
         (None, "index") => Some(index.to_string()),
         (None, "runner") => Some(runner.name.clone()),
         (None, _) => point_arguments(name, point).map(|all| shell_line::joined(all.into_iter())),
@@ -142,9 +144,9 @@ fn arguments(runner: &Runner, point: &Values, index: u32) -> Vec<String> {
     let each = runner
         .command
         .iter()
-        .zip(filled(&runner.command, true, value));
-    each.flat_map(|(written, filled)| {
-        let name = written
+        .zip(fill_command(&runner.command, true, value));
+    each.flat_map(|(template, filled)| {
+        let name = template
             .strip_prefix('{')
             .and_then(|rest| rest.strip_suffix('}'));
         name.and_then(|name| point_arguments(name, point))
@@ -153,7 +155,7 @@ fn arguments(runner: &Runner, point: &Values, index: u32) -> Vec<String> {
     .collect()
 }
 
-/// A program's own files take the place of shared ones of the same path.
+/// Adds a program's own files, replacing shared files with the same path.
 fn add_files<'a>(files: &mut Vec<&'a FileSpec>, own: &'a [FileSpec]) {
     files.retain(|f| own.iter().all(|o| o.path != f.path));
     files.extend(own);

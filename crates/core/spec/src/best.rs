@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::expand::filled;
+use crate::expand::fill_command;
 use crate::job::{JobSpec, Work};
-use crate::placeholder::{SWEEP_WORDS, fill, names};
+use crate::placeholder::{BUILTIN_PLACEHOLDERS, fill, names};
 use crate::results::BeamRow;
-use crate::values::{get, lifted, plain, values};
+use crate::values::{get, hoist_metric, unquoted, values};
 
 /// Between the sweep and what is wanted of it.
 pub(crate) const BEST: &str = ".best.";
@@ -83,7 +83,7 @@ impl BestRef {
             )
         })?;
         let field = |object: &str, name: &str| {
-            get(&values(&lifted(object.to_owned(), name)), name).map(plain)
+            get(&values(&hoist_metric(object.to_owned(), name)), name).map(unquoted)
         };
         let found = field(&best.point, &self.name).or_else(|| match &*self.name {
             "index" => Some(best.index.to_string()),
@@ -152,7 +152,13 @@ impl JobSpec {
         // Commands are filled once more for each task, which is to leave braces in a value alone.
         let mut later = self.sweep().map_or_else(
             || vec!["index".to_owned()],
-            |sweep| [sweep.parameters(), SWEEP_WORDS.map(str::to_owned).into()].concat(),
+            |sweep| {
+                [
+                    sweep.parameters(),
+                    BUILTIN_PLACEHOLDERS.map(str::to_owned).into(),
+                ]
+                .concat()
+            },
         );
         later.extend(matches!(self.work, Work::Map { .. }).then(|| "item".to_owned()));
         let escape = |name: &str| {
@@ -162,7 +168,7 @@ impl JobSpec {
                 .then(|| format!("{{{{{name}}}}}"))
         };
         let escaped = |name: &str| Some(fill(&value(name)?, false, escape));
-        let command = |command: &mut Vec<String>| *command = filled(command, false, escaped);
+        let command = |command: &mut Vec<String>| *command = fill_command(command, false, escaped);
         let env = |env: &mut BTreeMap<String, String>| {
             env.values_mut()
                 .for_each(|text| *text = fill(text, false, value));

@@ -11,16 +11,16 @@ use crate::job::FileSpec;
 use crate::limits;
 use crate::lines::Lines;
 
-/// What has been read, and what of it is used.
-pub(crate) struct Store {
+/// The file contents that were read, and the blobs that the spec uses.
+pub(crate) struct BlobCollector {
     contents: BTreeMap<String, (u32, Vec<u8>)>,
     blobs: BTreeMap<String, Arc<[u8]>>,
-    /// Files that were read once and named more often.
+    /// Cached digests by path, for files that are referenced more than once.
     digests: BTreeMap<String, String>,
     total: u64,
 }
 
-impl Store {
+impl BlobCollector {
     pub(crate) fn new(contents: BTreeMap<String, (u32, Vec<u8>)>) -> Self {
         Self {
             contents,
@@ -35,11 +35,11 @@ impl Store {
         self.blobs
     }
 
-    pub(crate) fn all(&mut self, files: &[FileDraft]) -> Result<Vec<FileSpec>, SpecError> {
-        files.iter().map(|file| self.take(file)).collect()
+    pub(crate) fn add_all(&mut self, files: &[FileDraft]) -> Result<Vec<FileSpec>, SpecError> {
+        files.iter().map(|file| self.add(file)).collect()
     }
 
-    fn take(&mut self, file: &FileDraft) -> Result<FileSpec, SpecError> {
+    fn add(&mut self, file: &FileDraft) -> Result<FileSpec, SpecError> {
         let (disk_mode, bytes) = match (&file.content, self.contents.get(&file.path)) {
             (Some(content), _) => (0o644, content.as_slice()),
             (None, Some((mode, bytes))) => (*mode, bytes.as_slice()),
@@ -49,9 +49,9 @@ impl Store {
                     .error(format!("{} was not read", quoted(&file.path))));
             }
         };
-        // Only whether it may be run, and whether it is nobody else's, as some programs ask of a key: the rest of the bits depends on the
-        // umask of the one who made the file.
-        let usual = match (disk_mode & 0o077, disk_mode & 0o111) {
+        // Preserve only whether the file is executable and whether it is owner-only, which some
+        // programs require of keys. The other bits depend on the author's umask.
+        let default_mode = match (disk_mode & 0o077, disk_mode & 0o111) {
             (0, _) => disk_mode & 0o700,
             (_, 0) => 0o644,
             _ => 0o755,
@@ -78,13 +78,13 @@ impl Store {
         }
         Ok(FileSpec {
             path: file.path.clone(),
-            mode: file.mode.unwrap_or(usual),
+            mode: file.mode.unwrap_or(default_mode),
             sha256,
             size,
         })
     }
 
-    /// The command of a program; its script joins `files`.
+    /// Returns a program's command, and adds its script to `files`.
     pub(crate) fn command(
         &mut self,
         program: &Program,
@@ -95,9 +95,9 @@ impl Store {
             return program.command.clone().ok_or_else(missing);
         };
         let clean = self.cleaned(script);
-        let mut file = self.take(clean.as_ref().unwrap_or(script))?;
+        let mut file = self.add(clean.as_ref().unwrap_or(script))?;
         if clean.is_some() {
-            // Named among the files as well, it is still one file.
+            // If the script is also listed in `files`, the converted copy replaces it.
             files.retain(|f| f.path != file.path);
         }
         let command = match &program.command {
@@ -105,14 +105,14 @@ impl Store {
             None => self.script_command(script, &mut file)?,
         };
         match files.iter().find(|f| f.path == file.path) {
-            // Named as a script and once more among the files.
+            // The script is already listed in `files`.
             Some(same) if same.sha256 == file.sha256 => {}
             _ => files.push(file),
         }
         Ok(command)
     }
 
-    /// The script for Linux, if it was written on Windows.
+    /// Converts a script written on Windows for Linux. Returns `None` if no conversion is needed.
     fn cleaned(&self, script: &FileDraft) -> Option<FileDraft> {
         let (mode, content) = match (&script.content, self.contents.get(&script.path)) {
             (Some(content), _) => (None, content),
@@ -120,16 +120,16 @@ impl Store {
             (None, None) => return None,
         };
         let content = crate::script::for_linux(&script.path, content)?;
-        let may_run = mode.filter(|mode| mode & 0o111 != 0).map(|_| 0o755);
+        let executable_mode = mode.filter(|mode| mode & 0o111 != 0).map(|_| 0o755);
         Some(FileDraft {
             path: script.path.clone(),
-            mode: script.mode.or(may_run),
+            mode: script.mode.or(executable_mode),
             content: Some(content),
             at: script.at.clone(),
         })
     }
 
-    /// How a script runs: by its ending, else by its first line, else as the program that it is.
+    /// Chooses a script's interpreter by extension, then by shebang line. A binary runs directly.
     fn script_command(
         &self,
         script: &FileDraft,
@@ -164,7 +164,7 @@ pub(crate) fn digest(bytes: &[u8]) -> String {
     text
 }
 
-/// The lines of a map file. The end of the last line does not begin another.
+/// Parses the lines of a map file. A trailing newline does not add an empty line.
 pub(crate) fn map_lines(
     file: &FileDraft,
     contents: &BTreeMap<String, (u32, Vec<u8>)>,
@@ -180,8 +180,8 @@ pub(crate) fn map_lines(
         return fail(0, "was not read".to_owned());
     };
     if bytes.len() > limits::LINES_BYTES_MAX {
-        let most = limits::LINES_BYTES_MAX >> 20;
-        return fail(0, format!("larger than {most} MiB"));
+        let max_mib = limits::LINES_BYTES_MAX >> 20;
+        return fail(0, format!("larger than {max_mib} MiB"));
     }
     let text = match std::str::from_utf8(bytes) {
         Ok(text) => text.strip_prefix('\u{feff}').unwrap_or(text),
@@ -211,12 +211,13 @@ pub(crate) fn map_lines(
         );
         return Err(file.at.error(why).with_cause(Some(SpecCause::EmptyList)));
     }
-    Ok(lines.fit())
+    Ok(lines.shrunk())
 }
 
-/// The items of a list: its lines, or what `find -print0` wrote. None if all are blank, as `echo "$list"` prints an empty list.
+/// Splits a list into lines, or at NULs for the output of `find -print0`. Blank text has no items,
+/// because `echo "$list"` prints a newline for an empty list.
 pub fn items_of(text: &str) -> Box<dyn Iterator<Item = &str> + '_> {
-    // That ends with a NUL too, and is not to be taken for a list of letters.
+    // UTF-16 text also ends with a NUL, and must not be split into single letters.
     let is_utf16 = text.contains("\0\n\0");
     if text.chars().all(|c| c.is_whitespace() || c == '\0') {
         Box::new(std::iter::empty())

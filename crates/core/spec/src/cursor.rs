@@ -10,11 +10,11 @@ use crate::error::{FieldLocation, SpecError, TextPosition, quoted};
 use crate::limits;
 use crate::tree::{Entry, Node, Value};
 
-/// A value, the file it is in, and the fields that lead to it.
+/// A document value, with its file name and field path.
 #[derive(Clone, Copy)]
 pub(crate) struct Cursor<'p> {
     file: &'p str,
-    /// Whether it came in a request: then nothing can be read from the sender's machine.
+    /// Whether the document came from an API request, in which case the sender's files cannot be read.
     pub(crate) request: bool,
     node: &'p Node<'p>,
     parent: Option<&'p Cursor<'p>>,
@@ -48,9 +48,9 @@ impl Display for Cursor<'_> {
     }
 }
 
-/// Where we have what other tools call so, if that is among the known fields.
-fn elsewhere(word: &str, known: &[&str]) -> Option<&'static str> {
-    let ours = match word {
+/// Maps another tool's field name to the Prism equivalent, if that is among `known`.
+fn equivalent_field(word: &str, known: &[&str]) -> Option<&'static str> {
+    let equivalent = match word {
         "cpu" | "cpus" => "resources.cpu",
         "mem" | "memory" => "resources.memory",
         "gpu" | "gpus" | "accelerators" => "resources.gpu",
@@ -82,8 +82,8 @@ fn elsewhere(word: &str, known: &[&str]) -> Option<&'static str> {
         "node_selector" | "nodeSelector" | "placement" => "constraints",
         _ => return None,
     };
-    let field = ours.split('.').next()?;
-    known.contains(&field).then_some(ours)
+    let field = equivalent.split('.').next()?;
+    known.contains(&field).then_some(equivalent)
 }
 
 impl<'p> Cursor<'p> {
@@ -107,8 +107,8 @@ impl<'p> Cursor<'p> {
         }
     }
 
-    /// Where this is, kept for errors that are found later.
-    pub(crate) fn spot(&self) -> FieldLocation {
+    /// Returns this value's location, for errors that are detected later.
+    pub(crate) fn location(&self) -> FieldLocation {
         FieldLocation {
             file: self.file.into(),
             place: self.node.at,
@@ -148,7 +148,7 @@ impl<'p> Cursor<'p> {
             }
             Value::Text(text) => format!("the text {}", quoted(text)),
             Value::Long(_) => "a long string".to_owned(),
-            Value::List(_) | Value::Rows(_) => "a list".to_owned(),
+            Value::List(_) | Value::LazyList(_) => "a list".to_owned(),
             Value::Table(_) => "a table".to_owned(),
         }
     }
@@ -157,7 +157,7 @@ impl<'p> Cursor<'p> {
         matches!(self.node.value, Value::Null)
     }
 
-    /// The fields of a table, whatever they are called.
+    /// Returns a table's entries without checking their names.
     pub(crate) fn entries(&self, what: &str) -> Result<&'p [Entry<'p>], SpecError> {
         match &self.node.value {
             Value::Table(entries) => Ok(entries),
@@ -165,13 +165,13 @@ impl<'p> Cursor<'p> {
         }
     }
 
-    /// Checks that this is a table with no other fields than these.
-    pub(crate) fn only(&self, what: &str, known: &[&str]) -> Result<(), SpecError> {
+    /// Checks that this is a table whose fields are all in `known`.
+    pub(crate) fn check_fields(&self, what: &str, known: &[&str]) -> Result<(), SpecError> {
         for entry in self.entries(what)? {
             if known.contains(&entry.key.as_ref()) {
                 continue;
             }
-            let near = elsewhere(&entry.key, known);
+            let near = equivalent_field(&entry.key, known);
             let hint = match near.or_else(|| nearest(&entry.key, known.iter().copied())) {
                 Some(near) => format!("did you mean {near:?}?"),
                 None => format!("expected one of {}", known.join(", ")),
@@ -187,12 +187,12 @@ impl<'p> Cursor<'p> {
         self.child(PathSegment::Key(&entry.key), &entry.node)
     }
 
-    /// A field of this table, if it is there and not null.
+    /// Returns a field of this table, if it is present and not null.
     pub(crate) fn get(&'p self, key: &str) -> Option<Cursor<'p>> {
         self.get_or_null(key).filter(|c| !c.is_null())
     }
 
-    /// A field of this table, if it is there.
+    /// Returns a field of this table, even if it is null.
     pub(crate) fn get_or_null(&'p self, key: &str) -> Option<Cursor<'p>> {
         let Value::Table(entries) = &self.node.value else {
             return None;
@@ -201,8 +201,8 @@ impl<'p> Cursor<'p> {
         Some(self.enter(entry))
     }
 
-    /// A field of this table that must be there.
-    pub(crate) fn need(&'p self, key: &str) -> Result<Cursor<'p>, SpecError> {
+    /// Returns a required field of this table.
+    pub(crate) fn require(&'p self, key: &str) -> Result<Cursor<'p>, SpecError> {
         self.get(key)
             .ok_or_else(|| self.error(format!("{key:?} is missing")))
     }
@@ -217,7 +217,7 @@ impl<'p> Cursor<'p> {
     }
 
     /// Fails at the first of these fields that this table has.
-    pub(crate) fn refuse(&self, keys: &[&str], message: &str) -> Result<(), SpecError> {
+    pub(crate) fn reject_fields(&self, keys: &[&str], message: &str) -> Result<(), SpecError> {
         match keys.iter().find_map(|key| self.get(key)) {
             Some(c) => Err(c.error(message)),
             None => Ok(()),
@@ -232,19 +232,19 @@ impl<'p> Cursor<'p> {
         matches!(self.node.value, Value::Bool(true, _))
     }
 
-    /// Yes or no.
-    pub(crate) fn truth(&self) -> Result<bool, SpecError> {
+    /// Reads a boolean.
+    pub(crate) fn boolean(&self) -> Result<bool, SpecError> {
         match self.node.value {
-            Value::Bool(yes, _) => Ok(yes),
+            Value::Bool(value, _) => Ok(value),
             _ => self.expected("true or false"),
         }
     }
 
     pub(crate) fn is_list(&self) -> bool {
-        matches!(self.node.value, Value::List(_) | Value::Rows(_))
+        matches!(self.node.value, Value::List(_) | Value::LazyList(_))
     }
 
-    /// The text, if this is one.
+    /// Returns the value if it is a string, other than a lazily decoded long one.
     pub(crate) fn as_text(&self) -> Option<&'p str> {
         match &self.node.value {
             Value::Text(text) => Some(text),
@@ -252,31 +252,31 @@ impl<'p> Cursor<'p> {
         }
     }
 
-    /// The values of a list of at most `most`.
+    /// Iterates over a list of at most `limit` items.
     pub(crate) fn items(
         &'p self,
         what: &str,
-        most: usize,
+        limit: usize,
     ) -> Result<impl ExactSizeIterator<Item = Cursor<'p>>, SpecError> {
         let items = match &self.node.value {
             Value::List(items) => items,
-            Value::Rows(rows) => return Err(self.too_many(rows.len(), most)),
+            Value::LazyList(rows) => return Err(self.too_many(rows.len(), limit)),
             _ => return self.expected(what),
         };
-        if items.len() > most {
-            return Err(self.too_many(items.len(), most));
+        if items.len() > limit {
+            return Err(self.too_many(items.len(), limit));
         }
         let enter = move |(i, node)| self.child(PathSegment::Index(i), node);
         Ok(items.iter().enumerate().map(enter))
     }
 
-    fn too_long(&self, bytes: usize, most: usize) -> SpecError {
-        // Where any length goes, a long text is read with `long_text`.
-        let most = most.min(limits::PATH_MAX.max(limits::ARG_MAX));
-        self.error(format!("{bytes} bytes long; the limit is {most}"))
+    fn too_long(&self, bytes: usize, limit: usize) -> SpecError {
+        // Fields without a length limit are read with `long_text` instead.
+        let limit = limit.min(limits::PATH_MAX.max(limits::ARG_MAX));
+        self.error(format!("{bytes} bytes long; the limit is {limit}"))
     }
 
-    /// The text, if this is one, however long.
+    /// Returns the value if it is a string of any length.
     pub(crate) fn long_text(&self) -> Option<Cow<'p, str>> {
         match &self.node.value {
             Value::Text(text) => Some(Cow::Borrowed(text)),
@@ -285,7 +285,7 @@ impl<'p> Cursor<'p> {
         }
     }
 
-    /// Bytes of the text, if this is one.
+    /// The length of a string in bytes, or 0 for other values.
     pub(crate) fn text_len(&self) -> usize {
         match &self.node.value {
             Value::Text(text) => text.len(),
@@ -294,58 +294,60 @@ impl<'p> Cursor<'p> {
         }
     }
 
-    fn too_many(&self, entries: usize, most: usize) -> SpecError {
-        self.error(format!("{entries} entries; the limit is {most}"))
+    fn too_many(&self, entries: usize, limit: usize) -> SpecError {
+        self.error(format!("{entries} entries; the limit is {limit}"))
     }
 
-    /// Gives each value of a list of 1 to `most` to `take`; long lists are read on the way.
-    pub(crate) fn each(
+    /// Calls `visit` for each item of a list of 1 to `limit` items. Long lists are parsed incrementally.
+    pub(crate) fn for_each_item(
         &self,
         what: &str,
-        empty: &str,
-        most: usize,
-        mut take: impl FnMut(&Cursor<'_>) -> Result<(), SpecError>,
+        empty_message: &str,
+        limit: usize,
+        mut visit: impl FnMut(&Cursor<'_>) -> Result<(), SpecError>,
     ) -> Result<(), SpecError> {
         let len = match &self.node.value {
             Value::List(items) => items.len(),
-            Value::Rows(rows) => rows.len(),
+            Value::LazyList(rows) => rows.len(),
             _ => return self.expected(what),
         };
         match len {
-            0 => return Err(self.error(empty)),
-            n if n > most => return Err(self.too_many(n, most)),
+            0 => return Err(self.error(empty_message)),
+            n if n > limit => return Err(self.too_many(n, limit)),
             _ => {}
         }
-        let mut enter = |i, node: &Node<'_>| take(&self.child(PathSegment::Index(i), node));
+        let mut enter = |i, node: &Node<'_>| visit(&self.child(PathSegment::Index(i), node));
         match &self.node.value {
-            Value::Rows(rows) => rows.each(enter),
+            Value::LazyList(rows) => rows.try_for_each(enter),
             Value::List(items) => items.iter().enumerate().try_for_each(|(i, n)| enter(i, n)),
             _ => Ok(()),
         }
     }
 
-    /// A text of at most `most` bytes without NUL.
-    pub(crate) fn text(&self, what: &str, most: usize) -> Result<&'p str, SpecError> {
+    /// Reads a string of at most `limit` bytes without NUL.
+    pub(crate) fn text(&self, what: &str, limit: usize) -> Result<&'p str, SpecError> {
         match &self.node.value {
-            Value::Text(text) => self.checked(text, most),
-            Value::Long(text) => Err(self.too_long(text.len(), most)),
+            Value::Text(text) => self.checked(text, limit),
+            Value::Long(text) => Err(self.too_long(text.len(), limit)),
             _ => self.expected(what),
         }
     }
 
-    /// A text, or a number or truth value as it was written.
-    pub(crate) fn scalar(&self, what: &str, most: usize) -> Result<&'p str, SpecError> {
+    /// Reads a string, or the source text of a number or boolean.
+    pub(crate) fn scalar(&self, what: &str, limit: usize) -> Result<&'p str, SpecError> {
         match &self.node.value {
-            Value::Text(text) | Value::Number(text) => self.checked(text, most),
-            Value::Long(text) => Err(self.too_long(text.len(), most)),
+            Value::Text(text) | Value::Number(text) => self.checked(text, limit),
+            Value::Long(text) => Err(self.too_long(text.len(), limit)),
             Value::Bool(_, written) => Ok(written),
-            Value::Null | Value::List(_) | Value::Rows(_) | Value::Table(_) => self.expected(what),
+            Value::Null | Value::List(_) | Value::LazyList(_) | Value::Table(_) => {
+                self.expected(what)
+            }
         }
     }
 
-    fn checked(&self, text: &'p str, most: usize) -> Result<&'p str, SpecError> {
-        if text.len() > most {
-            return Err(self.too_long(text.len(), most));
+    fn checked(&self, text: &'p str, limit: usize) -> Result<&'p str, SpecError> {
+        if text.len() > limit {
+            return Err(self.too_long(text.len(), limit));
         }
         if text.contains('\0') {
             return Err(self.error("expected text, found a NUL byte"));
@@ -353,7 +355,7 @@ impl<'p> Cursor<'p> {
         Ok(text)
     }
 
-    /// A scalar read by a type's own rules, such as a name or a quantity.
+    /// Parses a scalar with `FromStr`, such as a name or a quantity.
     pub(crate) fn parse<T: FromStr<Err: Display>>(&self, what: &str) -> Result<T, SpecError> {
         let text = self.scalar(what, 4_096)?;
         text.parse().map_err(|e: T::Err| self.error(e.to_string()))
@@ -368,25 +370,25 @@ impl<'p> Cursor<'p> {
         parse_duration(text).map_err(|m| self.error(m))
     }
 
-    /// A whole number within limits.
-    pub(crate) fn whole(&self, low: i64, high: i64) -> Result<i64, SpecError> {
+    /// Reads an integer in `low..=high`.
+    pub(crate) fn integer(&self, low: i64, high: i64) -> Result<i64, SpecError> {
         let what = || format!("a whole number from {low} to {high}");
         let Value::Number(text) = &self.node.value else {
             return self.expected(&what());
         };
-        match whole(text) {
+        match parse_integer(text) {
             Some(n) if (low..=high).contains(&n) => Ok(n),
             _ => self.expected(&what()),
         }
     }
 
-    /// A whole number within limits.
+    /// Reads a `u32` in `low..=high`.
     pub(crate) fn count(&self, low: u32, high: u32) -> Result<u32, SpecError> {
-        let n = self.whole(i64::from(low), i64::from(high))?;
+        let n = self.integer(i64::from(low), i64::from(high))?;
         Ok(u32::try_from(n).expect("it is within the limits of an u32"))
     }
 
-    /// A finite number within limits.
+    /// Reads a finite number in `low..=high`.
     pub(crate) fn number(&self, low: f64, high: f64) -> Result<f64, SpecError> {
         let what = || match low.max(high) < 1e15 {
             true => format!("a number from {low} to {high}"),
@@ -416,9 +418,9 @@ impl<'p> Cursor<'p> {
             }
             Value::Number(_) | Value::Bool(..) => out.push_str(&self.json_scalar("a value")?),
             Value::List(items) if items.is_empty() => out.push_str("[]"),
-            Value::List(_) | Value::Rows(_) => {
+            Value::List(_) | Value::LazyList(_) => {
                 let mut separator = '[';
-                self.each("a list", "the list is empty", usize::MAX, |item| {
+                self.for_each_item("a list", "the list is empty", usize::MAX, |item| {
                     out.push(std::mem::replace(&mut separator, ','));
                     item.write_json(out)
                 })?;
@@ -440,7 +442,7 @@ impl<'p> Cursor<'p> {
         Ok(())
     }
 
-    /// A scalar, a list of such or nothing, as JSON text.
+    /// Converts a scalar, a list of such values or null to JSON text.
     pub(crate) fn json_value(&self, what: &str) -> Result<String, SpecError> {
         if self.is_null() {
             return Ok("null".to_owned());
@@ -463,7 +465,7 @@ impl<'p> Cursor<'p> {
             Value::Text(text) => {
                 Ok(serde_json::Value::from(self.checked(text, 4_096)?).to_string())
             }
-            // An id or a code: as a number it would be another.
+            // A leading zero suggests an ID or code, which conversion to a number would change.
             Value::Number(text)
                 if text.len() > 1
                     && text.starts_with('0')
@@ -471,7 +473,7 @@ impl<'p> Cursor<'p> {
             {
                 Ok(serde_json::Value::from(self.checked(text, 4_096)?).to_string())
             }
-            // As it is written, where JSON can be: `3.10` may be a version, and `1234567e8` a commit.
+            // Preserve the spelling if it is valid JSON: `3.10` may be a version, and `1234567e8` a commit.
             Value::Number(text)
                 if text.contains(['.', 'e', 'E'])
                     && number(text).is_some()
@@ -479,11 +481,11 @@ impl<'p> Cursor<'p> {
             {
                 Ok(text.to_string())
             }
-            // A seed of 128 bits.
+            // Allow large integers, such as 128-bit seeds.
             Value::Number(text) if text.len() <= 64 && text.bytes().all(|b| b.is_ascii_digit()) => {
                 Ok(text.to_string())
             }
-            Value::Number(text) => whole(text)
+            Value::Number(text) => parse_integer(text)
                 .map(|n| n.to_string())
                 .or_else(|| {
                     let float = text.contains(['.', 'e', 'E']);
@@ -492,13 +494,15 @@ impl<'p> Cursor<'p> {
                 })
                 .map_or_else(|| self.expected("a finite number of at most 64 bits"), Ok),
             Value::Long(text) => Err(self.too_long(text.len(), 4_096)),
-            Value::Null | Value::List(_) | Value::Rows(_) | Value::Table(_) => self.expected(what),
+            Value::Null | Value::List(_) | Value::LazyList(_) | Value::Table(_) => {
+                self.expected(what)
+            }
         }
     }
 }
 
-/// A whole number as any of the languages writes it.
-fn whole(text: &str) -> Option<i64> {
+/// Parses an integer in YAML, TOML or JSON syntax.
+fn parse_integer(text: &str) -> Option<i64> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => (-1, digits),
         None => (1, text.strip_prefix('+').unwrap_or(text)),
@@ -516,14 +520,14 @@ fn whole(text: &str) -> Option<i64> {
     i64::try_from(sign * n).ok()
 }
 
-/// A finite number as any of the languages writes it.
+/// Parses a finite number in YAML, TOML or JSON syntax.
 fn number(text: &str) -> Option<f64> {
     if text.starts_with("0x") || text.starts_with("0o") || text.starts_with("0b") {
         #[expect(
             clippy::cast_precision_loss,
             reason = "nobody writes such a large factor in hexadecimal"
         )]
-        return whole(text).map(|n| n as f64);
+        return parse_integer(text).map(|n| n as f64);
     }
     text.parse().ok().filter(|n: &f64| n.is_finite())
 }

@@ -41,7 +41,7 @@ pub(crate) use service::host_name;
 pub(crate) use volumes::container_path;
 pub(crate) use workload::workload;
 
-/// What a document turned out to be.
+/// A decoded document of any supported kind.
 pub(crate) enum DecodedSpec {
     Job(UnresolvedJob),
     Sweep(UnresolvedJob),
@@ -50,7 +50,7 @@ pub(crate) enum DecodedSpec {
 
 const NOUNS: [&str; 3] = ["job", "sweep", "sandbox"];
 
-/// Reads a whole document, whose top-level field says what it is.
+/// Decodes a document. Its top-level key determines the kind.
 pub(crate) fn document(top: &Cursor<'_>) -> Result<DecodedSpec, SpecError> {
     let entries = top.entries("a table with a top-level job:, sweep: or sandbox: key")?;
     let has = |key: &str| entries.iter().any(|e| e.key == key);
@@ -83,17 +83,17 @@ pub(crate) fn document(top: &Cursor<'_>) -> Result<DecodedSpec, SpecError> {
     }
 }
 
-/// Reads a job of a request.
+/// Decodes a job from an API request.
 pub(crate) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     job::job(top)
 }
 
-/// Reads a sweep of a request.
+/// Decodes a sweep from an API request.
 pub(crate) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     sweep::sweep(top)
 }
 
-/// Reads a sandbox of a request.
+/// Decodes a sandbox from an API request.
 pub(crate) fn sandbox(top: &Cursor<'_>) -> Result<SandboxSpec, SpecError> {
     sandbox::sandbox(top, sandbox::OF_REQUESTS)
 }

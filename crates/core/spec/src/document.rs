@@ -10,7 +10,7 @@ use crate::sandbox::SandboxSpec;
 use crate::tree::{self, Language};
 use crate::{limits, no_break_space};
 
-/// What a file holds.
+/// The contents of a spec file.
 #[derive(Debug)]
 pub enum Document {
     /// `job:`
@@ -21,11 +21,11 @@ pub enum Document {
     Sandbox(SandboxSpec),
 }
 
-/// Reads a file. `name` is how the caller calls it: it leads every error, and its ending says the language (`.yaml`,
-/// `.yml`, `.json`, `.toml`; otherwise the text is looked at).
+/// Parses a spec file. `name` prefixes every error, and its extension selects the format (`.yaml`,
+/// `.yml`, `.json` or `.toml`). Otherwise the format is detected from the text.
 ///
 /// # Errors
-/// When it cannot be read as its language, is too large or too deep, or breaks the schema; with line, column and field.
+/// Fails on invalid syntax, excessive size or depth, or a schema violation, with the line, column and field.
 pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Document, SpecError> {
     Ok(match with_file(name, bytes, decode::document)? {
         DecodedSpec::Job(draft) => Document::Job(draft),
@@ -51,9 +51,9 @@ pub(crate) fn with_file<T>(
     read: impl FnOnce(&Cursor<'_>) -> Result<T, SpecError>,
 ) -> Result<T, SpecError> {
     if bytes.len() > limits::DOCUMENT_MAX {
-        let most = limits::DOCUMENT_MAX >> 20;
+        let max_mib = limits::DOCUMENT_MAX >> 20;
         let message = format!(
-            "{} bytes; a spec file can be at most {most} MiB",
+            "{} bytes; a spec file can be at most {max_mib} MiB",
             bytes.len()
         );
         return Err(SpecError::new(
@@ -64,7 +64,7 @@ pub(crate) fn with_file<T>(
         ));
     }
     let text = tree::text_of(name, bytes)?;
-    let language = Language::of(name, text);
+    let language = Language::detect(name, text);
     let add_hint = |error| no_break_space::add_hint(error, text, language);
     let node = tree::read(name, text, language, limits::FILE_VALUES_MAX).map_err(add_hint)?;
     read(&Cursor::root(name, false, &node)).map_err(add_hint)
@@ -80,7 +80,7 @@ pub fn locate_field(name: &str, bytes: &[u8], field: &str) -> TextPosition {
 fn locate(parent: &Cursor<'_>, path: &str) -> Option<TextPosition> {
     // A key can contain dots.
     if let Some(child) = parent.get(path) {
-        return Some(child.spot().place);
+        return Some(child.location().place);
     }
     let (step, rest) = path.split_once(['.', '[']).unwrap_or((path, ""));
     let child = match step.strip_suffix(']') {
@@ -90,11 +90,11 @@ fn locate(parent: &Cursor<'_>, path: &str) -> Option<TextPosition> {
         }
         None => parent.get(step)?,
     };
-    locate(&child, rest).or(Some(child.spot().place))
+    locate(&child, rest).or(Some(child.location().place))
 }
 
 impl Document {
-    /// The word at its top: `job`, `sweep` or `sandbox`.
+    /// The top-level key: `job`, `sweep` or `sandbox`.
     pub fn noun(&self) -> &'static str {
         match self {
             Self::Job(_) => "job",
@@ -103,7 +103,7 @@ impl Document {
         }
     }
 
-    /// The job or sweep, if it is one.
+    /// Returns the job or sweep, or `None` for a sandbox.
     pub fn draft(&self) -> Option<&UnresolvedJob> {
         match self {
             Self::Job(draft) | Self::Sweep(draft) => Some(draft),
@@ -111,25 +111,25 @@ impl Document {
         }
     }
 
-    /// The files that must be read before [`Document::resolve`], each once.
-    pub fn wanted_files(&self) -> Vec<RequiredFile> {
+    /// The distinct files that the caller must read before [`Document::resolve`].
+    pub fn required_files(&self) -> Vec<RequiredFile> {
         self.draft()
-            .map(UnresolvedJob::wanted_files)
+            .map(UnresolvedJob::required_files)
             .unwrap_or_default()
     }
 
-    /// Puts the files of a folder in the place of it, wherever `files` names it.
-    pub fn open_folder(&mut self, folder: &str, files: &[String]) {
+    /// Replaces each `files` entry for a directory with the files in that directory.
+    pub fn expand_dir(&mut self, dir: &str, files: &[String]) {
         match self {
-            Self::Job(draft) | Self::Sweep(draft) => draft.open_folder(folder, files),
+            Self::Job(draft) | Self::Sweep(draft) => draft.expand_dir(dir, files),
             Self::Sandbox(_) => {}
         }
     }
 
-    /// Puts the contents in, by path: each wanted file's permission bits and bytes.
+    /// Builds the submission from the permission bits and contents of each required file, keyed by path.
     ///
     /// # Errors
-    /// As [`UnresolvedJob::resolve`], and when it is a sandbox, which has no files and is not submitted as work.
+    /// See [`UnresolvedJob::resolve`]. Also fails for a sandbox, which has no files and is not submitted as a job.
     pub fn resolve(
         self,
         contents: BTreeMap<String, (u32, Vec<u8>)>,

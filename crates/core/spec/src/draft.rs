@@ -5,41 +5,41 @@ use std::sync::Arc;
 
 use prism_types::Name;
 
-use crate::contents::{Store, map_lines};
+use crate::contents::{BlobCollector, map_lines};
 use crate::error::{FieldLocation, SpecError, quoted};
 use crate::job::{FileSpec, JobSpec, TaskSpec, Work};
 use crate::lines::Lines;
 use crate::sweep::{Aggregate, Dimension, Runner, SweepWork};
 use crate::{limits, placeholder};
 
-/// Longest text of a number, in bytes.
+/// Maximum length of a formatted number, in bytes.
 const NUMBER_MAX: usize = 32;
 
-/// A checked job or sweep, and the files that go with it.
+/// A validated job or sweep with its file contents.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Submission {
-    /// The spec; its files name their content by digest.
+    /// The spec, whose files refer to their contents by digest.
     pub spec: JobSpec,
     /// The contents, by SHA-256 in hexadecimal.
     pub blobs: BTreeMap<String, Arc<[u8]>>,
-    /// What is still to be read on the machine that submits it.
+    /// Inputs that the submitting client has yet to read.
     pub local: crate::LocalInputs,
-    /// When it runs. `None` runs it once, now.
+    /// The job's schedule. `None` runs it once, immediately.
     pub schedule: Option<crate::ScheduleSpec>,
 }
 
-/// A file that a spec names, for the caller to read.
+/// A file that the spec references and the caller must read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequiredFile {
-    /// Relative path beneath the spec's own directory, without `..`; links must not lead out of it.
+    /// Path relative to the spec's directory, without `..`. Symbolic links must not escape that directory.
     pub path: String,
-    /// The field that names it, for errors.
+    /// The field that references the file, for error messages.
     pub field: String,
-    /// Largest size in bytes that is accepted.
+    /// Maximum size in bytes.
     pub max_bytes: u64,
 }
 
-/// A job or sweep as it was written: checked, but its files are not read yet.
+/// A validated job or sweep whose files have not been read yet.
 #[derive(Debug)]
 pub struct UnresolvedJob {
     pub(crate) spec: JobSpec,
@@ -73,10 +73,10 @@ pub(crate) enum MapDraft {
 
 #[derive(Debug)]
 pub(crate) struct SweepDraft {
-    /// Empty: the sweep's own program is the one runner.
+    /// Empty if the sweep's own program is the only runner.
     pub(crate) runners: Vec<(String, Program)>,
     pub(crate) aggregate: Option<Program>,
-    /// Without runners and aggregate.
+    /// The sweep, with its runners and aggregate not yet filled in.
     pub(crate) work: SweepWork,
     pub(crate) at: FieldLocation,
 }
@@ -94,7 +94,7 @@ pub(crate) struct Program {
 pub(crate) struct FileDraft {
     pub(crate) path: String,
     pub(crate) mode: Option<u32>,
-    /// `None`: to be read by the caller.
+    /// Inline content, or `None` if the caller must read the file.
     pub(crate) content: Option<Vec<u8>>,
     pub(crate) at: FieldLocation,
 }
@@ -110,10 +110,10 @@ impl Program {
 }
 
 impl UnresolvedJob {
-    /// The files that must be read before [`UnresolvedJob::resolve`], each once.
-    pub fn wanted_files(&self) -> Vec<RequiredFile> {
-        let mut named: Vec<(&FileDraft, u64)> = Vec::new();
-        let mut add = |file| named.push((file, limits::CONTENTS_MAX));
+    /// The distinct files that the caller must read before [`UnresolvedJob::resolve`].
+    pub fn required_files(&self) -> Vec<RequiredFile> {
+        let mut referenced: Vec<(&FileDraft, u64)> = Vec::new();
+        let mut add = |file| referenced.push((file, limits::CONTENTS_MAX));
         self.program
             .all_files()
             .chain(&self.files)
@@ -123,10 +123,10 @@ impl UnresolvedJob {
             programs.flat_map(Program::all_files).for_each(&mut add);
         }
         if let WorkDraft::Map(MapDraft::File(file)) = &self.work {
-            named.push((file, limits::LINES_BYTES_MAX as u64));
+            referenced.push((file, limits::LINES_BYTES_MAX as u64));
         }
         let mut seen = BTreeSet::new();
-        named
+        referenced
             .into_iter()
             .filter(|(file, _)| file.content.is_none() && seen.insert(&file.path))
             .map(|(file, max_bytes)| RequiredFile {
@@ -137,8 +137,8 @@ impl UnresolvedJob {
             .collect()
     }
 
-    /// Puts the files of a folder in the place of it, wherever `files` names it.
-    pub fn open_folder(&mut self, folder: &str, files: &[String]) {
+    /// Replaces each `files` entry for a directory with the files in that directory.
+    pub fn expand_dir(&mut self, dir: &str, files: &[String]) {
         let mut lists = vec![&mut self.files, &mut self.program.files];
         if let WorkDraft::Sweep(sweep) = &mut self.work {
             let programs = sweep.runners.iter_mut().map(|(_, program)| program);
@@ -147,23 +147,24 @@ impl UnresolvedJob {
         for list in lists {
             let Some(at) = list
                 .iter()
-                .position(|f| f.path == folder && f.content.is_none())
+                .position(|f| f.path == dir && f.content.is_none())
             else {
                 continue;
             };
-            let named = list.remove(at);
+            let dir_entry = list.remove(at);
             let known: BTreeSet<String> = list.iter().map(|f| f.path.clone()).collect();
             let more = files.iter().filter(|path| !known.contains(*path));
             list.extend(more.map(|path| FileDraft {
                 path: path.clone(),
                 mode: None,
                 content: None,
-                at: named.at.clone(),
+                at: dir_entry.at.clone(),
             }));
         }
     }
 
-    /// Takes the files for all tasks out of it that are read as they are, for a caller who uploads them.
+    /// Removes and returns the shared files that have no inline content or explicit mode, so that
+    /// the caller can upload them.
     pub fn take_shared_files(&mut self) -> Vec<String> {
         let is_plain = |file: &mut FileDraft| file.content.is_none() && file.mode.is_none();
         self.files
@@ -172,11 +173,11 @@ impl UnresolvedJob {
             .collect()
     }
 
-    /// Puts the contents in. `contents` holds, by path, each wanted file's permission bits and bytes.
+    /// Builds the submission from the permission bits and contents of each required file, keyed by path.
     ///
     /// # Errors
-    /// When a file is missing or too large, two files of one task have the same path, a script's kind is not known, a
-    /// map file has no lines, or a placeholder names no parameter.
+    /// Fails if a file is missing or too large, two files of a task share a path, a script's type
+    /// is unknown, a map file is empty, or a placeholder matches no parameter.
     pub fn resolve(
         self,
         contents: BTreeMap<String, (u32, Vec<u8>)>,
@@ -186,21 +187,21 @@ impl UnresolvedJob {
             WorkDraft::Map(MapDraft::File(ref file)) => Some(map_lines(file, &contents)?),
             _ => None,
         };
-        let mut store = Store::new(contents);
-        let mut files = store.all(&self.files)?;
+        let mut store = BlobCollector::new(contents);
+        let mut files = store.add_all(&self.files)?;
         spec.work = match self.work {
             WorkDraft::Array { count } => {
                 let command = store.command(&self.program, &mut files)?;
                 Work::Array { command, count }
             }
             WorkDraft::List { tasks } => {
-                let own = match self.program.is_empty() {
+                let default_command = match self.program.is_empty() {
                     true => Vec::new(),
                     false => store.command(&self.program, &mut files)?,
                 };
                 let tasks = tasks.into_iter().map(|t| TaskSpec {
                     name: t.name,
-                    command: t.command.unwrap_or_else(|| own.clone()),
+                    command: t.command.unwrap_or_else(|| default_command.clone()),
                     env: t.env,
                 });
                 Work::List {
@@ -214,7 +215,7 @@ impl UnresolvedJob {
                     MapDraft::File(_) => lines.unwrap_or_default(),
                 };
                 let longest = lines.iter().map(str::len).max().unwrap_or(0);
-                fits(&command, &self.program.at, |name| {
+                check_command_size(&command, &self.program.at, |name| {
                     (name == "item").then_some(longest)
                 })?;
                 Work::Map { command, lines }
@@ -223,7 +224,7 @@ impl UnresolvedJob {
                 Work::Sweep(sweep(*draft, &self.program, &mut store, &files)?)
             }
         };
-        no_overlaps(&files, &[], &self.program.at)?;
+        check_path_conflicts(&files, &[], &self.program.at)?;
         spec.files = files;
         Ok(Submission {
             schedule: self.schedule,
@@ -236,19 +237,19 @@ impl UnresolvedJob {
 
 fn sweep(
     draft: SweepDraft,
-    own: &Program,
-    store: &mut Store,
+    sweep_program: &Program,
+    store: &mut BlobCollector,
     shared: &[FileSpec],
 ) -> Result<SweepWork, SpecError> {
     let mut work = draft.work;
-    let single = [("main", own)];
+    let single = [("main", sweep_program)];
     let named = draft.runners.iter().map(|(name, p)| (name.as_str(), p));
     let programs = named.chain(single.into_iter().filter(|_| draft.runners.is_empty()));
     for (name, program) in programs {
-        let mut files = store.all(&program.files)?;
+        let mut files = store.add_all(&program.files)?;
         let command = store.command(program, &mut files)?;
         check_placeholders(&command, &work, &program.at)?;
-        own_names(shared, &files, "params.json", &program.at)?;
+        check_reserved_name(shared, &files, "params.json", &program.at)?;
         work.runners.push(Runner {
             name: name.to_owned(),
             command,
@@ -256,9 +257,9 @@ fn sweep(
         });
     }
     if let Some(program) = &draft.aggregate {
-        let mut files = store.all(&program.files)?;
+        let mut files = store.add_all(&program.files)?;
         let command = store.command(program, &mut files)?;
-        own_names(shared, &files, "results.json", &program.at)?;
+        check_reserved_name(shared, &files, "results.json", &program.at)?;
         work.aggregate = Some(Aggregate { command, files });
     }
     if work.runners.is_empty() {
@@ -288,7 +289,7 @@ fn check_placeholders(
             )));
         }
     }
-    fits(command, at, |name| {
+    check_command_size(command, at, |name| {
         let (_, dimension) = work.space.iter().find(|(known, _)| known == name)?;
         Some(match dimension {
             Dimension::Choice(values) => values.iter().map(|v| v.len()).max().unwrap_or(0),
@@ -297,8 +298,8 @@ fn check_placeholders(
     })
 }
 
-/// Refuses a command that would be too long for any program once values were put in.
-fn fits(
+/// Rejects a command that would exceed the argument size limit after substitution.
+fn check_command_size(
     command: &[String],
     at: &FieldLocation,
     value: impl Fn(&str) -> Option<usize>,
@@ -307,38 +308,45 @@ fn fits(
         .iter()
         .map(|arg| placeholder::length(arg, &value) + 1);
     let bytes: usize = all.sum();
-    let most = limits::ARGS_BYTES_MAX;
-    match bytes > most {
+    let limit = limits::ARGS_BYTES_MAX;
+    match bytes > limit {
         true => Err(at.error(format!(
-            "the command has {bytes} bytes of arguments after substituting the longest values; the limit is {most}"
+            "the command has {bytes} bytes of arguments after substituting the longest values; the limit is {limit}"
         ))),
         false => Ok(()),
     }
 }
 
-/// Refuses a file with the name that prism gives its own.
-fn own_names(
+/// Rejects files that collide with the `reserved` file that Prism writes, or with each other.
+fn check_reserved_name(
     shared: &[FileSpec],
     own: &[FileSpec],
-    taken: &str,
+    reserved: &str,
     at: &FieldLocation,
 ) -> Result<(), SpecError> {
     let mut all = shared.iter().chain(own);
-    if all.any(|f| f.path == taken || f.path.starts_with(&format!("{taken}/"))) {
+    if all.any(|f| f.path == reserved || f.path.starts_with(&format!("{reserved}/"))) {
         return Err(at.error(format!(
-            "{taken} is reserved for a file that Prism writes: rename your file"
+            "{reserved} is reserved for a file that Prism writes: rename your file"
         )));
     }
-    no_overlaps(shared, own, at)
+    check_path_conflicts(shared, own, at)
 }
 
-/// Refuses two files of one path in one list, and a file where another one needs a directory. A program's own file may
-/// take the place of a shared one.
-fn no_overlaps(shared: &[FileSpec], own: &[FileSpec], at: &FieldLocation) -> Result<(), SpecError> {
+/// Rejects duplicate paths within a list, and a path used as both a file and a directory. A
+/// program's own file may override a shared one.
+fn check_path_conflicts(
+    shared: &[FileSpec],
+    own: &[FileSpec],
+    at: &FieldLocation,
+) -> Result<(), SpecError> {
     for list in [shared, own] {
         let mut seen = BTreeSet::new();
-        if let Some(twice) = list.iter().find(|f| !seen.insert(&f.path)) {
-            return Err(at.error(format!("the file {} is given twice", quoted(&twice.path))));
+        if let Some(duplicate) = list.iter().find(|f| !seen.insert(&f.path)) {
+            return Err(at.error(format!(
+                "the file {} is given twice",
+                quoted(&duplicate.path)
+            )));
         }
     }
     let all: BTreeSet<&str> = shared.iter().chain(own).map(|f| f.path.as_str()).collect();

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// A place in a text: line and column, from 1. Line 0 means the text as a whole.
+/// A 1-based line and column. Line 0 refers to the whole text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TextPosition {
     /// Line, from 1.
@@ -20,8 +20,8 @@ impl TextPosition {
         }
     }
 
-    /// The place of a byte of a text, for errors (it reads the text from its start).
-    pub(crate) fn of(text: &str, byte: usize) -> Self {
+    /// Converts a byte offset to a position. Scans from the start of the text, so use it only for errors.
+    pub(crate) fn at_offset(text: &str, byte: usize) -> Self {
         let mut byte = byte.min(text.len());
         while !text.is_char_boundary(byte) {
             byte -= 1;
@@ -47,7 +47,7 @@ pub enum SpecCause {
 pub struct SpecError {
     /// The file as the caller named it, or `request` for a request body.
     pub file: String,
-    /// Where in it.
+    /// Position in the file.
     pub place: TextPosition,
     /// Path of the field, such as `tasks[3].env`; empty for the whole document.
     pub field: String,
@@ -79,7 +79,7 @@ impl SpecError {
     }
 }
 
-/// Where a value was, for errors that are found after its document is gone.
+/// A value's location, for errors detected after the document has been dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct FieldLocation {
     pub(crate) file: Arc<str>,
@@ -108,7 +108,7 @@ impl fmt::Display for SpecError {
 
 impl std::error::Error for SpecError {}
 
-/// At most 60 characters of a text from outside, quoted and escaped, to name it in a message.
+/// Quotes and escapes untrusted text for a message, truncated to 60 characters.
 pub(crate) fn quoted(text: &str) -> String {
     let mut short: String = text.chars().take(60).collect();
     if short.len() < text.len() {

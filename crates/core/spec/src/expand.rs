@@ -15,9 +15,9 @@ pub const TASK_DIR: &str = "/work";
 /// The search path of every task that does not set its own.
 pub const TASK_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Variables by which libraries and languages take a number of threads. OpenBLAS, MKL and numexpr go by that of OpenMP; their own would
-/// count above it, also when the program sets it.
-const THREADS: &[&str] = &[
+/// Environment variables that set thread counts. OpenBLAS, MKL and numexpr fall back to OpenMP's.
+/// Their own variables stay unset, because they would override a program that sets OpenMP's itself.
+const THREAD_COUNT_VARS: &[&str] = &[
     "GOMAXPROCS",
     "LOKY_MAX_CPU_COUNT",
     "MC_CORES",
@@ -31,34 +31,34 @@ const THREADS: &[&str] = &[
 pub struct TaskCommand<'a> {
     /// Program and arguments, placeholders filled in.
     pub argv: Vec<String>,
-    /// The whole environment, each name once.
+    /// The complete environment, without duplicate names.
     pub env: Env,
-    /// Where it runs.
+    /// Working directory.
     pub cwd: String,
     /// Uploaded files, to be placed under [`TASK_DIR`].
     pub files: Vec<&'a FileSpec>,
-    /// Small files made for this task. The caller adds `results.json` to an aggregate's.
+    /// Small files generated for this task. For an aggregate, the caller adds `results.json`.
     pub inline_files: Vec<InlineFile>,
 }
 
-/// A small file made for one task.
+/// A small file generated for one task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InlineFile {
     /// Relative path beneath the working directory.
     pub path: String,
-    /// Its bytes.
+    /// File contents.
     pub content: Vec<u8>,
     /// Permission bits.
     pub mode: u32,
 }
 
 impl JobSpec {
-    /// The task of an index, or `None` beyond the last. `attempt` counts from 1.
+    /// Builds the task at `index`, or returns `None` if it is out of range. `attempt` starts at 1.
     pub fn command_of(&self, index: u32, job: JobId, attempt: u32) -> Option<TaskCommand<'_>> {
         self.command_with(index, job, attempt, None)
     }
 
-    /// The same with the point that was chosen for it, which a beam of a search that learns needs.
+    /// Like [`Self::command_of`], with the point that an adaptive search chose for the beam.
     pub fn command_with(
         &self,
         index: u32,
@@ -69,15 +69,15 @@ impl JobSpec {
         let mut task = match &self.work {
             Work::Array { command, count } => {
                 let index = Some(index).filter(|i| i < count)?;
-                self.plain(command, index, None)
+                self.indexed_task(command, index, None)
             }
             Work::Map { command, lines } => {
                 let line = lines.get(usize::try_from(index).ok()?)?;
-                self.plain(command, index, Some(line))
+                self.indexed_task(command, index, Some(line))
             }
             Work::List { tasks } => {
                 let listed = tasks.get(usize::try_from(index).ok()?)?;
-                let mut task = self.plain(&listed.command, index, None);
+                let mut task = self.indexed_task(&listed.command, index, None);
                 task.env.extend(&listed.env);
                 task
             }
@@ -89,9 +89,10 @@ impl JobSpec {
         env.set("PRISM_TASK_INDEX", index);
         env.set("PRISM_TASK_COUNT", self.task_count());
         env.set("PRISM_TASK_ATTEMPT", attempt);
-        // It only grows, from attempt to attempt and from job to job: whoever knows a greater one may refuse this run.
+        // The fencing token increases across attempts and jobs, so a service that has seen a higher
+        // one can reject this run.
         env.set("PRISM_FENCE", fence_of(job, attempt));
-        // The supervisor goes by it too.
+        // The supervisor also reads the grace period from this variable.
         env.set(GRACE_VARIABLE, grace_text(self.grace.unwrap_or(GRACE)));
         if !self.task.is_empty() {
             env.set("PRISM_TASK", &self.task);
@@ -99,12 +100,12 @@ impl JobSpec {
         Some(task)
     }
 
-    pub(crate) fn base(&self, argv: Vec<String>) -> TaskCommand<'_> {
+    pub(crate) fn base_task(&self, argv: Vec<String>) -> TaskCommand<'_> {
         let mut env = Env::for_task();
         env.extend([("PATH", TASK_PATH), ("HOME", TASK_DIR), ("LANG", "C.UTF-8")]);
-        // What it prints is read while it runs, and kept when it is stopped.
+        // Unbuffered output can be read while the task runs, and is not lost if the task is killed.
         env.set("PYTHONUNBUFFERED", 1);
-        env.extend(of_its_share(self.resources.cpu));
+        env.extend(thread_count_env(self.resources.cpu));
         env.extend(&self.env);
         TaskCommand {
             argv,
@@ -115,15 +116,15 @@ impl JobSpec {
         }
     }
 
-    fn plain(&self, command: &[String], index: u32, item: Option<&str>) -> TaskCommand<'_> {
+    fn indexed_task(&self, command: &[String], index: u32, item: Option<&str>) -> TaskCommand<'_> {
         let value = |name: &str| match (name, item) {
             ("index", _) => Some(index.to_string()),
             (crate::SEED, _) if self.project.repeat > 0 => Some(index.to_string()),
             ("item", Some(item)) => Some(item.to_owned()),
             _ => None,
         };
-        let argv = filled(command, false, value);
-        let mut task = self.base(argv);
+        let argv = fill_command(command, false, value);
+        let mut task = self.base_task(argv);
         if self.project.repeat > 0 {
             task.env.set("PRISM_SEED", index);
         }
@@ -134,8 +135,8 @@ impl JobSpec {
     }
 }
 
-/// A command with values in place of their names.
-pub(crate) fn filled(
+/// Substitutes the placeholders in a command.
+pub(crate) fn fill_command(
     command: &[String],
     strict: bool,
     value: impl Fn(&str) -> Option<String> + Copy,
@@ -153,15 +154,21 @@ pub fn point_json(point: &Point) -> Value {
     Value::Object(point.iter().cloned().collect())
 }
 
-/// How programs are told of so many processors: they would begin a thread for each of the machine's, and these wait for each other while
-/// the limit holds them back.
-pub fn of_its_share(cpu: MilliCpu) -> impl Iterator<Item = (&'static str, impl std::fmt::Display)> {
-    let many = cpu.0.div_ceil(1000);
-    let names = if many == 0 { &[][..] } else { THREADS };
-    names.iter().map(move |name| (*name, many))
+/// The thread count variables for a CPU limit. Without them, programs start one thread per host
+/// CPU, and those threads block each other under CPU throttling.
+pub fn thread_count_env(
+    cpu: MilliCpu,
+) -> impl Iterator<Item = (&'static str, impl std::fmt::Display)> {
+    let threads = cpu.0.div_ceil(1000);
+    let names = if threads == 0 {
+        &[][..]
+    } else {
+        THREAD_COUNT_VARS
+    };
+    names.iter().map(move |name| (*name, threads))
 }
 
-/// Where a command in a sandbox works that is told `dir`: beneath [`TASK_DIR`], unless it begins at the root or at `~`.
+/// Resolves a sandbox command's working directory against [`TASK_DIR`], unless it starts with `/` or `~`.
 pub fn working_directory(dir: &str) -> String {
     match dir.starts_with('/') || dir == "~" || dir.starts_with("~/") {
         true => dir.to_owned(),

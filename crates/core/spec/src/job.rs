@@ -11,87 +11,89 @@ use crate::{Attachments, Lines, Project, SweepWork};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JobSpec {
-    /// Its name; not unique, the id is.
+    /// Job name. Unlike the ID, it need not be unique.
     pub name: Name,
-    /// Whose it is.
+    /// Owning namespace.
     pub namespace: Name,
     /// Jobs of one group can be waited for together.
     pub group: Option<Name>,
-    /// One sentence for people: what this is for. A sweep passes it to each runner as `PRISM_TASK`.
+    /// A one-sentence description. A sweep passes it to each runner as `PRISM_TASK`.
     pub task: String,
     /// The tasks.
     pub work: Work,
     /// Environment of every task.
     pub env: BTreeMap<String, String>,
-    /// Files sent along, put into the working directory of every task.
+    /// Uploaded files, placed in every task's working directory.
     pub files: Vec<FileSpec>,
     /// Root file system.
     pub image: ImageRef,
-    /// How strictly each task is kept apart.
+    /// Isolation level of each task.
     pub isolation: IsolationSpec,
-    /// What each task is given, and limited to.
+    /// Resource request and limit of each task.
     pub resources: Resources,
-    /// Most processes and threads of one task.
+    /// Maximum number of processes and threads per task.
     pub pids: u32,
-    /// How often a failed task is tried again (so it runs at most `1 + retries` times, plus at most
-    /// [`JobSpec::LOSSES_MAX`] times because a node or supervisor was lost).
+    /// Number of retries for a failed task. A task runs at most `1 + retries` times, plus up to
+    /// [`JobSpec::LOSSES_MAX`] times after the loss of a node or supervisor.
     pub retries: u32,
-    /// How long to wait between tries.
+    /// Delay between attempts.
     pub backoff: Backoff,
-    /// Wall time of one attempt.
+    /// Wall-clock limit per attempt.
     pub timeout: Option<Millis>,
-    /// Most tasks of this job at once.
+    /// Maximum number of concurrent tasks.
     pub concurrency: Option<u32>,
     /// Higher goes first; -100 to 100.
     pub priority: i32,
-    /// The job fails, and the rest of it is cancelled, when more tasks than this have failed. `None`: never.
+    /// If more tasks than this fail, the job fails and its remaining tasks are cancelled. `None` means no limit.
     pub max_failures: Option<u32>,
     /// Job names, job IDs or groups to wait for. A prefix selects the [`crate::AfterCondition`].
     pub after: Vec<String>,
-    /// For finding it again.
+    /// Labels for filtering.
     pub labels: Labels,
-    /// No task of it ever runs twice at the same time, whatever becomes of nodes and networks: a node that hears from no leader
-    /// ends it, and another waits until it has.
+    /// Guarantees that attempts of a task never overlap, even under node or network failures. A
+    /// node that loses contact with the leader kills the task, and the next attempt waits for that.
     #[serde(default)]
     pub single_instance: bool,
-    /// What a task that is ended has to save its work; `None`: [`prism_types::GRACE`].
+    /// Time that a stopped task gets to save its work. Defaults to [`prism_types::GRACE`].
     #[serde(default)]
     pub grace: Option<Millis>,
-    /// When each of `files` was last changed, in their order; empty where that is not known. Build tools go by it.
+    /// Modification time of each entry of `files`, which build tools rely on. Empty if unknown.
     #[serde(default)]
     pub file_times: Vec<TimeMs>,
-    /// Folders and files of the machine itself that each task sees. For nodes that let jobs have plain processes, which see them all.
+    /// Host directories and files to mount in each task. Only for nodes that allow unsandboxed
+    /// tasks, which can access them anyway.
     #[serde(default)]
     pub volumes: Vec<VolumeSpec>,
-    /// A beam that has reached its `timeout` is over, and what it has reached counts.
+    /// Whether a beam that reaches its `timeout` is stopped early and keeps its result, instead of failing.
     #[serde(default)]
     pub time_counts: bool,
-    /// What the aggregate of a sweep is given, if that is not what each beam is.
+    /// Resources of a sweep's aggregate, if they differ from those of the beams.
     #[serde(default)]
     pub aggregate_resources: Option<Resources>,
-    /// A sweep finishes with what it has, so long after its first beam was placed.
+    /// Time limit for a sweep, from when its first beam was scheduled. The sweep then finishes with
+    /// its results so far.
     #[serde(default)]
     pub budget: Option<Millis>,
-    /// The folder, as beams see it, in which each has a place for its checkpoint.
+    /// The directory, as seen by beams, under which each beam stores its checkpoint.
     #[serde(default)]
     pub checkpoints: Option<String>,
-    /// What each task gets from outside.
+    /// External resources of each task, such as network access and secrets.
     #[serde(default)]
     pub attached: Keyed<Attachments>,
-    /// Uploaded folders, outputs and seeds.
+    /// Uploaded directories, outputs and seeds.
     #[serde(default)]
     pub project: Keyed<Project>,
 }
 
-/// A folder or file of the machine that a task runs on.
+/// A host directory or file that is mounted into a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VolumeSpec {
-    /// Its absolute path there.
+    /// Absolute path on the host.
     pub path: String,
-    /// Where tasks see it.
+    /// Mount path in the task.
     pub at: String,
-    /// Whether they may change nothing in it.
+    /// Whether the mount is read-only.
     pub read_only: bool,
 }
 
@@ -100,13 +102,13 @@ pub struct VolumeSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Backoff {
-    /// First wait.
+    /// Delay after the first failure.
     pub initial: Millis,
     /// Growth per failure, 1 to 10.
     pub factor: f64,
-    /// Longest wait.
+    /// Maximum delay.
     pub max: Millis,
-    /// Spread, 0 to 1.
+    /// Random variation as a fraction of the delay, from 0 to 1.
     pub jitter: f64,
 }
 
@@ -121,7 +123,7 @@ impl Default for Backoff {
     }
 }
 
-/// A file sent along; its content travels beside the spec, by digest.
+/// An uploaded file. Its content is sent separately and referenced by digest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileSpec {
@@ -138,20 +140,20 @@ pub struct FileSpec {
 /// A root file system by name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ImageRef {
-    /// The machine's own `/usr`, read-only.
+    /// The host's `/usr`, read-only.
     Host,
     /// An image that was loaded into the node.
     Named(String),
 }
 
-/// How strictly a task is kept apart.
+/// Isolation level of a task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IsolationSpec {
-    /// Everything that the host offers.
+    /// A sandbox with all the isolation that the host supports.
     #[default]
     Sandbox,
-    /// A plain child process; only on nodes that allow it.
+    /// An unsandboxed child process. The node must allow this.
     None,
     /// A microVM with its own kernel.
     #[serde(rename = "microvm")]
@@ -191,7 +193,7 @@ impl IsolationSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TaskSpec {
-    /// Its name, if it has one.
+    /// Optional task name.
     pub name: Option<Name>,
     /// Program and arguments.
     pub command: Vec<String>,
@@ -207,10 +209,10 @@ pub enum Work {
     Array {
         /// Program and arguments.
         command: Vec<String>,
-        /// How many.
+        /// Number of tasks.
         count: u32,
     },
-    /// Each task spelled out.
+    /// An explicit list of tasks.
     List {
         /// The tasks.
         tasks: Vec<TaskSpec>,
@@ -227,16 +229,16 @@ pub enum Work {
 }
 
 impl JobSpec {
-    /// Most tasks in one job.
+    /// Maximum number of tasks per job.
     pub const TASKS_MAX: u32 = 10_000_000;
-    /// Most times that a task is tried again because a node or supervisor was lost.
+    /// Maximum number of retries after the loss of a node or supervisor.
     pub const LOSSES_MAX: u32 = 20;
     /// Highest allowed `retries`.
     pub const RETRIES_MAX: u32 = 100;
     /// The highest priority; the lowest is its negative.
     pub const PRIORITY_MAX: i32 = 100;
 
-    /// Whether a node has to get or set up something before its tasks start.
+    /// Whether a node must fetch or set up anything before the tasks can start.
     pub fn needs_staging(&self) -> bool {
         self.attached.needs_staging()
             || !is_default(&self.project)
@@ -244,7 +246,7 @@ impl JobSpec {
             || self.image.digest().is_some()
     }
 
-    /// Whether files of its tasks are kept.
+    /// Whether the job collects output files from its tasks.
     pub fn has_outputs(&self) -> bool {
         !self.project.outputs.paths.is_empty()
     }
@@ -254,10 +256,10 @@ impl JobSpec {
         self.aggregate_resources
             .iter()
             .chain([&self.resources])
-            .any(|asked| !asked.gpu.is_none())
+            .any(|requested| !requested.gpu.is_none())
     }
 
-    /// Whether its working directory begins as an uploaded folder.
+    /// Whether the working directory starts as a copy of an uploaded directory.
     pub fn has_project(&self) -> bool {
         self.project
             .trees
@@ -265,15 +267,15 @@ impl JobSpec {
             .any(|tree| tree.at == crate::TASK_DIR)
     }
 
-    /// Where its tasks see volumes.
-    pub fn volume_places(&self) -> impl Iterator<Item = &str> {
+    /// The mount paths of all volumes.
+    pub fn volume_mount_paths(&self) -> impl Iterator<Item = &str> {
         self.volumes
             .iter()
             .map(|v| &*v.at)
             .chain(self.attached.volumes.iter().map(|v| &*v.at))
     }
 
-    /// Those of them that it does not ask to be read-only.
+    /// The mount paths of the volumes that are not requested as read-only.
     pub fn writable_volumes(&self) -> impl Iterator<Item = &str> {
         let named = self
             .attached
@@ -287,12 +289,12 @@ impl JobSpec {
             .chain(named.map(|v| &*v.at))
     }
 
-    /// Whether tasks find something at that path of their working directory from the start: of what is sent, or of a volume.
-    pub fn brings(&self, path: &str) -> bool {
-        let shown = self.volume_places();
-        let shown = shown.chain(self.attached.inputs.iter().map(|input| &*input.at));
-        let shown = shown.filter_map(|at| at.strip_prefix(crate::TASK_DIR)?.strip_prefix('/'));
-        let mut all = self.files.iter().map(|f| f.path.as_str()).chain(shown);
+    /// Whether an uploaded file, volume or input creates `path` in the working directory before a task starts.
+    pub fn provides_path(&self, path: &str) -> bool {
+        let mounted = self.volume_mount_paths();
+        let mounted = mounted.chain(self.attached.inputs.iter().map(|input| &*input.at));
+        let mounted = mounted.filter_map(|at| at.strip_prefix(crate::TASK_DIR)?.strip_prefix('/'));
+        let mut all = self.files.iter().map(|f| f.path.as_str()).chain(mounted);
         all.any(|own| {
             let rest = own.strip_prefix(path);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -309,15 +311,15 @@ impl JobSpec {
         }
     }
 
-    /// The same with only the first `most` of its listed tasks or lines, for showing it.
-    pub fn shown(&self, most: usize) -> Self {
+    /// Returns a copy for display, with only the first `limit` listed tasks or lines.
+    pub fn truncated(&self, limit: usize) -> Self {
         let work = match &self.work {
             Work::List { tasks } => Work::List {
-                tasks: tasks.iter().take(most).cloned().collect(),
+                tasks: tasks.iter().take(limit).cloned().collect(),
             },
             Work::Map { command, lines } => Work::Map {
                 command: command.clone(),
-                lines: lines.iter().take(most).collect(),
+                lines: lines.iter().take(limit).collect(),
             },
             whole @ (Work::Array { .. } | Work::Sweep(_)) => whole.clone(),
         };
@@ -354,7 +356,7 @@ impl JobSpec {
         }
     }
 
-    /// What one of its tasks is given.
+    /// The resources of the task at `index`.
     pub fn resources_of(&self, index: u32) -> &Resources {
         match &self.aggregate_resources {
             Some(own) if self.sweep().is_some_and(|s| s.is_aggregate(index)) => own,
@@ -378,7 +380,7 @@ impl JobSpec {
         self.isolation.reserves(*self.resources_of(index))
     }
 
-    /// The sweep, if it is one.
+    /// Returns the sweep definition, if this job is a sweep.
     pub fn sweep(&self) -> Option<&SweepWork> {
         match &self.work {
             Work::Sweep(sweep) => Some(sweep),

@@ -56,7 +56,7 @@ mod workload;
 pub use after::{AfterCondition, after_target, required_target};
 pub use agent::{AgentDraft, AgentProgram, AgentSpec, parse_agent_draft, parse_agent_request};
 pub use attachments::{Attachments, NamedVolume, SecretUse};
-pub use beam::variable as parameter_variable;
+pub use beam::env_name as parameter_variable;
 pub use best::BestRef;
 pub use bucket_input::{BucketInput, is_object_key};
 pub use contents::items_of;
@@ -64,7 +64,7 @@ pub use document::{Document, file_to_json, locate_field, parse_file};
 pub use draft::{RequiredFile, Submission, UnresolvedJob};
 pub use error::{SpecCause, SpecError, TextPosition};
 pub use expand::{
-    InlineFile, TASK_DIR, TASK_PATH, TaskCommand, of_its_share, point_json, working_directory,
+    InlineFile, TASK_DIR, TASK_PATH, TaskCommand, point_json, thread_count_env, working_directory,
 };
 pub use group::{GroupHistory, GroupMember};
 pub use instance::{

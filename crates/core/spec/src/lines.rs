@@ -6,16 +6,16 @@ use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Lines, in order; a million short ones take little more than their bytes.
+/// An ordered list of lines with little overhead per line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lines {
     text: String,
-    /// Where each line ends in the text, in bytes.
+    /// End offset of each line in `text`, in bytes.
     ends: Vec<u32>,
 }
 
 impl Lines {
-    /// Adds a line at the end. All lines together have at most 4 GiB; a line that does not fit is left out.
+    /// Appends a line. Drops it if the total size would exceed 4 GiB.
     pub fn push(&mut self, line: &str) {
         if let Ok(end) = u32::try_from(self.text.len() + line.len()) {
             self.text.push_str(line);
@@ -23,22 +23,22 @@ impl Lines {
         }
     }
 
-    /// How many there are.
+    /// Number of lines.
     pub fn len(&self) -> usize {
         self.ends.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no lines.
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
-    /// The sum of their lengths, in bytes.
+    /// Total length of the lines, in bytes.
     pub fn bytes(&self) -> usize {
         self.text.len()
     }
 
-    /// The line of an index from 0.
+    /// Returns the line at a zero-based index.
     pub fn get(&self, index: usize) -> Option<&str> {
         let end = *self.ends.get(index)?;
         let start = match index.checked_sub(1) {
@@ -48,12 +48,12 @@ impl Lines {
         self.text.get(start as usize..end as usize)
     }
 
-    /// Every line.
+    /// Iterates over the lines.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         (0..self.len()).filter_map(|index| self.get(index))
     }
 
-    pub(crate) fn fit(mut self) -> Self {
+    pub(crate) fn shrunk(mut self) -> Self {
         self.text.shrink_to_fit();
         self.ends.shrink_to_fit();
         self
@@ -79,8 +79,8 @@ impl Serialize for Lines {
 
 impl<'de> Deserialize<'de> for Lines {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Reader;
-        impl<'de> Visitor<'de> for Reader {
+        struct LinesVisitor;
+        impl<'de> Visitor<'de> for LinesVisitor {
             type Value = Lines;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -92,9 +92,9 @@ impl<'de> Deserialize<'de> for Lines {
                 while let Some(line) = seq.next_element::<String>()? {
                     lines.push(&line);
                 }
-                Ok(lines.fit())
+                Ok(lines.shrunk())
             }
         }
-        deserializer.deserialize_seq(Reader)
+        deserializer.deserialize_seq(LinesVisitor)
     }
 }

@@ -52,7 +52,8 @@ fn outside_strings(text: &str, at: TextPosition) -> Option<u32> {
             None => break,
         };
     }
-    Some(TextPosition::of(text, text.len() - rest.len()).line).filter(|line| *line <= at.line)
+    Some(TextPosition::at_offset(text, text.len() - rest.len()).line)
+        .filter(|line| *line <= at.line)
 }
 
 /// The text after the closing `quote`.

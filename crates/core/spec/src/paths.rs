@@ -3,9 +3,10 @@
 use crate::error::quoted;
 use crate::limits::PATH_MAX;
 
-/// The path without `./` and repeated slashes.
+/// Removes `./` and repeated slashes from a path.
 ///
-/// Refused: absolute paths, `..`, control characters, a trailing slash, and names longer than 255 bytes.
+/// Rejects absolute paths, `..`, control characters, backslashes, a trailing `/.` and components
+/// longer than 255 bytes.
 pub fn clean(path: &str) -> Result<String, String> {
     let bad = |why: &str| {
         Err(format!(
@@ -46,8 +47,8 @@ pub fn clean(path: &str) -> Result<String, String> {
     Ok(parts.join("/"))
 }
 
-/// The last part of a path.
-pub(crate) fn base(path: &str) -> &str {
+/// The last component of a path.
+pub(crate) fn basename(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 

@@ -2,15 +2,15 @@
 
 use prism_types::nearest;
 
-/// Words that sweeps know besides their parameters.
-pub(crate) const SWEEP_WORDS: [&str; 4] = [
+/// Placeholders that every sweep has in addition to its parameters.
+pub(crate) const BUILTIN_PLACEHOLDERS: [&str; 4] = [
     "index",
     "runner",
     crate::beam::ARGS,
     crate::beam::ARGS_NO_HYPHENS,
 ];
 
-/// One piece of a text.
+/// A segment of a template.
 pub(crate) enum TemplatePart<'a> {
     Text(&'a str),
     Name(&'a str),
@@ -56,11 +56,11 @@ pub(crate) fn pieces(text: &str) -> impl Iterator<Item = TemplatePart<'_>> {
     })
 }
 
-/// The name of a text that starts with `{name}`.
+/// Returns `name` if the text starts with `{name}`.
 fn name_in(text: &str) -> Option<&str> {
     let inner = text.strip_prefix('{')?;
     let end = inner.find(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))?;
-    // A metric may be called anything: `val/loss`, `mAP@50`.
+    // Metric names can contain any character, as in `val/loss` or `mAP@50`.
     let end = match inner[..end].contains(crate::best::BEST) {
         true => inner.find(['{', '}', '\n'])?,
         false => end,
@@ -72,12 +72,13 @@ fn name_in(text: &str) -> Option<&str> {
     ok.then_some(name)
 }
 
-/// Whether a name is one word. Others in braces, such as `{args.lr}` of Python, are ours only where they have a value.
+/// Whether a name has no `.` or `-`. Other names, such as Python's `{args.lr}`, are placeholders
+/// only if they have a value.
 pub(crate) fn is_word(name: &str) -> bool {
     !name.contains(['.', '-'])
 }
 
-/// The names in braces that a text has.
+/// The placeholder names in a text.
 pub fn names(text: &str) -> impl Iterator<Item = &str> {
     pieces(text).filter_map(|piece| match piece {
         TemplatePart::Name(name) => Some(name),
@@ -85,7 +86,8 @@ pub fn names(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Puts values in. A name without a value stays as it is; with `strict` escapes are undone for every name.
+/// Substitutes placeholders, leaving those without a value unchanged. With `strict`, `{{name}}` is
+/// unescaped even if `name` has no value.
 pub fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<String>) -> String {
     if !text.contains('{') {
         return text.to_owned();
@@ -107,7 +109,7 @@ pub fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<String>) ->
     out
 }
 
-/// Bytes of a text after values of these lengths were put in.
+/// The length in bytes after substitution, given the length of each value.
 pub(crate) fn length(text: &str, value: impl Fn(&str) -> Option<usize>) -> usize {
     let lengths = pieces(text).map(|piece| match piece {
         TemplatePart::Text(text) => text.len(),
@@ -117,15 +119,15 @@ pub(crate) fn length(text: &str, value: impl Fn(&str) -> Option<usize>) -> usize
     lengths.sum()
 }
 
-/// Refuses a placeholder that is none of a sweep's parameters.
+/// Rejects a placeholder that is neither built in nor a parameter of the sweep.
 pub fn check(text: &str, parameters: &[&str]) -> Result<(), String> {
     for name in names(text) {
-        let longer = parameters.iter().copied().filter(|known| !is_word(known));
-        let is_foreign = !is_word(name) && nearest(name, longer).is_none();
-        if parameters.contains(&name) || SWEEP_WORDS.contains(&name) || is_foreign {
+        let compound_names = parameters.iter().copied().filter(|known| !is_word(known));
+        let is_foreign = !is_word(name) && nearest(name, compound_names).is_none();
+        if parameters.contains(&name) || BUILTIN_PLACEHOLDERS.contains(&name) || is_foreign {
             continue;
         }
-        let known = || parameters.iter().copied().chain(SWEEP_WORDS);
+        let known = || parameters.iter().copied().chain(BUILTIN_PLACEHOLDERS);
         let hint = match nearest(name, known()) {
             Some(near) => format!("did you mean {{{near}}}?"),
             None => format!("expected one of {}", known().collect::<Vec<_>>().join(", ")),

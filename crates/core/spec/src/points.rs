@@ -14,13 +14,14 @@ pub type Point = Vec<(String, Value)>;
 pub(crate) type Space = [(String, Dimension)];
 
 impl SweepWork {
-    /// The point of an index; `None` beyond the last, and in a search that learns, whose points are in the state.
+    /// Returns the point at `index`. `None` if it is out of range, or for an adaptive search, whose
+    /// points are stored in the state.
     pub fn point(&self, index: u32) -> Option<Point> {
         let each = self.values(index)?.into_iter();
         Some(each.map(|(name, text)| (name, value_of(&text))).collect())
     }
 
-    /// The same as a JSON object, each number as the file has it.
+    /// Returns the point at `index` as a JSON object, with numbers spelled as in the spec file.
     pub fn point_text(&self, index: u32) -> Option<String> {
         self.values(index).map(|point| values::object(&point))
     }
@@ -39,8 +40,8 @@ impl SweepWork {
         }
     }
 
-    /// What is to be said at once of a search that asks for more points than there are.
-    pub fn repeats(&self) -> Option<String> {
+    /// Returns a warning if the search requests more points than the space contains.
+    pub fn repeated_points_warning(&self) -> Option<String> {
         let points = match &self.search {
             Search::Random { points, .. } => *points,
             Search::Planned(plan) if matches!(plan.method, Method::Hyperband(_)) => {
@@ -48,7 +49,7 @@ impl SweepWork {
             }
             Search::Grid | Search::Planned(_) => return None,
         };
-        let all = finite(&self.space).filter(|all| *all < u64::from(points))?;
+        let all = combination_count(&self.space).filter(|all| *all < u64::from(points))?;
         Some(format!(
             "the search asks for {points} points and the space has only {all}, so points are repeated; `search: grid` runs each once"
         ))
@@ -57,8 +58,8 @@ impl SweepWork {
 
 /// The n-th point of a random search.
 pub(crate) fn random_point(space: &Space, seed: u64, index: u64) -> Values {
-    match finite(space) {
-        // Without repeats, as long as there are points left.
+    match combination_count(space) {
+        // Sample without replacement until the space is exhausted.
         Some(all) => grid_point(space, shuffled(index % all, all, seed)),
         None => {
             let mut random = Random::new(seed, index);
@@ -69,7 +70,7 @@ pub(crate) fn random_point(space: &Space, seed: u64, index: u64) -> Values {
 }
 
 /// The number of all combinations, if they are equally likely and fit 63 bits.
-pub(crate) fn finite(space: &Space) -> Option<u64> {
+pub(crate) fn combination_count(space: &Space) -> Option<u64> {
     space.iter().try_fold(1u64, |n, (_, d)| match d {
         Dimension::Choice(_) | Dimension::Range { .. } => {
             n.checked_mul(d.grid_len()).filter(|n| *n < 1 << 62)
@@ -93,7 +94,7 @@ fn grid_point(space: &Space, mut index: u64) -> Values {
 }
 
 impl Dimension {
-    /// The value of a place on the grid.
+    /// The value at grid index `i`.
     pub(crate) fn at(&self, i: u64) -> String {
         match self {
             Self::Choice(values) => {
@@ -106,12 +107,12 @@ impl Dimension {
             }
             Self::LogRange { from, .. } => u64::from(*from).saturating_add(i).to_string(),
             Self::Uniform { steps, .. } | Self::LogUniform { steps, .. } => {
-                self.at_unit(part(i, steps.unwrap_or(1)))
+                self.at_unit(step_fraction(i, steps.unwrap_or(1)))
             }
         }
     }
 
-    /// A value at random.
+    /// Draws a random value.
     pub(crate) fn draw(&self, random: &mut Random) -> String {
         match self {
             Self::Choice(_) | Self::Range { .. } => self.at(random.below(self.grid_len().max(1))),
@@ -119,7 +120,7 @@ impl Dimension {
         }
     }
 
-    /// The value so far from the first to the last, from 0 to 1.
+    /// Maps a position from 0 to 1 to a value between the first and the last.
     pub(crate) fn at_unit(&self, unit: f64) -> String {
         match self {
             Self::Choice(_) | Self::Range { .. } => {
@@ -129,35 +130,36 @@ impl Dimension {
             Self::Uniform { low, high, .. } => uniform(*low, *high, unit).to_string(),
             Self::LogUniform { low, high, .. } => log_uniform(*low, *high, unit).to_string(),
             Self::LogRange { from, to } => {
-                let (low, high) = log_ends(*from, *to);
+                let (low, high) = log_bounds(*from, *to);
                 let value = exp(low + (high - low) * unit).round() as u32;
                 value.max(*from).min(*to).to_string()
             }
         }
     }
 
-    /// The reverse: below 0 or above 1 for a number beyond its ends, and `None` for what it can never be.
+    /// The inverse of `at_unit`. Out-of-range numbers map below 0 or above 1, and impossible values to `None`.
     pub(crate) fn unit_of(&self, value: &str) -> Option<f64> {
         let number = value.parse::<f64>().ok();
         let log = || number.filter(|n| *n > 0.0).map(ln);
         let (x, (low, high)) = match self {
             Self::Choice(all) => {
-                let place = all.iter().position(|known| known == value)?;
-                (place as f64 + 0.5, (0.0, all.len() as f64))
+                let position = all.iter().position(|known| known == value)?;
+                (position as f64 + 0.5, (0.0, all.len() as f64))
             }
             Self::Range { from, step, .. } => {
-                let place = (number? - *from as f64) / *step as f64;
-                (place + 0.5, (0.0, self.grid_len() as f64))
+                let position = (number? - *from as f64) / *step as f64;
+                (position + 0.5, (0.0, self.grid_len() as f64))
             }
             Self::Uniform { low, high, .. } => (number?, (*low, *high)),
             Self::LogUniform { low, high, .. } => (log()?, (ln(*low), ln(*high))),
-            Self::LogRange { from, to } => (log()?, log_ends(*from, *to)),
+            Self::LogRange { from, to } => (log()?, log_bounds(*from, *to)),
         };
         Some((x - low) / (high - low)).filter(|unit| unit.is_finite())
     }
 
-    /// Whether its values are those of a rule for any numbers. What `step` makes is kept as a list: evenly spaced, and each with a point.
-    pub(crate) fn is_of_reals(&self) -> bool {
+    /// Whether the dimension is real-valued. A range with `step` is stored as a choice, and is
+    /// recognised by its evenly spaced floating-point values.
+    pub(crate) fn is_real_valued(&self) -> bool {
         let Self::Choice(values) = self else {
             return matches!(self, Self::Uniform { .. } | Self::LogUniform { .. });
         };
@@ -174,7 +176,7 @@ impl Dimension {
             .all(|two| (two[1] - two[0] - step).abs() < step * 1e-6)
     }
 
-    /// Whether neighbours are alike: numbers in their order are, names are not.
+    /// Whether adjacent values are similar, which holds for sorted numbers but not for names.
     pub(crate) fn is_ordered(&self) -> bool {
         let Self::Choice(values) = self else {
             return true;
@@ -184,38 +186,39 @@ impl Dimension {
     }
 }
 
-/// Logarithms of the ends of all that is rounded to these whole numbers.
-fn log_ends(from: u32, to: u32) -> (f64, f64) {
+/// The logarithms of the bounds of the real interval that rounds to `from..=to`.
+fn log_bounds(from: u32, to: u32) -> (f64, f64) {
     (ln(f64::from(from.max(1)) - 0.5), ln(f64::from(to) + 0.5))
 }
 
-/// The value of a choice that is kept as JSON text.
+/// Parses a choice value that is stored as JSON text.
 pub(crate) fn value_of(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| Value::from(text))
 }
 
-/// How far step `i` of so many is from the first to the last.
-fn part(i: u64, steps: u32) -> f64 {
+/// The position of step `i` of `steps`, from 0 to 1.
+fn step_fraction(i: u64, steps: u32) -> f64 {
     match steps {
         0 | 1 => 0.0,
         n => f64::from(u32::try_from(i).unwrap_or(u32::MAX)) / f64::from(n - 1),
     }
 }
 
-fn uniform(low: f64, high: f64, part: f64) -> Value {
-    rounded(low * (1.0 - part) + high * part, low, high)
+fn uniform(low: f64, high: f64, fraction: f64) -> Value {
+    rounded(low * (1.0 - fraction) + high * fraction, low, high)
 }
 
-fn log_uniform(low: f64, high: f64, part: f64) -> Value {
+fn log_uniform(low: f64, high: f64, fraction: f64) -> Value {
     let (from, to) = (ln(low), ln(high));
-    rounded(exp(from * (1.0 - part) + to * part), low, high)
+    rounded(exp(from * (1.0 - fraction) + to * fraction), low, high)
 }
 
-/// A number of six digits, so that it can be read and typed again; more where the bounds are closer than that.
+/// Rounds to six significant digits, so that values are easy to read and retype. Uses more digits
+/// if the bounds are very close.
 fn rounded(x: f64, low: f64, high: f64) -> Value {
     let close = high - low < 1e-3 * low.abs().max(high.abs());
     let digits = if close { 14 } else { 5 };
     let short: f64 = format!("{x:.digits$e}").parse().unwrap_or(x);
-    // Plus zero makes -0 an ordinary 0.
+    // Adding zero normalises -0 to 0.
     Value::from(short.clamp(low, high) + 0.0)
 }

@@ -4,7 +4,7 @@
 
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The finishing step of SplitMix64.
+/// The SplitMix64 finaliser.
 pub(crate) fn mix(mut z: u64) -> u64 {
     z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ z >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -16,7 +16,7 @@ pub(crate) fn mix(mut z: u64) -> u64 {
 pub struct Random([u64; 4]);
 
 impl Random {
-    /// The stream of one seed and one index.
+    /// Creates the generator for a seed and a stream index.
     pub fn new(seed: u64, index: u64) -> Self {
         let mut state =
             mix(seed.wrapping_add(GOLDEN)) ^ mix(index.wrapping_add(1).wrapping_mul(GOLDEN));
@@ -40,14 +40,13 @@ impl Random {
         result
     }
 
-    /// Evenly from 0 up to, not including, `n` (by the high half of a product; its bias of `n / 2^64` is of no matter
-    /// here).
+    /// A uniform integer in `0..n`, by multiply and shift. The bias of `n / 2^64` is negligible here.
     pub(crate) fn below(&mut self, n: u64) -> u64 {
         let product = u128::from(self.next_u64()) * u128::from(n);
         u64::try_from(product >> 64).expect("the high half has 64 bits")
     }
 
-    /// Evenly from 0 up to, not including, 1: 53 bits.
+    /// A uniform number in `[0, 1)` with 53 random bits.
     pub fn unit(&mut self) -> f64 {
         #[expect(clippy::cast_precision_loss, reason = "53 bits fit exactly")]
         let bits = (self.next_u64() >> 11) as f64;
@@ -55,8 +54,8 @@ impl Random {
     }
 }
 
-/// The place of `i` in a shuffle of `0..n`, without storing the shuffle: a Feistel network over the next even number of
-/// bits, walked until it lands inside.
+/// The image of `i` under a seeded permutation of `0..n`. Uses a Feistel network over the next even
+/// number of bits with cycle walking, so nothing is stored.
 pub fn shuffled(i: u64, n: u64, seed: u64) -> u64 {
     let bits = (64 - n.saturating_sub(1).leading_zeros()).max(2);
     let half = bits.div_ceil(2);

@@ -6,28 +6,29 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::values::{fields, plain};
+use crate::values::{fields, unquoted};
 use crate::{ChosenPoint, SweepWork};
 
-/// One beam and what became of it.
+/// One beam and its outcome.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BeamRow {
-    /// Index of its task.
+    /// Task index.
     pub index: u32,
-    /// Name of its runner.
+    /// Runner name.
     pub runner: String,
-    /// Its point: a JSON object.
+    /// The parameter values, as a JSON object.
     pub point: String,
-    /// Its state, as clients see it.
+    /// The status reported to clients.
     pub status: String,
-    /// Why it did not complete, if it did not.
+    /// Why the beam did not complete, if applicable.
     pub reason: Option<String>,
-    /// Its result, if it has one: a JSON object.
+    /// The result as a JSON object, if any.
     pub result: Option<Arc<str>>,
 }
 
 impl SweepWork {
-    /// A beam of which nothing is known yet; `None` for another task. In a search that learns its point is empty until one is `chosen`.
+    /// Creates a beam's row with no outcome yet, or `None` if the task is not a beam. In an
+    /// adaptive search, the point is empty unless `chosen` is given.
     pub fn row(&self, index: u32, chosen: Option<&ChosenPoint>) -> Option<BeamRow> {
         let (_, runner) = self.beam(index)?;
         let point = chosen.map(|c| c.point.to_string()).or_else(|| {
@@ -44,8 +45,8 @@ impl SweepWork {
 }
 
 /// Columns that are neither parameters nor results.
-const OWN: [&str; 4] = ["index", "runner", "status", "reason"];
-/// Most columns of one table. A result has at most 64 KiB, so that few sweeps come near it.
+const BUILTIN_COLUMNS: [&str; 4] = ["index", "runner", "status", "reason"];
+/// Maximum number of columns. Results are limited to 64 KiB, so few sweeps come close.
 const COLUMNS_MAX: usize = 10_000;
 
 /// The results have too many different fields for one table.
@@ -61,8 +62,9 @@ impl std::fmt::Display for TooWide {
     }
 }
 
-/// The columns of a table: `index, runner, parameters…, status, fields of the results…, reason`. The runner is left out when there is only one,
-/// and the reason when no row has any. All rows are seen once before the first is written.
+/// The columns of a table: `index, runner, parameters…, status, result fields…, reason`. Omits the
+/// runner if there is only one, and the reason if no row has one. All rows must be scanned before
+/// the first is written.
 #[derive(Clone, Debug, Default)]
 pub struct Columns {
     parameters: Vec<String>,
@@ -74,13 +76,13 @@ pub struct Columns {
 }
 
 impl Columns {
-    /// Those of a sweep with these parameters, whose objective names this field.
+    /// Creates the columns for a sweep with these parameters and this objective metric.
     pub fn new(parameters: impl IntoIterator<Item = String>, metric: Option<&str>) -> Self {
         let mut columns = Self {
             parameters: parameters.into_iter().collect(),
             ..Self::default()
         };
-        // It is the first of them, whichever beam has it.
+        // The objective is always the first result column.
         columns.add(metric);
         columns
     }
@@ -94,11 +96,11 @@ impl Columns {
         }
     }
 
-    /// Adds what a row has.
+    /// Adds the columns that a row needs.
     ///
     /// # Errors
-    /// When there are too many.
-    pub fn see(&mut self, row: &BeamRow) -> Result<(), TooWide> {
+    /// Fails if there are too many columns.
+    pub fn scan_row(&mut self, row: &BeamRow) -> Result<(), TooWide> {
         let first = self.runner.get_or_insert_with(|| row.runner.clone());
         self.has_runners |= *first != row.runner;
         self.has_reasons |= row.reason.is_some();
@@ -110,11 +112,11 @@ impl Columns {
         }
     }
 
-    /// The first line. A field of a result that has the name of another column is told apart from it.
+    /// Formats the header line. A name that collides with another column gets a prefix.
     pub fn header(&self) -> String {
-        let mut taken: BTreeSet<&str> = OWN.into();
+        let mut taken: BTreeSet<&str> = BUILTIN_COLUMNS.into();
         taken.extend(self.parameters.iter().map(String::as_str));
-        let named = |field: &String| {
+        let unique_name = |field: &String| {
             let mut name = field.clone();
             while taken.contains(&*name) || name != *field && self.known.contains(&name) {
                 name.insert_str(0, "result.");
@@ -126,29 +128,32 @@ impl Columns {
         cells.extend(
             self.parameters
                 .iter()
-                .map(|name| match OWN.contains(&&**name) {
+                .map(|name| match BUILTIN_COLUMNS.contains(&&**name) {
                     true => format!("point.{name}"),
                     false => name.clone(),
                 }),
         );
         cells.push("status".to_owned());
-        cells.extend(self.fields.iter().map(named));
+        cells.extend(self.fields.iter().map(unique_name));
         cells.extend(self.has_reasons.then(|| "reason".to_owned()));
         line(&cells)
     }
 
-    /// The line of a row.
+    /// Formats a row as a CSV line.
     pub fn row(&self, row: &BeamRow) -> String {
-        let of = |object: &str, names: &[String]| {
+        let cells_of = |object: &str, names: &[String]| {
             let fields: BTreeMap<String, &str> = fields(object).into_iter().collect();
             let cell = |name| fields.get(name).map_or(String::new(), |text| cell(text));
             names.iter().map(cell).collect::<Vec<_>>()
         };
         let mut cells = vec![row.index.to_string()];
         cells.extend(self.has_runners.then(|| row.runner.clone()));
-        cells.extend(of(&row.point, &self.parameters));
+        cells.extend(cells_of(&row.point, &self.parameters));
         cells.push(row.status.clone());
-        cells.extend(of(row.result.as_deref().unwrap_or_default(), &self.fields));
+        cells.extend(cells_of(
+            row.result.as_deref().unwrap_or_default(),
+            &self.fields,
+        ));
         cells.extend(
             self.has_reasons
                 .then(|| row.reason.clone().unwrap_or_default()),
@@ -157,39 +162,40 @@ impl Columns {
     }
 }
 
-/// By RFC 4180, lines end with CR LF.
+/// Joins cells into a line that ends with CRLF, as RFC 4180 requires.
 fn line(cells: &[String]) -> String {
     let cells: Vec<String> = cells.iter().map(|cell| csv_cell(cell)).collect();
     cells.join(",") + "\r\n"
 }
 
-/// A text as a cell of CSV: in quotes if it has a comma, quote or line end, and behind an apostrophe if a spreadsheet would run it.
+/// Escapes a CSV cell. Quotes it if it has a comma, quote or line break, and prefixes an apostrophe
+/// if a spreadsheet would evaluate it as a formula.
 pub fn csv_cell(text: &str) -> String {
-    // Numbers and flags begin with a sign too, and call nothing.
+    // Numbers and command-line flags also start with a sign, but are harmless.
     let is_formula = match text.trim_start().chars().next() {
         Some('=') => true,
         Some('+') => text.trim().parse::<f64>().is_err(),
         Some('-' | '@') => text.contains(['(', '|', '!']),
         _ => false,
     };
-    let mark = if is_formula { "'" } else { "" };
+    let prefix = if is_formula { "'" } else { "" };
     match text.contains([',', '"', '\r', '\n']) {
-        true => format!("\"{mark}{}\"", text.replace('"', "\"\"")),
-        false => format!("{mark}{text}"),
+        true => format!("\"{prefix}{}\"", text.replace('"', "\"\"")),
+        false => format!("{prefix}{text}"),
     }
 }
 
 /// The names and values of a JSON object. Strings lose their quotes; other values keep their spelling.
 pub fn field_texts(object: &str) -> Vec<(String, String)> {
     let fields = fields(object).into_iter();
-    fields.map(|(name, json)| (name, plain(json))).collect()
+    fields.map(|(name, json)| (name, unquoted(json))).collect()
 }
 
-/// A JSON value in a cell: texts without quotes, nothing for null, and all else as it is.
+/// Formats a JSON value for a cell: strings lose their quotes, null is empty, and other values are unchanged.
 fn cell(json: &str) -> String {
     match json {
         "null" => String::new(),
-        other => plain(other),
+        other => unquoted(other),
     }
 }
 

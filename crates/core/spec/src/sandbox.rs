@@ -7,27 +7,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ImageRef, IsolationSpec};
 
-/// An isolated Linux that lives until it is deleted or its time is over.
+/// An isolated Linux environment that runs until it is deleted or expires.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SandboxSpec {
-    /// Its name, if it has one; unique among the living.
+    /// Optional name, unique among active sandboxes.
     pub name: Option<Name>,
-    /// Whose it is.
+    /// Owning namespace.
     pub namespace: Name,
     /// Root file system.
     pub image: ImageRef,
     /// A snapshot of another sandbox to start from.
     pub snapshot: Option<String>,
-    /// What it is given, and limited to.
+    /// Resource requests and limits.
     pub resources: Resources,
-    /// Most processes and threads.
+    /// Maximum number of processes and threads.
     pub pids: u32,
     /// Environment of every exec.
     pub env: BTreeMap<String, String>,
-    /// Its lease of life; it is deleted when this time after its creation (or the last extension) is over. `None`: for ever.
+    /// Lifetime, counted from creation or from the last extension. `None` never expires.
     pub timeout: Option<Millis>,
-    /// For finding it again.
+    /// Labels for filtering.
     pub labels: Labels,
     /// Free-form data of clients.
     #[serde(default, with = "prism_types::named::only")]
@@ -41,7 +41,7 @@ pub struct SandboxSpec {
     /// When the sandbox pauses and resumes without being asked to.
     #[serde(default, with = "prism_types::named::only")]
     pub pause: PausePolicy,
-    /// What it gets from outside.
+    /// External resources, such as network access and secrets.
     #[serde(default)]
     pub attached: prism_types::Detached<crate::Attachments>,
 }
@@ -59,14 +59,14 @@ pub struct PausePolicy {
 }
 
 impl SandboxSpec {
-    /// Whether its node has to get or set up something before it starts.
+    /// Whether the node must fetch or set up anything before the sandbox can start.
     pub fn needs_staging(&self) -> bool {
         self.attached.needs_staging()
             || !self.resources.gpu.is_none()
             || self.image.digest().is_some()
     }
 
-    /// What it holds of its node. Sandboxes are idle most of the time, so their processor time is a limit only.
+    /// The resources reserved on the node. Sandboxes are mostly idle, so CPU is limited but not reserved.
     pub fn reserves(&self) -> Resources {
         Resources {
             cpu: prism_types::MilliCpu(0),

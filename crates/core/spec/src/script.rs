@@ -6,7 +6,7 @@ use crate::paths;
 /// error when nothing says how.
 #[allow(clippy::result_unit_err, reason = "exported only for tests")]
 pub fn runner(path: &str, content: &[u8]) -> Result<Option<Vec<String>>, ()> {
-    let ending = paths::base(path).rsplit_once('.').map(|(_, e)| e);
+    let ending = paths::basename(path).rsplit_once('.').map(|(_, e)| e);
     match ending {
         Some("py") => return Ok(Some(vec!["python3".to_owned()])),
         // Nearly all of them are written for bash, and say so.

@@ -4,33 +4,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::{FileSpec, Plan};
 
-/// The work of a sweep. Beam `i` is point `i / runners` run by runner `i % runners`; the aggregate, if any, is the task after them, and
-/// keeps its number when beams are added.
+/// The tasks of a sweep. Beam (trial) `i` runs point `i / runners` with runner `i % runners`. The
+/// aggregate, if any, follows the beams, and keeps its index when beams are added later.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SweepWork {
-    /// What runs each point; at least one. A sweep with a plain `script:` or `command:` has one, named `main`.
+    /// The programs that run each point; at least one. A sweep with a top-level `script:` or
+    /// `command:` has a single runner named `main`.
     pub runners: Vec<Runner>,
-    /// The space, in the order of the file. Empty: one point without parameters.
+    /// The search space, in spec file order. An empty space has one point without parameters.
     pub space: Vec<(String, Dimension)>,
-    /// How points are taken from it.
+    /// The search strategy.
     pub search: Search,
-    /// What is best.
+    /// The metric that ranks beams.
     pub objective: Option<Objective>,
-    /// When to give a beam up.
+    /// The rule for stopping unpromising beams early.
     pub early_stop: Option<EarlyStop>,
-    /// What runs over all results at the end.
+    /// A final task that runs over all results.
     pub aggregate: Option<Aggregate>,
-    /// [`crate::Project::repeat`], where it is stored: each beam of the above is so many in a row, one for each seed.
+    /// A copy of [`crate::Project::repeat`], which is the stored value. Each pair of point and
+    /// runner becomes this many consecutive beams, one per seed.
     #[serde(default)]
     pub repeat: prism_types::Detached<u32>,
 }
 
-/// One way to work on a point.
+/// A program that evaluates a point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Runner {
-    /// Its name, unique in the sweep.
+    /// Runner name, unique within the sweep.
     pub name: String,
     /// Program and arguments, with `{parameter}` placeholders.
     pub command: Vec<String>,
@@ -44,85 +46,86 @@ pub struct Runner {
 pub enum Dimension {
     /// One of these JSON scalars, each kept as its JSON text.
     Choice(Vec<String>),
-    /// Whole numbers from the first to the second, both included, by a step.
+    /// An inclusive range of integers.
     Range {
-        /// Lowest.
+        /// Lower bound.
         from: i64,
-        /// Highest.
+        /// Upper bound.
         to: i64,
         /// Step, at least 1.
         step: i64,
     },
-    /// Any number between; a grid takes `steps` of them evenly spaced.
+    /// A uniformly distributed real number. A grid search takes `steps` evenly spaced values.
     Uniform {
-        /// Lowest.
+        /// Lower bound.
         low: f64,
-        /// Highest.
+        /// Upper bound.
         high: f64,
-        /// Points on a grid; `None`: no grid over it.
+        /// Number of grid values. Required for a grid search.
         steps: Option<u32>,
     },
-    /// Any number between, evenly in the logarithm.
+    /// A log-uniformly distributed real number.
     LogUniform {
-        /// Lowest, above 0.
+        /// Lower bound, above 0.
         low: f64,
-        /// Highest.
+        /// Upper bound.
         high: f64,
-        /// Points on a grid; `None`: no grid over it.
+        /// Number of grid values. Required for a grid search.
         steps: Option<u32>,
     },
-    /// Whole numbers, both ends included, drawn evenly in the logarithm.
+    /// An inclusive range of integers, sampled log-uniformly.
     LogRange {
-        /// Lowest, at least 1.
+        /// Lower bound, at least 1.
         from: u32,
-        /// Highest.
+        /// Upper bound.
         to: u32,
     },
 }
 
-/// How points are taken.
+/// The strategy for choosing points.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Search {
     /// Every combination, the last parameter changing fastest.
     Grid,
-    /// So many points at random, the same for the same seed for ever.
+    /// Random search. A given seed always produces the same points.
     Random {
-        /// How many.
+        /// Number of points.
         points: u32,
         /// Seed.
         seed: u64,
     },
-    /// Points that do not follow from their number alone.
+    /// A search whose points cannot be computed from their index alone.
     Planned(Box<Plan>),
 }
 
-/// Which way is better.
+/// The direction in which a metric is optimised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
-    /// More is better.
+    /// Higher is better.
     Maximize,
-    /// Less is better.
+    /// Lower is better.
     Minimize,
 }
 
-/// A field of the result, and which way is better.
+/// The result field to optimise, and the direction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Objective {
-    /// Which way.
+    /// Whether to maximise or minimise.
     pub direction: Direction,
     /// Field of the beam's JSON result.
     pub metric: String,
 }
 
-/// When to give a beam up.
+/// A rule for stopping unpromising beams early.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EarlyStop {
     /// Successive halving.
     Halving(Halving),
-    /// Asynchronous Hyperband: the same in brackets, of which each begins to compare one rung later than the one before.
+    /// Asynchronous Hyperband: successive halving in brackets, each of which starts comparing one
+    /// rung later than the previous one.
     Hyperband(Halving),
 }
 
@@ -137,7 +140,7 @@ impl EarlyStop {
     /// one before, so that all take about the same time.
     pub fn bracket(&self, beam: u32) -> u32 {
         let Self::Hyperband(h) = self else { return 0 };
-        // Scrambled, or a grid would have one value of its last parameter in each.
+        // Hash the index, or brackets would correlate with a grid's last parameter.
         let mut draw = crate::random::mix(u64::from(beam) + 1);
         let (factor, mut bracket) = (u64::from(h.factor.max(2)), 0);
         while bracket + 1 < h.rounds && draw.is_multiple_of(factor) {
@@ -156,11 +159,11 @@ impl EarlyStop {
 pub struct Halving {
     /// Field of the JSON lines that the script prints while it runs.
     pub metric: String,
-    /// Which way is better (the objective's, unless said otherwise).
+    /// Whether to maximise or minimise. Defaults to the objective's direction.
     pub direction: Direction,
     /// Number of rungs.
     pub rounds: u32,
-    /// Which part goes on, 2 to 16.
+    /// Reduction factor, 2 to 16: the best `1/factor` of the beams continue at each rung.
     pub factor: u32,
     /// Metric lines before the first rung, at least 1.
     pub first: u32,
@@ -172,7 +175,7 @@ pub struct Halving {
 pub struct Aggregate {
     /// Program and arguments.
     pub command: Vec<String>,
-    /// Files only for it.
+    /// Files only for the aggregate.
     pub files: Vec<FileSpec>,
 }
 
@@ -203,8 +206,8 @@ impl SweepWork {
     /// Index of the aggregate's task, if there is one.
     pub fn aggregate_index(&self) -> Option<u32> {
         self.aggregate.as_ref()?;
-        let kept = self.plan().and_then(|plan| plan.aggregate_at);
-        Some(kept.unwrap_or_else(|| self.beam_count()))
+        let fixed_index = self.plan().and_then(|plan| plan.aggregate_at);
+        Some(fixed_index.unwrap_or_else(|| self.beam_count()))
     }
 
     /// Whether a task is the aggregate.
@@ -212,14 +215,14 @@ impl SweepWork {
         self.aggregate_index() == Some(index)
     }
 
-    /// The point and the runner of a task, or `None` if it is no beam.
+    /// The point index and runner index of a task, or `None` if it is not a beam.
     pub fn beam(&self, index: u32) -> Option<(u32, u32)> {
         let runners = u32::try_from(self.runners.len()).ok().filter(|n| *n > 0)?;
         let group = self.beam_number(index)? / self.seeds();
         Some((group / runners, group % runners))
     }
 
-    /// Which beam a task is.
+    /// Converts a task index to a beam number.
     pub(crate) fn beam_number(&self, index: u32) -> Option<u32> {
         let beam = match self.aggregate_index() {
             Some(aggregate) if index == aggregate => return None,
@@ -229,12 +232,12 @@ impl SweepWork {
         (beam < self.beam_count()).then_some(beam)
     }
 
-    /// The task that is the n-th beam.
+    /// Converts a beam number to a task index.
     pub fn task_of(&self, beam: u32) -> u32 {
         beam + u32::from(self.aggregate_index().is_some_and(|a| beam >= a))
     }
 
-    /// Its plan, if it is more than a grid or a random search.
+    /// The search plan, or `None` for a simple grid or random search.
     pub fn plan(&self) -> Option<&Plan> {
         match &self.search {
             Search::Planned(plan) => Some(plan),
@@ -242,25 +245,25 @@ impl SweepWork {
         }
     }
 
-    /// Whether its points are chosen by the results of earlier ones.
-    pub fn learns(&self) -> bool {
+    /// Whether the search chooses points based on earlier results.
+    pub fn is_adaptive(&self) -> bool {
         self.plan().is_some_and(|plan| plan.method.learns())
     }
 
-    /// Whether its beams go on from those of the stage before them.
+    /// Whether beams resume from beams of a previous stage.
     pub fn has_stages(&self) -> bool {
         self.plan()
             .is_some_and(|plan| plan.method.own_parameter().is_some())
     }
 
-    /// The names that its points have.
+    /// The parameter names, including `seed` if `repeat` is set.
     pub fn parameters(&self) -> Vec<String> {
         let mut names = self.own_parameters();
         names.extend((*self.repeat > 0).then(|| crate::SEED.to_owned()));
         names
     }
 
-    /// The same without the seed of `repeat`.
+    /// The parameter names, excluding the `seed` that `repeat` adds.
     pub fn own_parameters(&self) -> Vec<String> {
         match self.plan() {
             Some(plan) => plan.parameters.clone(),
@@ -268,8 +271,8 @@ impl SweepWork {
         }
     }
 
-    /// The metric that is followed while beams run, and which way is better.
-    pub fn watched(&self) -> Option<(&str, Direction)> {
+    /// The metric that is tracked while beams run, and its direction.
+    pub fn tracked_metric(&self) -> Option<(&str, Direction)> {
         let rule = self.early_stop.as_ref().map(EarlyStop::halving);
         let rule = rule.map(|h| (h.metric.as_str(), h.direction));
         rule.or_else(|| {
@@ -281,7 +284,7 @@ impl SweepWork {
 }
 
 impl Dimension {
-    /// Number of values that a grid takes of it.
+    /// Number of values in a grid search.
     pub fn grid_len(&self) -> u64 {
         match self {
             Self::Choice(values) => values.len() as u64,

@@ -18,20 +18,20 @@ pub(crate) struct Node<'a> {
     pub(crate) at: TextPosition,
 }
 
-/// What a node is.
+/// The value of a document node.
 #[derive(Clone, Debug)]
 pub(crate) enum Value<'a> {
     Null,
-    /// With its spelling.
+    /// A boolean with its source spelling.
     Bool(bool, &'static str),
-    /// As written, so that nothing is lost before it is known what it should be.
+    /// A number as source text, so that no precision is lost before the target type is known.
     Number(Cow<'a, str>),
     Text(Cow<'a, str>),
-    /// A long text of JSON with escapes.
+    /// A long JSON string with escapes, decoded on demand.
     Long(LongString<'a>),
     List(Vec<Node<'a>>),
-    /// A long list of JSON, checked but not kept.
-    Rows(LazyList<'a>),
+    /// A long JSON list that was validated but not stored, and is parsed again on demand.
+    LazyList(LazyList<'a>),
     Table(Vec<Entry<'a>>),
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) node: Node<'a>,
 }
 
-/// What a text is written in.
+/// The syntax of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Language {
     Yaml,
@@ -52,10 +52,10 @@ pub(crate) enum Language {
 }
 
 impl Language {
-    /// By the end of the file's name, else by how the text begins.
-    pub(crate) fn of(name: &str, text: &str) -> Self {
-        let ending = name.rsplit_once('.').map(|(_, e)| e.to_ascii_lowercase());
-        match ending.as_deref() {
+    /// Detects the syntax from the file extension, or else from the start of the text.
+    pub(crate) fn detect(name: &str, text: &str) -> Self {
+        let extension = name.rsplit_once('.').map(|(_, e)| e.to_ascii_lowercase());
+        match extension.as_deref() {
             Some("json") => return Self::Json,
             Some("toml") => return Self::Toml,
             Some("yaml" | "yml") => return Self::Yaml,
@@ -77,14 +77,14 @@ impl Language {
     }
 }
 
-/// Counts what a document is made of, so that a small text cannot become a large tree.
+/// Limits a document's values and text, so that a small input cannot expand into a large tree.
 #[derive(Debug)]
 pub(crate) struct Budget {
     values: usize,
     bytes: usize,
     values_max: usize,
-    /// Values that are in memory; only counted where lists can be read value by value.
-    kept: usize,
+    /// Number of values held in memory. Counted only by parsers that can stream lists.
+    buffered: usize,
 }
 
 impl Budget {
@@ -93,12 +93,12 @@ impl Budget {
             values: 0,
             bytes: 0,
             values_max,
-            kept: 0,
+            buffered: 0,
         }
     }
 
-    /// Takes room for so many values with so many bytes of text.
-    fn take(&mut self, values: usize, bytes: usize) -> Result<(), String> {
+    /// Charges `values` values and `bytes` bytes of text to the budget.
+    fn charge(&mut self, values: usize, bytes: usize) -> Result<(), String> {
         self.values = self.values.saturating_add(values);
         self.bytes = self.bytes.saturating_add(bytes);
         if self.values > self.values_max {
@@ -112,13 +112,13 @@ impl Budget {
 }
 
 impl Budget {
-    /// Takes room for values that stay in memory.
-    fn keep(&mut self, values: usize) -> Result<(), String> {
-        self.kept += values;
-        match self.kept > limits::KEPT_VALUES_MAX {
+    /// Charges values that stay in memory.
+    fn charge_buffered(&mut self, values: usize) -> Result<(), String> {
+        self.buffered += values;
+        match self.buffered > limits::BUFFERED_VALUES_MAX {
             true => Err(format!(
                 "more than {} values, not counting long lists",
-                limits::KEPT_VALUES_MAX
+                limits::BUFFERED_VALUES_MAX
             )),
             false => Ok(()),
         }
@@ -129,12 +129,12 @@ fn too_deep() -> String {
     format!("nested deeper than {} levels", limits::DEPTH_MAX)
 }
 
-/// Checks that bytes are text without NUL.
+/// Checks that the bytes are UTF-8 without NUL, and strips a byte order mark.
 pub(crate) fn text_of<'a>(name: &str, bytes: &'a [u8]) -> Result<&'a str, SpecError> {
     let fail = |text: &str, byte, message: &str| {
         Err(SpecError::new(
             name,
-            TextPosition::of(text, byte),
+            TextPosition::at_offset(text, byte),
             String::new(),
             message,
         ))
@@ -142,8 +142,8 @@ pub(crate) fn text_of<'a>(name: &str, bytes: &'a [u8]) -> Result<&'a str, SpecEr
     let text = match std::str::from_utf8(bytes) {
         Ok(text) => text,
         Err(e) => {
-            let good = std::str::from_utf8(&bytes[..e.valid_up_to()]).unwrap_or("");
-            return fail(good, good.len(), "not UTF-8: expected text");
+            let valid = std::str::from_utf8(&bytes[..e.valid_up_to()]).unwrap_or("");
+            return fail(valid, valid.len(), "not UTF-8: expected text");
         }
     };
     if let Some(at) = text.find('\0') {
@@ -152,7 +152,7 @@ pub(crate) fn text_of<'a>(name: &str, bytes: &'a [u8]) -> Result<&'a str, SpecEr
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
-/// Reads a text into a tree.
+/// Parses a text into a tree.
 pub(crate) fn read<'a>(
     name: &str,
     text: &'a str,
@@ -168,11 +168,11 @@ pub(crate) fn read<'a>(
     .map_err(|(at, message)| SpecError::new(name, at, String::new(), message))
 }
 
-/// Why a text could not be read, and where.
+/// The position and description of a syntax error.
 type SyntaxError = (TextPosition, String);
 
-/// Refuses a table with the same key twice. Sorts places only, so it is fast for large tables.
-fn no_repeats(entries: &[Entry<'_>]) -> Result<(), SyntaxError> {
+/// Rejects duplicate keys. Sorts only references, so it is fast for large tables.
+fn check_unique_keys(entries: &[Entry<'_>]) -> Result<(), SyntaxError> {
     let mut order: Vec<&Entry<'_>> = entries.iter().collect();
     order.sort_by(|a, b| a.key.cmp(&b.key).then(a.key_at.cmp(&b.key_at)));
     match order.windows(2).find(|pair| pair[0].key == pair[1].key) {

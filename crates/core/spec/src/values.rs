@@ -9,39 +9,41 @@ pub(crate) type Values = Vec<(String, String)>;
 
 /// A point as a JSON object.
 pub(crate) fn object(values: &[(String, String)]) -> String {
-    let each = values
+    let pairs = values
         .iter()
         .map(|(name, value)| format!("{}:{value}", Value::from(name.as_str())));
-    format!("{{{}}}", each.collect::<Vec<_>>().join(","))
+    format!("{{{}}}", pairs.collect::<Vec<_>>().join(","))
 }
 
-/// The reverse.
+/// Parses a JSON object into a point.
 pub(crate) fn values(object: &str) -> Values {
-    let each = fields(object).into_iter();
-    each.map(|(name, value)| (name, value.to_owned())).collect()
+    let pairs = fields(object).into_iter();
+    pairs
+        .map(|(name, value)| (name, value.to_owned()))
+        .collect()
 }
 
-/// The value of a name.
+/// Looks up a value by name. The last duplicate wins.
 pub(crate) fn get<'a>(values: &'a [(String, String)], name: &str) -> Option<&'a str> {
     let found = values.iter().rev().find(|(known, _)| known == name);
     found.map(|(_, value)| value.as_str())
 }
 
-/// What is the same for the same point, whatever the order of its parameters.
+/// A canonical key for a point, independent of parameter order.
 pub(crate) fn identity(point: &str) -> String {
     identity_with(point, &[])
 }
 
-/// The same, where the parameters `by_value` are numbers however they are spelt: `1` is the `1.0` of a rule.
+/// Like [`identity`], but compares the parameters in `by_value` numerically, so that `1` matches a generated `1.0`.
 pub(crate) fn identity_with(point: &str, by_value: &[String]) -> String {
     let mut values = values(point);
-    // `1e-5` is `0.00001`, as a rule writes it; `3.10` is not `3.1`.
+    // `1e-5` must match a generated `0.00001`, but `3.10` must differ from `3.1`.
     for (_, value) in values
         .iter_mut()
         .filter(|(name, value)| value.contains(['e', 'E']) || by_value.contains(name))
     {
         if let Ok(number) = value.parse::<f64>() {
-            // JSON's writer would keep the exponent of a small one.
+            // The JSON serialiser would use an exponent for small numbers.
             *value = match number.fract() == 0.0 {
                 true => Value::from(number).to_string(),
                 false => number.to_string(),
@@ -52,12 +54,12 @@ pub(crate) fn identity_with(point: &str, by_value: &[String]) -> String {
     object(&values)
 }
 
-/// A value for a command line or variable: texts without quotes, all else as it is.
-pub(crate) fn plain(json: &str) -> String {
+/// Formats a JSON value for a command line or variable: strings lose their quotes, and other values are unchanged.
+pub(crate) fn unquoted(json: &str) -> String {
     serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())
 }
 
-/// The fields of a JSON object, each value as its text; none where it is no object.
+/// Returns the names and raw values of a JSON object's fields. Empty if the text is not an object.
 pub(crate) fn fields(object: &str) -> Vec<(String, &str)> {
     let mut found = Vec::new();
     let Some(mut rest) = object.trim_start().strip_prefix('{') else {
@@ -72,7 +74,7 @@ pub(crate) fn fields(object: &str) -> Vec<(String, &str)> {
         let Some(after) = after.strip_prefix(':').map(str::trim_start) else {
             return found;
         };
-        // A number ends where the stream of values would want a space.
+        // serde's stream deserialiser expects whitespace after a number, so find the end separately.
         let length = length_of(after);
         found.push((name, after[..length].trim_end()));
         match after[length..].trim_start().strip_prefix(',') {
@@ -82,7 +84,7 @@ pub(crate) fn fields(object: &str) -> Vec<(String, &str)> {
     }
 }
 
-/// How long the value is with which a text begins.
+/// The length of the JSON value at the start of `text`.
 fn length_of(text: &str) -> usize {
     if text.starts_with(['{', '[', '"']) {
         let mut values = Deserializer::from_str(text).into_iter::<IgnoredAny>();
@@ -94,17 +96,17 @@ fn length_of(text: &str) -> usize {
     text.find([',', '}']).unwrap_or(text.len())
 }
 
-/// An object with a metric at its top that it has deeper down: `val.acc` or `val/acc` of `{"val": {"acc": 0.9}}`.
-pub(crate) fn lifted(text: String, metric: &str) -> String {
+/// Copies a nested metric to the top level of an object, such as `val.acc` or `val/acc` in `{"val": {"acc": 0.9}}`.
+pub(crate) fn hoist_metric(text: String, metric: &str) -> String {
     if !metric.contains(['.', '/']) {
         return text;
     }
     let mut all = values(&text);
     let mut path = metric.split(['.', '/']);
-    let deep = path.try_fold(text.clone(), |inner, name| {
+    let nested = path.try_fold(text.clone(), |inner, name| {
         get(&values(&inner), name).map(str::to_owned)
     });
-    match deep.filter(|_| get(&all, metric).is_none()) {
+    match nested.filter(|_| get(&all, metric).is_none()) {
         Some(value) => {
             all.push((metric.to_owned(), value));
             object(&all)

@@ -31,20 +31,20 @@ pub enum WireKind {
     Sweep,
 }
 
-/// Reads the body of `POST /jobs` or `POST /sweeps`.
+/// Parses the body of `POST /jobs` or `POST /sweeps`.
 ///
 /// # Errors
-/// When it is not JSON, too large or too deep, or breaks the schema; with column and field. Bare paths are refused: there
-/// is nothing here to read them from.
+/// Fails on invalid JSON, excessive size or depth, or a schema violation, with the column and
+/// field. Paths without content are rejected, because the server cannot read the client's files.
 pub fn parse_wire(kind: WireKind, body: impl AsRef<[u8]>) -> Result<Submission, SpecError> {
     let draft = with_body(body.as_ref(), |top| {
-        top.refuse(&["schedule"], "this request would run the work only once; create a schedule with PUT /api/v1/schedules/{name}")?;
+        top.reject_fields(&["schedule"], "this request would run the work only once; create a schedule with PUT /api/v1/schedules/{name}")?;
         match kind {
             WireKind::Job => decode::job(top),
             WireKind::Sweep => decode::sweep(top),
         }
     })?;
-    // Its contents are copied next.
+    // Free the body before the file contents are copied, to lower peak memory.
     drop(body);
     UnresolvedJob::resolve(draft, std::collections::BTreeMap::new())
 }
@@ -75,8 +75,11 @@ pub(crate) fn with_body<T>(
 ) -> Result<T, SpecError> {
     const NAME: &str = "request";
     if body.len() > limits::BODY_MAX {
-        let most = limits::BODY_MAX >> 20;
-        let message = format!("{} bytes; a request can be at most {most} MiB", body.len());
+        let max_mib = limits::BODY_MAX >> 20;
+        let message = format!(
+            "{} bytes; a request can be at most {max_mib} MiB",
+            body.len()
+        );
         return Err(SpecError::new(
             NAME,
             TextPosition::default(),
@@ -90,7 +93,7 @@ pub(crate) fn with_body<T>(
 }
 
 impl Submission {
-    /// The body of the request that submits it. [`parse_wire`] makes the same submission of it.
+    /// Builds the request body. It round-trips through [`parse_wire`].
     pub fn to_wire(&self) -> Value {
         let spec = &self.spec;
         let mut body = Map::new();
@@ -107,19 +110,19 @@ impl Submission {
         body.insert("files".to_owned(), self.files(&spec.files));
         match &spec.work {
             Work::Array { command, count } => {
-                body.extend(said(command).map(|words| ("command".to_owned(), json!(words))));
+                body.extend(non_default(command).map(|words| ("command".to_owned(), json!(words))));
                 if spec.project.repeat == 0 {
                     body.insert("array".to_owned(), json!(count));
                 }
             }
             Work::List { tasks } => {
-                let tasks = tasks
-                    .iter()
-                    .map(|t| json!({"name": t.name, "command": said(&t.command), "env": t.env}));
+                let tasks = tasks.iter().map(
+                    |t| json!({"name": t.name, "command": non_default(&t.command), "env": t.env}),
+                );
                 body.insert("tasks".to_owned(), tasks.collect());
             }
             Work::Map { command, lines } => {
-                body.extend(said(command).map(|words| ("command".to_owned(), json!(words))));
+                body.extend(non_default(command).map(|words| ("command".to_owned(), json!(words))));
                 body.insert("map".to_owned(), json!({ "lines": lines }));
             }
             Work::Sweep(work) => self.sweep(work, &mut body),
@@ -127,7 +130,7 @@ impl Submission {
         Value::Object(body)
     }
 
-    /// Which request it is for.
+    /// The endpoint to submit to.
     pub fn wire_kind(&self) -> WireKind {
         match self.spec.sweep() {
             Some(_) => WireKind::Sweep,
@@ -144,8 +147,8 @@ impl Submission {
         body.insert("space".to_owned(), search::space(work));
         body.insert("search".to_owned(), search::search(&work.search));
         if let Some(objective) = &work.objective {
-            let way = direction(objective.direction);
-            body.insert("objective".to_owned(), json!({way: objective.metric}));
+            let key = direction(objective.direction);
+            body.insert("objective".to_owned(), json!({key: objective.metric}));
         }
         let mut early_stop = Map::new();
         if let Some(rule) = &work.early_stop {
@@ -179,7 +182,7 @@ impl Submission {
     }
 
     fn files(&self, files: &[FileSpec]) -> Value {
-        let one = |f: &FileSpec| {
+        let file_json = |f: &FileSpec| {
             let bytes = self.blobs.get(&f.sha256).map_or(&[][..], Arc::as_ref);
             let mode = format!("{:04o}", f.mode);
             match std::str::from_utf8(bytes) {
@@ -189,7 +192,7 @@ impl Submission {
                 }
             }
         };
-        files.iter().map(one).collect()
+        files.iter().map(file_json).collect()
     }
 }
 
@@ -235,9 +238,9 @@ fn common(spec: &JobSpec, body: &mut Map<String, Value>) {
         "budget": spec.budget.map(|t| format!("{}ms", t.0)),
         "checkpoints": spec.checkpoints,
         "file_times": (!spec.file_times.is_empty()).then_some(&spec.file_times),
-        "trees": said(&spec.project.trees),
-        "outputs": said(&spec.project.outputs),
-        "repeat": said(&spec.project.repeat),
+        "trees": non_default(&spec.project.trees),
+        "outputs": non_default(&spec.project.outputs),
+        "repeat": non_default(&spec.project.repeat),
     });
     if let Value::Object(fields) = fields {
         body.extend(fields.into_iter().filter(|(_, v)| !v.is_null()));
@@ -250,11 +253,11 @@ fn offload(attached: &crate::Attachments, body: &mut Map<String, Value>) {
     let rules = &attached.offload;
     let overflow = rules.overflow.as_ref();
     body.extend(instance::without_nulls(json!({
-        "pools": said(&rules.pools),
+        "pools": non_default(&rules.pools),
         "cluster": rules.cluster,
         "overflow": overflow.map(|rule| json!({"clusters": rule.clusters, "after": duration(rule.after)})),
         "rerun_after": rules.rerun_after.map(duration),
-        "export_secrets": said(&rules.export_secrets),
+        "export_secrets": non_default(&rules.export_secrets),
         "verify": attached.verify.then_some(2),
     })));
 }
@@ -269,7 +272,7 @@ fn duration(value: prism_types::Millis) -> Value {
     }
 }
 
-fn said<T: Default + PartialEq>(value: &T) -> Option<&T> {
+fn non_default<T: Default + PartialEq>(value: &T) -> Option<&T> {
     Some(value).filter(|value| !prism_types::is_default(*value))
 }
 
@@ -330,7 +333,7 @@ fn constraint(constraint: &crate::Constraint) -> (String, Value) {
     (constraint.key.clone(), value)
 }
 
-/// The body of `POST /sandboxes`. [`parse_sandbox_wire`] makes the same spec of it.
+/// Builds the body of `POST /sandboxes`. It round-trips through [`parse_sandbox_wire`].
 pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
     let mut body = json!({
         "name": spec.name,
@@ -347,10 +350,10 @@ pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
         attachments(&spec.attached, &spec.attached.paths, fields);
         // Older servers refuse these fields.
         fields.extend(instance::without_nulls(json!({
-            "isolation": said(&spec.isolation),
-            "annotations": said(&spec.annotations),
-            "cold_boot": said(&spec.cold_boot),
-            "pause": said(&spec.pause).map(|pause| json!({
+            "isolation": non_default(&spec.isolation),
+            "annotations": non_default(&spec.annotations),
+            "cold_boot": non_default(&spec.cold_boot),
+            "pause": non_default(&spec.pause).map(|pause| json!({
                 "on_timeout": pause.on_timeout,
                 "wake": pause.wake,
                 "retention": format!("{}ms", pause.retention.map_or(0, |time| time.0)),

@@ -2,7 +2,7 @@
 
 use prism_spec::{WireKind, Work, parse_wire};
 
-fn refusal(body: &str) -> String {
+fn error_message(body: &str) -> String {
     parse_wire(WireKind::Job, body).unwrap_err().to_string()
 }
 
@@ -12,19 +12,19 @@ fn tasks(head: &str, task: &str, count: usize) -> String {
 }
 
 #[test]
-fn tasks_that_share_a_long_command_are_counted_with_it() {
+fn an_inherited_command_counts_towards_each_tasks_size() {
     let long = format!(", \"command\": [\"{}\"]", "x".repeat(100_000));
-    let message = refusal(&tasks(&long, "{}", 1_000));
+    let message = error_message(&tasks(&long, "{}", 1_000));
     assert!(
         message.contains("tasks[167]") && message.contains("16 MiB"),
         "{message}"
     );
-    let many = refusal(&tasks("", "{\"command\": [\"x\"]}", 900_000));
+    let many = error_message(&tasks("", "{\"command\": [\"x\"]}", 900_000));
     assert!(many.contains("use array or map"), "{many}");
 }
 
 #[test]
-fn tens_of_thousands_of_tasks_are_read_value_by_value() {
+fn long_task_lists_are_streamed() {
     let body = tasks(
         "",
         "{\"command\": [\"x\", \"\\u0041\"], \"env\": {}}",
@@ -36,31 +36,34 @@ fn tens_of_thousands_of_tasks_are_read_value_by_value() {
     };
     assert_eq!(tasks.len(), 70_000);
     assert!(tasks.iter().all(|t| t.command == ["x", "A"]));
-    let shown = submission.spec.shown(3);
-    assert_eq!((shown.task_count(), shown.name), (3, submission.spec.name));
+    let truncated = submission.spec.truncated(3);
+    assert_eq!(
+        (truncated.task_count(), truncated.name),
+        (3, submission.spec.name)
+    );
 }
 
 #[test]
-fn a_wrong_value_far_into_a_long_list_is_found_with_its_place() {
+fn errors_deep_in_a_long_list_report_their_position() {
     let good = vec!["\"l\""; 50_000].join(",\n");
     let lines = |rest: &str| {
         format!(
             "{{\"job\": \"a\", \"command\": [\"x\"], \"map\": {{\"lines\": [{good},\n{rest}]}}}}"
         )
     };
-    let message = refusal(&lines("[]"));
+    let message = error_message(&lines("[]"));
     assert!(
         message.starts_with("request:50001:1: map.lines[50000]:"),
         "{message}"
     );
-    let message = refusal(&lines("\"open"));
+    let message = error_message(&lines("\"open"));
     assert!(message.starts_with("request:50001:"), "{message}");
-    let message = refusal(&lines("{\"a\": 1, \"a\": 2}"));
+    let message = error_message(&lines("{\"a\": 1, \"a\": 2}"));
     assert!(message.contains("given twice"), "{message}");
 }
 
 #[test]
-fn long_lists_where_none_belong_are_refused_by_their_length() {
+fn long_lists_are_rejected_in_other_fields() {
     let ones = vec!["1"; 20_000].join(",");
     for (field, word) in [
         ("command", "20000 entries; the limit is 1024"),
@@ -75,7 +78,7 @@ fn long_lists_where_none_belong_are_refused_by_their_length() {
         } else {
             "\"command\": [\"x\"], "
         };
-        let message = refusal(&format!(
+        let message = error_message(&format!(
             "{{\"job\": \"a\", {command}\"{field}\": [{ones}]}}"
         ));
         assert!(
@@ -88,7 +91,7 @@ fn long_lists_where_none_belong_are_refused_by_their_length() {
         format!("[{}", "[1],".repeat(5_000)).repeat(30),
         "]".repeat(30)
     );
-    let message = refusal(&format!("{{\"job\": \"a\", \"command\": {nested}}}"));
+    let message = error_message(&format!("{{\"job\": \"a\", \"command\": {nested}}}"));
     assert!(
         message.contains("more than 100000 values") || message.contains("JSON value"),
         "{message}"
@@ -105,7 +108,7 @@ fn placeholders_do_not_multiply_a_long_line() {
         )
     };
     assert!(parse_wire(WireKind::Job, body(100)).is_ok());
-    let message = refusal(&body(60_000));
+    let message = error_message(&body(60_000));
     assert!(message.contains("60000001 bytes of arguments"), "{message}");
     let sweep = format!(
         "{{\"sweep\": \"a\", \"command\": [\"{}\"], \"space\": {{\"n\": {{\"choice\": [\"{}\"]}}}}, \"search\": \"grid\"}}",
@@ -117,7 +120,7 @@ fn placeholders_do_not_multiply_a_long_line() {
 }
 
 #[test]
-fn long_texts_with_escapes_are_contents_and_nothing_else() {
+fn long_escaped_strings_are_accepted_only_as_file_contents() {
     let text = "line\\n\\u00e4".repeat(100_000);
     let file = format!(
         r#"{{"job": "a", "command": ["x"], "files": [{{"path": "a", "content": "{text}"}}]}}"#
@@ -126,11 +129,11 @@ fn long_texts_with_escapes_are_contents_and_nothing_else() {
     let content = submission.blobs.values().next().unwrap();
     assert_eq!(content.len(), 700_000);
     assert!(content.starts_with("line\nä".as_bytes()) && content.ends_with("ä".as_bytes()));
-    let coded = format!(
+    let encoded = format!(
         r#"{{"job": "a", "command": ["x"], "files": [{{"path": "a", "content_base64": "{}"}}]}}"#,
         "AA\\/A".repeat(100_000)
     );
-    let submission = parse_wire(WireKind::Job, &coded).unwrap();
+    let submission = parse_wire(WireKind::Job, &encoded).unwrap();
     assert_eq!(submission.blobs.values().next().unwrap().len(), 300_000);
     for field in ["job", "task", "timeout", "script", "image"] {
         let name = if field == "job" {
@@ -138,12 +141,12 @@ fn long_texts_with_escapes_are_contents_and_nothing_else() {
         } else {
             r#""job": "a", "#
         };
-        let message = refusal(&format!(
+        let message = error_message(&format!(
             r#"{{{name}"{field}": "{text}", "command": ["x"]}}"#
         ));
         assert!(message.contains(field), "{field}: {message}");
     }
-    let message = refusal(&format!(r#"{{"job": "a", "command": ["{text}"]}}"#));
+    let message = error_message(&format!(r#"{{"job": "a", "command": ["{text}"]}}"#));
     assert!(
         message.contains("700000 bytes long; the limit is"),
         "{message}"

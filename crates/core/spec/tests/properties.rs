@@ -28,7 +28,7 @@ const VALID: [(&str, &str); 4] = [
     ),
 ];
 
-/// Goes all the way with whatever is accepted.
+/// If the input parses, also resolves it, expands its tasks and round-trips it as a request.
 fn exercise(name: &str, bytes: &[u8]) {
     let Ok(document) = parse_file(name, bytes) else {
         return;
@@ -37,7 +37,7 @@ fn exercise(name: &str, bytes: &[u8]) {
         return;
     }
     let contents: BTreeMap<_, _> = document
-        .wanted_files()
+        .required_files()
         .into_iter()
         .map(|w| (w.path, (0o644, b"one\ntwo\n".to_vec())))
         .collect();
@@ -56,8 +56,9 @@ fn exercise(name: &str, bytes: &[u8]) {
             .is_none()
     );
     let body = submission.to_wire().to_string();
-    let again = parse_wire(submission.wire_kind(), body.as_bytes()).expect("our own form is read");
-    assert_eq!(again, submission);
+    let reparsed =
+        parse_wire(submission.wire_kind(), body.as_bytes()).expect("our own form is read");
+    assert_eq!(reparsed, submission);
 }
 
 fn names() -> impl Strategy<Value = &'static str> {
@@ -76,14 +77,14 @@ proptest! {
     }
 
     #[test]
-    fn texts_of_the_languages_signs_never_panic(name in names(), text in "[\\[\\]{}:,\"'&*!|>%@`#?<=\\- \n\tajob0-9.\\\\]{0,200}") {
+    fn random_syntax_characters_never_panic(name in names(), text in "[\\[\\]{}:,\"'&*!|>%@`#?<=\\- \n\tajob0-9.\\\\]{0,200}") {
         exercise(name, text.as_bytes());
         exercise(name, format!("job: a\ncommand: [x]\n{text}").as_bytes());
         let _ = parse_wire(WireKind::Job, text.as_bytes());
     }
 
     #[test]
-    fn changed_files_never_panic(
+    fn mutated_files_never_panic(
         which in 0..VALID.len(),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0..4u8), 1..6),
     ) {
@@ -103,7 +104,7 @@ proptest! {
     }
 
     #[test]
-    fn the_last_json_line_is_found_behind_anything(
+    fn the_last_json_line_is_found_among_noise(
         before in "[^\\n]{0,40}", n in any::<i32>(), after in prop::collection::vec("[^{\\n]{0,20}", 0..5),
         cut in any::<prop::sample::Index>(),
     ) {
@@ -116,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn a_metric_is_found_whatever_the_chunks(
+    fn metrics_are_found_at_any_chunk_size(
         values in prop::collection::vec(-1e6..1e6f64, 0..20), size in 1..64usize,
     ) {
         let text: String = values.iter().map(|v| format!("noise\n{{\"m\": {v}}}\n{{\"m\": \"x\"}}\n")).collect();

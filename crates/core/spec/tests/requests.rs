@@ -5,13 +5,13 @@ use prism_spec::{
     SandboxSpec, WireKind, parse_file, parse_sandbox_wire, parse_wire, sandbox_to_wire,
 };
 
-fn refusal(kind: WireKind, body: &str) -> String {
+fn error_message(kind: WireKind, body: &str) -> String {
     parse_wire(kind, body.as_bytes())
         .expect_err(body)
         .to_string()
 }
 
-const WRONG: &[(WireKind, &str, &[&str])] = &[
+const INVALID_BODIES: &[(WireKind, &str, &[&str])] = &[
     (Job, "", &["request:1:1:", "empty"]),
     (Job, "null", &["found nothing"]),
     (Job, "[]", &["found a list"]),
@@ -80,9 +80,9 @@ const WRONG: &[(WireKind, &str, &[&str])] = &[
 ];
 
 #[test]
-fn wrong_bodies_are_refused_with_their_field() {
-    for (kind, body, expected) in WRONG {
-        let message = refusal(*kind, body);
+fn invalid_bodies_are_rejected_with_the_field_name() {
+    for (kind, body, expected) in INVALID_BODIES {
+        let message = error_message(*kind, body);
         for part in *expected {
             assert!(message.contains(part), "{body}\n  gave: {message}");
         }
@@ -98,7 +98,7 @@ fn wrong_bodies_are_refused_with_their_field() {
         r#"{{"job": "a", "command": ["x"], "files": [{}]}}"#,
         files.join(",")
     );
-    let message = refusal(Job, &body);
+    let message = error_message(Job, &body);
     assert!(
         message.contains("files[2]") && message.contains("16 MiB"),
         "{message}"
@@ -106,7 +106,7 @@ fn wrong_bodies_are_refused_with_their_field() {
 }
 
 #[test]
-fn a_submission_comes_through_a_request_unchanged() {
+fn a_submission_round_trips_through_a_request() {
     let inline = "{path: bin/x, mode: 755, content_base64: /wD+}";
     let texts = [
         "job: one\ncommand: echo hi\n".to_owned(),
@@ -127,8 +127,8 @@ fn a_submission_comes_through_a_request_unchanged() {
             .and_then(|d| d.resolve(std::collections::BTreeMap::new()))
             .unwrap_or_else(|e| panic!("{text}\n{e}"));
         let body = serde_json::to_vec(&submission.to_wire()).unwrap();
-        let again = parse_wire(submission.wire_kind(), &body).unwrap_or_else(|e| panic!("{e}"));
-        assert_eq!(again, submission);
+        let reparsed = parse_wire(submission.wire_kind(), &body).unwrap_or_else(|e| panic!("{e}"));
+        assert_eq!(reparsed, submission);
         let stored = serde_json::to_vec(&submission.spec).unwrap();
         let loaded: prism_spec::JobSpec = serde_json::from_slice(&stored).unwrap();
         assert_eq!(loaded, submission.spec);
@@ -139,21 +139,21 @@ fn a_submission_comes_through_a_request_unchanged() {
 }
 
 #[test]
-fn a_sandbox_comes_through_a_request_unchanged() {
+fn a_sandbox_round_trips_through_a_request() {
     let body = br#"{"name": "box", "env": {"A": "b"}, "timeout": "5m", "resources": {"cpu": 2}, "labels": {"a": "b"}, "snapshot": "snap-1"}"#;
     let spec = parse_sandbox_wire(body).unwrap();
-    let again = parse_sandbox_wire(sandbox_to_wire(&spec).to_string().as_bytes()).unwrap();
-    assert_eq!(spec, again);
-    let lives = |body: &str| -> Option<u64> {
+    let reparsed = parse_sandbox_wire(sandbox_to_wire(&spec).to_string().as_bytes()).unwrap();
+    assert_eq!(spec, reparsed);
+    let timeout_ms = |body: &str| -> Option<u64> {
         let spec: SandboxSpec = parse_sandbox_wire(body.as_bytes()).unwrap();
         spec.timeout.map(|t| t.0)
     };
-    assert_eq!(lives("{}"), Some(3_600_000));
-    assert_eq!(lives("{\"timeout\": null}"), None);
-    assert_eq!(lives("{\"timeout\": 0}"), None);
+    assert_eq!(timeout_ms("{}"), Some(3_600_000));
+    assert_eq!(timeout_ms("{\"timeout\": null}"), None);
+    assert_eq!(timeout_ms("{\"timeout\": 0}"), None);
     let forever = parse_sandbox_wire(b"{\"timeout\": null}").unwrap();
-    let again = parse_sandbox_wire(sandbox_to_wire(&forever).to_string().as_bytes()).unwrap();
-    assert_eq!(forever, again);
+    let reparsed = parse_sandbox_wire(sandbox_to_wire(&forever).to_string().as_bytes()).unwrap();
+    assert_eq!(forever, reparsed);
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn a_million_lines_fit_a_request() {
         r#"{{"job": "m", "command": ["x"], "map": {{"lines": [{},"x"]}}}}"#,
         lines.join(",")
     );
-    let message = refusal(WireKind::Job, &body);
+    let message = error_message(WireKind::Job, &body);
     assert!(
         message.contains("map.lines: 1000001 entries; the limit is 1000000"),
         "{message}"

@@ -60,7 +60,7 @@ fn a_grid_takes_every_combination_the_last_changing_fastest() {
 }
 
 #[test]
-fn random_points_are_what_they_always_were() {
+fn random_points_are_stable_across_versions() {
     let text = "space: {lr: {log_uniform: [0.001, 1.0]}, hidden: [16, 32, 64], d: {uniform: [-1, 1]}}\nsearch: {random: 4, seed: 7}";
     assert_eq!(points(text), POINTS_OF_SEED_7);
     assert_eq!(points(text), points(text));
@@ -170,12 +170,12 @@ fn a_beam_gets_its_point_in_four_ways() {
 }
 
 #[test]
-fn values_arrive_as_they_were_written() {
+fn parameter_values_keep_their_spelling() {
     let text =
         "sweep: matrix\nspace: {v: [3.9, 3.10, 1234567e8, 00123, 12]}\ncommand: [run, \"{v}\"]\n";
     let sent = submit(text, &[]);
-    let again = sent.to_wire().to_string();
-    let spec = prism_spec::parse_wire(WireKind::Sweep, again).unwrap().spec;
+    let body = sent.to_wire().to_string();
+    let spec = prism_spec::parse_wire(WireKind::Sweep, body).unwrap().spec;
     assert_eq!(spec, sent.spec, "the same after a journey");
     let values = (0..5).map(|index| {
         let beam = spec.command_of(index, JobId::new(1, 2), 1).unwrap();
@@ -192,7 +192,7 @@ fn values_arrive_as_they_were_written() {
 }
 
 #[test]
-fn tasks_of_jobs_know_their_index_and_item() {
+fn tasks_receive_their_index_and_item() {
     let argv = |spec: &JobSpec, i| spec.command_of(i, JobId::default(), 1).unwrap().argv;
     let spec = submit(
         "job: a\ncommand: [sh, -c, \"echo {index} ${index} {x}\"]\narray: 3\n",
@@ -226,7 +226,7 @@ fn tasks_of_jobs_know_their_index_and_item() {
 }
 
 #[test]
-fn the_same_job_can_be_written_in_three_languages() {
+fn yaml_json_and_toml_give_the_same_job() {
     let yaml =
         "job: a\ncommand: [x, 1]\narray: 2\nresources: {cpu: 0.5}\nenv: {A: b}\nretries: 3\n";
     let json = r#"{"job": "a", "command": ["x", 1], "array": 2, "resources": {"cpu": 0.5}, "env": {"A": "b"}, "retries": 3}"#;
@@ -258,7 +258,7 @@ fn the_same_job_can_be_written_in_three_languages() {
 }
 
 #[test]
-fn scripts_run_by_their_kind() {
+fn the_script_type_selects_the_interpreter() {
     let command = |script: &str, mode, bytes: &[u8]| {
         let text = format!("job: a\nscript: {script}\n");
         let submission = submit(&text, &[(script, mode, bytes)]);
@@ -359,7 +359,7 @@ fn row(index: u32, result: Option<&str>) -> BeamRow {
 }
 
 #[test]
-fn results_are_rows_whose_numbers_are_as_they_were_written() {
+fn result_rows_preserve_number_spelling() {
     let mut failed = row(1, None);
     failed.reason = Some("out_of_memory".to_owned());
     failed.status = "failed".to_owned();
@@ -370,7 +370,7 @@ fn results_are_rows_whose_numbers_are_as_they_were_written() {
     let rows = [row(0, Some(&result)), failed];
     let names = ["version", "kind"].map(str::to_owned);
     let mut columns = Columns::new(names, Some("acc"));
-    rows.iter().for_each(|row| columns.see(row).unwrap());
+    rows.iter().for_each(|row| columns.scan_row(row).unwrap());
     assert_eq!(
         columns.header(),
         "index,version,kind,status,acc,note,result.result.version,result.version,seed,w,reason\r\n"
@@ -392,7 +392,7 @@ fn results_are_rows_whose_numbers_are_as_they_were_written() {
 }
 
 #[test]
-fn values_by_a_rule_are_a_list_of_them() {
+fn dimension_shorthands_expand_to_value_lists() {
     let points = |space: &str| {
         let text = format!("sweep: a\ncommand: [x]\nspace: {{p: {space}}}\n");
         let document = parse_file("a.yaml", text.as_bytes()).unwrap();
@@ -401,7 +401,7 @@ fn values_by_a_rule_are_a_list_of_them() {
         let points = (0..sweep.point_count()).filter_map(|i| sweep.point_text(i));
         points.collect::<Vec<_>>().join(" ")
     };
-    let of = |values: &str| {
+    let expected_points = |values: &str| {
         let each = values.split(' ').map(|v| format!("{{\"p\":{v}}}"));
         each.collect::<Vec<_>>().join(" ")
     };
@@ -413,6 +413,6 @@ fn values_by_a_rule_are_a_list_of_them() {
         ("{uniform: [0, 0.5], step: 0.1}", "0.0 0.1 0.2 0.3 0.4 0.5"),
         ("[null, [1, 2.50]]", "null [1,2.50]"),
     ] {
-        assert_eq!(points(space), of(values), "{space}");
+        assert_eq!(points(space), expected_points(values), "{space}");
     }
 }

@@ -25,7 +25,7 @@ impl State {
         visibility: &Visibility,
     ) -> Result<Option<&Arc<AgentRecord>>, Rejection> {
         if let Some(agent) = text.parse().ok().and_then(|id| self.agents.agent(id)) {
-            return Ok(visibility.sees(&agent.namespace).then_some(agent));
+            return Ok(visibility.can_access(&agent.namespace).then_some(agent));
         }
         let Ok(name) = text.parse::<AgentName>() else {
             return Ok(None);
@@ -34,7 +34,7 @@ impl State {
             .namespaces
             .0
             .keys()
-            .filter(|namespace| visibility.looks_in(namespace));
+            .filter(|namespace| visibility.searches(namespace));
         let mut found = searched.filter_map(|namespace| self.agents.named(namespace, &name));
         match (found.next(), found.next()) {
             (Some(first), Some(second)) => Err(Rejection::new(

@@ -20,14 +20,14 @@ use crate::{
 // The `put_*` and `take_*` methods stay out of line. Inlined with their B-tree code, they make
 // `apply_one` one very large function, which is slow to optimise.
 impl State {
-    /// Applies changes that `decide` made for this very state (or that were loaded in the order of `load`).
+    /// Applies changes that `decide` produced for exactly this state, or that `load` read in order.
     pub fn apply(&mut self, changes: &[Change]) {
         for change in changes {
             self.apply_one(change);
         }
     }
 
-    /// Tells when the changes that follow happen. It helps to plan only: nothing that is decided or stored depends on it.
+    /// Sets the time of the changes that follow. Only scheduling uses it; no decision or stored record depends on it.
     pub fn set_time(&mut self, now: TimeMs) {
         self.index.clock.now = now;
     }
@@ -68,7 +68,7 @@ impl State {
             Change::Job(record) => self.put_job(record),
             Change::JobRemoved(job) => self.take_job(job.id),
             Change::Block { job, number, block } => self.put_block(*job, *number, block),
-            Change::Lanes { job, node, lanes } => self.put_lanes(*job, *node, *lanes),
+            Change::Slots { job, node, slots } => self.put_slots(*job, *node, *slots),
             Change::Attempts(id, task, attempts) => self.put_attempts(*id, *task, attempts),
             Change::Sweep(id, record) => self.put_sweep(*id, record),
             Change::Beam(id, beam, record) => {
@@ -116,7 +116,7 @@ impl State {
             }
             Change::NamespaceRemoved(name) => {
                 self.namespaces.0.remove(name);
-                self.index.clock.rested.remove(name);
+                self.index.clock.last_release_turn.remove(name);
                 self.index.footprints.of.remove(name);
             }
             Change::JoinToken(record) => self.put_join_token(record),
@@ -133,16 +133,16 @@ impl State {
             Change::Denied(record) => {
                 self.denied.insert(record.whom, record.clone());
             }
-            Change::DeniedRemoved(whom) => {
-                self.denied.remove(whom);
+            Change::DeniedRemoved(target) => {
+                self.denied.remove(target);
             }
             Change::Rotation(record) => self.rotation = Some((**record).clone()),
             Change::Gossip(record) => self.gossip = Some(record.clone()),
             Change::Key(key, record) => self.put_key(key, record),
             Change::KeyRemoved(key) => self.take_key(key),
-            // Known through the specs that name them, so that a loaded state is the same.
+            // Blobs are tracked through the specs that reference them, so that a reloaded state is identical.
             Change::Blob(..) | Change::BlobRemoved(_) => {}
-            // These are kept in the store only, and counted here.
+            // Results and events live only in the store. The state only counts them.
             Change::Results { job, records, .. } => {
                 if let Some(job) = self.jobs.get(job) {
                     self.index.footprints.add_results(job, records);
@@ -258,14 +258,15 @@ impl State {
             let waiting = self.index.dependents.entry(*dep).or_default();
             waiting.insert(record.id);
         }
-        let was_over = job.record.state.is_final();
-        self.index.unfinished += u32::from(was_over && !record.state.is_final());
-        self.index.unfinished -= u32::from(!was_over && record.state.is_final());
-        if was_over != record.state.is_final() {
-            self.index.used(&job.spec.namespace, |u| match was_over {
-                true => u.jobs += 1,
-                false => u.jobs -= 1,
-            });
+        let was_finished = job.record.state.is_final();
+        self.index.unfinished += u32::from(was_finished && !record.state.is_final());
+        self.index.unfinished -= u32::from(!was_finished && record.state.is_final());
+        if was_finished != record.state.is_final() {
+            self.index
+                .update_usage(&job.spec.namespace, |u| match was_finished {
+                    true => u.jobs += 1,
+                    false => u.jobs -= 1,
+                });
         }
         self.index.footprints.uncount(job);
         job.record = record.clone();
@@ -273,7 +274,7 @@ impl State {
         self.requeue(record.id);
     }
 
-    /// It is over, so no queue, timer or node has it.
+    /// Removes a finished job. No queue, timer or node refers to it any more.
     #[inline(never)]
     fn take_job(&mut self, id: JobId) {
         let Some(job) = self.jobs.remove(&id) else {
@@ -298,7 +299,7 @@ impl State {
 
     #[inline(never)]
     fn put_spec(&mut self, id: JobId, spec: &Arc<prism_spec::JobSpec>) {
-        // Its place there goes by the spec.
+        // The job's queue position depends on its spec, so dequeue it first.
         self.set_queued(id, false);
         if let Some(job) = self.jobs.get_mut(&id) {
             self.index.footprints.take_spec(job);
@@ -316,42 +317,42 @@ impl State {
         self.requeue(id);
     }
 
-    /// Puts the job into the queue and among the timers, or takes it out, as it is now.
+    /// Updates the job's entries in the scheduling queue and the deadline timers.
     fn requeue(&mut self, id: JobId) {
         let Some(job) = self.jobs.get_mut(&id) else {
             return;
         };
         let deadline = job.deadline();
-        if let Some(old) = std::mem::replace(&mut job.timer, deadline) {
+        if let Some(old) = std::mem::replace(&mut job.budget_timer, deadline) {
             self.index.budgets.remove(&(old, id));
         }
         self.index.budgets.extend(deadline.map(|at| (at, id)));
-        let waits = job.wants_room();
-        self.set_queued(id, waits);
+        let queued = job.needs_capacity();
+        self.set_queued(id, queued);
     }
 
-    fn set_queued(&mut self, id: JobId, waits: bool) {
+    fn set_queued(&mut self, id: JobId, queued: bool) {
         let Some(job) = self.jobs.get_mut(&id) else {
             return;
         };
         let entry = (Reverse(job.spec.priority), id);
-        // Most changes leave it where it is.
-        if waits == self.index.queue.contains(&entry) {
+        // Most changes do not affect whether the job is queued.
+        if queued == self.index.queue.contains(&entry) {
             return;
         }
-        let alike = self.index.queued_alike.entry(TaskShape::of(job));
-        if waits {
+        let same_shape = self.index.queue_by_shape.entry(TaskShape::of(job));
+        if queued {
             self.index.clock.turns += 1;
-            job.seen.ticket = self.index.clock.turns;
-            job.seen.waits_since = self.index.clock.now;
+            job.stats.ticket = self.index.clock.turns;
+            job.stats.waits_since = self.index.clock.now;
             self.index.queue.insert(entry);
-            alike.or_default().insert(entry);
+            same_shape.or_default().insert(entry);
         } else {
             self.index.queue.remove(&entry);
-            if let Entry::Occupied(mut alike) = alike {
-                alike.get_mut().remove(&entry);
-                if alike.get().is_empty() {
-                    alike.remove();
+            if let Entry::Occupied(mut same_shape) = same_shape {
+                same_shape.get_mut().remove(&entry);
+                if same_shape.get().is_empty() {
+                    same_shape.remove();
                 }
             }
         }
@@ -370,10 +371,10 @@ impl State {
                 if let (TaskState::Completed, Some(no)) = (new.state, old.placed_on()) {
                     node_failures::note_completed(&mut self.nodes, &self.index, job, (index, no));
                 }
-                job.seen.note(index, *old, *new);
-                job.seen.note_run(index, *old, *new, self.index.clock.now);
-                move_cell(job, &mut self.index.due, index, *old, *new);
-                move_place(
+                job.stats.note(index, *old, *new);
+                job.stats.note_run(index, *old, *new, self.index.clock.now);
+                reindex_task_state(job, &mut self.index.retry_timers, index, *old, *new);
+                reindex_task_node(
                     job,
                     &mut self.nodes,
                     &self.index.node_by_no,
@@ -388,41 +389,43 @@ impl State {
     }
 
     #[inline(never)]
-    fn put_lanes(&mut self, id: JobId, no: NodeNo, lanes: u32) {
+    fn put_slots(&mut self, id: JobId, no: NodeNo, slots: u32) {
         let Some(job) = self.jobs.get_mut(&id) else {
             return;
         };
-        let granted = job.granted_on(no);
-        let before = job.lanes.remove(&no).unwrap_or(0);
-        job.lanes_total = job.lanes_total - before + lanes;
-        if job.lanes_total == 0 {
+        let old_grant = job.granted_on(no);
+        let before = job.slots.remove(&no).unwrap_or(0);
+        job.slots_total = job.slots_total - before + slots;
+        if job.slots_total == 0 {
             let clock = &mut self.index.clock;
             clock.turns += 1;
-            job.seen.ticket = clock.turns;
-            clock.rested.insert(job.spec.namespace.clone(), clock.turns);
+            job.stats.ticket = clock.turns;
+            clock
+                .last_release_turn
+                .insert(job.spec.namespace.clone(), clock.turns);
         }
-        if lanes > before || job.lanes_total == 0 {
-            job.seen.waits_since = self.index.clock.now;
+        if slots > before || job.slots_total == 0 {
+            job.stats.waits_since = self.index.clock.now;
         }
-        if lanes > 0 {
-            job.lanes.insert(no, lanes);
+        if slots > 0 {
+            job.slots.insert(no, slots);
         }
         if job.spec.aggregate_resources.is_some() {
-            let others = job.aggregate_on.filter(|on| *on != no);
-            job.aggregate_on = others.or(Some(no).filter(|_| lanes > 0 && job.beams_over()));
+            let others = job.aggregate_node.filter(|on| *on != no);
+            job.aggregate_node = others.or(Some(no).filter(|_| slots > 0 && job.beams_finished()));
         }
-        let grants = job.granted_on(no);
-        self.index.used(&job.spec.namespace, |u| {
-            u.instances = u.instances - before + lanes;
-            u.resources = u.resources.minus(&granted, 1).plus(&grants, 1);
+        let new_grant = job.granted_on(no);
+        self.index.update_usage(&job.spec.namespace, |u| {
+            u.instances = u.instances - before + slots;
+            u.resources = u.resources.minus(&old_grant, 1).plus(&new_grant, 1);
         });
         let node = self.index.node_by_no.get(&no);
         if let Some(node) = node.and_then(|id| self.nodes.get_mut(id)) {
-            node.reserved = node.reserved.minus(&granted, 1).plus(&grants, 1);
-            if lanes > 0 {
-                node.lanes.insert(id, lanes);
+            node.reserved = node.reserved.minus(&old_grant, 1).plus(&new_grant, 1);
+            if slots > 0 {
+                node.slots.insert(id, slots);
             } else {
-                node.lanes.remove(&id);
+                node.slots.remove(&id);
             }
         }
         self.requeue(id);
@@ -442,19 +445,19 @@ impl State {
         self.take_key(key);
         self.keys.insert(Arc::clone(key), record.clone());
         let entry = (record.expires, Arc::clone(key));
-        let own = self.index.keys_by_caller.entry(caller_of(key));
-        own.or_default().insert(entry.clone());
+        let caller_keys = self.index.keys_by_caller.entry(caller_of(key));
+        caller_keys.or_default().insert(entry.clone());
         self.index.key_timer.insert(entry);
     }
 }
 
-/// The gateway sets the keys of callers apart by what it puts before a colon.
+/// Extracts the caller from an idempotency key, which the gateway prefixes with `caller:`.
 fn caller_of(key: &str) -> Arc<str> {
     key.split_once(':').map_or("", |(caller, _)| caller).into()
 }
 
-/// Counts, ready queue, preemptions and retry timer.
-fn move_cell(
+/// Updates the counts, ready queue, preemptions and retry timer for a task's state change.
+fn reindex_task_state(
     job: &mut Job,
     due: &mut BTreeSet<(TimeMs, JobId, u32)>,
     index: u32,
@@ -462,7 +465,7 @@ fn move_cell(
     new: Cell,
 ) {
     let id = job.record.id;
-    job.counts.moved(old.state, new.state);
+    job.counts.transition(old.state, new.state);
     match (
         old.state == TaskState::Queued,
         new.state == TaskState::Queued,
@@ -489,8 +492,8 @@ fn move_cell(
     }
 }
 
-/// Which node holds the task.
-fn move_place(
+/// Updates the indexes that record which node holds a task.
+fn reindex_task_node(
     job: &mut Job,
     nodes: &mut BTreeMap<NodeId, Node>,
     by_no: &BTreeMap<NodeNo, NodeId>,
@@ -504,12 +507,12 @@ fn move_place(
     }
     let id = job.record.id;
     if let Some(no) = from
-        && let Some(tasks) = job.on.get_mut(&no)
+        && let Some(tasks) = job.tasks_by_node.get_mut(&no)
     {
         tasks.remove(index);
         let last = tasks.is_empty();
         if last {
-            job.on.remove(&no);
+            job.tasks_by_node.remove(&no);
         }
         if let Some(node) = by_no.get(&no).and_then(|n| nodes.get_mut(n)) {
             node.tasks -= 1;
@@ -520,7 +523,7 @@ fn move_place(
         }
     }
     if let Some(no) = to {
-        let tasks: &mut Ranges = job.on.entry(no).or_default();
+        let tasks: &mut Ranges = job.tasks_by_node.entry(no).or_default();
         tasks.insert(index);
         if let Some(node) = by_no.get(&no).and_then(|n| nodes.get_mut(n)) {
             node.tasks += 1;
@@ -533,8 +536,8 @@ fn move_place(
 }
 
 impl Index {
-    /// Changes what is in use in a namespace; nothing in use is no entry.
-    pub(crate) fn used(&mut self, namespace: &Name, change: impl FnOnce(&mut Usage)) {
+    /// Updates a namespace's usage, and removes the entry if it drops to zero.
+    pub(crate) fn update_usage(&mut self, namespace: &Name, change: impl FnOnce(&mut Usage)) {
         let usage = match self.usage.get_mut(namespace) {
             Some(usage) => usage,
             None => self.usage.entry(namespace.clone()).or_default(),
@@ -556,7 +559,7 @@ impl Index {
         }
         if !record.state.is_final() {
             self.unfinished += 1;
-            self.used(namespace, |u| u.jobs += 1);
+            self.update_usage(namespace, |u| u.jobs += 1);
         }
         for dep in &record.waiting_for {
             self.dependents.entry(*dep).or_default().insert(id);

@@ -2,13 +2,15 @@
 
 use prism_types::{Id, TimeMs};
 
-use crate::{KEY_MEMORY, RemovedKind, RemovedRecord, State, Visibility};
+use crate::{IDEMPOTENCY_KEY_TTL, RemovedKind, RemovedRecord, State, Visibility};
 
 impl State {
     /// When a request was carried out under this key, if that is remembered.
     pub fn key_used(&self, key: &str, now: TimeMs) -> Option<TimeMs> {
         let known = self.keys.get(key).filter(|known| known.expires > now)?;
-        Some(TimeMs(known.expires.0.saturating_sub(KEY_MEMORY.0)))
+        Some(TimeMs(
+            known.expires.0.saturating_sub(IDEMPOTENCY_KEY_TTL.0),
+        ))
     }
 
     /// The job that had a name then; it may be removed by now.

@@ -10,24 +10,24 @@ use sha2::{Digest, Sha256};
 use crate::codec::{CorruptRecord, decode_event};
 use crate::{Command, DenyTarget, HistoryRecord, MetaRecord, State, Subject};
 
-/// Who asks.
+/// The authenticated caller of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Actor {
-    /// Whoever holds a token.
+    /// The holder of an API token.
     Token {
-        /// Its public half.
+        /// Token ID.
         id: TokenId,
-        /// Its name.
+        /// Token name.
         name: Arc<str>,
     },
-    /// Whoever has a certificate, by its name.
+    /// The holder of the certificate with this name.
     Certificate(Arc<str>),
 }
 
-/// Where a change comes from: kept with it.
+/// The request that caused a change. Stored with the change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// Who.
+    /// The caller.
     pub actor: Actor,
     /// The operation, such as `job_submit`.
     pub op: Arc<str>,
@@ -38,8 +38,8 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// The name by which people know who it was.
-    pub(crate) fn who(&self) -> String {
+    /// The display name of the caller's token or certificate.
+    pub(crate) fn actor_name(&self) -> String {
         match &self.actor {
             Actor::Token { name, .. } => name.to_string(),
             Actor::Certificate(name) => name.to_string(),
@@ -50,65 +50,65 @@ impl Origin {
 /// The part of an event that makes it an audit event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Audit {
-    /// Who, how and from where.
+    /// The caller, operation and remote address.
     pub origin: Origin,
-    /// Whether it was carried out: `applied` or `unknown`. What was refused is not kept.
+    /// `applied` or `unknown`. Rejected requests are not recorded.
     pub outcome: Outcome,
-    /// SHA-256 of the stored bytes of the audit event before; zeros for the first.
+    /// SHA-256 of the previous audit event's stored bytes; all zeros for the first event.
     #[serde(with = "crate::codec::binary")]
     pub prev: [u8; 32],
 }
 
-/// What an audit event's kind begins with.
+/// Prefix of every audit event's kind.
 pub const AUDIT_PREFIX: &str = "audit.";
 
-/// The digest by which the next audit event names a stored one.
+/// The digest of a stored audit event, which the next one records in `prev`.
 pub fn audit_digest(stored: &[u8]) -> [u8; 32] {
     Sha256::digest(stored).into()
 }
 
-/// What a look at the whole chain found.
+/// Result of verifying the hash chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChainCheck {
-    /// Audit events that were looked at.
+    /// Number of audit events checked.
     pub events: u64,
-    /// Numbers of the first and the last of them.
+    /// Sequence numbers of the first and last audit event.
     pub range: Option<(u64, u64)>,
-    /// How many were removed by the rule for keeping.
+    /// Number of audit events deleted by the retention policy.
     pub removed: u64,
-    /// Digest of the last one: keep it elsewhere to find out later whether the whole log was replaced.
+    /// Digest of the last audit event. Store it elsewhere to detect a replacement of the whole log.
     pub head: [u8; 32],
-    /// The first thing that does not hold.
+    /// The first verification failure, if any.
     pub broken: Option<ChainBreak>,
 }
 
-/// Where the chain does not hold.
+/// The point at which verification failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainBreak {
-    /// Number of the event.
+    /// Sequence number of the event.
     pub seq: u64,
-    /// In what way, for people.
+    /// Human-readable description of the failure.
     pub why: String,
 }
 
-/// Looks at stored events, one after the other and in order, oldest first.
+/// Verifies stored events incrementally, oldest first.
 #[derive(Clone, Debug)]
 pub struct AuditCheck {
     meta: MetaRecord,
-    found: ChainCheck,
+    result: ChainCheck,
     next: u64,
-    /// What the audit events before `events_first` that were not seen yet are to add up to.
+    /// Expected sum of the checksums of the remaining audit events before `events_first`.
     checksum: u64,
-    /// Whether one of the chain was seen.
+    /// Whether the first event of the hash chain has been checked.
     is_chained: bool,
 }
 
 impl AuditCheck {
-    /// Begins, with what `meta` and `history` say of the log.
+    /// Starts a verification against the log's `meta` and `history` records.
     pub fn new(meta: MetaRecord, history: &HistoryRecord) -> Self {
         Self {
             next: meta.events_first,
-            found: ChainCheck {
+            result: ChainCheck {
                 removed: history.audit_removed,
                 head: meta.audit_head,
                 ..ChainCheck::default()
@@ -119,61 +119,61 @@ impl AuditCheck {
         }
     }
 
-    /// Takes the next stored event.
+    /// Checks the next stored event.
     ///
     /// # Errors
-    /// When it cannot be read at all.
-    pub fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
+    /// Fails if the event cannot be decoded.
+    pub fn check_event(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
         let event = decode_event(key, value)?;
         let is_older = event.seq < self.meta.events_first;
         if !is_older && event.seq != self.next || key != crate::event_key(event.seq).as_bytes() {
-            self.broken(event.seq, "events before it are missing");
+            self.record_break(event.seq, "events before it are missing");
         }
         self.next = self.next.max(event.seq.saturating_add(1));
         let Some(audit) = &event.audit else {
             return Ok(());
         };
-        let first = self.found.range.map_or(event.seq, |(first, _)| first);
-        self.found.range = Some((first, event.seq));
-        self.found.events += 1;
+        let first = self.result.range.map_or(event.seq, |(first, _)| first);
+        self.result.range = Some((first, event.seq));
+        self.result.events += 1;
         if is_older {
             self.checksum = self.checksum.wrapping_sub(crate::history::checksum(value));
             return Ok(());
         }
-        if self.is_chained && audit.prev != self.found.head {
-            self.broken(
+        if self.is_chained && audit.prev != self.result.head {
+            self.record_break(
                 event.seq,
                 "its hash does not match the previous audit event: one of them was altered",
             );
         }
         self.is_chained = true;
-        self.found.head = audit_digest(value);
+        self.result.head = audit_digest(value);
         Ok(())
     }
 
-    fn broken(&mut self, seq: u64, why: &str) {
+    fn record_break(&mut self, seq: u64, why: &str) {
         let why = why.to_owned();
-        self.found.broken.get_or_insert(ChainBreak { seq, why });
+        self.result.broken.get_or_insert(ChainBreak { seq, why });
     }
 
-    /// What was found, held against what `meta` says of the end.
+    /// Checks the end of the log against `meta`, and returns the result.
     pub fn finish(mut self) -> ChainCheck {
         if self.next != self.meta.events_next {
-            self.broken(self.next, "events at the end are missing");
+            self.record_break(self.next, "events at the end are missing");
         }
         if self.checksum != 0 {
             let why = "an earlier audit event was altered or deleted";
-            self.broken(self.meta.events_first, why);
+            self.record_break(self.meta.events_first, why);
         }
-        if self.found.head != self.meta.audit_head {
-            let last = self.found.range.map_or(0, |(_, last)| last);
-            self.broken(last, "it is not the last audit event that was written");
+        if self.result.head != self.meta.audit_head {
+            let last = self.result.range.map_or(0, |(_, last)| last);
+            self.record_break(last, "it is not the last audit event that was written");
         }
-        self.found
+        self.result
     }
 }
 
-/// The events of a token for one namespace are that namespace's.
+/// The namespace of a token that is limited to exactly one. The token's events belong to that namespace.
 pub(crate) fn sole_namespace(scope: &prism_types::Scope) -> Option<Name> {
     let all = scope.namespaces.as_ref().filter(|all| all.len() == 1)?;
     all.first().cloned()
@@ -192,8 +192,8 @@ fn with_namespace(state: &State, subject: Subject) -> (Subject, Option<Name>) {
     (subject, namespace)
 }
 
-/// What a command is about and in which namespace, for its audit event.
-pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>) {
+/// The subject and namespace of a command's audit event.
+pub(crate) fn subject_of(state: &State, command: &Command) -> (Subject, Option<Name>) {
     let job = |id| with_namespace(state, Subject::Job(id));
     let sandbox = |id| with_namespace(state, Subject::Sandbox(id));
     let namespace = |name: &Name| (Subject::Namespace(name.clone()), Some(name.clone()));
@@ -231,7 +231,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         }
         Command::ApplyStack(request) => namespace(&request.spec.namespace),
         Command::DeleteStack { namespace: of, .. } => namespace(of),
-        Command::ApplySchedule(new) => about_schedule(state, &new.job),
+        Command::ApplySchedule(new) => schedule_subject(state, &new.job),
         Command::ChangeSchedule { id, .. } => with_namespace(state, Subject::Schedule(*id)),
         Command::PutNamespace { name, .. }
         | Command::SetRetention { name, .. }
@@ -240,31 +240,31 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::RemoveWebhook(name, _)
         | Command::EmptyNamespace { name }
         | Command::RemoveNamespace { name } => namespace(name),
-        Command::Volume(crate::VolumeCommand::Abandon(lost)) => about_lost_data(state, lost),
+        Command::Volume(crate::VolumeCommand::Abandon(lost)) => lost_data_subject(state, lost),
         Command::SetSecret(new) => namespace(&new.namespace),
         Command::SetTemplate(new) => namespace(&new.namespace),
         Command::SetWebhook(new) => namespace(&new.namespace),
-        Command::Deny { whom, .. } | Command::Allow { whom } => match whom {
+        Command::Deny { target, .. } | Command::Allow { target } => match target {
             DenyTarget::Node(id) => (Subject::Node(*id), None),
             DenyTarget::Certificate(_) => (Subject::Cluster, None),
         },
-        Command::Note { subject, .. } => with_namespace(state, subject.clone()),
-        _ => about_node_or_token(state, command),
+        Command::RecordAudit { subject, .. } => with_namespace(state, subject.clone()),
+        _ => node_or_token_subject(state, command),
     }
 }
 
-fn about_node_or_token(state: &State, command: &Command) -> (Subject, Option<Name>) {
+fn node_or_token_subject(state: &State, command: &Command) -> (Subject, Option<Name>) {
     match command {
         Command::Cordon { id, .. }
         | Command::Drain { id, .. }
         | Command::LabelNode { id, .. }
         | Command::RemoveNode { id }
-        | Command::NoteServer { id, .. }
+        | Command::RecordServerState { id, .. }
         | Command::RetireServer { id, .. }
         | Command::RemoveMember { id } => (Subject::Node(*id), None),
         Command::CreateToken { id, scope, .. } => (Subject::Token(*id), sole_namespace(scope)),
         Command::RevokeToken { id }
-        | Command::RevokeWithMade { id }
+        | Command::RevokeTokenTree { id }
         | Command::CreateLogin { token: id, .. }
         | Command::EndLogins { token: id, .. } => {
             let scope = state.token(*id).map(|token| &token.scope);
@@ -272,11 +272,11 @@ fn about_node_or_token(state: &State, command: &Command) -> (Subject, Option<Nam
         }
         Command::RevokeJoinToken { id } => (Subject::Token(*id), None),
         Command::CreateJoinToken(new) => (Subject::Token(new.id), None),
-        _ => about_agent(state, command),
+        _ => agent_subject(state, command),
     }
 }
 
-fn about_agent(state: &State, command: &Command) -> (Subject, Option<Name>) {
+fn agent_subject(state: &State, command: &Command) -> (Subject, Option<Name>) {
     use prism_agents::AgentCommand::{
         Answer, Call, Cancel, Delete, Pause, Program, Publish, ReleaseRestored, Resume, Send,
         SetKey,
@@ -304,19 +304,19 @@ fn about_agent(state: &State, command: &Command) -> (Subject, Option<Name>) {
         Command::Agent(Publish { namespace, .. } | SetKey(namespace, _)) => {
             Subject::Namespace(namespace.clone())
         }
-        // Not asked for through the API.
+        // The remaining commands do not come from the API.
         _ => Subject::Cluster,
     };
     with_namespace(state, subject)
 }
 
-fn about_schedule(state: &State, job: &crate::Submission) -> (Subject, Option<Name>) {
+fn schedule_subject(state: &State, job: &crate::Submission) -> (Subject, Option<Name>) {
     let existing = state.schedule_named(&job.spec.namespace, &job.spec.name);
     let id = existing.map_or(prism_types::ScheduleId(job.id.0), |schedule| schedule.id);
     (Subject::Schedule(id), Some(job.spec.namespace.clone()))
 }
 
-fn about_lost_data(state: &State, lost: &[crate::LostData]) -> (Subject, Option<Name>) {
+fn lost_data_subject(state: &State, lost: &[crate::LostData]) -> (Subject, Option<Name>) {
     let namespace: Option<Name> = lost.first().and_then(|lost| match &lost.source {
         crate::LostSource::Volume(key) => key.split('.').next()?.parse().ok(),
         crate::LostSource::Replica { workload, .. } => {

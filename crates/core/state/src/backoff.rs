@@ -4,8 +4,8 @@
 use prism_spec::Backoff;
 use prism_types::Millis;
 
-/// The wait after the `failures`th failure (from 1).
-pub fn wait(b: &Backoff, failures: u32, seed: u64, index: u32, attempt: u32) -> Millis {
+/// The delay after failure number `failures`, which starts at 1.
+pub fn delay(b: &Backoff, failures: u32, seed: u64, index: u32, attempt: u32) -> Millis {
     let max = to_f64(b.max.0);
     let mut base = to_f64(b.initial.0).min(max);
     // Multiplied step by step: `powf` may differ between platforms, and at most 100 failures are possible.
@@ -22,8 +22,8 @@ pub fn wait(b: &Backoff, failures: u32, seed: u64, index: u32, attempt: u32) -> 
     to_millis(base * spread)
 }
 
-/// No wait is longer than this.
-pub(crate) fn longest(b: &Backoff) -> Millis {
+/// The maximum delay, including jitter.
+pub(crate) fn max_delay(b: &Backoff) -> Millis {
     to_millis(to_f64(b.max.0) * (1.0 + b.jitter.clamp(0.0, 1.0)))
 }
 

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::Cell;
 
-/// Tasks in a block.
+/// Number of tasks per block.
 pub const BLOCK: u32 = 512;
 
-/// Longest list of runs that is still smaller and as quick as cells.
+/// Maximum number of runs for which run-length encoding is smaller than plain cells and just as fast.
 const PACKED_MAX: usize = 64;
 
 /// A run of equal cells.
@@ -23,7 +23,7 @@ pub struct Run {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Cells {
-    Open(Arc<[Cell]>),
+    Plain(Arc<[Cell]>),
     Packed(Arc<[Run]>),
 }
 
@@ -36,7 +36,7 @@ pub struct Block {
     pub(crate) results: u32,
 }
 
-/// How a block is stored.
+/// The stored, run-length encoded form of a block.
 #[derive(Debug, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct StoredBlock {
@@ -45,29 +45,29 @@ pub struct StoredBlock {
 }
 
 impl Block {
-    /// A block of these cells.
+    /// Creates a block, run-length encoded if all its tasks have finished and it has few enough runs.
     #[doc(hidden)]
     pub fn new(cells: &[Cell], results: u32) -> Self {
-        let over = cells.iter().all(|c| c.state.is_final());
-        let packed = over.then(|| runs_of(cells, PACKED_MAX)).flatten();
+        let finished = cells.iter().all(|c| c.state.is_final());
+        let packed = finished.then(|| runs_of(cells, PACKED_MAX)).flatten();
         Self {
             cells: packed.map_or_else(
-                || Cells::Open(cells.into()),
+                || Cells::Plain(cells.into()),
                 |runs| Cells::Packed(runs.into()),
             ),
             results,
         }
     }
 
-    /// Number of tasks in it.
+    /// Number of tasks in the block.
     pub fn len(&self) -> usize {
         match &self.cells {
-            Cells::Open(cells) => cells.len(),
+            Cells::Plain(cells) => cells.len(),
             Cells::Packed(runs) => runs.iter().map(|r| usize::from(r.len)).sum(),
         }
     }
 
-    /// Whether it has no task (a stored block never is).
+    /// Whether the block has no tasks. Never true for a stored block.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -75,7 +75,7 @@ impl Block {
     /// The cell at `offset`.
     pub fn get(&self, offset: usize) -> Option<Cell> {
         match &self.cells {
-            Cells::Open(cells) => cells.get(offset).copied(),
+            Cells::Plain(cells) => cells.get(offset).copied(),
             Cells::Packed(runs) => {
                 let mut left = offset;
                 runs.iter().find_map(|run| {
@@ -93,7 +93,7 @@ impl Block {
     /// Every cell, in order.
     pub fn to_vec(&self) -> Vec<Cell> {
         match &self.cells {
-            Cells::Open(cells) => cells.to_vec(),
+            Cells::Plain(cells) => cells.to_vec(),
             Cells::Packed(runs) => unroll(runs),
         }
     }
@@ -102,7 +102,7 @@ impl Block {
     pub fn to_stored(&self) -> StoredBlock {
         let runs = match &self.cells {
             Cells::Packed(runs) => runs.to_vec(),
-            Cells::Open(cells) => runs_of(cells, usize::MAX).unwrap_or_default(),
+            Cells::Plain(cells) => runs_of(cells, usize::MAX).unwrap_or_default(),
         };
         StoredBlock {
             results: self.results,
@@ -117,7 +117,7 @@ impl Block {
 }
 
 impl StoredBlock {
-    /// Number of cells it unrolls to; checked before unrolling, because bytes may be damaged.
+    /// Number of cells after decoding. Check it before decoding, because stored bytes may be corrupt.
     pub(crate) fn count(&self) -> u64 {
         self.runs.iter().map(|r| u64::from(r.len)).sum()
     }

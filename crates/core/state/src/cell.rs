@@ -3,44 +3,44 @@
 use prism_types::{NodeNo, Reason, TaskState, TimeMs};
 use serde::{Deserialize, Serialize};
 
-/// Where one task stands.
+/// The scheduling state of one task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cell {
-    /// Its state.
+    /// Current state.
     pub state: TaskState,
-    /// Why it is there: the last failure of a `RETRYING` or `FAILED` task, why it was cancelled, or
-    /// [`Reason::EarlyStopped`] on a `COMPLETED` beam.
+    /// The last failure of a `RETRYING` or `FAILED` task, the reason for a cancellation, or
+    /// [`Reason::EarlyStopped`] for a `COMPLETED` beam.
     pub reason: Option<Reason>,
     /// Failures that count against `retries`.
     pub failures: u8,
-    /// Times its node or supervisor was lost.
+    /// Number of times that the task's node or supervisor was lost.
     pub losses: u8,
-    /// Attempts handed out so far, and the number of the latest one. 0: never placed.
+    /// Number of the latest attempt; 0 if the task was never assigned.
     pub attempt: u32,
-    /// The node's number while placed and after its end; the moment it is due (Unix ms) while `RETRYING`.
+    /// The node number while assigned and after finishing, or the retry time in Unix milliseconds while `RETRYING`.
     slot: u64,
 }
 
-/// Slot of a task that was never placed.
-const NOWHERE: u64 = u64::MAX;
+/// The `slot` value of a task that has no node.
+const NO_NODE: u64 = u64::MAX;
 
 impl Cell {
-    /// Whether it came to an end of its own, and was not cancelled.
+    /// Whether the task completed or failed, as opposed to being cancelled or unfinished.
     pub(crate) fn has_run(self) -> bool {
         matches!(self.state, TaskState::Completed | TaskState::Failed)
     }
 
-    /// A task nobody has touched.
+    /// The initial state of a task.
     pub const UNTOUCHED: Self = Self {
         state: TaskState::Queued,
         reason: None,
         failures: 0,
         losses: 0,
         attempt: 0,
-        slot: NOWHERE,
+        slot: NO_NODE,
     };
 
-    /// The node it is placed on, or ended on.
+    /// The node that the task is assigned to or finished on.
     pub fn node(&self) -> Option<NodeNo> {
         if self.state == TaskState::Retrying {
             return None;
@@ -48,7 +48,7 @@ impl Cell {
         u32::try_from(self.slot).ok().map(NodeNo)
     }
 
-    /// The node that holds it now.
+    /// The node that currently holds the task.
     pub fn placed_on(&self) -> Option<NodeNo> {
         self.is_placed().then(|| self.node())?
     }
@@ -58,12 +58,12 @@ impl Cell {
         (self.state == TaskState::Retrying).then_some(TimeMs(self.slot))
     }
 
-    /// Whether a node holds it: `ASSIGNED` or `RUNNING`.
+    /// Whether the task is `ASSIGNED` or `RUNNING`.
     pub fn is_placed(&self) -> bool {
         matches!(self.state, TaskState::Assigned | TaskState::Running)
     }
 
-    /// Given to a node as its next attempt.
+    /// Assigns the task to a node as its next attempt.
     #[doc(hidden)]
     pub fn assigned(self, node: NodeNo) -> Self {
         Self {
@@ -75,7 +75,7 @@ impl Cell {
         }
     }
 
-    /// Started where it is.
+    /// Marks the task as running on its node.
     #[doc(hidden)]
     pub fn running(self) -> Self {
         Self {
@@ -84,7 +84,7 @@ impl Cell {
         }
     }
 
-    /// Still placed, and to be stopped by request.
+    /// Marks an assigned task as being cancelled.
     pub(crate) fn stopping(self) -> Self {
         Self {
             reason: Some(Reason::Cancelled),
@@ -92,7 +92,7 @@ impl Cell {
         }
     }
 
-    /// Still placed, and to be stopped and requeued. The layout is fixed, so a reason marks this.
+    /// Marks an assigned task to be stopped and requeued. The layout is fixed, so `reason` serves as the flag.
     pub(crate) fn preempted(self) -> Self {
         Self {
             reason: Some(Reason::NoPlacement),
@@ -100,37 +100,37 @@ impl Cell {
         }
     }
 
-    /// Whether it is being stopped for work of a higher priority.
+    /// Whether the task is being stopped for higher-priority work.
     pub fn is_preempted(&self) -> bool {
         self.reason == Some(Reason::NoPlacement) && self.is_placed()
     }
 
-    /// Why it alone is to be stopped, if it is.
+    /// The reason, if this individual task is being cancelled.
     pub(crate) fn stop_reason(&self) -> Option<Reason> {
         self.reason
             .filter(|reason| self.is_placed() && *reason == Reason::Cancelled)
     }
 
-    /// Back in the queue; its next attempt has a new number.
+    /// Requeues the task. Its next attempt gets a new number.
     pub(crate) fn queued(self) -> Self {
         Self {
             state: TaskState::Queued,
             reason: None,
-            slot: NOWHERE,
+            slot: NO_NODE,
             ..self
         }
     }
 
-    /// The same, given back by a node that has not begun it: that was no attempt.
+    /// Requeues a task that its node returned unstarted, without counting an attempt.
     pub(crate) fn returned(self) -> Self {
-        let was_none = self.state == TaskState::Assigned;
+        let never_started = self.state == TaskState::Assigned;
         Self {
-            attempt: self.attempt.saturating_sub(u32::from(was_none)),
+            attempt: self.attempt.saturating_sub(u32::from(never_started)),
             ..self.queued()
         }
     }
 
-    /// Waits until `due`, because of `reason`.
+    /// Schedules a retry at `due` after a failure with `reason`.
     #[doc(hidden)]
     pub fn retrying(self, reason: Reason, due: TimeMs) -> Self {
         Self {
@@ -141,10 +141,10 @@ impl Cell {
         }
     }
 
-    /// Over.
+    /// Moves the task to a final state.
     #[doc(hidden)]
     pub fn ended(self, state: TaskState, reason: Option<Reason>) -> Self {
-        let slot = self.node().map_or(NOWHERE, |n| u64::from(n.0));
+        let slot = self.node().map_or(NO_NODE, |n| u64::from(n.0));
         Self {
             state,
             reason,
@@ -153,7 +153,7 @@ impl Cell {
         }
     }
 
-    /// In the queue again with a fresh budget of retries.
+    /// Requeues the task with a fresh retry budget.
     #[doc(hidden)]
     pub fn renewed(self) -> Self {
         Self {

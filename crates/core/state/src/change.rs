@@ -19,15 +19,15 @@ use crate::{
 /// Outcome of [`crate::decide`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Changes {
-    /// To apply and to commit, in this order.
+    /// The changes to apply and commit, in order.
     pub changes: Vec<Change>,
-    /// To carry out after the commit.
+    /// The actions to perform after the commit.
     pub actions: Vec<Action>,
-    /// To answer after the commit.
+    /// The reply to send after the commit.
     pub reply: Reply,
 }
 
-/// One record replaced, made or removed.
+/// The creation, replacement or removal of one record. Most variants are documented by their store key.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
     /// A record under `pools/` or `machines/`.
@@ -40,7 +40,7 @@ pub enum Change {
     Secret(crate::SecretRecord),
     /// A secret is removed.
     SecretRemoved(prism_types::Name, String),
-    /// A webhook is set, or has gone on.
+    /// A webhook was set, or its delivery progressed.
     Webhook(Box<crate::WebhookRecord>),
     /// A webhook is removed.
     WebhookRemoved(prism_types::Name, prism_types::Name),
@@ -62,12 +62,12 @@ pub enum Change {
     NodeRemoved(NodeId),
     /// `jobs/ID` and `specs/ID`: a new job.
     JobAdded(JobRecord, Arc<JobSpec>),
-    /// `specs/ID`: a sweep is extended, or the best of one is put into a job. Tasks that it adds are queued; the job's record and the
-    /// block that has grown follow.
+    /// `specs/ID`: a sweep was extended, or a sweep's best point was substituted into a job. Added
+    /// tasks are queued. Changes to the job record and the enlarged block follow.
     Spec(JobId, Arc<JobSpec>),
     /// `jobs/ID`.
     Job(JobRecord),
-    /// All keys of a job that is over removed.
+    /// All keys of a finished job removed.
     JobRemoved(StoredJob),
     /// `tasks/JOB/BLOCK`.
     Block {
@@ -75,17 +75,17 @@ pub enum Change {
         job: JobId,
         /// Number of the block.
         number: u32,
-        /// Its tasks.
+        /// The block's tasks.
         block: Block,
     },
-    /// `lanes/JOB/NODE`; removed at 0.
-    Lanes {
+    /// `lanes/JOB/NODE`: a job's concurrency slots on a node. The key is removed at 0.
+    Slots {
         /// The job.
         job: JobId,
         /// The node.
         node: NodeNo,
         /// Tasks of the job that the node may run at once.
-        lanes: u32,
+        slots: u32,
     },
     /// `results/JOB/BLOCK/SEQ`; not kept in memory.
     Results {
@@ -172,7 +172,7 @@ pub enum Change {
     KeyRemoved(Arc<str>),
     /// `events/SEQ`; not kept in memory.
     Event(EventRecord),
-    /// `events/SEQ` removed; in order.
+    /// `events/SEQ` removed, for each sequence number in order.
     EventsRemoved(Vec<u64>),
     /// `history`.
     History(crate::HistoryRecord),
@@ -192,22 +192,22 @@ pub enum Change {
     RemovedForgotten(Id),
 }
 
-/// What the store has of a job that is over.
+/// Identifies the store keys of a finished job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredJob {
     /// The job.
     pub id: JobId,
-    /// The numbers of its blocks, each with how many batches of results it has.
+    /// Each block's number and its count of result batches.
     pub blocks: Vec<(u32, u32)>,
-    /// Of a sweep: the beams that have a record.
+    /// For a sweep, the beams that have a record.
     pub beams: Option<Vec<u32>>,
     /// The tasks that have an attempt history.
     pub attempts: Vec<u32>,
 }
 
 impl StoredJob {
-    /// How many keys that is.
-    pub fn keys(&self) -> u64 {
+    /// The total number of keys.
+    pub fn key_count(&self) -> u64 {
         let blocks = self
             .blocks
             .iter()
@@ -226,41 +226,41 @@ pub enum Action {
         node: NodeId,
         /// The job.
         job: JobId,
-        /// How many tasks of the job it may run at once, in all.
-        lanes: u32,
-        /// Number and attempt of each.
+        /// The job's total concurrency slots on the node.
+        slots: u32,
+        /// The index and attempt of each task.
         tasks: Vec<(u32, u32)>,
     },
-    /// Tells a node how many tasks of a job it may run at once from now on.
-    SetLanes {
+    /// Updates a job's concurrency slots on a node.
+    SetSlots {
         /// The node.
         node: NodeId,
         /// The job.
         job: JobId,
-        /// How many, in all.
-        lanes: u32,
+        /// The new total.
+        slots: u32,
     },
-    /// Stops tasks, started or not; the node answers with `Finished` (or `Returned`) for each.
+    /// Stops tasks, whether started or not. The node responds with `Finished` or `Returned` for each.
     StopTasks {
         /// The node.
         node: NodeId,
-        /// Which.
+        /// The tasks to stop.
         tasks: Vec<TaskRef>,
         /// Why: `Cancelled`, `EarlyStopped`, `DependencyFailed` or `TooManyFailures`.
         reason: Reason,
     },
-    /// Asks a node to give back a job's tasks that it has not started; it answers with `Returned`.
+    /// Recalls a job's unstarted tasks from a node, which responds with `Returned`.
     Recall {
         /// The node.
         node: NodeId,
         /// The job.
         job: JobId,
     },
-    /// Removes the output of a job or instance that is forgotten.
+    /// Removes the logs of a deleted job or instance.
     RemoveLogs {
         /// The node.
         node: NodeId,
-        /// Whose.
+        /// The job or instance.
         id: Id,
     },
     /// Sends an instance's desired state, or `Deleted` with generation 0 if its record is gone.
@@ -272,48 +272,48 @@ pub enum Action {
     },
 }
 
-/// What the proposer is told. Stored with its idempotency key.
+/// The response to a command. Stored with the command's idempotency key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Done (or it was so already).
+    /// The command succeeded, or was already in effect.
     Ok,
-    /// The node is known by this number.
+    /// The node was registered.
     NodeRegistered {
-        /// Its number.
+        /// The number assigned to the node.
         no: NodeNo,
     },
     /// The job is accepted.
     JobCreated {
-        /// Its id.
+        /// Job ID.
         id: JobId,
     },
-    /// The job's tasks run again.
+    /// Tasks of the job were requeued.
     Retried {
-        /// How many.
+        /// Number of requeued tasks.
         tasks: u32,
     },
-    /// The plan was carried out.
+    /// The plan was applied.
     Assigned {
-        /// Tasks and instances that were placed.
+        /// Number of tasks and instances that were assigned.
         accepted: u32,
-        /// Those that did not hold any more.
+        /// Number of placements that were no longer valid.
         dropped: u32,
     },
-    /// Reports were taken in; all of them may be forgotten by the sender.
+    /// The reports were processed, so the sender may discard all of them.
     Recorded {
-        /// Those that changed something.
+        /// Number of reports that changed the state.
         accepted: u32,
-        /// Those that were known or superseded.
+        /// Number of duplicate or superseded reports.
         duplicates: u32,
     },
     /// The sandbox is accepted.
     SandboxCreated {
-        /// Its id.
+        /// Sandbox ID.
         id: InstanceId,
     },
     /// The token is stored.
     TokenCreated {
-        /// Its public half.
+        /// Token ID.
         id: TokenId,
     },
     /// The workload has the requested spec.

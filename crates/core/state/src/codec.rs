@@ -29,19 +29,19 @@ pub(crate) use format::{decode, decode_named, encode_named};
 /// A key and its new value; `None` deletes it.
 pub type KeyValue = (Vec<u8>, Option<Vec<u8>>);
 
-/// Version of values whose form has never changed.
+/// Version byte of a record in its original layout.
 pub const VERSION: u8 = 1;
-/// Version of values in their second form.
-const SECOND: u8 = 2;
-/// Version of a token that may run plain tasks.
-const THIRD: u8 = 3;
+/// Version byte of a record in its second layout.
+const VERSION_2: u8 = 2;
+/// Version byte of a token that may run unsandboxed tasks.
+const VERSION_3: u8 = 3;
 
-/// A value in the store is not what it should be.
+/// A stored value that cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CorruptRecord {
-    /// Where.
+    /// The value's key.
     pub key: String,
-    /// In what way.
+    /// Description of the problem.
     pub why: String,
 }
 
@@ -69,32 +69,39 @@ fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     pack_as(VERSION, value)
 }
 
-/// A record in its second form.
-fn pack_renewed<T: LegacyRecord>(value: &T) -> Vec<u8> {
-    pack_as(SECOND, value)
+/// Encodes a record in its second layout.
+fn pack_v2<T: LegacyRecord>(value: &T) -> Vec<u8> {
+    pack_as(VERSION_2, value)
 }
 
-/// A record whose second form has so many fields `more`: in the first unless one `says` something, so that earlier servers read it.
-fn pack_earliest<T: LegacyRecord>(value: &T, more: usize, says: bool) -> Vec<u8> {
-    if says {
-        return pack_renewed(value);
+/// Encodes a record in its first layout, which older servers can read, unless `uses_new_fields` is
+/// set. At their defaults, the new fields take `extra_bytes` trailing bytes.
+fn pack_compatible<T: LegacyRecord>(
+    value: &T,
+    extra_bytes: usize,
+    uses_new_fields: bool,
+) -> Vec<u8> {
+    if uses_new_fields {
+        return pack_v2(value);
     }
     let mut bytes = pack(value);
-    bytes.truncate(bytes.len() - more);
+    bytes.truncate(bytes.len() - extra_bytes);
     bytes
 }
 
 fn pack_token(token: &TokenRecord) -> Vec<u8> {
-    let mut bytes = pack_as(if token.plain { THIRD } else { SECOND }, token);
+    let mut bytes = pack_as(if token.plain { VERSION_3 } else { VERSION_2 }, token);
     bytes.truncate(bytes.len() - usize::from(!token.plain));
     bytes
 }
 
 pub(crate) fn unpack_token(key: &[u8], value: &[u8]) -> Result<TokenRecord, CorruptRecord> {
     match value.split_first() {
-        Some((&THIRD, body)) => read(key, body),
-        Some((&SECOND, body)) => read_with(key, body, |from| prism_types::without_last(from, 1)),
-        _ => unpack_renewed(key, value),
+        Some((&VERSION_3, body)) => read(key, body),
+        Some((&VERSION_2, body)) => read_with(key, body, |deserializer| {
+            prism_types::without_last(deserializer, 1)
+        }),
+        _ => unpack_v1_or_v2(key, value),
     }
 }
 
@@ -103,20 +110,21 @@ fn pack_node(node: &NodeRecord) -> Vec<u8> {
     let mut node = node.clone();
     node.capacity.gpu = MilliGpu::NONE;
     node.labels = node.offers.all_labels(&node.labels);
-    pack_renewed(&node)
+    pack_v2(&node)
 }
 
 pub(crate) fn unpack_node(key: &[u8], value: &[u8]) -> Result<NodeRecord, CorruptRecord> {
-    let mut node: NodeRecord = unpack_renewed(key, value)?;
+    let mut node: NodeRecord = unpack_v1_or_v2(key, value)?;
     node.offers.take_labels(&mut node.labels);
     node.capacity.gpu = node.offers.gpus;
     Ok(node)
 }
 
 fn pack_namespace(r: &NamespaceRecord) -> Vec<u8> {
-    let says = r.retention != Retention::default() || r.events_from > 0 || r.snapshots > 0;
-    // A byte for each part of the rule, and for each of the two numbers.
-    pack_earliest(r, 5, says)
+    let uses_new_fields =
+        r.retention != Retention::default() || r.events_from > 0 || r.snapshots > 0;
+    // One byte for each of the retention policy's fields, and one for each of the two counters.
+    pack_compatible(r, 5, uses_new_fields)
 }
 
 fn job_keys(job: &StoredJob) -> Vec<KeyValue> {
@@ -134,7 +142,7 @@ fn job_keys(job: &StoredJob) -> Vec<KeyValue> {
     keys.into_iter().map(|key| (key.into(), None)).collect()
 }
 
-/// A spec; its version is that of its form.
+/// Encodes a spec, with its layout number as the version byte.
 fn pack_spec(spec: &JobSpec) -> Vec<u8> {
     let mut bytes = pack_as(VERSION, spec);
     bytes[0] = spec.form();
@@ -145,7 +153,7 @@ fn pack_spec(spec: &JobSpec) -> Vec<u8> {
 pub(crate) fn unpack_spec(key: &[u8], value: &[u8]) -> Result<JobSpec, CorruptRecord> {
     match value.split_first() {
         Some((form @ 1..=JobSpec::FORMS, body)) => {
-            read_with(key, body, |from| JobSpec::read(*form, from))
+            read_with(key, body, |deserializer| JobSpec::read(*form, deserializer))
         }
         _ => body_of(key, value).and_then(|body| read(key, body)),
     }
@@ -161,19 +169,21 @@ pub(crate) fn unpack<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T,
     read(key, body_of(key, value)?)
 }
 
-/// A record in its second form or its first.
-pub(crate) fn unpack_renewed<T: LegacyRecord>(
+/// Decodes a record in its first or second layout.
+pub(crate) fn unpack_v1_or_v2<T: LegacyRecord>(
     key: &[u8],
     value: &[u8],
 ) -> Result<T, CorruptRecord> {
     match value.split_first() {
-        Some((&SECOND, body)) => read(key, body),
-        _ => read_with(key, body_of(key, value)?, |from| T::read_first(from)),
+        Some((&VERSION_2, body)) => read(key, body),
+        _ => read_with(key, body_of(key, value)?, |deserializer| {
+            T::deserialize_v1(deserializer)
+        }),
     }
 }
 
 fn read<T: DeserializeOwned>(key: &[u8], body: &[u8]) -> Result<T, CorruptRecord> {
-    read_with(key, body, |from| T::deserialize(from))
+    read_with(key, body, |deserializer| T::deserialize(deserializer))
 }
 
 type Postcard<'de> = postcard::Deserializer<'de, postcard::de_flavors::Slice<'de>>;
@@ -183,9 +193,9 @@ fn read_with<T>(
     body: &[u8],
     record: impl for<'a, 'de> FnOnce(&'a mut Postcard<'de>) -> Result<T, postcard::Error>,
 ) -> Result<T, CorruptRecord> {
-    let mut from = Postcard::from_bytes(body);
-    let record = record(&mut from).map_err(|e| corrupt(key, e))?;
-    match from.finalize() {
+    let mut deserializer = Postcard::from_bytes(body);
+    let record = record(&mut deserializer).map_err(|e| corrupt(key, e))?;
+    match deserializer.finalize() {
         Ok([]) => Ok(record),
         Ok(rest) => Err(corrupt(
             key,
@@ -203,18 +213,19 @@ fn body_of<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], CorruptRecord> {
     }
 }
 
-/// Reads a value under [`crate::results_prefix`].
+/// Decodes a value under [`crate::results_prefix`].
 ///
 /// # Errors
-/// When the bytes are damaged or of another version.
+/// Fails if the value is corrupt or has an unsupported version.
 pub fn decode_results(key: &[u8], value: &[u8]) -> Result<Vec<ResultRecord>, CorruptRecord> {
     notes::unpack_results::<std::sync::Arc<str>>(key, value, |_| true, |text| text.as_bytes())
 }
 
-/// The same for the tasks that are `wanted`: the texts of the others are neither checked nor copied.
+/// Like [`decode_results`], but only for the `wanted` tasks. The strings of other tasks are neither
+/// validated nor copied.
 ///
 /// # Errors
-/// When the bytes are damaged or of another version.
+/// Fails if the value is corrupt or has an unsupported version.
 pub fn decode_results_of(
     key: &[u8],
     value: &[u8],
@@ -239,47 +250,47 @@ pub fn decode_results_of(
     owned.collect()
 }
 
-/// Reads the value of [`crate::history_key`].
+/// Decodes the value of [`crate::history_key`].
 ///
 /// # Errors
-/// When the bytes are damaged or of another version.
+/// Fails if the value is corrupt or has an unsupported version.
 pub fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryRecord, CorruptRecord> {
     decode(key, value, unpack)
 }
 
-/// Reads a value under [`crate::events_prefix`].
+/// Decodes a value under [`crate::events_prefix`].
 ///
 /// # Errors
-/// When the bytes are damaged or of another version.
+/// Fails if the value is corrupt or has an unsupported version.
 pub fn decode_event(key: &[u8], value: &[u8]) -> Result<EventRecord, CorruptRecord> {
     decode(key, value, |key, value| {
-        unpack_renewed(key, value).map(crate::failed_attempt::legacy::with_attempt)
+        unpack_v1_or_v2(key, value).map(crate::failed_attempt::legacy::with_attempt)
     })
 }
 
 /// The stored bytes of an event, which the audit chain hashes.
 pub(crate) fn encode_event(event: &EventRecord, format: DataFormat) -> Vec<u8> {
-    format.encode(event, pack_renewed)
+    format.encode(event, pack_v2)
 }
 
-/// Reads the value of [`crate::meta_key`].
+/// Decodes the value of [`crate::meta_key`].
 ///
 /// # Errors
-/// When the bytes are damaged or of another version.
+/// Fails if the value is corrupt or has an unsupported version.
 pub fn decode_meta(key: &[u8], value: &[u8]) -> Result<MetaRecord, CorruptRecord> {
-    decode(key, value, unpack_renewed)
+    decode(key, value, unpack_v1_or_v2)
 }
 
-/// Reads the value of a [`crate::blob_key`]: the content itself.
+/// Returns the content stored under a [`crate::blob_key`].
 ///
 /// # Errors
-/// When the value is empty or of another version.
+/// Fails if the value is empty or has an unsupported version.
 pub fn decode_blob<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], CorruptRecord> {
     body_of(key, value)
 }
 
 impl Change {
-    /// Its keys with their new values; `None` deletes.
+    /// Returns the affected keys and their new values. `None` deletes a key.
     #[expect(
         clippy::too_many_lines,
         reason = "a table, with a line for each and no catch-all"
@@ -296,7 +307,7 @@ impl Change {
                 key::verification(*id, *task),
                 run.as_ref().map(encode_named),
             )),
-            Self::Meta(r) => put(key::META.to_owned(), format.encode(r, pack_renewed)),
+            Self::Meta(r) => put(key::META.to_owned(), format.encode(r, pack_v2)),
             Self::Node(r) => put(key::node(r.id), format.encode(&**r, pack_node)),
             Self::NodeRemoved(id) => delete(key::node(*id)),
             Self::JobAdded(r, spec) => vec![
@@ -311,12 +322,12 @@ impl Change {
             Self::Block { job, number, block } => {
                 put(key::block(*job, *number), pack(&block.to_stored()))
             }
-            Self::Lanes {
+            Self::Slots {
                 job,
                 node,
-                lanes: 0,
-            } => delete(key::lanes(*job, *node)),
-            Self::Lanes { job, node, lanes } => put(key::lanes(*job, *node), pack(lanes)),
+                slots: 0,
+            } => delete(key::slots(*job, *node)),
+            Self::Slots { job, node, slots } => put(key::slots(*job, *node), pack(slots)),
             Self::Results {
                 job,
                 block,
@@ -330,12 +341,14 @@ impl Change {
             Self::Sweep(id, r) => put(
                 key::sweep(*id),
                 format.encode(r, |r| {
-                    pack_earliest(r, 2, r.finish != EarlyFinish::No || r.reopened.0 > 0)
+                    pack_compatible(r, 2, r.finish != EarlyFinish::No || r.reopened.0 > 0)
                 }),
             ),
             Self::Beam(id, beam, r) => put(
                 key::beam(*id, *beam),
-                format.encode(r, |r| pack_earliest(r, 2, r.resumed || r.chosen.is_some())),
+                format.encode(r, |r| {
+                    pack_compatible(r, 2, r.resumed || r.chosen.is_some())
+                }),
             ),
             Self::Instance(r) => put(key::instance(r.id), instance::encode(r, format)),
             Self::InstanceRemoved(id) => delete(key::instance(*id)),
@@ -373,10 +386,10 @@ impl Change {
             Self::MemberRemoved(id) => delete(key::member(*id)),
             Self::Server(r) => put(key::server(r.id), format.encode(r, pack)),
             Self::Denied(r) => put(key::denied(r.whom), format.encode(r, pack)),
-            Self::DeniedRemoved(whom) => delete(key::denied(*whom)),
+            Self::DeniedRemoved(target) => delete(key::denied(*target)),
             Self::Rotation(r) => put(
                 key::ROTATION.to_owned(),
-                format.encode(&**r, |r| pack_earliest(r, 1, !r.earlier.is_empty())),
+                format.encode(&**r, |r| pack_compatible(r, 1, !r.earlier.is_empty())),
             ),
             Self::Gossip(r) => put(key::GOSSIP.to_owned(), format.encode(r, pack)),
             Self::Key(k, r) => put(key::idempotency(k), format.encode(r, pack)),
@@ -407,8 +420,8 @@ impl Change {
         }
     }
 
-    /// What identifies the record that this replaces, if a later change in a batch may replace it again.
-    fn replaces(&self) -> Option<String> {
+    /// The record's key, if a later change in the same batch can supersede this one.
+    fn supersedable_key(&self) -> Option<String> {
         match self {
             Self::Meta(_) => Some(key::META.to_owned()),
             Self::Rotation(_) => Some(key::ROTATION.to_owned()),
@@ -417,7 +430,7 @@ impl Change {
             Self::Schedule(r) => Some(key::schedule(r.id)),
             Self::Workload(r) => Some(key::workload(r.id)),
             Self::Block { job, number, .. } => Some(key::block(*job, *number)),
-            Self::Lanes { job, node, .. } => Some(key::lanes(*job, *node)),
+            Self::Slots { job, node, .. } => Some(key::slots(*job, *node)),
             Self::Sweep(id, _) => Some(key::sweep(*id)),
             Self::Beam(id, beam, _) => Some(key::beam(*id, *beam)),
             _ => None,
@@ -425,11 +438,12 @@ impl Change {
     }
 }
 
-/// The keys and values of many decisions in order, each key once with its last value: what one commit of the store takes.
-/// Records that are replaced again within the batch are not encoded twice.
+/// Encodes a sequence of changes as one store commit, with only the last value of each key.
+/// Superseded records are not encoded.
 ///
-/// `format` is [`crate::State::data_format`], from before or after the changes. In a batch that upgrades the format,
-/// earlier changes keep the legacy encoding, because the audit chain already contains the hashes of those bytes.
+/// `format` is [`crate::State::data_format`], from before or after the changes. In a batch that
+/// upgrades the format, earlier changes keep the legacy encoding, because the audit chain already
+/// contains the hashes of those bytes.
 pub fn encode_batch<'a>(
     changes: impl IntoIterator<Item = &'a Change>,
     format: DataFormat,
@@ -437,7 +451,7 @@ pub fn encode_batch<'a>(
     let changes: Vec<&Change> = changes.into_iter().collect();
     let mut last: BTreeMap<String, usize> = BTreeMap::new();
     for (i, change) in changes.iter().enumerate() {
-        if let Some(key) = change.replaces() {
+        if let Some(key) = change.supersedable_key() {
             last.insert(key, i);
         }
     }
@@ -447,7 +461,7 @@ pub fn encode_batch<'a>(
     let mut out: BTreeMap<Vec<u8>, Option<Vec<u8>>> = BTreeMap::new();
     for (i, change) in changes.iter().enumerate() {
         let superseded = change
-            .replaces()
+            .supersedable_key()
             .is_some_and(|key| last.get(&key).is_some_and(|l| *l != i));
         if !superseded {
             out.extend(change.encode(match upgrade {

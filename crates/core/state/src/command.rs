@@ -21,7 +21,7 @@ use crate::{
     RootRecord, Subject,
 };
 
-pub use cluster::{Join, Registration, ServerSeen};
+pub use cluster::{Join, Registration, ServerLiveness};
 pub use job::{
     Expiry, IncompleteBeams, JobStep, METRIC_LINE_MAX, Metric, RESULT_MAX, STDERR_TAIL_MAX,
     Submission, TaskResult,
@@ -30,7 +30,7 @@ pub use plan::{Placement, Plan, Preemption};
 pub use proposal::{IdempotencyKey, Proposal};
 pub use workload::{ExpectedVersion, NewInstance, RolloutStep, WorkloadChange};
 
-/// Everything that changes the state.
+/// A request to change the cluster state.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// A command on a pool or its machines.
@@ -50,139 +50,142 @@ pub enum Command {
     },
     /// Removes a secret of a namespace.
     RemoveSecret(prism_types::Name, String),
-    /// Makes or changes a webhook.
+    /// Creates or updates a webhook.
     SetWebhook(Box<crate::WebhookRecord>),
-    /// Keeps what one was told.
+    /// Records a webhook's delivery progress.
     AdvanceWebhook(prism_types::Id, crate::WebhookProgress),
-    /// Removes the one of a namespace and name.
+    /// Removes the webhook with this namespace and name.
     RemoveWebhook(prism_types::Name, prism_types::Name),
     /// Writes a sandbox template. Its `version` must be the current one, or 0 for a new template.
     SetTemplate(Box<crate::TemplateRecord>),
     /// Removes the template with this namespace, name and, if given, version.
     RemoveTemplate(prism_types::Name, prism_types::Name, Option<u64>),
-    /// Names the cluster; once.
+    /// Sets the cluster ID, which cannot change afterwards.
     Init {
         /// The cluster.
         cluster: Id,
     },
-    /// A node says that it is there, and what it has. Makes it `HEALTHY`.
+    /// Registers a node with its capacity, and marks it `HEALTHY`.
     RegisterNode(Box<Registration>),
-    /// A node's lease changed state. `OFFLINE` is said only of a node that was silent for [`crate::State::offline_after`].
+    /// Records a change of a node's lease. `OFFLINE` may only be proposed after the node has been
+    /// silent for [`crate::State::offline_after`].
     SetNodeState {
         /// The node.
         id: NodeId,
         /// Its new state.
         state: NodeState,
     },
-    /// A leader begins, and knows nothing of the leases that those before it gave: what they gave up without a node's word begins
-    /// again when the last of them is over.
+    /// Starts a new leader's term. The leader does not know which leases its predecessors granted,
+    /// so work that they abandoned without the node's confirmation restarts only after all those
+    /// leases have expired.
     TakeOver,
     /// Switches to [`crate::DataFormat::CURRENT`] permanently. The leader first checks that every server reads it.
     UpgradeFormat,
-    /// The time of day was set, or the machine has slept: what has time left keeps it. Decided at the new time.
+    /// Shifts deadlines after a wall-clock step or a suspend, so that their remaining time is
+    /// preserved. Decided at the new time.
     StepClock {
-        /// Milliseconds forward, or back.
+        /// Size of the step in milliseconds; negative if the clock went back.
         by: i64,
     },
-    /// Changes the labels that a member has from its administrators.
+    /// Changes the labels that administrators set on a member.
     LabelNode {
         /// The node.
         id: NodeId,
-        /// Labels that it gets.
+        /// Labels to set.
         set: Labels,
-        /// Keys of those that it loses.
+        /// Keys of the labels to remove.
         remove: Vec<String>,
     },
-    /// Forgets what [`crate::State::long_gone`] names.
-    ForgetGone {
-        /// How long a worker may be away; `None`: for ever.
+    /// Removes the nodes that [`crate::State::long_gone`] returns.
+    PruneOfflineNodes {
+        /// How long a worker may stay offline. `None` means indefinitely.
         after: Option<Millis>,
     },
-    /// Places nothing new on a node, or does so again.
+    /// Cordons or uncordons a node.
     Cordon {
         /// The node.
         id: NodeId,
-        /// Whether nothing new goes there.
+        /// Whether the node is closed to new work.
         on: bool,
     },
-    /// Empties a node: nothing new goes there, what waits there goes elsewhere, what runs there may go on for a while.
+    /// Drains a node: closes it to new work, reschedules its queued tasks and gives running work time to finish.
     Drain {
         /// The node.
         id: NodeId,
-        /// How long what runs may go on; `None`: until it ends.
+        /// Time allowed for running work. `None` waits indefinitely.
         limit: Option<Millis>,
     },
-    /// Forgets an offline or empty node.
+    /// Removes an offline or empty node.
     RemoveNode {
         /// The node.
         id: NodeId,
     },
     /// Accepts a job or sweep.
     SubmitJob(Submission),
-    /// Ends a job: what waits is cancelled, what runs is stopped.
+    /// Cancels a job's queued tasks and stops its running ones.
     CancelJob {
         /// The job.
         id: JobId,
     },
-    /// Removes a job that is over, with its results.
+    /// Removes a finished job and its results.
     RemoveJob {
         /// The job.
         id: JobId,
     },
-    /// Removes some of what is kept beyond the rule; to be repeated while it changes anything.
+    /// Removes one batch of data that exceeds the retention policy. Repeat until it changes nothing.
     Expire(Expiry),
-    /// Sets what it says of the cluster's rule for keeping.
+    /// Updates the given fields of the cluster's default retention policy.
     SetDefaultRetention(Retention),
-    /// Replaces a namespace's own rule.
+    /// Replaces a namespace's retention policy.
     SetRetention {
         /// The namespace.
         name: Name,
-        /// Its rule.
+        /// The new policy.
         rule: Retention,
     },
-    /// Keeps when and why a snapshot of this sandbox was removed.
-    NoteRemoved(InstanceId, Box<RemovedRecord>),
-    /// The snapshots of a namespace take so much of its quota.
+    /// Records when and why a snapshot of this sandbox was removed.
+    RecordSnapshotRemoval(InstanceId, Box<RemovedRecord>),
+    /// Records how much of a namespace's quota its snapshots use.
     SetSnapshotBytes {
         /// The namespace.
         name: Name,
-        /// Bytes.
+        /// Total size of the snapshots.
         bytes: u64,
     },
-    /// Ends some tasks of a job; the others go on.
+    /// Cancels individual tasks of a job.
     CancelTasks {
         /// The job.
         id: JobId,
-        /// Their numbers.
+        /// Task indices.
         tasks: Vec<u32>,
     },
-    /// Ends the beams of a sweep that are not over, and goes on with its aggregate.
+    /// Stops a sweep's unfinished beams and proceeds to its aggregate.
     FinishSweep {
         /// The sweep.
         id: JobId,
     },
-    /// Gives a sweep a spec with more in it ([`JobSpec::extended`]).
+    /// Replaces a sweep's spec with an extended one ([`JobSpec::extended`]).
     ExtendSweep {
-        /// The sweep's id, its next spec, and the contents of files that are new.
+        /// The sweep's ID, its new spec and the contents of any new files.
         to: Submission,
-        /// What becomes of the beams that did not complete.
+        /// How to treat the beams that did not complete.
         incomplete: IncompleteBeams,
     },
-    /// Runs the tasks of a job that is over again which did not complete, with other limits ([`JobSpec::with_limits`]).
+    /// Retries the incomplete tasks of a finished job with different limits ([`JobSpec::with_limits`]).
     RetryWith {
         /// The job.
         id: JobId,
-        /// Its next spec.
+        /// The new spec.
         spec: Arc<JobSpec>,
-        /// Only these of them.
+        /// If set, retries only these tasks.
         tasks: Option<Vec<u32>>,
     },
-    /// Places nothing more of a job.
+    /// Stops scheduling a job's tasks.
     PauseJob {
         /// The job.
         id: JobId,
     },
-    /// Goes on with a paused job.
+    /// Resumes a paused job.
     ResumeJob {
         /// The job.
         id: JobId,
@@ -192,64 +195,64 @@ pub enum Command {
         /// The job.
         id: JobId,
     },
-    /// The same for some of its tasks.
+    /// Like [`Command::RetryJob`], for selected tasks.
     RetryTasks {
         /// The job.
         id: JobId,
-        /// Their numbers.
+        /// Task indices.
         tasks: Vec<u32>,
     },
-    /// Carries out a plan; what does not hold any more is dropped and counted.
+    /// Applies a scheduler plan. Placements that are no longer valid are dropped and counted.
     Assign(Plan),
     /// Tasks started on a node.
     Started {
         /// The node.
         node: NodeId,
-        /// Which, and when.
+        /// The tasks and their start times.
         tasks: Vec<(TaskRef, TimeMs)>,
     },
     /// Tasks ended on a node. Recorded once; repeats are counted as duplicates.
     Finished {
         /// The node.
         node: NodeId,
-        /// How each went.
+        /// The outcome of each task.
         results: Vec<TaskResult>,
     },
-    /// A node gives back tasks it never started or does not know.
+    /// A node returns tasks that it never started or does not know.
     Returned {
         /// The node.
         node: NodeId,
-        /// Which.
+        /// The returned tasks.
         tasks: Vec<TaskRef>,
     },
-    /// A node gives back tasks that it was asked for and has not begun: that was no attempt.
+    /// A node returns unstarted tasks after a recall. This does not count as an attempt.
     Recalled {
         /// The node.
         node: NodeId,
-        /// Which.
+        /// The returned tasks.
         tasks: Vec<TaskRef>,
     },
     /// Metrics that beams printed.
     Progress {
         /// The node.
         node: NodeId,
-        /// In the order in which they were printed.
+        /// The metrics, in the order printed.
         metrics: Vec<Metric>,
     },
-    /// Time passes: due retries are queued, leases of life and idempotency keys end.
+    /// Advances time: queues due retries, and expires sandboxes and idempotency keys.
     Tick,
     /// Accepts a sandbox.
     CreateSandbox {
-        /// Its id.
+        /// Sandbox ID.
         id: InstanceId,
-        /// What is asked for.
+        /// The requested spec.
         spec: Arc<SandboxSpec>,
     },
     /// Accepts a sandbox and places it on the node that has its snapshot.
     CreateSandboxOn {
         /// The sandbox.
         id: InstanceId,
-        /// What is asked for.
+        /// The requested spec.
         spec: Arc<SandboxSpec>,
         /// The node.
         node: NodeId,
@@ -265,26 +268,26 @@ pub enum Command {
         /// Replaces the original's initial lifetime. Zero means no limit.
         timeout: Option<Millis>,
     },
-    /// Ends a sandbox and keeps its files.
+    /// Stops a sandbox and retains its files.
     StopSandbox {
         /// The sandbox.
         id: InstanceId,
     },
-    /// Starts a sandbox again, with the files that were kept.
+    /// Restarts a stopped sandbox with its retained files.
     StartSandbox {
         /// The sandbox.
         id: InstanceId,
     },
-    /// Ends a sandbox and removes its files.
+    /// Stops a sandbox and removes its files.
     DeleteSandbox {
         /// The sandbox.
         id: InstanceId,
     },
-    /// Sets the end of a sandbox's lease of life.
+    /// Sets a sandbox's expiry time.
     SetSandboxTimeout {
         /// The sandbox.
         id: InstanceId,
-        /// When it ends; `None`: never.
+        /// The expiry time. `None` never expires.
         until: Option<TimeMs>,
     },
     /// Lengthens a sandbox's lifetime. The rejection is retryable while a pause
@@ -464,31 +467,32 @@ pub enum Command {
     SyncAgentJob(JobId),
     /// Stores a token.
     CreateToken {
-        /// Its public half.
+        /// Token ID.
         id: TokenId,
-        /// For people, 1 to 100 characters.
+        /// Display name, 1 to 100 characters.
         name: String,
-        /// What it may do.
+        /// Granted role.
         role: Role,
-        /// Of what; boxed, because most commands are small.
+        /// Allowed namespaces, resource types and actions. Boxed to keep the enum small.
         scope: Box<Scope>,
-        /// The token whose holder makes it: it gives no right that it has not itself. `None`: the machine's own administrator.
+        /// The creator's token, which cannot grant permissions that it lacks. `None` for the host's
+        /// local administrator.
         by: Option<TokenId>,
         /// SHA-256 of the secret.
         hash: [u8; 32],
-        /// Not valid from then on.
+        /// Expiry time, if any.
         expires: Option<TimeMs>,
-        /// Whether it may run plain tasks and use volumes.
+        /// Whether the holder may run unsandboxed tasks and use host volumes.
         plain: bool,
     },
-    /// Forgets a token, and those that were made with it or with these; not that of whoever asks.
-    RevokeWithMade {
-        /// Its public half.
+    /// Revokes a token and all tokens created from it, directly or indirectly, except the caller's own.
+    RevokeTokenTree {
+        /// Token ID.
         id: TokenId,
     },
-    /// Forgets a token.
+    /// Revokes a token.
     RevokeToken {
-        /// Its public half.
+        /// Token ID.
         id: TokenId,
     },
     /// Stores a dashboard session or login link.
@@ -507,114 +511,115 @@ pub enum Command {
         /// The hash of the only one to end.
         only: Option<[u8; 32]>,
     },
-    /// Makes a namespace, or changes its quota.
+    /// Creates a namespace or updates its quota.
     PutNamespace {
-        /// Its name.
+        /// Namespace name.
         name: Name,
-        /// All of its quota.
+        /// The complete new quota.
         quota: Quota,
-        /// `true`: only if there is none of that name; `false`: only if there is one.
+        /// Precondition: `true` requires that the namespace does not exist, and `false` that it does.
         new: Option<bool>,
         /// `None` keeps the current setting.
         require_microvm: Option<bool>,
     },
-    /// Removes some of the jobs of a namespace that has too many to go at once.
+    /// Removes one batch of jobs from a namespace that has too many to remove in one commit.
     EmptyNamespace {
-        /// Its name.
+        /// Namespace name.
         name: Name,
     },
-    /// Forgets a namespace in which nothing lives, with all that it has kept; `overloaded` if it is to be emptied first.
+    /// Removes a namespace without active work, and all its retained data. Fails with `overloaded`
+    /// if it must be emptied first.
     RemoveNamespace {
-        /// Its name.
+        /// Namespace name.
         name: Name,
     },
-    /// Keeps an audit event of a change that goes to a node and not through the state.
-    Note {
-        /// What was changed.
+    /// Records an audit event for a change that is sent directly to a node.
+    RecordAudit {
+        /// The affected resource.
         subject: Subject,
-        /// Whether it was carried out.
+        /// Whether the change was applied.
         outcome: Outcome,
     },
-    /// Stores a join token, made now; it expires at most 30 days from now.
+    /// Stores a new join token, which must expire within 30 days.
     CreateJoinToken(JoinTokenRecord),
-    /// Forgets a join token.
+    /// Revokes a join token.
     RevokeJoinToken {
-        /// Its public half.
+        /// Token ID.
         id: TokenId,
     },
-    /// The first server is a member; refused once there are others.
-    Found {
-        /// It.
+    /// Adds the first server as a member. Rejected once the cluster has other members.
+    AddFirstServer {
+        /// The server's member record.
         member: MemberRecord,
-        /// Where the others reach it.
+        /// The server's advertised address.
         address: String,
     },
-    /// A server is somewhere else from now on.
+    /// Changes a server's address.
     MoveServer {
         /// The server.
         id: NodeId,
-        /// Where the others reach it.
+        /// The new advertised address.
         address: String,
     },
     /// A node becomes a member.
     Join(Join),
-    /// A member is none any more, and is kept out.
+    /// Removes a member and blocks it from reconnecting.
     RemoveMember {
         /// The node.
         id: NodeId,
     },
-    /// Of all servers only one is left, after a majority was lost for good: the others are none any more.
+    /// Removes all servers but one, after a permanent loss of quorum.
     RecoverAlone {
-        /// The one.
+        /// The surviving server.
         id: NodeId,
     },
-    /// Keeps somebody out.
+    /// Adds a node or certificate to the deny list.
     Deny {
-        /// Who.
-        whom: DenyTarget,
-        /// Why, for people; 1 to 400 bytes.
+        /// The node or certificate.
+        target: DenyTarget,
+        /// Human-readable reason, 1 to 400 bytes.
         why: String,
     },
-    /// Ends that.
+    /// Removes a node or certificate from the deny list.
     Allow {
-        /// Who.
-        whom: DenyTarget,
+        /// The node or certificate.
+        target: DenyTarget,
     },
-    /// Begins to change the cluster's root.
+    /// Starts a rotation of the cluster's root certificate.
     Rotate {
-        /// The root that there is.
+        /// The current root.
         old: Box<RootRecord>,
-        /// The one that takes its place; its key is kept on the server that made it.
+        /// The new root. Its private key stays on the server that generated it.
         new: Box<RootRecord>,
-        /// Whether this takes the place of a change that is under way, whose new root is lost.
-        again: bool,
+        /// Whether this replaces a rotation in progress whose new root was lost.
+        restart: bool,
     },
-    /// Members have shown certificates of the new root.
-    Moved {
-        /// Of the new root's key.
+    /// Records the members that have presented a certificate from the new root.
+    RecordRotatedMembers {
+        /// Pin of the new root's public key.
         pin: [u8; 32],
-        /// Who.
+        /// The members.
         members: Vec<NodeId>,
     },
-    /// The old root is not trusted any more.
+    /// Finishes the rotation and stops trusting the old root.
     EndRotation {
-        /// Whether workers that are waited for are left behind.
+        /// Whether to finish even if some workers have no new certificate yet.
         force: bool,
     },
-    /// Gossip is sealed with these keys from now on; refused unless their revision is the next one.
+    /// Replaces the gossip encryption keys. Rejected unless the record has the next revision.
     SetGossipKeys(GossipRecord),
-    /// Keeps an event of what is seen of a server.
-    NoteServer {
+    /// Records an event for a change in a server's gossip state.
+    RecordServerState {
         /// The server.
         id: NodeId,
-        /// What.
-        seen: ServerSeen,
+        /// The observed state.
+        seen: ServerLiveness,
     },
-    /// A server that is long gone is none any more, by rule.
+    /// Automatically removes a server that has been unreachable for a long time.
     RetireServer {
         /// The server.
         id: NodeId,
-        /// Why, for people; 1 to 400 bytes.
+        /// Human-readable reason, 1 to 400 bytes.
         why: String,
     },
 }

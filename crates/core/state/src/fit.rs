@@ -57,13 +57,13 @@ impl fmt::Display for NodeMisfit {
     }
 }
 
-/// Why `node` can never run a task of a job, for people; `None` if it can.
+/// Why `node` can never run a task of this job; `None` if it can.
 pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit> {
     if let Some(misfit) = borrowed_node_misfit(node, &spec.namespace, &spec.attached) {
         return Some(misfit);
     }
     if !spec.volumes.is_empty() && !node.allow_plain {
-        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_FOLDERS));
+        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_HOST_DIRS));
     }
     if spec.has_gpus()
         && let Some(piece) = node.offers.gpu_piece
@@ -74,7 +74,7 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit
         );
         return Some(NodeMisfit::other(message));
     }
-    lacks(node, &spec.image, spec.isolation)
+    lacks_isolation_or_image(node, &spec.image, spec.isolation)
         .or_else(|| lacks_attached(node, &spec.attached))
         .or_else(|| {
             let kind = spec.isolation.guest_kind()?;
@@ -109,7 +109,7 @@ pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMis
         .or_else(|| lacks_attached(node, &spec.attached))
 }
 
-/// `required` is the offer that `kind` needs.
+/// Checks that the node has a working driver for `kind`. `required` is the driver's name in the node's offers.
 fn lacks_driver(node: &NodeRecord, kind: &str, required: &str) -> Option<NodeMisfit> {
     let driver = node.offers.drivers.get(required);
     if let Some(error) = driver.and_then(|driver| driver.error.as_ref()) {
@@ -223,7 +223,7 @@ pub fn unmet_constraint<'a>(
 const NO_SANDBOXES: &str = "cannot create sandboxes (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)";
 const NO_GUESTS: &str =
     " (run `prismctl doctor` on the node; without KVM, prismd needs --allow-emulation)";
-const NO_FOLDERS: &str = "does not allow mounting host directories (`volumes`); start it with --allow-plain, or offer a named volume with --volume NAME=DIR";
+const NO_HOST_DIRS: &str = "does not allow mounting host directories (`volumes`); start it with --allow-plain, or offer a named volume with --volume NAME=DIR";
 
 /// The first constraint, volume or device that rules out `node`.
 pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeMisfit> {
@@ -233,7 +233,7 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
         )));
     }
     if !attached.paths.is_empty() && !node.allow_plain {
-        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_FOLDERS));
+        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_HOST_DIRS));
     }
     if !attached.inputs.is_empty() && node.offers.bucket.is_none() {
         return Some(NodeMisfit::other(
@@ -280,8 +280,12 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
     Some(NodeMisfit::new(FailureCause::DeviceMissing, message))
 }
 
-/// Why `node` can never run something of this image and isolation, for people; `None` if it can.
-pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> Option<NodeMisfit> {
+/// Why `node` can never run work with this image and isolation; `None` if it can.
+pub fn lacks_isolation_or_image(
+    node: &NodeRecord,
+    image: &ImageRef,
+    isolation: IsolationSpec,
+) -> Option<NodeMisfit> {
     match isolation {
         IsolationSpec::None if !node.allow_plain => {
             return Some(NodeMisfit::new(
@@ -322,11 +326,12 @@ fn lacks_image(node: &NodeRecord, image: &ImageRef) -> Option<NodeMisfit> {
     }
 }
 
-/// Whether an image is there by this name, or by its whole name: nodes tell the tag too, which is `latest` unless said.
+/// Whether `images` contains `name`, by digest, full name or short name. Nodes report names with a
+/// tag, which defaults to `latest`.
 pub fn has_image(images: &BTreeSet<String>, name: &str) -> bool {
     let short = name.strip_prefix("docker.io/").unwrap_or(name);
     let short = short.strip_prefix("library/").unwrap_or(short);
-    let by_digest = |at| images.iter().any(|own| own.ends_with(&name[at..]));
+    let by_digest = |at| images.iter().any(|image| image.ends_with(&name[at..]));
     name.find('@').is_some_and(by_digest)
         || images.contains(name)
         || images.contains(short)

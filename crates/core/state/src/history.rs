@@ -8,34 +8,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Change, EventRecord, MetaRecord, State, Subject, Visibility, audit_digest};
 
-/// Events in one ring, and the newest of all that are kept in any case.
+/// Maximum number of events per ring. Trimming by count also spares this many of the newest events overall.
 const EVENTS_MAX: u64 = 10_000;
-/// Events removed at once, so that not every decision removes one.
-const EVENTS_CHUNK: u64 = 500;
-/// So long the administration's events stay at least.
-pub(crate) const ADMINISTRATION_AGE: Millis = Millis(400 * Millis::DAY.0);
+/// Events are trimmed in batches of this size, so that most decisions need not remove any.
+const TRIM_BATCH: u64 = 500;
+/// Minimum age at which administration events expire.
+pub(crate) const ADMINISTRATION_AGE_MIN: Millis = Millis(400 * Millis::DAY.0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum EventClass {
-    /// What happened to work and machines.
-    Happened,
-    /// Who submitted, ran or copied something.
+    /// State changes of work and nodes.
+    Lifecycle,
+    /// Audit events for submitting, running and copying.
     Use,
-    /// Who ended or removed something.
-    Ending,
-    /// Tokens, namespaces, members.
+    /// Audit events for cancelling and deleting.
+    Removal,
+    /// Changes to tokens, namespaces and members.
     Administration,
 }
 
 impl EventClass {
     fn of(event: &EventRecord) -> Self {
         let verb = event.kind.rsplit('_').next().unwrap_or_default();
-        let ends = ["cancel", "remove", "delete"].contains(&verb) && !event.kind.contains("file");
+        let is_removal =
+            ["cancel", "remove", "delete"].contains(&verb) && !event.kind.contains("file");
         match (&event.subject, event.audit.is_some()) {
             (Subject::Token(_) | Subject::Namespace(_), _) => Self::Administration,
-            (_, false) => Self::Happened,
+            (_, false) => Self::Lifecycle,
             (Subject::Cluster | Subject::Node(_), true) => Self::Administration,
-            _ if ends => Self::Ending,
+            _ if is_removal => Self::Removal,
             _ => Self::Use,
         }
     }
@@ -45,11 +46,11 @@ impl EventClass {
 struct Entry {
     seq: u64,
     at: TimeMs,
-    /// Of an audit event; 0 of others.
+    /// The checksum of an audit event; 0 for other events.
     checksum: u64,
 }
 
-/// The stored events by ring, oldest first. Events are no part of what two states are compared by, so neither is this.
+/// Index of the stored events by ring, oldest first. State equality ignores events, so it ignores this index too.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EventRings(BTreeMap<(Option<Name>, EventClass), VecDeque<Entry>>);
 
@@ -59,7 +60,7 @@ impl PartialEq for EventRings {
     }
 }
 
-/// What a stored audit event adds to [`HistoryRecord::checksum`].
+/// A stored audit event's contribution to [`HistoryRecord::checksum`]. Never 0.
 pub(crate) fn checksum(stored: &[u8]) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = audit_digest(stored);
     u64::from_be_bytes([a, b, c, d, e, f, g, h]) | 1
@@ -77,18 +78,19 @@ impl EventRings {
         });
     }
 
-    /// `seqs` are in order. They are the oldest of their rings, except behind those of an earlier namespace of the same name.
+    /// Removes the events in `seqs`, which must be sorted. They are at the front of their rings,
+    /// unless events of a deleted namespace with the same name precede them.
     pub fn remove(&mut self, seqs: &[u64]) {
-        let is_gone = |entry: &Entry| seqs.binary_search(&entry.seq).is_ok();
+        let is_removed = |entry: &Entry| seqs.binary_search(&entry.seq).is_ok();
         let mut found = 0;
         for ring in self.0.values_mut() {
             found += ring
-                .drain(..ring.iter().take_while(|e| is_gone(e)).count())
+                .drain(..ring.iter().take_while(|e| is_removed(e)).count())
                 .len();
         }
         self.0.retain(|_, ring| {
             if found < seqs.len() {
-                ring.retain(|entry| !is_gone(entry));
+                ring.retain(|entry| !is_removed(entry));
             }
             !ring.is_empty()
         });
@@ -102,11 +104,11 @@ impl EventRings {
 /// Events that were removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedEvents {
-    /// How many.
+    /// The number of removed events.
     pub count: u64,
-    /// The greatest of their numbers.
+    /// The highest removed sequence number.
     pub last: u64,
-    /// When some were removed last.
+    /// Time of the latest removal.
     pub at: TimeMs,
 }
 
@@ -118,14 +120,14 @@ impl RemovedEvents {
     }
 }
 
-/// `history`: what is known of the events before [`MetaRecord::events_first`].
+/// `history`: a summary of the events before [`MetaRecord::events_first`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryRecord {
-    /// Over the audit events among them that are kept: their chain has gaps, so this shows one that was altered or taken out.
+    /// Checksum of the retained audit events. Their hash chain has gaps, so this detects an altered or deleted event.
     pub checksum: u64,
     /// How many audit events were removed.
     pub audit_removed: u64,
-    /// What was removed, by namespace.
+    /// Removed events, by namespace.
     pub removed: BTreeMap<Option<Name>, RemovedEvents>,
 }
 
@@ -133,19 +135,19 @@ impl State {
     /// After a restore events are numbered from the next multiple of this.
     pub const RESTORE_STEP: u64 = 1_000_000_000;
 
-    /// What was removed of the events that somebody sees, or of those of the namespace where they look.
+    /// Totals of the removed events in the namespaces that `visibility` covers.
     pub fn removed_events(&self, visibility: &Visibility) -> Option<RemovedEvents> {
-        let is_seen = |namespace: &Option<Name>| match namespace {
-            Some(namespace) => visibility.looks_in(namespace),
+        let is_visible = |namespace: &Option<Name>| match namespace {
+            Some(namespace) => visibility.searches(namespace),
             None => *visibility == Visibility::everything(),
         };
         let mut sum = RemovedEvents::default();
-        let seen = self.history.removed.iter().filter(|(of, _)| is_seen(of));
-        seen.for_each(|(_, more)| sum.add(*more));
+        let visible = self.history.removed.iter().filter(|(of, _)| is_visible(of));
+        visible.for_each(|(_, more)| sum.add(*more));
         (sum.count > 0).then_some(sum)
     }
 
-    /// Whether any event of a namespace is kept, which may be gone itself.
+    /// Whether any event of `namespace` is retained. The namespace itself may have been deleted.
     pub fn has_events_of(&self, namespace: &Name) -> bool {
         self.index
             .events
@@ -154,22 +156,24 @@ impl State {
             .any(|(name, _)| name.as_ref() == Some(namespace))
     }
 
-    /// Whether an event is there for somebody. Who sees all and looks everywhere has the cluster's too, and those of removed namespaces;
-    /// others have none of an earlier namespace of the same name.
-    pub fn shows_event(&self, visibility: &Visibility, event: &EventRecord) -> bool {
+    /// Whether `event` is visible to the caller. An unrestricted, unfiltered view includes the
+    /// events of the cluster and of deleted namespaces. Other views exclude the events of an
+    /// earlier namespace with the same name.
+    pub fn is_event_visible(&self, visibility: &Visibility, event: &EventRecord) -> bool {
         let name = event
             .namespace
             .as_ref()
-            .filter(|name| visibility.looks_in(name));
+            .filter(|name| visibility.searches(name));
         let from = name.map(|name| self.namespace(name).map(|n| n.events_from));
         match from {
             Some(Some(from)) if from <= event.seq => true,
-            Some(None) => visibility.only.is_none(),
+            Some(None) => visibility.allowed.is_none(),
             _ => *visibility == Visibility::everything(),
         }
     }
 
-    /// Each ring with the namespace whose rule holds for it. What is left of a removed one is the cluster's, whoever has its name now.
+    /// Each ring, with the namespace whose retention policy applies. Events of a deleted namespace
+    /// fall under the cluster's policy, even if the name has been reused.
     fn rings(
         &self,
     ) -> impl Iterator<Item = (Option<&Name>, EventClass, vec_deque::Iter<'_, Entry>)> {
@@ -178,17 +182,17 @@ impl State {
             .0
             .iter()
             .flat_map(|((name, class), ring)| {
-                let living = name.as_ref().and_then(|name| self.namespace(name));
-                let from = living.map_or(u64::MAX, |namespace| namespace.events_from);
-                let own = ring.partition_point(|entry| entry.seq < from);
+                let current = name.as_ref().and_then(|name| self.namespace(name));
+                let from = current.map_or(u64::MAX, |namespace| namespace.events_from);
+                let first_current = ring.partition_point(|entry| entry.seq < from);
                 [
-                    (None, *class, ring.range(..own)),
-                    (name.as_ref(), *class, ring.range(own..)),
+                    (None, *class, ring.range(..first_current)),
+                    (name.as_ref(), *class, ring.range(first_current..)),
                 ]
             })
     }
 
-    /// Leaves out the numbers that the cluster of a backup may have given out after it.
+    /// On restore, skips the sequence numbers that the original cluster may have used after the backup.
     pub(crate) fn skip_event_numbers(&self) -> Vec<Change> {
         let (mut meta, mut record) = (self.meta.clone(), self.history.clone());
         for entry in self
@@ -207,14 +211,15 @@ impl State {
         vec![Change::History(record), Change::Meta(meta)]
     }
 
-    /// Removes what rings have no room for, and with `by_age` what is too old. `meta` is that of the decision.
+    /// Removes events that exceed their ring's capacity and, with `by_age`, expired events. `meta`
+    /// is the current decision's copy of the record.
     pub(crate) fn trim_events(
         &self,
         meta: &mut MetaRecord,
         now: TimeMs,
         by_age: bool,
     ) -> Vec<Change> {
-        let is_full = meta.events_next - meta.events_first >= EVENTS_MAX + EVENTS_CHUNK;
+        let is_full = meta.events_next - meta.events_first >= EVENTS_MAX + TRIM_BATCH;
         if !is_full && !by_age {
             return Vec::new();
         }
@@ -223,19 +228,19 @@ impl State {
             first = (meta.events_next - EVENTS_MAX).min(self.meta.events_next);
         }
         let (mut record, mut seqs) = (self.history.clone(), Vec::new());
-        for (whose, class, ring) in self.rings() {
-            let age = self.limits(whose, now).age.filter(|_| by_age);
+        for (namespace, class, ring) in self.rings() {
+            let age = self.limits(namespace, now).age.filter(|_| by_age);
             let age = age.map(|age| match class {
-                EventClass::Administration => age.max(ADMINISTRATION_AGE),
+                EventClass::Administration => age.max(ADMINISTRATION_AGE_MIN),
                 _ => age,
             });
             let is_old = |entry: &&Entry| age.is_some_and(|age| self.is_older(entry.at, age, now));
             let surplus = (ring.len() as u64).saturating_sub(EVENTS_MAX) * u64::from(is_full);
             let old = ring.clone().take_while(is_old).count();
-            let gone = old.max(usize::try_from(surplus).unwrap_or(0));
-            for entry in ring.take(gone) {
+            let remove_count = old.max(usize::try_from(surplus).unwrap_or(0));
+            for entry in ring.take(remove_count) {
                 let (last, at) = (entry.seq, now);
-                let removed = record.removed.entry(whose.cloned()).or_default();
+                let removed = record.removed.entry(namespace.cloned()).or_default();
                 removed.add(RemovedEvents { count: 1, last, at });
                 record.audit_removed += u64::from(entry.checksum != 0);
                 record.checksum = record.checksum.wrapping_sub(entry.checksum);
@@ -244,8 +249,8 @@ impl State {
             }
         }
         for ring in self.index.events.0.values() {
-            let place = |seq: u64| ring.partition_point(|entry| entry.seq < seq);
-            for entry in ring.range(place(before)..place(first)) {
+            let position = |seq: u64| ring.partition_point(|entry| entry.seq < seq);
+            for entry in ring.range(position(before)..position(first)) {
                 record.checksum = record.checksum.wrapping_add(entry.checksum);
             }
         }

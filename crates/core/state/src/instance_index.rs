@@ -139,7 +139,7 @@ impl State {
                 }
             }
         }
-        self.index.used(&spec.namespace, |usage| {
+        self.index.update_usage(&spec.namespace, |usage| {
             usage.sandboxes += u32::from(record.counts_as_sandbox());
             usage.resources = usage.resources.plus(&spec.charged(), placed);
             usage.resources.disk.0 += record.kept_disk().0;
@@ -164,7 +164,7 @@ impl State {
             node.ports.remove(id.0, &old.spec.attached.publish);
             placed = u32::from(!old.disconnected);
         }
-        self.index.used(&old.spec.namespace, |usage| {
+        self.index.update_usage(&old.spec.namespace, |usage| {
             usage.sandboxes -= u32::from(old.counts_as_sandbox());
             usage.resources = usage.resources.minus(&old.spec.charged(), placed);
             usage.resources.disk.0 -= old.kept_disk().0;

@@ -12,10 +12,10 @@ use prism_types::{JobState, Name, NodeId, Resources, TaskState};
 use crate::{EarlyFinish, Job, State, Usage};
 
 impl State {
-    /// Checks every invariant that one state can show.
+    /// Checks every invariant that can be verified from a single state.
     ///
     /// # Errors
-    /// What does not hold, and where.
+    /// Describes the first violated invariant and its subject.
     pub fn check_invariants(&self) -> Result<(), String> {
         self.check_usage()?;
         self.check_workloads()?;
@@ -25,15 +25,15 @@ impl State {
         let mut granted: BTreeMap<NodeId, Resources> = BTreeMap::new();
         for job in self.jobs.values() {
             self.check_job(job)?;
-            for no in job.lanes.keys() {
-                let Some(id) = self.node_id(*no) else {
+            for node_no in job.slots.keys() {
+                let Some(id) = self.node_id(*node_no) else {
                     return Err(format!(
                         "{}: concurrency slots on an unknown node",
                         job.id()
                     ));
                 };
                 let sum = granted.entry(id).or_default();
-                *sum = sum.plus(&job.granted_on(*no), 1);
+                *sum = sum.plus(&job.granted_on(*node_no), 1);
             }
         }
         for instance in self.instances.values().filter(|s| !s.state.is_final()) {
@@ -63,23 +63,23 @@ impl State {
         }
     }
 
-    /// Counted anew, the usage of every namespace is what the index says.
+    /// Recomputes the usage of every namespace and compares it with the index.
     fn check_usage(&self) -> Result<(), String> {
         let mut counted: BTreeMap<Name, Usage> = BTreeMap::new();
         for job in self.jobs.values() {
             let usage = counted.entry(job.spec.namespace.clone()).or_default();
             usage.jobs += u32::from(!job.record.state.is_final());
-            usage.instances += job.lanes_total;
-            for no in job.lanes.keys() {
-                usage.resources = usage.resources.plus(&job.granted_on(*no), 1);
+            usage.instances += job.slots_total;
+            for node_no in job.slots.keys() {
+                usage.resources = usage.resources.plus(&job.granted_on(*node_no), 1);
             }
         }
         for instance in self.instances.values() {
             let usage = counted.entry(instance.spec.namespace.clone()).or_default();
             usage.sandboxes += u32::from(instance.counts_as_sandbox());
             let placed = instance.node.is_some_and(|id| self.nodes.contains_key(&id));
-            let lanes = u32::from(placed && !instance.state.is_final() && !instance.disconnected);
-            usage.resources = usage.resources.plus(&instance.spec.charged(), lanes);
+            let slots = u32::from(placed && !instance.state.is_final() && !instance.disconnected);
+            usage.resources = usage.resources.plus(&instance.spec.charged(), slots);
             usage.resources.disk.0 += instance.kept_disk().0;
         }
         counted.retain(|_, usage| *usage != Usage::default());
@@ -94,7 +94,7 @@ impl State {
 
     fn check_job(&self, job: &Job) -> Result<(), String> {
         let id = job.id();
-        let fail = |what: &str| Err(format!("{id}: {what}"));
+        let fail = |violation: &str| Err(format!("{id}: {violation}"));
         let mut counts = crate::Counts::default();
         for (_, cell) in job.cells(0) {
             counts.0[cell.state as usize] += 1;
@@ -109,26 +109,26 @@ impl State {
         if counts != job.counts || counts.total() != job.record.tasks {
             return fail("its counts do not add up");
         }
-        let over = counts.finished() == job.record.tasks;
-        if job.record.state.is_final() != over {
+        let all_finished = counts.finished() == job.record.tasks;
+        if job.record.state.is_final() != all_finished {
             return fail("the job and its tasks disagree on whether it has finished");
         }
         let completed = counts.of(TaskState::Completed) == job.record.tasks;
-        // A sweep that was told to finish has beams that were not begun.
-        let finished = job.finish() != EarlyFinish::No && !completed;
-        if (job.record.state == JobState::Completed) != completed && !finished {
+        // A sweep that finished early has beams that never started.
+        let finished_early = job.early_finish() != EarlyFinish::No && !completed;
+        if (job.record.state == JobState::Completed) != completed && !finished_early {
             return fail("the job and its tasks disagree on whether it completed");
         }
-        if over != job.record.finished.is_some() {
+        if all_finished != job.record.finished.is_some() {
             return fail("its finish time does not match its state");
         }
-        if job.lanes.values().sum::<u32>() != job.lanes_total
-            || job.lanes_total > job.spec.concurrency.unwrap_or(u32::MAX)
+        if job.slots.values().sum::<u32>() != job.slots_total
+            || job.slots_total > job.spec.concurrency.unwrap_or(u32::MAX)
         {
             return fail("its slots do not add up or exceed its concurrency");
         }
-        for (no, lanes) in &job.lanes {
-            if *lanes > job.placed_on(*no) {
+        for (node_no, slots) in &job.slots {
+            if *slots > job.placed_on(*node_no) {
                 return fail("it has more slots on a node than tasks");
             }
         }
@@ -136,7 +136,7 @@ impl State {
             .index
             .queue
             .contains(&(std::cmp::Reverse(job.spec.priority), id));
-        if queued != job.wants_room() {
+        if queued != job.needs_capacity() {
             return fail("the queue disagrees on whether it has work to schedule");
         }
         Ok(())

@@ -23,23 +23,23 @@ pub struct Job {
     /// The first runs of unfinished tasks with `verify: 2`.
     pub(crate) first_runs: BTreeMap<u32, crate::FirstRun>,
     pub(crate) counts: Counts,
-    /// Queued tasks (a sweep's aggregate among them even while it has to wait).
+    /// Queued tasks. Includes a sweep's aggregate task even while it waits for the beams.
     pub(crate) ready: Ranges,
     /// Placed tasks by node.
-    pub(crate) on: BTreeMap<NodeNo, Ranges>,
+    pub(crate) tasks_by_node: BTreeMap<NodeNo, Ranges>,
     /// Preempted tasks that are still stopping, by node.
     pub(crate) preempted: BTreeMap<NodeNo, BTreeSet<u32>>,
-    pub(crate) lanes: BTreeMap<NodeNo, u32>,
-    pub(crate) lanes_total: u32,
+    pub(crate) slots: BTreeMap<NodeNo, u32>,
+    pub(crate) slots_total: u32,
     pub(crate) sweep: Option<Box<Sweep>>,
-    pub(crate) seen: JobStats,
-    /// The node that was given room for the aggregate, where that needs another amount than a beam.
-    pub(crate) aggregate_on: Option<NodeNo>,
-    /// Its entry among the budgets of the index.
-    pub(crate) timer: Option<TimeMs>,
+    pub(crate) stats: JobStats,
+    /// The node with a reservation for the aggregate task, if its resources differ from a beam's.
+    pub(crate) aggregate_node: Option<NodeNo>,
+    /// The job's entry in the index of budget deadlines.
+    pub(crate) budget_timer: Option<TimeMs>,
 }
 
-/// Where a task is: number of its block, and offset in it.
+/// Returns a task's block number and its offset in that block.
 pub(crate) fn locate(index: u32) -> (u32, usize) {
     (index / BLOCK, (index % BLOCK) as usize)
 }
@@ -50,7 +50,7 @@ impl Job {
         counts.0[TaskState::Queued as usize] = record.tasks;
         let sweep = spec.sweep().map(|w| Box::new(Sweep::new(w)));
         Self {
-            ready: Ranges::of(0..record.tasks),
+            ready: Ranges::from_range(0..record.tasks),
             reserves: spec.reserves(),
             aggregate_reserves: spec.aggregate_reserves(),
             record,
@@ -59,18 +59,18 @@ impl Job {
             attempts: BTreeMap::new(),
             first_runs: BTreeMap::new(),
             counts,
-            on: BTreeMap::new(),
+            tasks_by_node: BTreeMap::new(),
             preempted: BTreeMap::new(),
-            lanes: BTreeMap::new(),
-            lanes_total: 0,
+            slots: BTreeMap::new(),
+            slots_total: 0,
             sweep,
-            seen: JobStats::default(),
-            aggregate_on: None,
-            timer: None,
+            stats: JobStats::default(),
+            aggregate_node: None,
+            budget_timer: None,
         }
     }
 
-    /// Takes a spec with the same tasks, and perhaps more after them.
+    /// Replaces the spec. The new spec keeps the existing tasks and may append more.
     pub(crate) fn revise(&mut self, spec: Arc<JobSpec>) {
         let added = self.record.tasks..spec.task_count();
         self.record.tasks = added.end;
@@ -90,29 +90,29 @@ impl Job {
         }
     }
 
-    /// When its budget is used up, as long as that would end anything.
+    /// When the time budget expires, or `None` if its expiry would have no effect.
     pub(crate) fn deadline(&self) -> Option<TimeMs> {
         let at = self.record.started?.after(self.spec.budget?);
-        let ends = self.record.state.is_final()
+        let is_ending = self.record.state.is_final()
             || self.record.cancel.is_some()
             || self.record.remote.is_some()
-            || self.finish() == EarlyFinish::Now
-            || self.beams_over();
-        (!ends).then_some(at)
+            || self.early_finish() == EarlyFinish::Now
+            || self.beams_finished();
+        (!is_ending).then_some(at)
     }
 
-    /// Whether it is a sweep that was told to finish, or has used up its budget.
-    pub(crate) fn finish(&self) -> EarlyFinish {
+    /// Whether the sweep finishes early, on request or because its budget expired.
+    pub(crate) fn early_finish(&self) -> EarlyFinish {
         self.sweep()
             .map_or(EarlyFinish::No, |sweep| sweep.record.finish)
     }
 
-    /// What a search that learns has chosen for a beam.
+    /// The point that an adaptive search chose for a beam.
     pub fn chosen(&self, index: u32) -> Option<&ChosenPoint> {
         self.sweep()?.beam(index)?.chosen.as_ref()
     }
 
-    /// The beams that cannot be best, as their point has no value in a longer run.
+    /// Beams that are excluded from being the best, because a longer run of their point produced no value.
     pub fn withdrawn(&self) -> BTreeSet<u32> {
         let Some((work, sweep)) = self
             .spec
@@ -142,47 +142,49 @@ impl Job {
         })
     }
 
-    /// Its id.
+    /// The job's ID.
     pub fn id(&self) -> JobId {
         self.record.id
     }
 
-    /// What changes of it.
+    /// The mutable part of the job.
     pub fn record(&self) -> &JobRecord {
         &self.record
     }
 
-    /// What was asked for.
+    /// The submitted spec.
     pub fn spec(&self) -> &Arc<JobSpec> {
         &self.spec
     }
 
-    /// What each of the tasks is given that may begin now: beams, or after all of them the aggregate.
-    pub fn each(&self) -> &Resources {
-        let own = self.aggregate_reserves.as_ref();
-        own.filter(|_| self.beams_over()).unwrap_or(&self.reserves)
+    /// Resources reserved for each task that can start now. Once all beams have finished, these are the aggregate's.
+    pub fn task_resources(&self) -> &Resources {
+        let aggregate = self.aggregate_reserves.as_ref();
+        aggregate
+            .filter(|_| self.beams_finished())
+            .unwrap_or(&self.reserves)
     }
 
-    /// What it holds on a node.
-    pub fn granted_on(&self, no: NodeNo) -> Resources {
-        let own = self.aggregate_reserves.as_ref();
-        let each = own.filter(|_| self.aggregate_on == Some(no));
-        let each = each.unwrap_or(&self.reserves);
-        Resources::default().plus(each, self.lanes_on(no))
+    /// Total resources granted to the job on a node.
+    pub fn granted_on(&self, node: NodeNo) -> Resources {
+        let aggregate = self.aggregate_reserves.as_ref();
+        let per_task = aggregate.filter(|_| self.aggregate_node == Some(node));
+        let per_task = per_task.unwrap_or(&self.reserves);
+        Resources::default().plus(per_task, self.lanes_on(node))
     }
 
-    /// Its tasks by state. For a job on another cluster, these are the last reported counts.
+    /// Task counts by state. For a job on another cluster, these are the last reported counts.
     pub fn counts(&self) -> Counts {
         let reported = self.record.remote.as_ref().and_then(|run| run.counts);
         reported.unwrap_or(self.counts)
     }
 
-    /// What the leader has seen of it.
-    pub fn seen(&self) -> &JobStats {
-        &self.seen
+    /// Statistics that the leader has observed for this job.
+    pub fn stats(&self) -> &JobStats {
+        &self.stats
     }
 
-    /// What is known of it as a sweep.
+    /// The sweep state, if the job is a sweep.
     pub fn sweep(&self) -> Option<&Sweep> {
         self.sweep.as_deref()
     }
@@ -199,7 +201,7 @@ impl Job {
         }
     }
 
-    /// The cells from number `from` on, with their numbers.
+    /// The cells from task index `from` onwards, with their indexes.
     pub fn cells(&self, from: u32) -> impl Iterator<Item = (u32, Cell)> + '_ {
         let first = from / BLOCK;
         let blocks = self.record.tasks.div_ceil(BLOCK);
@@ -211,7 +213,7 @@ impl Job {
         })
     }
 
-    /// The numbers of the blocks in which a task is anything but queued since the start.
+    /// The numbers of the blocks in which at least one task has left its initial queued state.
     pub fn touched_blocks(&self) -> impl Iterator<Item = u32> + '_ {
         self.blocks.keys().copied()
     }
@@ -230,79 +232,87 @@ impl Job {
         self.record.tasks.saturating_sub(start).min(BLOCK) as usize
     }
 
-    /// Whether all beams of a sweep are over (so that the aggregate may run).
-    pub fn beams_over(&self) -> bool {
-        beams_over(&self.spec, &self.counts)
+    /// Whether all beams of a sweep have finished, so that the aggregate task may run.
+    pub fn beams_finished(&self) -> bool {
+        beams_finished(&self.spec, &self.counts)
     }
 
-    /// Numbers of the tasks that could be placed now, lowest first; whether the job as a whole may go on is
-    /// [`Job::is_open`].
+    /// Indexes of the tasks that are ready to schedule, in ascending order. [`Job::is_schedulable`] checks
+    /// the job as a whole.
     pub fn ready(&self) -> impl Iterator<Item = std::ops::Range<u32>> + '_ {
-        let open = in_turn(&self.spec, &self.counts);
+        let unblocked = unblocked_tasks(&self.spec, &self.counts);
         self.ready
             .ranges()
-            .flat_map(move |r| open.clone().map(|o| r.start.max(o.start)..r.end.min(o.end)))
+            .flat_map(move |r| {
+                unblocked
+                    .clone()
+                    .map(|o| r.start.max(o.start)..r.end.min(o.end))
+            })
             .filter(|r| !r.is_empty())
     }
 
-    /// How many tasks could be placed now.
+    /// The number of tasks that are ready to schedule.
     pub fn ready_len(&self) -> u32 {
-        if self.spec.sweep().is_some_and(|sweep| sweep.learns()) {
+        if self.spec.sweep().is_some_and(|sweep| sweep.is_adaptive()) {
             return self.ready().map(|r| r.end - r.start).sum();
         }
         let held_back = match aggregate_of(&self.spec) {
-            Some(a) if !self.beams_over() => u32::from(self.ready.contains(a)),
+            Some(a) if !self.beams_finished() => u32::from(self.ready.contains(a)),
             _ => 0,
         };
         self.ready.len() - held_back
     }
 
-    /// Whether it belongs in the queue: it has tasks that are ready, or that wait on nodes though it may have more lanes.
-    pub(crate) fn wants_room(&self) -> bool {
-        let ahead = self.counts.placed() > self.lanes_total && self.lanes_left() > 0;
-        self.is_open() && (ahead || self.ready_len() > 0)
+    /// Whether the job belongs in the scheduler's queue: it has ready tasks, or tasks that wait on
+    /// nodes while its concurrency allows more slots.
+    pub(crate) fn needs_capacity(&self) -> bool {
+        let needs_slots = self.counts.placed() > self.slots_total && self.slots_left() > 0;
+        self.is_schedulable() && (needs_slots || self.ready_len() > 0)
     }
 
-    /// Whether tasks of it may be placed: not over, not paused, not being cancelled, nothing to wait for,
-    /// and not on another cluster.
-    pub fn is_open(&self) -> bool {
+    /// Whether the job's tasks may be scheduled: it is active, not paused or being cancelled, has
+    /// no pending dependencies and is not on another cluster.
+    pub fn is_schedulable(&self) -> bool {
         self.record.is_runnable() && self.record.remote.is_none()
     }
 
-    /// Tasks it may run at once, by node.
+    /// Concurrency slots by node. Each slot runs one task at a time.
     pub fn lanes(&self) -> &BTreeMap<NodeNo, u32> {
-        &self.lanes
+        &self.slots
     }
 
-    /// Tasks it may run at once on one node.
+    /// The number of concurrency slots on one node.
     pub fn lanes_on(&self, node: NodeNo) -> u32 {
-        self.lanes.get(&node).copied().unwrap_or(0)
+        self.slots.get(&node).copied().unwrap_or(0)
     }
 
-    /// Tasks it may run at once on all nodes.
+    /// The number of concurrency slots on all nodes.
     pub fn lanes_total(&self) -> u32 {
-        self.lanes_total
+        self.slots_total
     }
 
-    /// How many more lanes its `concurrency` allows.
-    pub fn lanes_left(&self) -> u32 {
+    /// How many more slots the job's `concurrency` allows.
+    pub fn slots_left(&self) -> u32 {
         self.spec
             .concurrency
             .unwrap_or(u32::MAX)
-            .saturating_sub(self.lanes_total)
+            .saturating_sub(self.slots_total)
     }
 
-    /// How many of its tasks a node holds.
+    /// The number of the job's tasks that are assigned to `node`.
     pub fn placed_on(&self, node: NodeNo) -> u32 {
-        self.on.get(&node).map_or(0, Ranges::len)
+        self.tasks_by_node.get(&node).map_or(0, Ranges::len)
     }
 
-    /// The numbers of those tasks.
+    /// Indexes of the tasks that are assigned to `node`.
     pub fn tasks_on(&self, node: NodeNo) -> impl Iterator<Item = u32> + '_ {
-        self.on.get(&node).into_iter().flat_map(Ranges::iter)
+        self.tasks_by_node
+            .get(&node)
+            .into_iter()
+            .flat_map(Ranges::iter)
     }
 
-    /// Why a placed task is to be stopped, if it is.
+    /// Why an assigned task must be stopped, or `None` if it may continue.
     pub fn stop_reason(&self, index: u32) -> Option<Reason> {
         let stopped = self.sweep.as_ref().is_some_and(|s| s.is_stopped(index));
         self.record
@@ -312,26 +322,27 @@ impl Job {
     }
 }
 
-/// Number of the aggregate's task.
+/// Index of the aggregate task.
 pub(crate) fn aggregate_of(spec: &JobSpec) -> Option<u32> {
     spec.sweep().and_then(|s| s.aggregate_index())
 }
 
-/// Whether a sweep has an aggregate, and every other task is over. The aggregate is never over before them.
-pub(crate) fn beams_over(spec: &JobSpec, counts: &Counts) -> bool {
+/// Whether the sweep has an aggregate task and all other tasks have finished. The aggregate always finishes last.
+pub(crate) fn beams_finished(spec: &JobSpec, counts: &Counts) -> bool {
     let has_aggregate = spec.sweep().is_some_and(|s| s.aggregate.is_some());
     has_aggregate && counts.finished() + 1 >= counts.total()
 }
 
-/// The tasks that wait for no others of their job: a stage of a search waits for the one before, and the aggregate for all.
-pub(crate) fn in_turn(spec: &JobSpec, counts: &Counts) -> [std::ops::Range<u32>; 2] {
-    let Some(sweep) = spec.sweep().filter(|_| !beams_over(spec, counts)) else {
+/// Index ranges of the tasks that no other task of the job blocks. A search stage waits for the
+/// previous stage, and the aggregate waits for all beams.
+pub(crate) fn unblocked_tasks(spec: &JobSpec, counts: &Counts) -> [std::ops::Range<u32>; 2] {
+    let Some(sweep) = spec.sweep().filter(|_| !beams_finished(spec, counts)) else {
         return [0..u32::MAX, 0..0];
     };
-    let open = sweep
+    let unblocked = sweep
         .plan()
         .and_then(|plan| plan.open_beams(counts.finished()));
-    let end = open.map_or(u32::MAX, |beams| sweep.task_of(beams));
+    let end = unblocked.map_or(u32::MAX, |beams| sweep.task_of(beams));
     let aggregate = sweep.aggregate_index().unwrap_or(end);
     [0..end.min(aggregate), aggregate.saturating_add(1)..end]
 }

@@ -247,7 +247,7 @@ impl Job {
         };
         let waiting = self.counts.of(TaskState::Queued) + self.counts.of(TaskState::Retrying);
         let waits = |index| self.cell(index).is_some_and(|cell| !cell.is_placed());
-        self.seen.ended.get(&no).is_some_and(is_worth)
-            && self.seen.would_fail_again(no, waiting, waits)
+        self.stats.ended.get(&no).is_some_and(is_worth)
+            && self.stats.would_fail_again(no, waiting, waits)
     }
 }

@@ -30,7 +30,7 @@ pub(crate) fn attempts(job: JobId, task: u32) -> String {
     format!("attempts/{job}/{task:08x}")
 }
 
-pub(crate) fn lanes(job: JobId, node: NodeNo) -> String {
+pub(crate) fn slots(job: JobId, node: NodeNo) -> String {
     format!("lanes/{job}/{:08x}", node.0)
 }
 
@@ -99,8 +99,8 @@ pub(crate) fn server(id: NodeId) -> String {
     format!("servers/{id}")
 }
 
-pub(crate) fn denied(whom: DenyTarget) -> String {
-    match whom {
+pub(crate) fn denied(target: DenyTarget) -> String {
+    match target {
         DenyTarget::Node(id) => format!("denied/node-{id}"),
         DenyTarget::Certificate(sha) => {
             let hex: String = sha.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -137,7 +137,7 @@ pub(crate) fn removed(id: Id) -> String {
     format!("removed/{id}")
 }
 
-/// Key of what is known of older events; its value is read with [`crate::decode_history`].
+/// Key of the summary of older events. Decode its value with [`crate::decode_history`].
 pub fn history_key() -> &'static str {
     HISTORY
 }
@@ -150,7 +150,7 @@ pub(crate) fn results(job: JobId, block: u32, seq: u32) -> String {
     format!("results/{job}/{block:08x}/{seq:08x}")
 }
 
-/// Key of what there is one of; its value is read with [`crate::decode_meta`].
+/// Key of the cluster metadata. Decode its value with [`crate::decode_meta`].
 pub fn meta_key() -> &'static str {
     META
 }
@@ -160,7 +160,7 @@ pub fn event_key(seq: u64) -> String {
     format!("events/{seq:016x}")
 }
 
-/// What the keys of all events begin with.
+/// Key prefix of all events.
 pub fn events_prefix() -> &'static str {
     "events/"
 }
@@ -170,12 +170,12 @@ pub fn blob_key(sha256: &str) -> String {
     format!("blobs/{sha256}")
 }
 
-/// What the keys of all results of a job begin with; values are read with [`crate::decode_results`].
+/// Key prefix of a job's results. Decode the values with [`crate::decode_results`].
 pub fn job_results_prefix(job: JobId) -> String {
     format!("results/{job}/")
 }
 
-/// What the keys of the results of one block of a job begin with (task `i` is in block `i / 512`).
+/// Key prefix of the results in one block of a job. Task `i` is in block `i / 512`.
 pub fn results_prefix(job: JobId, block: u32) -> String {
     format!("results/{job}/{block:08x}/")
 }

@@ -8,64 +8,64 @@ use crate::{
     BeamRecord, EventRecord, MetaRecord, NodeRecord, Role, RotationRecord, SweepRecord, TokenRecord,
 };
 
-/// A record whose second form is written now, and whose first is still read.
+/// A record that is written in its second format and can still be read in its first.
 pub(crate) trait LegacyRecord: Serialize + DeserializeOwned {
-    /// Reads its first form.
-    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error>;
+    /// Deserializes the first format.
+    fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error>;
 }
 
-/// Before audit.
+/// The first format predates the audit log.
 impl LegacyRecord for MetaRecord {
-    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 1)
     }
 }
 
-/// Before draining.
+/// The first format predates draining.
 impl LegacyRecord for NodeRecord {
-    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 1)
     }
 }
 
-/// Before sweeps could finish early.
+/// The first format predates finishing sweeps early.
 impl LegacyRecord for SweepRecord {
-    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 2)
     }
 }
 
-/// Before searches that learn.
+/// The first format predates adaptive search.
 impl LegacyRecord for BeamRecord {
-    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 2)
     }
 }
 
-/// Before earlier roots were kept.
+/// The first format has no list of earlier roots.
 impl LegacyRecord for RotationRecord {
-    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 1)
     }
 }
 
-/// Before it had a rule for keeping, and an identity beside its name.
+/// The first format has no retention policy and identifies a namespace by name alone.
 impl LegacyRecord for crate::NamespaceRecord {
-    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 3)
     }
 }
 
-/// Before namespaces and audit.
+/// The first format predates namespaces and the audit log.
 impl LegacyRecord for EventRecord {
-    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         without_last(from, 2)
     }
 }
 
-/// [`TokenRecord`] before scopes, which are not its last field: good for everything that its role may do.
+/// [`TokenRecord`] before `scope` was inserted among its fields. Such a token may do everything that its role allows.
 #[derive(Deserialize)]
-struct FirstToken {
+struct TokenRecordV1 {
     id: TokenId,
     name: String,
     role: Role,
@@ -75,8 +75,8 @@ struct FirstToken {
 }
 
 impl LegacyRecord for TokenRecord {
-    fn read_first<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let old = FirstToken::deserialize(from)?;
+    fn deserialize_v1<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let old = TokenRecordV1::deserialize(from)?;
         Ok(Self {
             id: old.id,
             name: old.name,

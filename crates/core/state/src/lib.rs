@@ -94,19 +94,20 @@ pub use codec::{
 pub use command::{
     Command, ExpectedVersion, Expiry, IdempotencyKey, IncompleteBeams, JobStep, Join,
     METRIC_LINE_MAX, Metric, NewInstance, Placement, Plan, Preemption, Proposal, RESULT_MAX,
-    Registration, RolloutStep, STDERR_TAIL_MAX, ServerSeen, Submission, TaskResult, WorkloadChange,
+    Registration, RolloutStep, STDERR_TAIL_MAX, ServerLiveness, Submission, TaskResult,
+    WorkloadChange,
 };
 pub use decide::{
-    BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, RestoredRecords,
-    answered, check_stack, decide, instance_reaches_node, is_restorable, propose, reaches_node,
-    restore, workload_reaches_node,
+    BACKUP_PREFIXES, BackupSource, IDEMPOTENCY_KEY_TTL, KEY_LEN_MAX, KEYS_MAX, RESTORED_FIRST,
+    RestoredRecords, check_stack, decide, instance_reaches_node, is_restorable, propose,
+    reaches_node, restore, stored_reply, workload_reaches_node,
 };
 pub use exposure::PortExposure;
 pub use failed_attempt::FailedAttempt;
 pub use federation::*;
 pub use fit::{
-    NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, lacks_attached, node_value,
-    unmet_constraint,
+    NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks_attached,
+    lacks_isolation_or_image, node_value, unmet_constraint,
 };
 pub use guest_fit::lacks_shared_volumes;
 pub use history::{HistoryRecord, RemovedEvents};

@@ -12,25 +12,25 @@ use crate::block::StoredBlock;
 use crate::codec::instance::{self, StoredInstance};
 use crate::codec::notes::unpack_job;
 use crate::codec::{
-    CorruptRecord, corrupt, decode, decode_named, unpack, unpack_node, unpack_renewed, unpack_spec,
-    unpack_token,
+    CorruptRecord, corrupt, decode, decode_named, unpack, unpack_node, unpack_spec, unpack_token,
+    unpack_v1_or_v2,
 };
 use crate::{Block, Change, JobRecord, NamespaceRecord, State, encode_batch};
 
-/// Changes sorted by what has to be there before what.
+/// Decoded records, grouped by the order in which they must be applied.
 #[derive(Default)]
 struct LoadedChanges {
     first: Vec<Change>,
     jobs: BTreeMap<JobId, JobRecord>,
     specs: BTreeMap<JobId, Arc<prism_spec::JobSpec>>,
-    then: Vec<(Vec<u8>, JobId, Change)>,
+    job_children: Vec<(Vec<u8>, JobId, Change)>,
     last: Vec<Change>,
     instances: Vec<StoredInstance>,
     agents: Vec<Record>,
 }
 
 impl State {
-    /// What the keys that [`State::load`] needs begin with. Everything else in the store may be left out.
+    /// The key prefixes that [`State::load`] needs. Other keys may be omitted.
     pub const LOAD_PREFIXES: &[&str] = &[
         "meta",
         "nodes/",
@@ -74,11 +74,11 @@ impl State {
         "volumes/",
     ];
 
-    /// What the keys begin with that a leader passes to [`State::account`] after a load.
+    /// The key prefixes that a leader passes to [`State::account`] after loading.
     pub const ACCOUNT_PREFIXES: &[&str] = &["events/", "results/"];
 
-    /// Counts a value that stays in the store, for the rule of keeping; in the order of keys. An event that cannot be read is left to
-    /// those who ask for it: no leader is to fail for it.
+    /// Indexes a store-only value for retention. Call this in key order. An unreadable event is
+    /// skipped, so that it fails only the requests that read it and not the leader.
     pub fn account(&mut self, key: &[u8], value: &[u8]) {
         if let Some(rest) = key.strip_prefix(b"results/") {
             let id = rest.split(|byte| *byte == b'/').next().unwrap_or_default();
@@ -95,7 +95,7 @@ impl State {
     /// Rebuilds the state from committed keys and values, in any order.
     ///
     /// # Errors
-    /// When a value is damaged, of an unknown version, or belongs to nothing.
+    /// Fails if a value is corrupt, has an unknown version or lacks its parent record.
     pub fn load<K, V>(entries: impl IntoIterator<Item = (K, V)>) -> Result<Self, CorruptRecord>
     where
         K: AsRef<[u8]>,
@@ -103,7 +103,7 @@ impl State {
     {
         let mut loaded = LoadedChanges::default();
         for (key, value) in entries {
-            loaded.take(key.as_ref(), value.as_ref())?;
+            loaded.add(key.as_ref(), value.as_ref())?;
         }
         let mut state = Self::default();
         state.apply(&loaded.first);
@@ -125,9 +125,10 @@ impl State {
             let why = "there is no jobs/ entry for it";
             return Err(corrupt(crate::key::spec(*id).as_bytes(), why));
         }
-        // What is granted may depend on which tasks are over.
-        let is_grant = |(_, _, change): &(_, _, Change)| matches!(change, Change::Lanes { .. });
-        let (grants, others): (Vec<_>, Vec<_>) = loaded.then.into_iter().partition(is_grant);
+        // Apply slot grants last, because their resources can depend on which tasks have finished.
+        let is_grant = |(_, _, change): &(_, _, Change)| matches!(change, Change::Slots { .. });
+        let (grants, others): (Vec<_>, Vec<_>) =
+            loaded.job_children.into_iter().partition(is_grant);
         for (key, id, change) in others.into_iter().chain(grants) {
             state.check_child(&key, id, &change)?;
             state.apply(&[change]);
@@ -184,7 +185,7 @@ impl State {
         Ok(())
     }
 
-    /// Whether what belongs to a job fits it.
+    /// Checks that a child record is consistent with its job.
     fn check_child(&self, key: &[u8], id: JobId, change: &Change) -> Result<(), CorruptRecord> {
         let Some(job) = self.jobs.get(&id) else {
             return Err(corrupt(key, "it belongs to no job"));
@@ -228,10 +229,10 @@ impl State {
                 number: *number,
                 block: block.clone(),
             }));
-            out.extend(job.lanes.iter().map(|(node, lanes)| Change::Lanes {
+            out.extend(job.slots.iter().map(|(node, slots)| Change::Slots {
                 job: *id,
                 node: *node,
-                lanes: *lanes,
+                slots: *slots,
             }));
             let attempts = job.attempts.iter();
             out.extend(attempts.map(|(i, a)| Change::Attempts(*id, *i, a.clone())));
@@ -280,8 +281,8 @@ impl State {
         out.extend(self.instances.values().cloned().map(Change::Instance));
         out.extend(self.tokens.values().cloned().map(Change::Token));
         let namespaces = self.namespaces.0.values();
-        let said = namespaces.filter(|n| **n != NamespaceRecord::untouched(n.name.clone()));
-        out.extend(said.cloned().map(Change::Namespace));
+        let modified = namespaces.filter(|n| **n != NamespaceRecord::unconfigured(n.name.clone()));
+        out.extend(modified.cloned().map(Change::Namespace));
         out.extend(self.join_tokens.values().cloned().map(Change::JoinToken));
         out.extend(self.members.values().cloned().map(Change::Member));
         out.extend(self.servers.values().cloned().map(Change::Server));
@@ -307,25 +308,26 @@ impl State {
 }
 
 impl LoadedChanges {
-    fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
+    fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
         let text = std::str::from_utf8(key).map_err(|e| corrupt(key, e))?;
         let (kind, rest) = text.split_once('/').unwrap_or((text, ""));
         match kind {
             // The data format decides how the nodes are applied.
             "meta" => self
                 .first
-                .insert(0, Change::Meta(decode(key, value, unpack_renewed)?)),
+                .insert(0, Change::Meta(decode(key, value, unpack_v1_or_v2)?)),
             "nodes" => self
                 .first
                 .push(Change::Node(Arc::new(decode(key, value, unpack_node)?))),
             "tokens" => self
                 .last
                 .push(Change::Token(decode(key, value, unpack_token)?)),
-            "namespaces" => self
-                .first
-                .push(Change::Namespace(decode(key, value, unpack_renewed)?)),
+            "namespaces" => {
+                self.first
+                    .push(Change::Namespace(decode(key, value, unpack_v1_or_v2)?))
+            }
             "owners" => self.last.push(Change::Owner(
-                id_of(key, rest)?,
+                parse_id(key, rest)?,
                 decode(key, value, unpack)?,
             )),
             "retention" => self
@@ -342,7 +344,7 @@ impl LoadedChanges {
             "rotation" => self.last.push(Change::Rotation(Box::new(decode(
                 key,
                 value,
-                unpack_renewed,
+                unpack_v1_or_v2,
             )?))),
             "gossip" => self.last.push(Change::Gossip(decode(key, value, unpack)?)),
             "sandboxes" => self.instances.push(instance::decode(key, value)?),
@@ -356,22 +358,22 @@ impl LoadedChanges {
                 .push(Change::Key(rest.into(), decode(key, value, unpack)?)),
             "jobs" => {
                 self.jobs
-                    .insert(id_of(key, rest)?, decode(key, value, unpack_job)?);
+                    .insert(parse_id(key, rest)?, decode(key, value, unpack_job)?);
             }
             "specs" => {
                 let spec = Arc::new(decode(key, value, unpack_spec)?);
-                self.specs.insert(id_of(key, rest)?, spec);
+                self.specs.insert(parse_id(key, rest)?, spec);
             }
             "tasks" | "attempts" | "lanes" | "sweeps" | "verifications" => {
-                self.take_child(key, kind, rest, value)?
+                self.add_child(key, kind, rest, value)?
             }
             "agents" => self.agents.push(decode_named(key, value)?),
             "agent-programs" => self.first.push(Change::AgentProgram(
-                id_of(key, rest)?,
+                parse_id(key, rest)?,
                 decode_named(key, value)?,
             )),
             "agent-jobs" => self.last.push(Change::AgentJobUsage(
-                id_of(key, rest)?,
+                parse_id(key, rest)?,
                 decode_named(key, value)?,
             )),
             "results" | "events" | "blobs" => {}
@@ -380,7 +382,7 @@ impl LoadedChanges {
         Ok(())
     }
 
-    fn take_child(
+    fn add_child(
         &mut self,
         key: &[u8],
         kind: &str,
@@ -390,21 +392,21 @@ impl LoadedChanges {
         let (job, number) = rest
             .split_once('/')
             .map_or((rest, None), |(j, n)| (j, Some(n)));
-        let job: JobId = id_of(key, job)?;
+        let job: JobId = parse_id(key, job)?;
         let number = number
             .map(|n| u32::from_str_radix(n, 16).map_err(|e| corrupt(key, e)))
             .transpose()?;
         let change = match (kind, number) {
-            ("sweeps", None) => Change::Sweep(job, decode(key, value, unpack_renewed)?),
-            ("sweeps", Some(beam)) => Change::Beam(job, beam, decode(key, value, unpack_renewed)?),
+            ("sweeps", None) => Change::Sweep(job, decode(key, value, unpack_v1_or_v2)?),
+            ("sweeps", Some(beam)) => Change::Beam(job, beam, decode(key, value, unpack_v1_or_v2)?),
             ("attempts", Some(task)) => Change::Attempts(job, task, decode_named(key, value)?),
             ("verifications", Some(task)) => {
                 Change::Verification(job, task, Some(decode_named(key, value)?))
             }
-            ("lanes", Some(node)) => Change::Lanes {
+            ("lanes", Some(node)) => Change::Slots {
                 job,
                 node: NodeNo(node),
-                lanes: unpack(key, value)?,
+                slots: unpack(key, value)?,
             },
             ("tasks", Some(number)) => {
                 let stored: StoredBlock = unpack(key, value)?;
@@ -419,7 +421,7 @@ impl LoadedChanges {
             }
             _ => return Err(corrupt(key, "its number is missing")),
         };
-        self.then.push((key.to_vec(), job, change));
+        self.job_children.push((key.to_vec(), job, change));
         Ok(())
     }
 }
@@ -448,10 +450,10 @@ fn decode_revision(key: &[u8], rest: &str, value: &[u8]) -> Result<Change, Corru
     if revision.number != number {
         return Err(corrupt(key, "its number does not match its key"));
     }
-    Ok(Change::Revision(id_of(key, id)?, revision))
+    Ok(Change::Revision(parse_id(key, id)?, revision))
 }
 
-fn id_of<T: FromStr>(key: &[u8], text: &str) -> Result<T, CorruptRecord>
+fn parse_id<T: FromStr>(key: &[u8], text: &str) -> Result<T, CorruptRecord>
 where
     T::Err: std::fmt::Display,
 {

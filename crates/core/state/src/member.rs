@@ -5,11 +5,11 @@ use std::fmt;
 use prism_types::{IpRange, Labels, Name, NodeId, TimeMs, TokenId};
 use serde::{Deserialize, Serialize};
 
-/// What a member is.
+/// A member's role in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MemberRole {
-    /// Of the control plane.
+    /// Part of the control plane.
     Server,
     /// Runs work and nothing else.
     Worker,
@@ -24,37 +24,37 @@ impl fmt::Display for MemberRole {
     }
 }
 
-/// `joins/ID`: what a join token allows. It stays until it expires, also when it is used up, so that whoever has not heard the
-/// answer to a join may ask again.
+/// `joins/ID`: a join token. It is retained until it expires, even with no uses left, so that a
+/// node that missed the join response can retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTokenRecord {
-    /// Its public half.
+    /// The public part of the token.
     pub id: TokenId,
     /// SHA-256 of the secret.
     #[serde(with = "crate::codec::binary")]
     pub hash: [u8; 32],
-    /// What joins with it.
+    /// The role of nodes that join with this token.
     pub role: MemberRole,
-    /// The name that whoever joins must have, if it is for one.
+    /// If set, the name that the joining node must have.
     pub name: Option<Name>,
-    /// Labels that whoever joins gets, above its own.
+    /// Labels for the joining node, which override the node's own.
     pub labels: Labels,
-    /// Where whoever joins may be; empty: anywhere.
+    /// Allowed source addresses. Empty allows all.
     pub from: Vec<IpRange>,
-    /// How many may still join.
+    /// Remaining uses.
     pub uses: u32,
-    /// Made.
+    /// Creation time.
     pub created: TimeMs,
-    /// Not valid from then on.
+    /// Expiry time.
     pub expires: TimeMs,
 }
 
 /// `members/ID`: a node that has joined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRecord {
-    /// The node.
+    /// The node's ID.
     pub id: NodeId,
-    /// What it is.
+    /// Server or worker.
     pub role: MemberRole,
     /// Its name, unique among members.
     pub name: Name,
@@ -63,44 +63,45 @@ pub struct MemberRecord {
     pub key: [u8; 32],
     /// Labels from its token, or from an administrator.
     pub labels: Labels,
-    /// The token that it joined with last; `None` for the founder.
+    /// The token used for the latest join; `None` for the founding server.
     pub token: Option<TokenId>,
-    /// When.
+    /// When the node joined.
     pub joined: TimeMs,
 }
 
-/// `servers/ID`: where a server is for the others. It stays when the server has gone: its number is never given again.
+/// `servers/ID`: a server's replica number and address. The record outlives the server, so that the
+/// number is never reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerRecord {
-    /// The node.
+    /// The node's ID.
     pub id: NodeId,
-    /// Its number in the configuration of the store.
+    /// The replica number in the store's configuration.
     pub number: u64,
-    /// Where the other servers and the workers reach it, `HOST:PORT`.
+    /// The `HOST:PORT` that other servers and workers connect to.
     pub address: String,
-    /// Whether it was removed.
+    /// Whether the server was removed.
     pub gone: bool,
 }
 
-/// `gossip`: the keys that gossip among the servers is sealed with. They themselves are sealed with a secret that every server has and
-/// that is not in the state, so whoever reads the state or a backup of it does not have them.
+/// `gossip`: the keys that encrypt gossip between servers. They are encrypted with a secret that
+/// the servers hold outside the state, so the state and its backups do not reveal them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GossipRecord {
-    /// Grows by one with each change.
+    /// Incremented on each change.
     pub revision: u64,
-    /// The names of the keys, which tell nothing of them; the first one seals, all open.
+    /// Key IDs, which reveal nothing about the keys. The first key encrypts, and any key can decrypt.
     pub keys: Vec<[u8; 4]>,
-    /// The keys, sealed.
+    /// The encrypted keys.
     #[serde(with = "crate::codec::binary")]
     pub sealed: Vec<u8>,
 }
 
-/// Somebody who is kept out.
+/// A blocked node or certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum DenyTarget {
-    /// A node, whatever it shows; of a server, also all that it signed.
+    /// A node, whichever certificate it presents. For a server, this includes everything that it signed.
     Node(NodeId),
-    /// Whoever shows a certificate with this SHA-256.
+    /// Any peer that presents the certificate with this SHA-256.
     Certificate(#[serde(with = "crate::codec::binary")] [u8; 32]),
 }
 
@@ -116,13 +117,13 @@ impl fmt::Display for DenyTarget {
     }
 }
 
-/// `denied/WHOM`.
+/// `denied/TARGET`: an entry in the deny list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeniedRecord {
-    /// Who.
+    /// The blocked node or certificate.
     pub whom: DenyTarget,
-    /// Why, for people.
+    /// The human-readable reason.
     pub why: String,
-    /// Since when.
+    /// When the entry was added.
     pub since: TimeMs,
 }

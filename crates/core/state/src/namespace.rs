@@ -6,29 +6,29 @@ use std::collections::BTreeMap;
 use prism_types::{Bytes, MilliCpu, Name, Resources, TimeMs};
 use serde::{Deserialize, Serialize};
 
-/// Most that may be in use at once. What is `None` is not limited.
+/// Limits on a namespace's concurrent usage. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quota {
-    /// Processor time granted to tasks and sandboxes.
+    /// CPU granted to tasks and sandboxes.
     pub cpu: Option<MilliCpu>,
-    /// Memory granted to them.
+    /// Memory granted to tasks and sandboxes.
     pub memory: Option<Bytes>,
-    /// Disk granted to them.
+    /// Disk space granted to tasks and sandboxes.
     pub disk: Option<Bytes>,
     /// Tasks that may run at once.
     pub instances: Option<u32>,
-    /// Sandboxes that are not over.
+    /// Active sandboxes.
     pub sandboxes: Option<u32>,
 }
 
 impl std::fmt::Display for Quota {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let parts = [
-            self.cpu.map(|most| format!("cpu {most}")),
-            self.memory.map(|most| format!("memory {most}")),
-            self.disk.map(|most| format!("disk {most}")),
-            self.instances.map(|most| format!("instances {most}")),
-            self.sandboxes.map(|most| format!("sandboxes {most}")),
+            self.cpu.map(|max| format!("cpu {max}")),
+            self.memory.map(|max| format!("memory {max}")),
+            self.disk.map(|max| format!("disk {max}")),
+            self.instances.map(|max| format!("instances {max}")),
+            self.sandboxes.map(|max| format!("sandboxes {max}")),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         match parts.is_empty() {
@@ -38,52 +38,53 @@ impl std::fmt::Display for Quota {
     }
 }
 
-/// What is in use. A task uses its resources while a lane is granted for it, a sandbox while it has a place, and its disk while its files are kept.
+/// A namespace's current usage. A task counts while it has a concurrency slot. A sandbox counts
+/// while it is assigned to a node, and its disk counts while its files are retained.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Granted to lanes and sandboxes.
+    /// Resources granted to slots and sandboxes.
     pub resources: Resources,
-    /// Lanes: tasks that may run at once.
+    /// Concurrency slots: the number of tasks that may run at once.
     pub instances: u32,
-    /// Sandboxes that are not over.
+    /// Active sandboxes.
     pub sandboxes: u32,
-    /// Jobs that are not over.
+    /// Active jobs.
     pub jobs: u32,
 }
 
-/// What a quota leaves.
+/// The unused part of a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuotaHeadroom {
     /// Resources that may still be granted.
     pub resources: Resources,
-    /// Tasks that may run besides.
+    /// How many more tasks may run concurrently.
     pub instances: u32,
 }
 
 /// `namespaces/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamespaceRecord {
-    /// Its name.
+    /// The namespace's name.
     pub name: Name,
-    /// What may be used at once.
+    /// Limits on concurrent usage.
     pub quota: Quota,
-    /// Made; 0 for `default`, which is always there.
+    /// Creation time; 0 for `default`, which always exists.
     pub created: TimeMs,
     /// Whether all work must have its own kernel.
     #[serde(default, with = "prism_types::named::only")]
     pub require_microvm: bool,
-    /// What it keeps otherwise than the cluster does.
+    /// Overrides of the cluster's retention policy.
     #[serde(default)]
     pub retention: crate::Retention,
-    /// Events of its name before this number are those of an earlier namespace.
+    /// Events before this sequence number belong to an earlier namespace with the same name.
     #[serde(default)]
     pub events_from: u64,
-    /// Bytes of its snapshots as the nodes told last, where its quota limits the disk.
+    /// Snapshot bytes as last reported by the nodes. Tracked only if the quota limits disk space.
     #[serde(default)]
     pub snapshots: u64,
 }
 
-/// The namespace of what names none.
+/// The namespace used when none is specified.
 pub(crate) fn default_name() -> Name {
     "default".parse().expect("it is a name")
 }
@@ -94,14 +95,14 @@ pub(crate) struct Namespaces(pub BTreeMap<Name, NamespaceRecord>);
 
 impl Default for Namespaces {
     fn default() -> Self {
-        let record = NamespaceRecord::untouched(default_name());
+        let record = NamespaceRecord::unconfigured(default_name());
         Self(BTreeMap::from([(record.name.clone(), record)]))
     }
 }
 
 impl NamespaceRecord {
-    /// As `default` is before anybody says anything about it; never stored.
-    pub(crate) fn untouched(name: Name) -> Self {
+    /// The record of an unconfigured `default` namespace. It is never stored.
+    pub(crate) fn unconfigured(name: Name) -> Self {
         Self {
             name,
             quota: Quota::default(),
@@ -113,7 +114,8 @@ impl NamespaceRecord {
         }
     }
 
-    /// Whether what was made under this id can be its own: an earlier namespace may have had the same name.
+    /// Whether the namespace existed when `id` was created. If not, `id` belongs to an earlier
+    /// namespace with the same name.
     pub fn is_older_than(&self, id: prism_types::Id) -> bool {
         self.created.0 <= id.unix_ms()
     }
@@ -125,7 +127,7 @@ impl Quota {
         *self == Self::default()
     }
 
-    /// What may be granted in all, with what is not limited at its largest.
+    /// The resource limits, with the maximum value for unlimited resources.
     fn resources(&self) -> Resources {
         Resources {
             cpu: self.cpu.unwrap_or(MilliCpu(u32::MAX)),
@@ -135,8 +137,8 @@ impl Quota {
         }
     }
 
-    /// What it leaves.
-    pub fn room(&self, used: &Usage) -> QuotaHeadroom {
+    /// The quota that remains after `used`.
+    pub fn headroom(&self, used: &Usage) -> QuotaHeadroom {
         let instances = self.instances.unwrap_or(u32::MAX);
         QuotaHeadroom {
             resources: self.resources().minus(&used.resources, 1),
@@ -144,48 +146,54 @@ impl Quota {
         }
     }
 
-    /// Whether more is in use than it allows, because it was lowered.
+    /// Whether usage exceeds the quota, which can happen after the quota is lowered.
     pub fn is_exceeded(&self, used: &Usage) -> bool {
         let instances = self.instances.unwrap_or(u32::MAX);
         !used.resources.fits(&self.resources()) || used.instances > instances
     }
 
-    /// Why so much could never be granted, such as `8 cpu (quota: 4)`.
-    pub fn never(&self, need: &Resources, instances: u32) -> Option<String> {
-        if self.instances.is_some_and(|most| instances > most) {
+    /// Why `need` can never fit the quota, such as `8 cpu (quota: 4)`; `None` if it can.
+    pub fn infeasible_reason(&self, need: &Resources, instances: u32) -> Option<String> {
+        if self.instances.is_some_and(|max| instances > max) {
             return Some("1 instance (quota: 0)".to_owned());
         }
-        let (n, all) = (need, self.resources());
-        let short = [
-            (n.cpu > all.cpu).then(|| format!("{} cpu (quota: {})", n.cpu, all.cpu)),
-            (n.memory > all.memory).then(|| format!("{} memory (quota: {})", n.memory, all.memory)),
-            (n.disk > all.disk).then(|| format!("{} disk (quota: {})", n.disk, all.disk)),
+        let (n, limit) = (need, self.resources());
+        let exceeded = [
+            (n.cpu > limit.cpu).then(|| format!("{} cpu (quota: {})", n.cpu, limit.cpu)),
+            (n.memory > limit.memory)
+                .then(|| format!("{} memory (quota: {})", n.memory, limit.memory)),
+            (n.disk > limit.disk).then(|| format!("{} disk (quota: {})", n.disk, limit.disk)),
         ];
-        let short: Vec<String> = short.into_iter().flatten().collect();
-        (!short.is_empty()).then(|| short.join(" and "))
+        let exceeded: Vec<String> = exceeded.into_iter().flatten().collect();
+        (!exceeded.is_empty()).then(|| exceeded.join(" and "))
     }
 
-    /// What of it is used up for one more that needs so much, such as `cpu 4 of 4 in use`; `None` if there is room.
-    pub fn used_up(&self, used: &Usage, need: &Resources, instances: u32) -> Option<String> {
+    /// The limits that currently block `need`, such as `cpu 4 of 4 in use`; `None` if it fits.
+    pub fn exhausted_reason(
+        &self,
+        used: &Usage,
+        need: &Resources,
+        instances: u32,
+    ) -> Option<String> {
         let (n, u) = (need, &used.resources);
-        let cpu = self.cpu.filter(|all| n.cpu > minus(*all, u.cpu));
+        let cpu = self.cpu.filter(|limit| n.cpu > minus(*limit, u.cpu));
         let memory = self
             .memory
-            .filter(|all| n.memory.0 > all.0.saturating_sub(u.memory.0));
+            .filter(|limit| n.memory.0 > limit.0.saturating_sub(u.memory.0));
         let disk = self
             .disk
-            .filter(|all| n.disk.0 > all.0.saturating_sub(u.disk.0));
+            .filter(|limit| n.disk.0 > limit.0.saturating_sub(u.disk.0));
         let tasks = self
             .instances
-            .filter(|all| instances > all.saturating_sub(used.instances));
-        let lacks = [
-            cpu.map(|all| format!("cpu {} of {all} in use", u.cpu)),
-            memory.map(|all| format!("memory {} of {all} in use", u.memory)),
-            disk.map(|all| format!("disk {} of {all} in use", u.disk)),
-            tasks.map(|all| format!("instances {} of {all} in use", used.instances)),
+            .filter(|limit| instances > limit.saturating_sub(used.instances));
+        let exhausted = [
+            cpu.map(|limit| format!("cpu {} of {limit} in use", u.cpu)),
+            memory.map(|limit| format!("memory {} of {limit} in use", u.memory)),
+            disk.map(|limit| format!("disk {} of {limit} in use", u.disk)),
+            tasks.map(|limit| format!("instances {} of {limit} in use", used.instances)),
         ];
-        let lacks: Vec<String> = lacks.into_iter().flatten().collect();
-        (!lacks.is_empty()).then(|| lacks.join(", "))
+        let exhausted: Vec<String> = exhausted.into_iter().flatten().collect();
+        (!exhausted.is_empty()).then(|| exhausted.join(", "))
     }
 }
 
@@ -194,14 +202,14 @@ fn minus(a: MilliCpu, b: MilliCpu) -> MilliCpu {
 }
 
 impl QuotaHeadroom {
-    /// How many more lanes of `each` fit, at most `most`.
-    pub fn lanes(&self, each: &Resources, most: u32) -> u32 {
-        each.times_in(&self.resources, most.min(self.instances))
+    /// How many more slots of size `per_slot` fit, up to `max`.
+    pub fn lanes(&self, per_slot: &Resources, max: u32) -> u32 {
+        per_slot.times_in(&self.resources, max.min(self.instances))
     }
 
-    /// Takes `n` lanes of `each` out of it.
-    pub fn take(&mut self, each: &Resources, n: u32) {
-        self.resources = self.resources.minus(each, n);
+    /// Subtracts `n` slots of size `per_slot`.
+    pub fn take(&mut self, per_slot: &Resources, n: u32) {
+        self.resources = self.resources.minus(per_slot, n);
         self.instances = self.instances.saturating_sub(n);
     }
 }

@@ -14,7 +14,7 @@ use crate::ports::PortTable;
 pub struct Node {
     pub(crate) record: Arc<NodeRecord>,
     pub(crate) reserved: Resources,
-    pub(crate) lanes: BTreeMap<JobId, u32>,
+    pub(crate) slots: BTreeMap<JobId, u32>,
     pub(crate) jobs: BTreeSet<JobId>,
     pub(crate) tasks: u32,
     pub(crate) instances: BTreeSet<InstanceId>,
@@ -27,7 +27,7 @@ impl Node {
         Self {
             record,
             reserved: Resources::default(),
-            lanes: BTreeMap::new(),
+            slots: BTreeMap::new(),
             jobs: BTreeSet::new(),
             tasks: 0,
             instances: BTreeSet::new(),
@@ -36,32 +36,32 @@ impl Node {
         }
     }
 
-    /// What is stored of it.
+    /// The stored record.
     pub fn record(&self) -> &NodeRecord {
         &self.record
     }
 
-    /// What its lanes and instances are granted; never more than its capacity.
+    /// Resources granted to slots and instances. Never exceeds the node's capacity.
     pub fn reserved(&self) -> Resources {
         self.reserved
     }
 
-    /// What is left of its capacity.
+    /// Unreserved capacity.
     pub fn free(&self) -> Resources {
         self.record.capacity.minus(&self.reserved, 1)
     }
 
-    /// Tasks at once, by job.
+    /// Concurrency slots by job.
     pub fn lanes(&self) -> &BTreeMap<JobId, u32> {
-        &self.lanes
+        &self.slots
     }
 
-    /// Jobs that have tasks on it.
+    /// Jobs with tasks on this node.
     pub fn jobs(&self) -> &BTreeSet<JobId> {
         &self.jobs
     }
 
-    /// Tasks that it holds, waiting or running.
+    /// The number of assigned tasks, waiting or running.
     pub fn tasks(&self) -> u32 {
         self.tasks
     }
@@ -81,8 +81,8 @@ impl Node {
         self.tasks == 0 && (self.instances.is_empty() || self.record.state == NodeState::Offline)
     }
 
-    /// Whether anything new may be placed on it.
-    pub fn is_open(&self) -> bool {
+    /// Whether new work may be scheduled on this node.
+    pub fn is_schedulable(&self) -> bool {
         self.record.state == NodeState::Healthy && !self.record.cordoned
     }
 }

@@ -32,7 +32,7 @@ pub(crate) fn note_completed(
 ) {
     let namespace = &job.spec.namespace;
     let before = job
-        .seen
+        .stats
         .blames(task)
         .and_then(|no| index.node_by_no.get(&no));
     if let Some(node) = before.and_then(|id| nodes.get_mut(id)) {
@@ -64,7 +64,7 @@ impl Node {
             .is_some_and(|(jobs, last)| {
                 jobs.len() >= SEVERAL
                     && job.record.created <= last.after(TRIED_AGAIN)
-                    && !job.seen.has_completed_on(self.record.no)
+                    && !job.stats.has_completed_on(self.record.no)
             })
     }
 }

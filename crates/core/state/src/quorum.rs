@@ -3,74 +3,83 @@
 
 use crate::ServerRecord;
 
-/// A server of the store's configuration, as the leader sees it.
+/// A server in the store's configuration, as seen by the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Its number there.
+    /// The replica number.
     pub number: u64,
-    /// Where the configuration has it.
+    /// The configured address.
     pub address: String,
-    /// Whether it votes.
+    /// Whether the replica is a voter rather than a learner.
     pub voter: bool,
-    /// Whether it was heard of just now; the leader itself was.
-    pub is_there: bool,
-    /// Whether it lacks few entries at most.
+    /// Whether the replica responded recently. Always true for the leader.
+    pub is_reachable: bool,
+    /// Whether the replica is at most a few log entries behind.
     pub is_caught_up: bool,
 }
 
 /// A change of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumChange {
-    /// It is elsewhere.
+    /// Updates a replica's address.
     Readdress(u64, String),
-    /// It learns from now on.
+    /// Adds a learner.
     Add(u64, String),
-    /// It votes from now on.
+    /// Promotes a learner to voter.
     Promote(u64),
-    /// It goes. A leader takes itself out too: its successor might need its vote for that, after it was switched off.
+    /// Removes a replica. A leader removes itself, because a successor might need its vote for the
+    /// removal after it has shut down.
     Remove(u64),
 }
 
-/// The next step from what is to what should be.
+/// The next change that moves `replicas` towards `wanted`.
 pub fn next_step(
     wanted: &[ServerRecord],
     replicas: &[Replica],
     leader: u64,
 ) -> Option<QuorumChange> {
     for want in wanted {
-        let Some(is) = replicas.iter().find(|r| r.number == want.number) else {
+        let Some(replica) = replicas.iter().find(|r| r.number == want.number) else {
             return Some(QuorumChange::Add(want.number, want.address.clone()));
         };
-        if is.address != want.address {
+        if replica.address != want.address {
             return Some(QuorumChange::Readdress(want.number, want.address.clone()));
         }
-        // One that is not there now must not be needed for a majority.
-        if !is.voter && is.is_there && is.is_caught_up {
+        // Promoting an unreachable replica could make the majority depend on it.
+        if !replica.voter && replica.is_reachable && replica.is_caught_up {
             return Some(QuorumChange::Promote(want.number));
         }
     }
-    let gone = replicas
+    let unwanted = replicas
         .iter()
         .filter(|r| wanted.iter().all(|w| w.number != r.number));
-    let first = gone.min_by_key(|r| (r.is_there, r.number == leader))?;
-    // Who was there when the removal was asked for may have gone since.
+    let first = unwanted.min_by_key(|r| (r.is_reachable, r.number == leader))?;
+    // Voters may have become unreachable since the removal was requested.
     lacks_majority(replicas, first.number)
         .is_none()
         .then_some(QuorumChange::Remove(first.number))
 }
 
-/// How many voters are there without this server, and of how many, if that is no majority.
+/// Returns (reachable voters, all voters) if removing replica `without` would leave no reachable majority.
 pub fn lacks_majority(replicas: &[Replica], without: u64) -> Option<(usize, usize)> {
-    let stay = replicas.iter().filter(|r| r.voter && r.number != without);
-    let (there, voters) = (stay.clone().filter(|r| r.is_there).count(), stay.count());
-    (there <= voters / 2).then_some((there, voters))
+    let remaining = replicas.iter().filter(|r| r.voter && r.number != without);
+    let (reachable, voters) = (
+        remaining.clone().filter(|r| r.is_reachable).count(),
+        remaining.count(),
+    );
+    (reachable <= voters / 2).then_some((reachable, voters))
 }
 
-/// To whom a leader without room on its disk hands over.
-pub fn successor(replicas: &[Replica], leader: u64, has_room: impl Fn(u64) -> bool) -> Option<u64> {
-    let able = replicas
+/// Chooses the replica that takes over from a leader whose disk is full.
+pub fn successor(
+    replicas: &[Replica],
+    leader: u64,
+    has_disk_space: impl Fn(u64) -> bool,
+) -> Option<u64> {
+    let eligible = replicas
         .iter()
-        .filter(|r| r.voter && r.is_there && r.is_caught_up);
-    able.map(|r| r.number)
-        .find(|number| *number != leader && has_room(*number))
+        .filter(|r| r.voter && r.is_reachable && r.is_caught_up);
+    eligible
+        .map(|r| r.number)
+        .find(|number| *number != leader && has_disk_space(*number))
 }

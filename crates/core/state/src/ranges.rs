@@ -7,14 +7,14 @@ use std::ops::Range;
 /// A set of `u32`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ranges {
-    /// Start to end (exclusive).
+    /// Maps each range's start to its exclusive end.
     map: BTreeMap<u32, u32>,
     len: u32,
 }
 
 impl Ranges {
-    /// The set of one range.
-    pub fn of(range: Range<u32>) -> Self {
+    /// Creates a set from one range.
+    pub fn from_range(range: Range<u32>) -> Self {
         let mut set = Self::default();
         if !range.is_empty() {
             set.len = range.end - range.start;
@@ -23,17 +23,17 @@ impl Ranges {
         set
     }
 
-    /// How many numbers are in it.
+    /// The number of elements.
     pub fn len(&self) -> u32 {
         self.len
     }
 
-    /// Whether nothing is in it.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Whether `n` is in it.
+    /// Whether the set contains `n`.
     pub fn contains(&self, n: u32) -> bool {
         self.map
             .range(..=n)
@@ -41,20 +41,20 @@ impl Ranges {
             .is_some_and(|(_, end)| n < *end)
     }
 
-    /// Its ranges in order.
+    /// The ranges in ascending order.
     pub fn ranges(&self) -> impl Iterator<Item = Range<u32>> + '_ {
         self.map.iter().map(|(start, end)| *start..*end)
     }
 
-    /// Its numbers in order.
+    /// The elements in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u32> + '_ {
         self.ranges().flatten()
     }
 
-    /// Puts `n` in; nothing happens if it is there.
+    /// Inserts `n` if it is absent.
     pub fn insert(&mut self, n: u32) {
-        let before = self.map.range(..=n).next_back().map(|(s, e)| (*s, *e));
-        if before.is_some_and(|(_, end)| n < end) {
+        let previous = self.map.range(..=n).next_back().map(|(s, e)| (*s, *e));
+        if previous.is_some_and(|(_, end)| n < end) {
             return;
         }
         self.len += 1;
@@ -62,13 +62,13 @@ impl Ranges {
         let end = next
             .and_then(|next| self.map.remove(&next))
             .unwrap_or(n.saturating_add(1));
-        match before {
-            Some((start, touching)) if touching == n => self.map.insert(start, end),
+        match previous {
+            Some((start, previous_end)) if previous_end == n => self.map.insert(start, end),
             _ => self.map.insert(n, end),
         };
     }
 
-    /// Takes `n` out; nothing happens if it is not there.
+    /// Removes `n` if it is present.
     pub fn remove(&mut self, n: u32) {
         let Some((start, end)) = self.map.range(..=n).next_back().map(|(s, e)| (*s, *e)) else {
             return;

@@ -10,18 +10,18 @@ use prism_types::{
 };
 use serde::{Deserialize, Serialize};
 
-/// `meta`: what there is one of.
+/// `meta`: cluster-wide metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetaRecord {
-    /// The cluster, once it is initialised.
+    /// The cluster's ID, once it is initialised.
     pub cluster: Option<Id>,
-    /// When that was.
+    /// When the cluster was initialised.
     pub created: TimeMs,
     /// Number of the next node that registers.
     pub next_node: u32,
-    /// From this number on no event is missing; older ones stay as their rings have room.
+    /// Events are contiguous from this sequence number on. Older ones are retained while their rings have capacity.
     pub events_first: u64,
-    /// Number of the next event.
+    /// Sequence number of the next event.
     pub events_next: u64,
     /// The encoding in which records are written.
     #[serde(default, with = "prism_types::named::only")]
@@ -34,18 +34,18 @@ pub struct MetaRecord {
     pub audit_head: [u8; 32],
 }
 
-/// What a node says of itself.
+/// Facts that a node reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeFacts {
     /// Operating system, such as `linux`.
     pub os: String,
     /// Kernel release.
     pub kernel: String,
-    /// Processor architecture, such as `x86_64`.
+    /// CPU architecture, such as `x86_64`.
     pub arch: String,
-    /// Processors.
+    /// The number of CPUs.
     pub cpus: u32,
-    /// Memory of the machine.
+    /// Total memory.
     pub memory: Bytes,
     /// Disk under the data directory.
     pub disk: Bytes,
@@ -53,7 +53,7 @@ pub struct NodeFacts {
     pub version: String,
     /// Whether it can run isolated sandboxes.
     pub isolation: bool,
-    /// Images loaded into it, `host` not counted.
+    /// Images loaded on the node, excluding `host`.
     pub images: BTreeSet<String>,
     /// The node's [`prism_types::DATA_FORMAT`], or 0 if unknown. Postcard records omit it, so it is
     /// 0 after loading one until the node registers again.
@@ -64,30 +64,30 @@ pub struct NodeFacts {
 /// `nodes/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
-    /// The node.
+    /// The node's ID.
     pub id: NodeId,
-    /// Its small number, never reused.
+    /// A compact node number, never reused.
     pub no: NodeNo,
-    /// Its name, unique.
+    /// The node's unique name.
     pub name: Name,
-    /// Its labels.
+    /// The node's labels.
     pub labels: Labels,
     /// GPUs, volumes, devices and instance kinds.
     #[serde(default, with = "prism_types::named::only")]
     pub offers: NodeOffers,
-    /// What it offers in all.
+    /// Total schedulable resources.
     pub capacity: Resources,
-    /// Whether it runs tasks that ask for no isolation.
+    /// Whether the node runs unsandboxed tasks.
     pub allow_plain: bool,
-    /// What it says of itself.
+    /// Self-reported facts.
     pub facts: NodeFacts,
-    /// By its lease.
+    /// Health, derived from the node's lease.
     pub state: NodeState,
-    /// Since when.
+    /// When `state` last changed.
     pub since: TimeMs,
-    /// Nothing new is placed on it.
+    /// Whether scheduling new work on the node is disabled.
     pub cordoned: bool,
-    /// First registration.
+    /// Time of the first registration.
     pub registered: TimeMs,
     /// The pool that borrowed this node. Only jobs that opt in run here.
     #[serde(default, with = "prism_types::named::only")]
@@ -95,76 +95,76 @@ pub struct NodeRecord {
     /// The namespaces that the pool accepts. Empty: all.
     #[serde(default, with = "prism_types::named::only")]
     pub pool_namespaces: Vec<Name>,
-    /// When a pool's node reaches its longest life.
+    /// When a pool's node reaches its maximum lifetime.
     #[serde(default, with = "prism_types::named::only")]
     pub leaves: Option<TimeMs>,
-    /// It is being emptied, or was.
+    /// The current or completed drain.
     #[serde(default)]
     pub drain: Option<Drain>,
 }
 
-/// How far a node is emptied. It is cordoned meanwhile, and until somebody uncordons it.
+/// Progress of a node drain. The node stays cordoned until it is explicitly uncordoned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
-    /// Asked for.
+    /// When the drain was requested.
     pub since: TimeMs,
-    /// When what still runs is stopped; `None`: never, it ends by itself.
+    /// When the remaining work is stopped. `None` waits for it to finish.
     pub deadline: Option<TimeMs>,
-    /// How far.
+    /// The current phase.
     pub phase: DrainStage,
 }
 
 /// A draining node's phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DrainStage {
-    /// What has started may end by itself.
+    /// Running work is allowed to finish.
     Waiting,
     /// Past the deadline: everything is being stopped.
     Stopping,
-    /// Nothing is there any more.
+    /// No work remains on the node.
     Done,
 }
 
-/// `jobs/ID`: the part of a job that changes. Its tasks are in blocks, its lanes under `lanes/JOB/NODE`.
+/// `jobs/ID`: the mutable part of a job. Tasks are stored in blocks, and concurrency slots under `lanes/JOB/NODE`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobRecord {
-    /// The job.
+    /// The job's ID.
     pub id: JobId,
-    /// Its state.
+    /// The job's state.
     pub state: JobState,
-    /// Submitted.
+    /// Submission time.
     pub created: TimeMs,
-    /// First placement.
+    /// When the first task was scheduled.
     pub started: Option<TimeMs>,
-    /// Last task over.
+    /// When the last task finished.
     pub finished: Option<TimeMs>,
-    /// Nothing new of it is placed.
+    /// Whether scheduling of further tasks is suspended.
     pub paused: bool,
-    /// It is being (or was) cancelled, and why: `Cancelled`, `DependencyFailed` or `TooManyFailures`.
+    /// Set once cancellation starts: `Cancelled`, `DependencyFailed` or `TooManyFailures`.
     pub cancel: Option<Reason>,
-    /// For people: why it ended as it did, or what it waits for.
+    /// Explains to the user why the job ended or what it is waiting for.
     pub message: String,
-    /// The meaning of `message`.
+    /// The structured form of `message`.
     #[serde(default, with = "prism_types::named::only")]
     pub notes: prism_types::JobNotes,
-    /// The jobs it was to wait for.
+    /// The job's dependencies.
     pub after: Vec<JobId>,
-    /// Those of them that have not completed yet.
+    /// Dependencies that have not completed yet.
     pub waiting_for: BTreeSet<JobId>,
     /// How the spec's `after` list was resolved.
     #[serde(default, with = "prism_types::named::only")]
     pub resolved: crate::ResolvedAfter,
-    /// Its run on another cluster. While this is set, no task of it is placed here.
+    /// The job's run on another cluster. While this is set, no task is scheduled locally.
     #[serde(default, with = "prism_types::named::only")]
     pub remote: Option<Box<crate::RemoteRun>>,
     /// Its moves to other clusters.
     #[serde(default, with = "prism_types::named::only")]
     pub moves: Option<Box<crate::MoveHistory>>,
-    /// Seed of its jitter.
+    /// Random seed for jitter.
     pub seed: u64,
     /// Number of tasks.
     pub tasks: u32,
-    /// Failures that were written as events (bounded).
+    /// The number of failures recorded as events, which is capped.
     pub failure_events: u32,
 }
 
@@ -192,10 +192,12 @@ pub struct BestTrial {
 pub struct SweepRecord {
     /// The best beam so far, if there is an objective.
     pub best: Option<BestTrial>,
-    /// Whether it was told to finish, or has used up its budget. Beams that were left out then are not missed.
+    /// Whether the sweep finished early, on request or because its budget expired. Skipped beams
+    /// then do not count as missing.
     #[serde(default)]
     pub finish: EarlyFinish,
-    /// When it last went on while its name meant another: from then on the name is its own again.
+    /// When the sweep was last resumed while its name resolved to another sweep. From then on the
+    /// name resolves to this one again.
     #[serde(default)]
     pub reopened: TimeMs,
 }
@@ -203,34 +205,36 @@ pub struct SweepRecord {
 /// Whether a sweep finishes before all its beams have run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EarlyFinish {
-    /// It does not.
+    /// The sweep runs all its beams.
     #[default]
     No,
-    /// Its beams were told to end.
+    /// The sweep is finishing early, and its beams were asked to stop.
     Now,
-    /// It did, and has got other beams to run since.
+    /// The sweep finished early once and has since been given more beams to run.
     Earlier,
 }
 
-/// `sweeps/ID/BEAM`: what a beam reported while it ran.
+/// `sweeps/ID/BEAM`: the progress that a running beam reported.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct BeamRecord {
-    /// Attempt that reported last.
+    /// The attempt that sent the latest report.
     pub attempt: u32,
-    /// Number of its last line that has the metric, from 1.
+    /// The 1-based number of the latest line that contains the metric.
     pub step: u32,
-    /// The metric there.
+    /// The metric's value at `step`.
     pub value: f64,
-    /// That line, JSON text.
+    /// The line at `step`, as JSON text.
     pub line: Arc<str>,
-    /// The metric at each rung it reached, in order; infinite where it decides about nobody. With `repeat` its end is the only rung.
+    /// The metric at each rung reached, in order. An infinite value takes no part in stopping
+    /// decisions. With `repeat`, the end of the beam is the only rung.
     pub rungs: Vec<f64>,
-    /// The rule gave it up.
+    /// Whether the early-stopping rule stopped the beam.
     pub stopped: bool,
-    /// Its point, in a search that learns.
+    /// The point chosen by an adaptive search.
     #[serde(default)]
     pub chosen: Option<ChosenPoint>,
-    /// It may have gone on from what an earlier attempt saved, so that it is further than its lines say.
+    /// Whether the beam may have resumed from an earlier attempt's checkpoint, in which case `step`
+    /// understates its progress.
     #[serde(default)]
     pub resumed: bool,
 }
@@ -239,11 +243,11 @@ pub struct BeamRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Only look.
+    /// Read-only access.
     Viewer,
     /// Run jobs, sweeps and sandboxes.
     Submitter,
-    /// Look after nodes and images as well.
+    /// Also manage nodes and images.
     Operator,
     /// Everything, tokens and nodes included.
     Admin,
@@ -252,38 +256,38 @@ pub enum Role {
 /// `tokens/ID`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRecord {
-    /// The token's public half.
+    /// The public part of the token.
     pub id: TokenId,
-    /// For people.
+    /// Display name.
     pub name: String,
-    /// What it may do.
+    /// The permitted operations.
     pub role: Role,
-    /// Of what.
+    /// Restricts what the role applies to.
     pub scope: Scope,
     /// SHA-256 of the secret.
     #[serde(with = "crate::codec::binary")]
     pub hash: [u8; 32],
-    /// Made.
+    /// Creation time.
     pub created: TimeMs,
-    /// Not valid from then on.
+    /// Expiry time, if any.
     pub expires: Option<TimeMs>,
     /// Dashboard sessions and login links, oldest first.
     #[serde(default, with = "prism_types::named::only")]
     pub logins: Vec<crate::LoginRecord>,
-    /// Whether it was given the right to plain tasks and volumes; see [`crate::State::may_run_plain`].
+    /// Whether the token may use unsandboxed tasks and volumes; see [`crate::State::may_run_plain`].
     #[serde(default)]
     pub plain: bool,
 }
 
-/// `keys/KEY`: the answer a request with this idempotency key got.
+/// `keys/KEY`: the cached response for an idempotency key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRecord {
     /// Digest of the request.
     #[serde(with = "crate::codec::binary")]
     pub digest: [u8; 32],
-    /// Its answer.
+    /// The response to replay.
     pub reply: crate::Reply,
-    /// Forgotten from then on.
+    /// Expiry time.
     pub expires: TimeMs,
 }
 
@@ -312,28 +316,28 @@ pub enum Subject {
     Agent(prism_types::AgentId),
 }
 
-/// `events/SEQ`: one thing that happened.
+/// `events/SEQ`: an entry in the event log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
-    /// Its number; grows by one.
+    /// The sequence number.
     pub seq: u64,
-    /// When.
+    /// When the event occurred.
     pub at: TimeMs,
-    /// What happened, such as `job.completed`; stable.
+    /// A stable event type, such as `job.completed`.
     pub kind: Arc<str>,
-    /// To what.
+    /// The affected object.
     pub subject: Subject,
-    /// Why, if it was a failure or a stop.
+    /// The reason for a failure or stop.
     pub reason: Option<Reason>,
-    /// For people.
+    /// A human-readable description.
     pub message: String,
     /// The attempt that failed, if the event reports one.
     #[serde(default, with = "prism_types::named::only")]
     pub attempt: Option<crate::FailedAttempt>,
-    /// In which namespace, if it belongs to one. Unknown of events that an older version wrote.
+    /// The event's namespace, if any. Absent from events written by older versions.
     #[serde(default)]
     pub namespace: Option<Name>,
-    /// Who did it, if somebody changed something through the API.
+    /// Audit details, if the change was made through the API.
     #[serde(default)]
     pub audit: Option<Box<crate::Audit>>,
 }
@@ -343,12 +347,12 @@ pub struct EventRecord {
 pub struct OutputRef {
     /// SHA-256 of its standard output.
     pub sha256: [u8; 32],
-    /// Bytes.
+    /// Size in bytes.
     pub size: u64,
 }
 
-/// One result in `results/JOB/BLOCK/SEQ`. It is the task's result if
-/// [`ResultRecord::is_current`]; a job that was retried also has records of attempts that do not count any more.
+/// One result in `results/JOB/BLOCK/SEQ`. A retried job also has records of superseded attempts;
+/// check [`ResultRecord::is_current`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResultRecord<Text = Arc<str>> {
     /// Task number.
@@ -359,22 +363,22 @@ pub struct ResultRecord<Text = Arc<str>> {
     pub node: NodeNo,
     /// `COMPLETED`, `FAILED` or `CANCELLED`.
     pub state: TaskState,
-    /// Why, if not simply completed.
+    /// The reason, unless the task completed normally.
     pub reason: Option<Reason>,
     /// When it was recorded.
     pub recorded: TimeMs,
-    /// How the run went.
+    /// The node's report of the run.
     pub report: RunReport,
     /// Its result: the last JSON line of its standard output, at most 64 KiB.
     pub result: Option<Text>,
     /// The end of its standard error, at most 2 KiB.
     pub stderr_tail: Text,
-    /// Its whole output, if that is kept on the node.
+    /// The full output, if it is stored on the node.
     pub output: Option<OutputRef>,
 }
 
 impl ResultRecord {
-    /// Whether this is the one result of the task as it stands now.
+    /// Whether this record is the result of the task's current attempt.
     pub fn is_current(&self, task: &crate::TaskView) -> bool {
         task.state.is_final() && task.state == self.state && task.attempt == self.attempt
     }
@@ -385,32 +389,32 @@ impl ResultRecord {
 pub struct Counts(pub(crate) [u32; 7]);
 
 impl Counts {
-    /// How many are in `state`.
+    /// The number of tasks in `state`.
     pub fn of(&self, state: TaskState) -> u32 {
         self.0[state as usize]
     }
 
-    /// How many nothing will change any more.
+    /// The number of tasks in a final state.
     pub fn finished(&self) -> u32 {
         self.of(TaskState::Completed) + self.of(TaskState::Failed) + self.of(TaskState::Cancelled)
     }
 
-    /// How many a node holds.
+    /// The number of assigned or running tasks.
     pub fn placed(&self) -> u32 {
         self.of(TaskState::Assigned) + self.of(TaskState::Running)
     }
 
-    /// All of them.
+    /// The total number of tasks.
     pub fn total(&self) -> u32 {
         self.0.iter().sum()
     }
 
-    /// By state, every state included.
+    /// The count for every state, including zeros.
     pub fn by_state(&self) -> BTreeMap<TaskState, u32> {
         TaskState::ALL.iter().map(|s| (*s, self.of(*s))).collect()
     }
 
-    pub(crate) fn moved(&mut self, from: TaskState, to: TaskState) {
+    pub(crate) fn transition(&mut self, from: TaskState, to: TaskState) {
         self.0[from as usize] -= 1;
         self.0[to as usize] += 1;
     }

@@ -8,69 +8,70 @@ use serde::{Deserialize, Serialize};
 
 use crate::{DenyTarget, MemberRecord, State};
 
-/// How long a rotation takes at most: the day that a member's certificate is good, and what clocks may differ by. Whoever was away for
-/// longer has no certificate any more that is good.
+/// Maximum duration of a rotation: the one-day lifetime of a member certificate plus clock skew. A
+/// member that was offline for longer has no valid certificate.
 pub const ROTATION_MAX: Millis = Millis(25 * 3_600_000);
 
-/// How long clients' certificates of a root are good after it is gone: as long as any of them lives.
-const CLIENTS: Millis = Millis(90 * 24 * 3_600_000);
+/// How long a retired root stays trusted for clients: the maximum lifetime of a client certificate.
+const CLIENT_GRACE_PERIOD: Millis = Millis(90 * 24 * 3_600_000);
 
 /// A root: its certificate, and the SHA-256 of its public key (`SubjectPublicKeyInfo`, DER).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootRecord {
-    /// DER.
+    /// The DER-encoded certificate.
     #[serde(with = "crate::codec::binary")]
     pub certificate: Vec<u8>,
-    /// Of its key.
+    /// SHA-256 of the public key.
     #[serde(with = "crate::codec::binary")]
     pub pin: [u8; 32],
 }
 
-/// `rotation/root`: the last change of the root. It stays when it is over, for servers that come back later.
+/// `rotation/root`: the latest root rotation. It is retained after it finishes, for servers that reconnect later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RotationRecord {
-    /// The root before.
+    /// The previous root.
     pub old: RootRecord,
-    /// The root that takes its place.
+    /// The replacement root.
     pub new: RootRecord,
-    /// When it began.
+    /// When the rotation started.
     pub started: TimeMs,
-    /// Members that have shown a certificate of the new root.
+    /// Members that have presented a certificate issued under the new root.
     pub moved: BTreeSet<NodeId>,
-    /// When it was over; the old root is not trusted among members from then on.
+    /// When the rotation finished. Members stop trusting the old root at that time.
     pub ended: Option<TimeMs>,
-    /// Roots before the old one that clients may still have certificates of, DER, each with the end of its change.
+    /// Roots before `old` that client certificates may still chain to, as DER, each with its retirement time.
     #[serde(default)]
     pub earlier: Vec<(Vec<u8>, TimeMs)>,
 }
 
 impl RotationRecord {
-    /// When it is over at the latest.
-    pub fn latest(&self) -> TimeMs {
+    /// The time by which the rotation finishes.
+    pub fn deadline(&self) -> TimeMs {
         self.started.after(ROTATION_MAX)
     }
 
-    /// Roots that members trust no more and clients may still have certificates of, each with the end of its change; the oldest first.
+    /// Roots that members no longer trust but client certificates may still chain to, with their
+    /// retirement times, oldest first.
     pub fn retired(&self, now: TimeMs) -> impl Iterator<Item = (&Vec<u8>, TimeMs)> {
         let earlier = self.earlier.iter().map(|(root, ended)| (root, *ended));
         let last = self.ended.map(|ended| (&self.old.certificate, ended));
         let all = earlier.chain(last);
-        all.filter(move |(_, ended)| now < ended.after(CLIENTS))
+        all.filter(move |(_, ended)| now < ended.after(CLIENT_GRACE_PERIOD))
     }
 }
 
 impl State {
-    /// The last change of the root, if there was one.
+    /// The latest root rotation, if any.
     pub fn rotation(&self) -> Option<&RotationRecord> {
         self.rotation.as_ref()
     }
 
-    /// The change of the root that is under way, if one is.
-    pub fn rotating(&self) -> Option<&RotationRecord> {
+    /// The root rotation in progress, if any.
+    pub fn active_rotation(&self) -> Option<&RotationRecord> {
         self.rotation.as_ref().filter(|r| r.ended.is_none())
     }
 
-    /// Members that do not have a certificate of the new root yet, those who are kept out left out.
+    /// Members that have no certificate under the new root yet, excluding blocked ones.
     pub fn waiting_for_root<'a>(
         &'a self,
         rotation: &'a RotationRecord,
@@ -79,15 +80,15 @@ impl State {
             .filter(|m| !rotation.moved.contains(&m.id) && !self.is_denied(&DenyTarget::Node(m.id)))
     }
 
-    /// Whether the rotation that is under way can end: nobody is waited for, or for too long.
+    /// Whether the active rotation can finish, because all members have renewed or its deadline has passed.
     pub fn rotation_is_due(&self, now: TimeMs) -> bool {
-        self.rotating()
-            .is_some_and(|r| now >= r.latest() || self.waiting_for_root(r).next().is_none())
+        self.active_rotation()
+            .is_some_and(|r| now >= r.deadline() || self.waiting_for_root(r).next().is_none())
     }
 
-    /// Names of those who are waited for.
-    pub fn names_waiting(&self) -> Vec<Name> {
-        let waiting = self.rotating().into_iter();
+    /// Names of the members that have not renewed yet.
+    pub fn unrenewed_member_names(&self) -> Vec<Name> {
+        let waiting = self.active_rotation().into_iter();
         waiting
             .flat_map(|r| self.waiting_for_root(r))
             .map(|m| m.name.clone())

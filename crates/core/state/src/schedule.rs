@@ -137,12 +137,12 @@ impl State {
         visibility: &Visibility,
     ) -> Result<&ScheduleRecord, Rejection> {
         let by_id = text.parse().ok().and_then(|id| self.schedule(id));
-        if let Some(schedule) = by_id.filter(|it| visibility.sees(&it.namespace)) {
+        if let Some(schedule) = by_id.filter(|it| visibility.can_access(&it.namespace)) {
             return Ok(schedule);
         }
         let visible = || {
             self.schedules()
-                .filter(|it| visibility.looks_in(&it.namespace))
+                .filter(|it| visibility.searches(&it.namespace))
         };
         let mut named = visible().filter(|it| it.name.as_str() == text);
         match (named.next(), named.next()) {
@@ -191,7 +191,7 @@ impl State {
         let message = match valid {
             Some(token)
                 if token.role >= Role::Submitter
-                    && token.scope.sees(namespace)
+                    && token.scope.allows_namespace(namespace)
                     && token.scope.allows(noun, Verb::Create) =>
             {
                 return Ok(());

@@ -53,19 +53,19 @@ pub struct State {
     pub(crate) index: Index,
 }
 
-/// A job's place in the queue: highest priority first, then oldest.
+/// A job's sort key in the queue: highest priority first, then oldest.
 pub type QueueKey = (Reverse<i32>, JobId);
 
-/// What each task of a job asks of a node: jobs with the same fit the same nodes.
+/// The node requirements of a job's tasks. Jobs with the same shape fit the same nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TaskShape {
-    /// Nobody stands in line behind another namespace's jobs.
+    /// Included so that a job never queues behind another namespace's jobs.
     namespace: Name,
     resources: Resources,
     image: prism_spec::ImageRef,
     isolation: prism_spec::IsolationSpec,
-    single: bool,
-    sees_host: bool,
+    single_instance: bool,
+    mounts_host_dirs: bool,
     is_staged: bool,
     constraints: Vec<prism_spec::Constraint>,
     preempt: bool,
@@ -75,10 +75,11 @@ pub(crate) struct TaskShape {
     has_local_secrets: bool,
     uses_services: bool,
     verify: bool,
-    /// Only borrowed nodes have a limited life.
+    /// The timeout affects scheduling only on pool nodes, which have a limited lifetime.
     timeout_on_pools: Option<prism_types::Millis>,
-    /// One whose last task needs another amount, or that names volumes, ports or devices, is like no other.
-    alone: Option<JobId>,
+    /// Makes the shape unique to one job, for example if it has separate aggregate resources or
+    /// uses volumes, ports or devices.
+    unique_job: Option<JobId>,
 }
 
 impl TaskShape {
@@ -90,8 +91,8 @@ impl TaskShape {
             resources: spec.resources,
             image: spec.image.clone(),
             isolation: spec.isolation,
-            single: spec.single_instance,
-            sees_host: !spec.volumes.is_empty(),
+            single_instance: spec.single_instance,
+            mounts_host_dirs: !spec.volumes.is_empty(),
             is_staged: spec.needs_staging(),
             constraints: spec.attached.placement.constraints.clone(),
             preempt: spec.attached.placement.preempt,
@@ -102,7 +103,7 @@ impl TaskShape {
             verify: spec.attached.verify,
             timeout_on_pools: spec.timeout.filter(|_| uses_pools),
             needs_current_node: spec.attached.needs_current_node(),
-            alone: (spec.aggregate_resources.is_some()
+            unique_job: (spec.aggregate_resources.is_some()
                 || spec.uses_args_no_hyphens()
                 || !spec.attached.volumes.is_empty()
                 || !spec.attached.publish.is_empty()
@@ -112,14 +113,14 @@ impl TaskShape {
     }
 }
 
-/// What a leader tells the order and age of things by; see [`crate::JobStats`].
+/// The leader's logical and wall clocks, used to order jobs and measure their age; see [`crate::JobStats`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderClock {
-    /// How often a job came into the queue or gave up its last lane, since it began.
+    /// Logical clock. Advances whenever a job enters the queue or releases its last slot.
     pub turns: u64,
-    /// By namespace, the last turn at which one of its jobs gave up its last lane.
-    pub rested: BTreeMap<Name, u64>,
-    /// The time of its round.
+    /// For each namespace, the latest turn at which one of its jobs released its last slot.
+    pub last_release_turn: BTreeMap<Name, u64>,
+    /// Wall-clock time of the leader's current round.
     pub now: TimeMs,
 }
 
@@ -129,28 +130,29 @@ impl PartialEq for LeaderClock {
     }
 }
 
-/// What follows from the rest and is never stored.
+/// Indexes that are derived from the records and never stored.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Index {
     pub node_by_no: BTreeMap<NodeNo, NodeId>,
     pub node_by_name: BTreeMap<Name, NodeId>,
-    /// Nodes that are being emptied.
+    /// Nodes that are draining.
     pub draining: BTreeSet<NodeId>,
     /// By name, then by namespace.
     pub jobs_by_name: BTreeMap<Name, BTreeMap<Name, BTreeSet<JobId>>>,
     /// By namespace and group.
     pub jobs_by_group: BTreeMap<(Name, Name), BTreeSet<JobId>>,
-    /// Jobs that wait for the key.
+    /// For each job, the jobs that wait for it.
     pub dependents: BTreeMap<JobId, BTreeSet<JobId>>,
-    /// Jobs that are not over.
+    /// The number of active jobs.
     pub unfinished: u32,
-    /// Open jobs with tasks that are ready, or wait on a node and might run elsewhere: highest priority first, then oldest.
+    /// Schedulable jobs with ready tasks, or with tasks that wait on one node and could run on
+    /// another. Highest priority first, then oldest.
     pub queue: BTreeSet<QueueKey>,
-    /// The same by what each task asks for.
-    pub queued_alike: BTreeMap<TaskShape, BTreeSet<QueueKey>>,
+    /// The entries of `queue`, grouped by task shape.
+    pub queue_by_shape: BTreeMap<TaskShape, BTreeSet<QueueKey>>,
     /// Retrying tasks by when they are due.
-    pub due: BTreeSet<(TimeMs, JobId, u32)>,
-    /// Sweeps by when their budget is used up.
+    pub retry_timers: BTreeSet<(TimeMs, JobId, u32)>,
+    /// Sweeps by budget deadline.
     pub budgets: BTreeSet<(TimeMs, JobId)>,
     pub instances: crate::instance_index::InstanceIndex,
     /// Agents that need a run and have no instance, in starting order.
@@ -166,7 +168,7 @@ pub(crate) struct Index {
     pub workloads_being_deleted: BTreeSet<WorkloadId>,
     /// Workloads by namespace and `colocate` group.
     pub colocated: BTreeMap<(Name, Name), BTreeSet<WorkloadId>>,
-    /// What is in use by namespace, where anything is.
+    /// Usage by namespace. Namespaces with no usage are omitted.
     pub usage: BTreeMap<Name, Usage>,
     pub token_by_hash: BTreeMap<[u8; 32], TokenId>,
     /// When join tokens expire.
@@ -174,10 +176,10 @@ pub(crate) struct Index {
     pub member_by_name: BTreeMap<Name, NodeId>,
     pub key_timer: BTreeSet<(TimeMs, Arc<str>)>,
     pub clock: LeaderClock,
-    /// The same keys by whose they are.
+    /// The idempotency keys of `key_timer`, grouped by caller.
     pub keys_by_caller: BTreeMap<Arc<str>, BTreeSet<(TimeMs, Arc<str>)>>,
     pub footprints: crate::retention::Footprints,
-    /// What is remembered as removed, by namespace.
+    /// Tombstones of removed objects, by namespace.
     pub removed: BTreeMap<Name, BTreeSet<(TimeMs, Id)>>,
     pub events: crate::history::EventRings,
 }

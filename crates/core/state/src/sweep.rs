@@ -7,12 +7,12 @@ use prism_spec::{Direction, EarlyStop, Halving, SweepWork};
 
 use crate::{BeamRecord, BestTrial, SweepRecord};
 
-/// What is known of a sweep while it runs and after.
+/// The state of a running or finished sweep.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sweep {
     pub(crate) record: SweepRecord,
     pub(crate) beams: BTreeMap<u32, BeamRecord>,
-    /// For each rung of each bracket ([`rung_at`]) the metric and number of every beam that reached it, best first.
+    /// For each rung of each bracket ([`rung_at`]), the metric and index of every beam that reached it, best first.
     rungs: Vec<Vec<(f64, u32)>>,
     stopped: u32,
     rule: Option<EarlyStop>,
@@ -21,8 +21,8 @@ pub struct Sweep {
 impl Sweep {
     pub(crate) fn new(work: &SweepWork) -> Self {
         let rungs = match &work.early_stop {
-            Some(EarlyStop::Halving(h)) => h.rounds as usize,
-            Some(EarlyStop::Hyperband(h)) => (h.rounds as usize).pow(2),
+            Some(EarlyStop::Halving(halving)) => halving.rounds as usize,
+            Some(EarlyStop::Hyperband(halving)) => (halving.rounds as usize).pow(2),
             None => 0,
         };
         Self {
@@ -39,12 +39,12 @@ impl Sweep {
         self.record.best.as_ref()
     }
 
-    /// What a beam reported while it ran (or runs).
+    /// A beam's reported progress.
     pub fn beam(&self, index: u32) -> Option<&BeamRecord> {
         self.beams.get(&index)
     }
 
-    /// Every beam that reported something, by number.
+    /// All beams that reported progress, by index.
     pub fn beams(&self) -> &BTreeMap<u32, BeamRecord> {
         &self.beams
     }
@@ -54,30 +54,32 @@ impl Sweep {
         &self.rungs
     }
 
-    /// How many beams the rule gave up.
+    /// The number of beams that were stopped early.
     pub fn stopped(&self) -> u32 {
         self.stopped
     }
 
-    /// Whether the rule gave this beam up.
+    /// Whether the early-stopping rule stopped this beam.
     pub fn is_stopped(&self, index: u32) -> bool {
         self.beams.get(&index).is_some_and(|b| b.stopped)
     }
 
-    /// Replaces a beam's record and moves it on the rungs.
+    /// Replaces a beam's record and updates its rank on each rung.
     pub(crate) fn put_beam(&mut self, index: u32, new: BeamRecord) {
         let old = self.beams.remove(&index).unwrap_or_default();
         if let Some(rule) = self.rule.as_ref().filter(|_| old.rungs != new.rungs) {
             let direction = rule.halving().direction;
             let rungs = &mut self.rungs[rung_at(rule, index, 0) as usize..];
             for (rung, value) in rungs.iter_mut().zip(&old.rungs) {
-                if let Ok(at) = place(rung, direction, *value, index) {
+                if let Ok(at) = search_rung(rung, direction, *value, index) {
                     rung.remove(at);
                 }
             }
             for (rung, value) in rungs.iter_mut().zip(&new.rungs) {
-                if let (true, Err(at)) = (value.is_finite(), place(rung, direction, *value, index))
-                {
+                if let (true, Err(at)) = (
+                    value.is_finite(),
+                    search_rung(rung, direction, *value, index),
+                ) {
                     rung.insert(at, (*value, index));
                 }
             }
@@ -88,13 +90,13 @@ impl Sweep {
     }
 }
 
-/// Which of all rungs is the k-th of a beam.
+/// The position of a beam's `k`-th rung among the rungs of all brackets.
 pub(crate) fn rung_at(rule: &EarlyStop, beam: u32, k: u32) -> u32 {
     rule.bracket(beam) * rule.halving().rounds + k
 }
 
-/// Where a beam's metric stands (`Ok`) or would stand (`Err`) on a rung.
-pub(crate) fn place(
+/// Binary-searches a rung for a beam's metric. `Err` holds the insertion point.
+pub(crate) fn search_rung(
     rung: &[(f64, u32)],
     direction: Direction,
     value: f64,
@@ -111,13 +113,13 @@ pub(crate) fn compare(direction: Direction, a: f64, b: f64) -> Ordering {
     }
 }
 
-/// Number of metric lines with which rung `k` is reached.
-pub(crate) fn rung_step(h: &Halving, k: u32) -> u64 {
-    u64::from(h.first).saturating_mul(u64::from(h.factor).saturating_pow(k))
+/// The number of metric lines after which a beam reaches rung `k`.
+pub(crate) fn rung_step(halving: &Halving, k: u32) -> u64 {
+    u64::from(halving.first).saturating_mul(u64::from(halving.factor).saturating_pow(k))
 }
 
-/// Whether a beam is given up when so many are `better` on a rung that so many have `reached`.
-pub(crate) fn gives_up(h: &Halving, better: usize, reached: usize) -> bool {
-    let factor = h.factor.max(2) as usize;
+/// Whether to stop a beam that ranks behind `better` of the `reached` beams on its rung.
+pub(crate) fn should_stop(halving: &Halving, better: usize, reached: usize) -> bool {
+    let factor = halving.factor.max(2) as usize;
     reached >= factor && better >= (reached / factor).max(1)
 }

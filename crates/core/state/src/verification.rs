@@ -84,7 +84,7 @@ impl Job {
 
     /// How many more first runs [`UNVERIFIED_MAX`] allows.
     fn first_runs_allowed(&self) -> u32 {
-        let placed = self.on.values().flat_map(crate::Ranges::iter);
+        let placed = self.tasks_by_node.values().flat_map(crate::Ranges::iter);
         let running = count(placed.filter(|index| !self.first_runs.contains_key(index)));
         UNVERIFIED_MAX.saturating_sub(count(self.first_runs.keys()) + running)
     }

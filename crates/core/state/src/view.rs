@@ -14,51 +14,51 @@ use crate::{
     MetaRecord, Node, QueueKey, ServerRecord, State, TokenRecord,
 };
 
-/// One task as others see it.
+/// A read-only view of one task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TaskView {
-    /// Its number.
+    /// The task's index in its job.
     pub index: u32,
-    /// Its state.
+    /// The current state.
     pub state: TaskState,
-    /// Why: of the last failure, the cancellation, or the early stop.
+    /// The reason for the latest failure, cancellation or early stop.
     pub reason: Option<Reason>,
-    /// Number of the latest attempt; 0: never placed.
+    /// The latest attempt number; 0 if the task was never scheduled.
     pub attempt: u32,
     /// Failures that counted against `retries`.
     pub failures: u32,
-    /// Times its node was lost.
+    /// How many times the task's node was lost.
     pub losses: u32,
-    /// The node it is or ended on, if the cluster still knows it.
+    /// The node that runs or last ran the task, unless that node was removed.
     pub node: Option<NodeId>,
-    /// When it is due again.
+    /// When the next retry is due.
     pub due: Option<TimeMs>,
 }
 
-/// What a node should have and do.
+/// The work that a node should be running.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DesiredWork {
-    /// Its tasks by job.
+    /// Assigned tasks, by job.
     pub jobs: Vec<DesiredJob>,
-    /// Its active instances.
+    /// Active instances.
     pub instances: Vec<InstanceId>,
 }
 
-/// Tasks of one job that a node should have.
+/// The tasks of one job that are assigned to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DesiredJob {
     /// The job.
     pub job: JobId,
-    /// How many it may run at once.
-    pub lanes: u32,
-    /// What has not started there is to come back.
+    /// How many of the tasks the node may run concurrently.
+    pub slots: u32,
+    /// Whether the node must return the tasks that have not started.
     pub recall: bool,
     /// The tasks.
     pub tasks: Vec<DesiredTask>,
 }
 
 impl DesiredJob {
-    /// Its tasks, each by the name of this attempt.
+    /// Each task with the reference of its current attempt.
     pub fn runs(&self) -> impl Iterator<Item = (TaskRef, &DesiredTask)> {
         self.tasks.iter().map(|t| {
             let task = TaskRef {
@@ -70,24 +70,25 @@ impl DesiredJob {
         })
     }
 
-    /// Whether there is anything to tell of it to a node that knows it with so many lanes, or not at all.
-    pub fn is_news_to(&self, lanes: Option<u32>) -> bool {
+    /// Whether the node needs an update for this job. `slots` is the node's current slot count, or
+    /// `None` if it does not know the job.
+    pub fn needs_update(&self, slots: Option<u32>) -> bool {
         let recall = self.recall && self.tasks.iter().any(|t| !t.started);
         let stop = self.tasks.iter().any(|t| t.stop.is_some());
-        recall || stop || lanes != Some(self.lanes)
+        recall || stop || slots != Some(self.slots)
     }
 }
 
-/// One task that a node should have.
+/// A task that is assigned to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DesiredTask {
-    /// Its number.
+    /// The task's index in its job.
     pub index: u32,
-    /// Its attempt.
+    /// The attempt number.
     pub attempt: u32,
-    /// Whether the node has said that it started.
+    /// Whether the node has reported the task as started.
     pub started: bool,
-    /// Set if it is to be stopped, and why.
+    /// If set, the node must stop the task for this reason.
     pub stop: Option<Reason>,
 }
 
@@ -97,7 +98,7 @@ impl State {
         self.meta.cluster
     }
 
-    /// What there is one of.
+    /// Cluster-wide metadata.
     pub fn meta(&self) -> &MetaRecord {
         &self.meta
     }
@@ -112,7 +113,7 @@ impl State {
         self.jobs.values()
     }
 
-    /// The jobs after one, oldest first: the next page.
+    /// The jobs after `id`, oldest first. Used for pagination.
     pub fn jobs_after(&self, id: JobId) -> impl DoubleEndedIterator<Item = &Job> {
         use std::ops::Bound;
         self.jobs
@@ -120,7 +121,7 @@ impl State {
             .map(|(_, j)| j)
     }
 
-    /// The jobs before one; `rev()` gives the next page of newest first.
+    /// The jobs before `id`. Use `rev()` to paginate newest first.
     pub fn jobs_before(&self, id: JobId) -> impl DoubleEndedIterator<Item = &Job> {
         self.jobs.range(..id).map(|(_, j)| j)
     }
@@ -130,12 +131,15 @@ impl State {
         self.jobs.get(&id)
     }
 
-    /// Of a job that was ended since one that it was to run after did not complete: the first of that chain.
-    pub fn cut_off_by(&self, id: JobId) -> Option<&Job> {
-        let is_cut_off = |job: &Job| job.record.cancel == Some(Reason::DependencyFailed);
-        let mut job = self.jobs.get(&id).filter(|job| is_cut_off(job))?;
-        while is_cut_off(job) {
-            // Each was there before the one that runs after it, so that this ends.
+    /// For a job that was cancelled by a failed dependency, returns the job at the root of the failure chain.
+    pub fn root_failed_dependency(&self, id: JobId) -> Option<&Job> {
+        let has_failed_dependency = |job: &Job| job.record.cancel == Some(Reason::DependencyFailed);
+        let mut job = self
+            .jobs
+            .get(&id)
+            .filter(|job| has_failed_dependency(job))?;
+        while has_failed_dependency(job) {
+            // The loop terminates because a dependency is always older than its dependent.
             let record = &job.record;
             let mut after = record.after.iter().filter_map(|id| self.jobs.get(id));
             job = after.find(|other| record.is_blocked_by(&other.record))?;
@@ -143,12 +147,12 @@ impl State {
         Some(job)
     }
 
-    /// What [`State::set_time`] was told last.
+    /// The time last passed to [`State::set_time`].
     pub fn time(&self) -> TimeMs {
         self.index.clock.now
     }
 
-    /// Open jobs that have tasks to place, or tasks that wait on nodes: highest priority first, then oldest.
+    /// Schedulable jobs with ready tasks or tasks that wait on nodes: highest priority first, then oldest.
     pub fn queue(&self) -> impl Iterator<Item = &Job> {
         self.index
             .queue
@@ -156,14 +160,19 @@ impl State {
             .filter_map(|(_, id)| self.jobs.get(id))
     }
 
-    /// The same jobs, those together whose tasks ask for the same.
-    pub fn queued_alike(&self) -> impl Iterator<Item = &BTreeSet<QueueKey>> {
-        self.index.queued_alike.values()
+    /// The queued jobs, grouped by identical task requirements.
+    pub fn queue_by_shape(&self) -> impl Iterator<Item = &BTreeSet<QueueKey>> {
+        self.index.queue_by_shape.values()
     }
 
-    /// When a job of a namespace last gave up its last place, compared with others; 0 if none has.
-    pub fn rested(&self, namespace: &prism_types::Name) -> u64 {
-        self.index.clock.rested.get(namespace).copied().unwrap_or(0)
+    /// The logical time at which a job of the namespace last released its final slot; 0 if none has.
+    pub fn last_release_turn(&self, namespace: &prism_types::Name) -> u64 {
+        self.index
+            .clock
+            .last_release_turn
+            .get(namespace)
+            .copied()
+            .unwrap_or(0)
     }
 
     /// Whether a job is in the queue.
@@ -219,12 +228,12 @@ impl State {
         self.nodes.get(&id)
     }
 
-    /// A node by its small number.
+    /// A node by its compact number.
     pub fn node_by_no(&self, no: NodeNo) -> Option<&Node> {
         self.nodes.get(self.index.node_by_no.get(&no)?)
     }
 
-    /// The id behind a node's small number.
+    /// Resolves a compact node number to the node's ID.
     pub fn node_id(&self, no: NodeNo) -> Option<NodeId> {
         self.index.node_by_no.get(&no).copied()
     }
@@ -232,7 +241,7 @@ impl State {
     /// A node by id or name.
     ///
     /// # Errors
-    /// When there is none; the message suggests the nearest name.
+    /// Fails if no node matches. The message suggests the closest name.
     pub fn find_node(&self, text: &str) -> Result<&Node, Rejection> {
         let by_id = text.parse().ok().and_then(|id| self.nodes.get(&id));
         let by_name = || {
@@ -253,7 +262,7 @@ impl State {
         self.tokens.values()
     }
 
-    /// Whether the answer to a request with this idempotency key is kept.
+    /// Whether a response is cached for this idempotency key.
     pub fn has_key(&self, key: &str) -> bool {
         self.keys.contains_key(key)
     }
@@ -286,11 +295,11 @@ impl State {
     }
 
     /// Servers that were removed.
-    pub fn gone_servers(&self) -> impl Iterator<Item = &ServerRecord> {
+    pub fn removed_servers(&self) -> impl Iterator<Item = &ServerRecord> {
         self.servers.values().filter(|s| s.gone)
     }
 
-    /// A server by id, also one that has gone.
+    /// A server by id, including removed servers.
     pub fn server(&self, id: NodeId) -> Option<&ServerRecord> {
         self.servers.get(&id)
     }
@@ -300,57 +309,57 @@ impl State {
         self.members.get(&id)
     }
 
-    /// All who are kept out.
+    /// All entries of the deny list.
     pub fn denied(&self) -> impl Iterator<Item = &DeniedRecord> {
         self.denied.values()
     }
 
-    /// Whether somebody is kept out.
-    pub fn is_denied(&self, whom: &crate::DenyTarget) -> bool {
-        self.denied.contains_key(whom)
+    /// Whether a node or certificate is on the deny list.
+    pub fn is_denied(&self, target: &crate::DenyTarget) -> bool {
+        self.denied.contains_key(target)
     }
 
-    /// The keys that gossip is sealed with, once there are any.
+    /// The gossip encryption keys, once they exist.
     pub fn gossip(&self) -> Option<&GossipRecord> {
         self.gossip.as_ref()
     }
 
-    /// What an idempotency key was answered.
+    /// The cached response for an idempotency key.
     pub fn key(&self, key: &str) -> Option<&KeyRecord> {
         self.keys.get(key)
     }
 
-    /// The latest moment at which something is known to have been decided. A leader's clock must not start before it: retries and
-    /// leases would wait for as long as its clock is behind that of the leader before.
+    /// A lower bound on the time of the latest decision. A new leader's clock must not start
+    /// earlier, or retries and leases would be delayed by its lag behind the previous leader.
     pub fn latest_time(&self) -> TimeMs {
         let jobs = self.jobs.values().map(|j| {
             let r = &j.record;
-            let of = [Some(r.created), r.started, r.finished];
-            of.into_iter().flatten().max().unwrap_or_default()
+            let times = [Some(r.created), r.started, r.finished];
+            times.into_iter().flatten().max().unwrap_or_default()
         });
         let nodes = self.nodes.values().map(|n| n.record.since);
         let instances = self.instances.values().map(|s| {
-            let of = [Some(s.created), s.finished];
-            of.into_iter().flatten().max().unwrap_or_default()
+            let times = [Some(s.created), s.finished];
+            times.into_iter().flatten().max().unwrap_or_default()
         });
-        // What is due later was decided no longer ago than it may wait.
+        // A timer was set no earlier than its due time minus its maximum delay.
         let keys = self.index.key_timer.last();
-        let keys = keys.map(|(at, _)| before(*at, crate::decide::KEY_MEMORY));
-        let due = self.index.due.iter().map(|(at, job, _)| {
+        let keys = keys.map(|(at, _)| subtract(*at, crate::decide::IDEMPOTENCY_KEY_TTL));
+        let due = self.index.retry_timers.iter().map(|(at, job, _)| {
             let spec = self.jobs.get(job).map(|j| j.spec.backoff);
-            let longest = spec.map_or(Millis(0), |b| crate::backoff::longest(&b));
-            before(*at, longest)
+            let longest = spec.map_or(Millis(0), |b| crate::backoff::max_delay(&b));
+            subtract(*at, longest)
         });
-        let moments = jobs
+        let timestamps = jobs
             .chain(nodes)
             .chain(instances)
             .chain(self.workloads().map(|w| w.updated))
             .chain(keys)
             .chain(due);
-        moments.max().unwrap_or_default()
+        timestamps.max().unwrap_or_default()
     }
 
-    /// The time that new ids are not to be before: their order is that in which things were made, whatever clocks have said.
+    /// The minimum timestamp for new IDs, so that they sort in creation order even if a clock went backwards.
     pub fn latest_id_time(&self) -> TimeMs {
         let job = self.jobs.keys().next_back().map(|id| id.0);
         let instance = self.instances.keys().next_back().map(|id| id.0);
@@ -360,22 +369,22 @@ impl State {
             .chain(self.workloads.keys().next_back().map(|id| id.0))
             .chain(self.removed.keys().next_back().copied())
             .map(|id| TimeMs(id.unix_ms()));
-        let spaces = self.namespaces.0.values().map(|space| space.created);
+        let namespaces = self.namespaces.0.values().map(|space| space.created);
         let reopened = self
             .jobs
             .values()
             .filter_map(|job| Some(job.sweep()?.record.reopened));
-        ids.chain(spaces)
+        ids.chain(namespaces)
             .chain(reopened)
             .max()
             .unwrap_or_default()
             .after(Millis(1))
     }
 
-    /// When [`crate::Command::Tick`] has something to do, if ever: the earliest timer.
+    /// The earliest timer, at which [`crate::Command::Tick`] next has work to do.
     pub fn next_timer(&self) -> Option<TimeMs> {
         let i = &self.index;
-        let due = i.due.first().map(|(at, ..)| *at);
+        let due = i.retry_timers.first().map(|(at, ..)| *at);
         let instance = i.instances.timers.first().map(|(at, _)| *at);
         let key = i.key_timer.first().map(|(at, _)| *at);
         let join = i.join_token_timer.first().map(|(at, _)| *at);
@@ -389,7 +398,7 @@ impl State {
             .min()
     }
 
-    /// What a node should have and do: what a worker's session starts from.
+    /// The work that a node should be running. A worker session starts by reconciling with it.
     pub fn desired_for(&self, id: NodeId) -> DesiredWork {
         let Some(node) = self.nodes.get(&id) else {
             return DesiredWork::default();
@@ -400,7 +409,7 @@ impl State {
         let jobs = node.jobs.iter().filter_map(|id| self.jobs.get(id));
         let jobs = jobs.map(|job| DesiredJob {
             job: job.id(),
-            lanes: job.lanes_on(no),
+            slots: job.lanes_on(no),
             recall: job.record.paused || node.record.cordoned || job.preempted.contains_key(&no),
             tasks: job
                 .tasks_on(no)
@@ -414,7 +423,7 @@ impl State {
     }
 }
 
-fn before(at: TimeMs, by: Millis) -> TimeMs {
+fn subtract(at: TimeMs, by: Millis) -> TimeMs {
     TimeMs(at.0.saturating_sub(by.0))
 }
 
@@ -431,9 +440,9 @@ fn desired_task(job: &Job, index: u32, drained: Option<Reason>) -> Option<Desire
     })
 }
 
-/// "no job `x`; did you mean `y`".
+/// Builds a not-found rejection that suggests the closest known name.
 pub(crate) fn not_found<'a>(
-    what: &str,
+    kind: &str,
     text: &str,
     known: impl IntoIterator<Item = &'a str>,
 ) -> Rejection {
@@ -444,11 +453,11 @@ pub(crate) fn not_found<'a>(
     };
     Rejection::new(
         Reason::NotFound,
-        format!("there is no {what} {text:?}{hint}"),
+        format!("there is no {kind} {text:?}{hint}"),
     )
 }
 
-/// Every file that a job sends along.
+/// All files uploaded with a job.
 pub fn files_of(spec: &JobSpec) -> impl Iterator<Item = &FileSpec> {
     let sweep = spec.sweep();
     let runners = sweep.into_iter().flat_map(|s| &s.runners);

@@ -85,7 +85,7 @@ impl State {
             {
                 unmet_constraint(&node.record, &spec.attached).is_none()
             } else {
-                node.is_open() && instance_misfit(&node.record, spec).is_none()
+                node.is_schedulable() && instance_misfit(&node.record, spec).is_none()
             }
         })
     }

@@ -45,7 +45,7 @@ fn a_history_outlives_its_node_and_is_removed_with_its_job() {
     let (mut w, job) = placed(1);
     lose_node(&mut w);
     w.ok(Command::RemoveNode { id: node_id(0) });
-    w.pass(1);
+    w.advance(1);
     w.place(job, 1, [0]);
     w.finish(job, 1, 0, success());
     let lost = &w.job(job).attempts(0)[0];
@@ -71,7 +71,7 @@ fn each_report_gives_its_own_cause() {
         ),
     ] {
         let (mut w, job) = placed(1);
-        w.finish(job, 0, 0, ended_by(stop));
+        w.finish(job, 0, 0, killed_by(stop));
         let attempt = &w.job(job).attempts(0)[0];
         assert_eq!((attempt.cause, attempt.reason), (cause, reason));
     }
@@ -84,7 +84,7 @@ fn a_drain_is_named_as_the_cause() {
         id: node_id(0),
         limit: None,
     });
-    w.finish(job, 0, 0, ended_by(StopCause::Requested));
+    w.finish(job, 0, 0, killed_by(StopCause::Requested));
     assert_eq!(w.job(job).attempts(0)[0].cause, AttemptCause::Drained);
 }
 
@@ -92,8 +92,8 @@ fn a_drain_is_named_as_the_cause() {
 fn a_task_keeps_its_latest_attempts() {
     let (mut w, job) = placed(1);
     for _ in 0..ATTEMPTS_KEPT + 2 {
-        w.finish(job, 0, 0, ended_by(StopCause::Lost));
-        w.pass(3_600_000);
+        w.finish(job, 0, 0, killed_by(StopCause::Lost));
+        w.advance(3_600_000);
         w.place(job, 0, [0]);
     }
     let kept = w.job(job).attempts(0);

@@ -19,7 +19,7 @@ fn origin(op: &str) -> Option<Origin> {
     })
 }
 
-fn asked(op: &str, command: Command) -> Proposal {
+fn audited(op: &str, command: Command) -> Proposal {
     Proposal {
         command,
         key: None,
@@ -27,24 +27,24 @@ fn asked(op: &str, command: Command) -> Proposal {
     }
 }
 
-fn audits(w: &World) -> Vec<EventRecord> {
+fn audit_events(w: &World) -> Vec<EventRecord> {
     let events = w.events().into_iter();
     events.filter(|e| e.audit.is_some()).collect()
 }
 
-/// A world with a few audit events among others.
+/// A fixture with a mix of audit events and ordinary events.
 fn world() -> World {
     let mut w = World::new(2, 8);
-    w.propose(&asked("job_submit", submission(1, array(3))))
+    w.propose(&audited("job_submit", submission(1, array(3))))
         .unwrap();
     w.submit(2, array(1));
     let cancel = Command::CancelJob { id: job_id(1) };
-    w.propose(&asked("job_cancel", cancel)).unwrap();
+    w.propose(&audited("job_cancel", cancel)).unwrap();
     let cordon = Command::Cordon {
         id: node_id(0),
         on: true,
     };
-    w.propose(&asked("node_cordon", cordon)).unwrap();
+    w.propose(&audited("node_cordon", cordon)).unwrap();
     w
 }
 
@@ -53,9 +53,9 @@ fn the_chain_survives_a_format_upgrade_within_one_commit() {
     let mut w = world();
     let mut changes = Vec::new();
     for proposal in [
-        asked("job_submit", submission(3, array(1))),
+        audited("job_submit", submission(3, array(1))),
         Command::UpgradeFormat.into(),
-        asked("job_submit", submission(4, array(1))),
+        audited("job_submit", submission(4, array(1))),
     ] {
         let decided = propose(&w.state, &proposal, w.now).unwrap();
         w.state.apply(&decided.changes);
@@ -71,9 +71,9 @@ fn the_chain_survives_a_format_upgrade_within_one_commit() {
 }
 
 #[test]
-fn each_change_that_is_asked_for_has_its_event_in_the_same_commit() {
+fn each_api_change_commits_an_audit_event() {
     let w = world();
-    let all = audits(&w);
+    let all = audit_events(&w);
     let kinds: Vec<&str> = all.iter().map(|e| &*e.kind).collect();
     assert_eq!(
         kinds,
@@ -89,15 +89,15 @@ fn each_change_that_is_asked_for_has_its_event_in_the_same_commit() {
 }
 
 #[test]
-fn what_changes_nothing_or_is_refused_or_repeated_has_none() {
+fn no_op_rejected_and_replayed_requests_are_not_audited() {
     let mut w = world();
     let before = w.events().len();
     let again = Command::CancelJob { id: job_id(1) };
-    w.propose(&asked("job_cancel", again)).unwrap();
+    w.propose(&audited("job_cancel", again)).unwrap();
     let wrong = Command::CancelJob { id: job_id(9) };
-    w.propose(&asked("job_cancel", wrong)).unwrap_err();
+    w.propose(&audited("job_cancel", wrong)).unwrap_err();
     assert_eq!(w.events().len(), before);
-    let mut keyed = asked("job_submit", submission(5, array(1)));
+    let mut keyed = audited("job_submit", submission(5, array(1)));
     keyed.key = Some(IdempotencyKey {
         key: "k".into(),
         request_digest: [1; 32],
@@ -109,20 +109,20 @@ fn what_changes_nothing_or_is_refused_or_repeated_has_none() {
 }
 
 #[test]
-fn a_change_on_a_node_is_noted_with_its_outcome() {
+fn a_node_operation_is_audited_with_its_outcome() {
     let mut w = world();
-    let note = Command::Note {
+    let note = Command::RecordAudit {
         subject: Subject::Job(job_id(1)),
         outcome: Outcome::Unknown,
     };
-    w.propose(&asked("exec_start", note)).unwrap();
-    let last = audits(&w).pop().unwrap();
+    w.propose(&audited("exec_start", note)).unwrap();
+    let last = audit_events(&w).pop().unwrap();
     assert_eq!(last.audit.unwrap().outcome, Outcome::Unknown);
     assert_eq!(last.namespace, Some(name("default")));
 }
 
 #[test]
-fn the_chain_holds_as_written_and_breaks_wherever_a_byte_changes() {
+fn altering_or_deleting_an_event_breaks_the_chain() {
     let w = world();
     let good = w.audit_check();
     assert_eq!((good.events, &good.broken), (3, &None));
@@ -168,23 +168,23 @@ fn the_chain_holds_as_written_and_breaks_wherever_a_byte_changes() {
 }
 
 #[test]
-fn no_loop_of_jobs_pushes_out_the_administration_a_cancel_or_another_namespace() {
+fn a_job_flood_does_not_evict_other_event_classes_or_namespaces() {
     let mut w = world();
     w.ok(namespace("quiet", Quota::default()));
-    w.propose(&asked(
+    w.propose(&audited(
         "job_submit",
-        submission(3, within("quiet", array(1))),
+        submission(3, in_namespace("quiet", array(1))),
     ))
     .unwrap();
-    let before = audits(&w);
+    let before = audit_events(&w);
     for n in 10..11_000 {
-        w.propose(&asked("job_submit", submission(n, array(1))))
+        w.propose(&audited("job_submit", submission(n, array(1))))
             .unwrap();
         if n % 4_000 == 0 {
             w.state = w.reloaded();
         }
     }
-    let (after, found) = (audits(&w), w.audit_check());
+    let (after, found) = (audit_events(&w), w.audit_check());
     assert_eq!(after[..3], before[1..]);
     assert_eq!(found.broken, None);
     assert!(found.removed > 0 && found.events + found.removed == 10_994);
@@ -235,13 +235,13 @@ struct OldEvent {
     message: String,
 }
 
-fn first_version<T: Serialize>(value: &T) -> Vec<u8> {
+fn encode_v1<T: Serialize>(value: &T) -> Vec<u8> {
     postcard::to_extend(value, vec![1]).unwrap()
 }
 
 #[test]
-fn records_of_the_version_before_are_read_and_written_anew() {
-    let meta = first_version(&OldMeta {
+fn legacy_records_are_read_and_rewritten_in_the_current_format() {
+    let meta = encode_v1(&OldMeta {
         cluster: Some(Id::new(1, 2)),
         created: TimeMs(5),
         next_node: 3,
@@ -249,7 +249,7 @@ fn records_of_the_version_before_are_read_and_written_anew() {
         events_next: 1,
     });
     let id = TokenId::new(8, 9);
-    let token = first_version(&OldToken {
+    let token = encode_v1(&OldToken {
         id,
         name: "old".to_owned(),
         role: Role::Submitter,
@@ -257,7 +257,7 @@ fn records_of_the_version_before_are_read_and_written_anew() {
         created: TimeMs(6),
         expires: None,
     });
-    let event = first_version(&OldEvent {
+    let event = encode_v1(&OldEvent {
         seq: 0,
         at: TimeMs(7),
         kind: "job.submitted".to_owned(),
@@ -285,7 +285,7 @@ fn records_of_the_version_before_are_read_and_written_anew() {
         (Subject::Job(job_id(1)), None)
     );
 
-    // What comes next is chained from there, in the form of now.
+    // New events continue the chain and use the current format.
     let mut w = World {
         now: TimeMs(1_000),
         state,
@@ -294,13 +294,13 @@ fn records_of_the_version_before_are_read_and_written_anew() {
     w.store.insert(b"meta".to_vec(), meta);
     w.store.insert(key, event);
     w.ok(Command::RegisterNode(Box::new(registration(0, 2))));
-    w.propose(&asked("job_submit", submission(1, array(1))))
+    w.propose(&audited("job_submit", submission(1, array(1))))
         .unwrap();
     let found = w.audit_check();
     assert_eq!((found.events, found.broken), (1, None));
-    // A version of the future is refused by its number.
+    // An unknown record version is rejected, and the error names the version.
     let mut later = w.store[b"meta".as_slice()].clone();
     later[0] = 3;
-    let why = State::load([(b"meta".to_vec(), later)]).unwrap_err();
-    assert!(why.why.contains("version 3"), "{}", why.why);
+    let error = State::load([(b"meta".to_vec(), later)]).unwrap_err();
+    assert!(error.why.contains("version 3"), "{}", error.why);
 }

@@ -25,14 +25,14 @@ fn uncordon(w: &mut World) {
     w.ok(Command::Cordon { id, on });
 }
 
-fn kinds(w: &World) -> Vec<String> {
+fn node_event_kinds(w: &World) -> Vec<String> {
     let of_node = |e: &EventRecord| e.subject == Subject::Node(node_id(0));
     let events = w.events().into_iter().filter(of_node);
     events.map(|e| e.kind.to_string()).collect()
 }
 
 #[test]
-fn what_runs_may_end_and_what_waits_goes_back() {
+fn running_tasks_finish_and_waiting_tasks_are_recalled() {
     let mut w = World::new(1, 4);
     let job = w.submit(1, array(4));
     w.place(job, 0, 0..2);
@@ -49,15 +49,15 @@ fn what_runs_may_end_and_what_waits_goes_back() {
         tasks: vec![waiting],
     });
     assert_eq!(w.task(job, 1).state, TaskState::Queued);
-    w.pass(59_000);
+    w.advance(59_000);
     assert_eq!(phase(&w), Some(DrainStage::Waiting));
     w.check();
     w.finish(job, 0, 0, success());
     assert!(w.state.next_timer().is_some_and(|at| at <= w.now));
-    w.pass(0);
+    w.advance(0);
     assert_eq!(phase(&w), Some(DrainStage::Done));
     assert_eq!(
-        kinds(&w),
+        node_event_kinds(&w),
         ["node.registered", "node.draining", "node.drained"]
     );
     assert_eq!(w.place(job, 0, [2]), 0, "it stays empty");
@@ -69,7 +69,7 @@ fn what_runs_may_end_and_what_waits_goes_back() {
 }
 
 #[test]
-fn at_the_deadline_the_rest_is_stopped_and_runs_elsewhere_without_a_retry_or_a_loss() {
+fn the_deadline_reschedules_tasks_without_counting_a_failure_or_loss() {
     let mut w = World::new(2, 4);
     let mut spec = array(2);
     spec.retries = 0;
@@ -78,20 +78,20 @@ fn at_the_deadline_the_rest_is_stopped_and_runs_elsewhere_without_a_retry_or_a_l
     w.start(job, 0, 0);
     w.start(job, 0, 1);
     drain(&mut w, Some(1_000));
-    w.pass(999);
+    w.advance(999);
     assert!(w.actions.is_empty(), "{:?}", w.actions);
     assert_eq!(
         w.state.next_timer().map(|at| at.0),
         Some(w.now.0 + 1),
         "the deadline is a timer"
     );
-    w.pass(1);
+    w.advance(1);
     assert!(
         matches!(&w.actions[..], [Action::StopTasks { tasks, .. }] if tasks.len() == 2),
         "{:?}",
         w.actions
     );
-    // Nothing of it is started elsewhere before the node says that it is over here.
+    // A task is not rescheduled until the draining node reports that it has stopped.
     assert_eq!(w.task(job, 0).state, TaskState::Running);
     let stop = w.state.desired_for(node_id(0)).jobs[0].tasks[0].stop;
     assert_eq!(
@@ -100,15 +100,15 @@ fn at_the_deadline_the_rest_is_stopped_and_runs_elsewhere_without_a_retry_or_a_l
         "a session that begins anew says it again"
     );
     w.check();
-    w.finish(job, 0, 0, ended_by(StopCause::Requested));
+    w.finish(job, 0, 0, killed_by(StopCause::Requested));
     let task = w.task(job, 0);
     assert_eq!(
         (task.state, task.failures, task.losses),
         (TaskState::Queued, 0, 0)
     );
-    // One that ended by itself in the same moment keeps its result.
+    // A task that finished on its own at the same moment keeps its result.
     w.finish(job, 0, 1, success());
-    w.pass(0);
+    w.advance(0);
     assert_eq!(phase(&w), Some(DrainStage::Done));
     w.place(job, 1, [0]);
     assert_eq!(w.task(job, 0).attempt, 2);
@@ -119,7 +119,7 @@ fn at_the_deadline_the_rest_is_stopped_and_runs_elsewhere_without_a_retry_or_a_l
 }
 
 #[test]
-fn sandboxes_end_at_the_deadline_and_say_why() {
+fn sandboxes_stop_at_the_deadline_with_a_drain_message() {
     let mut w = World::new(1, 4);
     for n in 1..=2 {
         w.ok(Command::CreateSandbox {
@@ -134,7 +134,7 @@ fn sandboxes_end_at_the_deadline_and_say_why() {
     }
     w.ok(Command::DeleteSandbox { id: sandbox_id(2) });
     drain(&mut w, Some(0));
-    w.pass(0);
+    w.advance(0);
     let sandbox = w.state.sandbox(sandbox_id(1)).unwrap();
     assert_eq!(sandbox.state, InstanceState::Stopping);
     assert!(sandbox.message.contains("drained"), "{}", sandbox.message);
@@ -148,36 +148,36 @@ fn sandboxes_end_at_the_deadline_and_say_why() {
             status: InstanceStatus::new(0, InstancePhase::Exited(exit(137))),
         });
     }
-    w.pass(0);
+    w.advance(0);
     assert_eq!(phase(&w), Some(DrainStage::Done));
     w.check();
 }
 
 #[test]
-fn an_empty_node_is_done_at_once_and_one_without_a_deadline_waits_for_ever() {
+fn a_drain_without_a_deadline_finishes_only_when_the_node_is_empty() {
     let mut w = World::new(1, 4);
     drain(&mut w, None);
-    w.pass(0);
+    w.advance(0);
     assert_eq!(phase(&w), Some(DrainStage::Done));
     uncordon(&mut w);
     let job = w.submit(1, array(1));
     w.place(job, 0, [0]);
     drain(&mut w, None);
-    w.pass(365 * 86_400_000);
+    w.advance(365 * 86_400_000);
     assert_eq!(phase(&w), Some(DrainStage::Waiting));
     assert_eq!(w.state.next_timer(), None, "nobody is woken for it");
-    // Whoever loses patience says so.
+    // A second drain request can add a deadline.
     drain(&mut w, Some(0));
-    w.pass(0);
+    w.advance(0);
     assert_eq!(phase(&w), Some(DrainStage::Stopping));
-    // By force it stays, until it is uncordoned.
+    // A forced drain stays forced until the node is uncordoned.
     drain(&mut w, None);
     assert_eq!(phase(&w), Some(DrainStage::Stopping));
     w.check();
 }
 
 #[test]
-fn a_node_that_is_lost_while_it_is_emptied_is_empty() {
+fn losing_a_draining_node_completes_the_drain() {
     let mut w = World::new(1, 4);
     let job = w.submit(1, array(1));
     w.place(job, 0, [0]);
@@ -186,9 +186,9 @@ fn a_node_that_is_lost_while_it_is_emptied_is_empty() {
         id: node_id(0),
         state: NodeState::Offline,
     });
-    w.pass(0);
+    w.advance(0);
     assert_eq!(phase(&w), Some(DrainStage::Done));
-    // When it comes back it is still to be taken away.
+    // The node is still drained after it reconnects.
     w.ok(Command::RegisterNode(Box::new(registration(0, 4))));
     assert_eq!(phase(&w), Some(DrainStage::Done));
     assert_eq!(w.place(job, 0, [0]), 0);
@@ -198,12 +198,12 @@ fn a_node_that_is_lost_while_it_is_emptied_is_empty() {
 }
 
 #[test]
-fn a_node_as_an_earlier_version_wrote_it_is_read() {
+fn a_legacy_node_record_is_readable() {
     let mut w = World::new(1, 2);
     let key = format!("nodes/{}", node_id(0)).into_bytes();
     let value = w.store.get_mut(&key).unwrap();
     assert_eq!((value[0], value.last()), (2, Some(&0)));
-    // Its first form is the second without the last field.
+    // The first format is the second without its last field.
     value[0] = 1;
     value.pop();
     assert!(w.reloaded() == w.state);

@@ -129,7 +129,7 @@ fn a_job_that_cannot_travel_is_refused() {
         (unknown, Reason::Invalid),
         (service, Reason::Invalid),
         (with_secret(on_b(array(1))), Reason::Invalid),
-        (within("team", on_b(array(1))), Reason::Forbidden),
+        (in_namespace("team", on_b(array(1))), Reason::Forbidden),
     ] {
         assert_eq!(w.err(submission(1, spec)).reason, reason);
     }
@@ -193,7 +193,7 @@ fn overflow_tries_each_cluster_in_order_and_then_stays_home() {
     let job = w.submit(1, overflowing(array(2)));
     advance(&mut w, &[]);
     assert_eq!(cluster_of(&w, job), None);
-    w.pass(5_000);
+    w.advance(5_000);
     for cluster in ["c", "b"] {
         advance(&mut w, &[]);
         assert_eq!(cluster_of(&w, job), Some(cluster));
@@ -211,7 +211,7 @@ fn overflow_skips_silent_clusters_started_jobs_and_jobs_with_secrets() {
     let started = w.submit(2, overflowing(array(2)));
     let secret = w.submit(3, with_secret(overflowing(array(2))));
     w.place(started, 0, [0]);
-    w.pass(5_000);
+    w.advance(5_000);
     advance(&mut w, &["c"]);
     let clusters = [waiting, started, secret].map(|job| cluster_of(&w, job));
     assert_eq!(clusters, [Some("b"), None, None]);
@@ -223,7 +223,7 @@ fn a_silent_cluster_keeps_its_job_unknown_until_it_answers() {
     let (job, key) = accepted(&mut w, on_b(array(1)));
     let since = w.now;
     advance(&mut w, &["b"]);
-    w.pass(86_400_000);
+    w.advance(86_400_000);
     advance(&mut w, &["b"]);
     assert_eq!(w.job(job).remote().unwrap().1.unknown_since, Some(since));
     advance(&mut w, &[]);
@@ -238,10 +238,10 @@ fn rerun_after_brings_the_job_home_and_discards_the_old_copy() {
     spec.attached.offload.rerun_after = Some(Millis(60_000));
     let (job, key) = accepted(&mut w, spec);
     advance(&mut w, &["b"]);
-    w.pass(59_999);
+    w.advance(59_999);
     advance(&mut w, &["b"]);
     assert_eq!(cluster_of(&w, job), Some("b"));
-    w.pass(1);
+    w.advance(1);
     advance(&mut w, &["b"]);
     run(
         &mut w,
@@ -347,7 +347,7 @@ fn retention_spares_a_job_that_another_cluster_sent() {
     let jobs = [w.submit(1, sent), w.submit(2, array(1))];
     jobs.iter()
         .for_each(|id| _ = w.ok(Command::CancelJob { id: *id }));
-    w.pass(86_400_000);
+    w.advance(86_400_000);
     w.expire();
     assert_eq!(jobs.map(|id| w.state.job(id).is_some()), [true, false]);
 }

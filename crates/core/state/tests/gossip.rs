@@ -14,7 +14,7 @@ fn keys(revision: u64, names: &[u8]) -> GossipRecord {
     }
 }
 
-/// A world with this many servers.
+/// A fixture with `n` servers.
 fn servers(n: u32) -> World {
     let mut w = World::new(0, 1);
     let member = |n: u32| MemberRecord {
@@ -26,7 +26,7 @@ fn servers(n: u32) -> World {
         token: None,
         joined: TimeMs(0),
     };
-    w.ok(Command::Found {
+    w.ok(Command::AddFirstServer {
         member: member(1),
         address: "h1:1".to_owned(),
     });
@@ -61,16 +61,16 @@ fn servers(n: u32) -> World {
 }
 
 #[test]
-fn keys_follow_each_other_and_survive_a_reload() {
+fn key_revisions_are_sequential_and_survive_a_reload() {
     let mut w = servers(1);
     assert_eq!(w.state.gossip(), None);
     w.ok(Command::SetGossipKeys(keys(1, &[1])));
     w.ok(Command::SetGossipKeys(keys(2, &[1, 2])));
-    // Whoever has not seen the last change changes nothing.
+    // An update that is not based on the latest revision is rejected.
     for revision in [0, 1, 2, 4] {
-        let refused = w.err(Command::SetGossipKeys(keys(revision, &[3])));
+        let rejection = w.err(Command::SetGossipKeys(keys(revision, &[3])));
         assert_eq!(
-            (refused.reason, refused.retryable),
+            (rejection.reason, rejection.retryable),
             (Reason::Conflict, true)
         );
     }
@@ -107,16 +107,16 @@ fn keys_follow_each_other_and_survive_a_reload() {
 }
 
 #[test]
-fn what_is_seen_of_a_server_is_an_event_and_changes_nothing_else() {
+fn a_liveness_change_only_records_an_event() {
     let mut w = servers(2);
     let before = w.state.servers().cloned().collect::<Vec<_>>();
     for (seen, kind) in [
-        (ServerSeen::Suspect, "server.suspect"),
-        (ServerSeen::Failed, "server.failed"),
-        (ServerSeen::Left, "server.left"),
-        (ServerSeen::Back, "server.back"),
+        (ServerLiveness::Suspect, "server.suspect"),
+        (ServerLiveness::Failed, "server.failed"),
+        (ServerLiveness::Left, "server.left"),
+        (ServerLiveness::Recovered, "server.back"),
     ] {
-        w.ok(Command::NoteServer {
+        w.ok(Command::RecordServerState {
             id: node_id(2),
             seen,
         });
@@ -126,31 +126,31 @@ fn what_is_seen_of_a_server_is_an_event_and_changes_nothing_else() {
         assert!(last.message.contains("s2"), "{}", last.message);
     }
     assert_eq!(w.state.servers().cloned().collect::<Vec<_>>(), before);
-    let seen = ServerSeen::Failed;
-    let refused = w.err(Command::NoteServer {
+    let seen = ServerLiveness::Failed;
+    let rejection = w.err(Command::RecordServerState {
         id: node_id(9),
         seen,
     });
-    assert_eq!(refused.reason, Reason::NotFound);
+    assert_eq!(rejection.reason, Reason::NotFound);
 }
 
 #[test]
-fn a_server_is_retired_for_good_and_never_the_last_one() {
+fn retirement_is_permanent_and_rejected_for_the_last_server() {
     let mut w = servers(2);
     let why = || "it was gone for a day".to_owned();
     for bad in [String::new(), "x".repeat(401)] {
-        let refused = w.err(Command::RetireServer {
+        let rejection = w.err(Command::RetireServer {
             id: node_id(2),
             why: bad,
         });
-        assert_eq!(refused.reason, Reason::Invalid);
+        assert_eq!(rejection.reason, Reason::Invalid);
     }
     w.ok(Command::RetireServer {
         id: node_id(2),
         why: why(),
     });
     assert_eq!(w.state.servers().count(), 1);
-    assert_eq!(w.state.gone_servers().count(), 1);
+    assert_eq!(w.state.removed_servers().count(), 1);
     let kinds: Vec<String> = w.events().iter().map(|e| e.kind.to_string()).collect();
     assert!(kinds.contains(&"server.retired".to_owned()), "{kinds:?}");
     let again = w.err(Command::RetireServer {

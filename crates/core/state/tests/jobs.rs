@@ -8,7 +8,7 @@ use prism_state::*;
 use prism_types::*;
 
 #[test]
-fn a_job_runs_to_its_end() {
+fn a_job_runs_to_completion() {
     let mut w = World::new(1, 2);
     let job = w.submit(1, array(3));
     assert_eq!(w.job_state(job), JobState::Queued);
@@ -44,7 +44,7 @@ fn a_result_is_recorded_once() {
     let job = w.submit(1, array(2));
     w.place(job, 0, [0]);
     let task = w.task_ref(job, 0);
-    let again = |attempt| Command::Finished {
+    let finish_attempt = |attempt| Command::Finished {
         node: node_id(0),
         results: vec![result(TaskRef { attempt, ..task }, success(), None)],
     };
@@ -52,9 +52,9 @@ fn a_result_is_recorded_once() {
         accepted,
         duplicates,
     };
-    assert_eq!(w.ok(again(7)), recorded(0, 1));
-    assert_eq!(w.ok(again(1)), recorded(1, 0));
-    assert_eq!(w.ok(again(1)), recorded(0, 1));
+    assert_eq!(w.ok(finish_attempt(7)), recorded(0, 1));
+    assert_eq!(w.ok(finish_attempt(1)), recorded(1, 0));
+    assert_eq!(w.ok(finish_attempt(1)), recorded(0, 1));
     let elsewhere = Command::Finished {
         node: node_id(1),
         results: vec![result(task, success(), None)],
@@ -65,7 +65,7 @@ fn a_result_is_recorded_once() {
 }
 
 #[test]
-fn failures_wait_and_then_use_up_the_retries() {
+fn failed_tasks_back_off_until_retries_are_exhausted() {
     let mut w = World::new(1, 2);
     let job = w.submit(1, array(1));
     for failure in 1..=3u32 {
@@ -81,10 +81,10 @@ fn failures_wait_and_then_use_up_the_retries() {
             let base = 1000 << (failure - 1);
             assert!((base * 8 / 10..=base * 12 / 10).contains(&wait), "{wait}");
             assert_eq!(w.place(job, 0, [0]), 0, "not before it is due");
-            w.pass(wait - 1);
+            w.advance(wait - 1);
             assert_eq!(w.task(job, 0).state, TaskState::Retrying);
             assert_eq!(w.state.next_timer(), Some(TimeMs(w.now.0 + 1)));
-            w.pass(1);
+            w.advance(1);
             assert_eq!(w.task(job, 0).state, TaskState::Queued);
         }
     }
@@ -94,9 +94,9 @@ fn failures_wait_and_then_use_up_the_retries() {
     assert_eq!(w.results(job)[0].attempt, 3);
 }
 
-/// The next leader's clock may be an hour behind; what this one has put off must not wait for it.
+/// The next leader's clock may be an hour behind, which must not delay pending timers.
 #[test]
-fn the_latest_time_is_known_from_what_is_put_off() {
+fn latest_time_is_derived_from_pending_timers() {
     let mut w = World::new(1, 4);
     let job = w.submit(1, array(1));
     w.now = TimeMs(w.now.0 + 3_600_000);
@@ -124,9 +124,9 @@ fn the_latest_time_is_known_from_what_is_put_off() {
     assert_eq!(w.reloaded().latest_time(), w.now);
 }
 
-/// A heartbeat may cross the check of the leases. The node runs what was given to others until it greets.
+/// A heartbeat can race with lease expiry. Until the node registers again, it still runs tasks that were reassigned.
 #[test]
-fn an_offline_node_is_back_only_with_a_greeting() {
+fn an_offline_node_must_register_again() {
     let mut w = World::new(1, 4);
     let id = node_id(0);
     let set = |state| Command::SetNodeState { id, state };
@@ -143,7 +143,7 @@ fn an_offline_node_is_back_only_with_a_greeting() {
 }
 
 #[test]
-fn a_lost_node_costs_no_retry_but_not_for_ever() {
+fn node_losses_use_no_retries_but_have_their_own_limit() {
     let mut w = World::new(1, 2);
     let mut s = array(1);
     s.retries = 0;
@@ -158,7 +158,7 @@ fn a_lost_node_costs_no_retry_but_not_for_ever() {
         assert_eq!(w.task(job, 0).losses, loss);
         assert_eq!(w.task(job, 0).failures, 0);
         w.ok(Command::RegisterNode(Box::new(registration(0, 2))));
-        w.pass(100_000);
+        w.advance(100_000);
     }
     assert_eq!(w.task(job, 0).state, TaskState::Failed);
     assert_eq!(w.task(job, 0).reason, Some(Reason::Lost));
@@ -175,7 +175,7 @@ fn a_result_from_before_a_loss_is_superseded() {
         id: node_id(0),
         state: NodeState::Offline,
     });
-    w.pass(1);
+    w.advance(1);
     assert_eq!(w.place(job, 1, [0]), 1);
     let late = Command::Finished {
         node: node_id(0),
@@ -189,7 +189,7 @@ fn a_result_from_before_a_loss_is_superseded() {
 }
 
 #[test]
-fn cancel_ends_what_waits_and_stops_what_runs() {
+fn cancel_drops_queued_tasks_and_stops_running_tasks() {
     let mut w = World::new(1, 2);
     let job = w.submit(1, array(1000));
     w.place(job, 0, 0..2);
@@ -205,11 +205,11 @@ fn cancel_ends_what_waits_and_stops_what_runs() {
     let desired = w.state.desired_for(node_id(0));
     assert_eq!(desired.jobs[0].tasks[0].stop, Some(Reason::Cancelled));
     w.check();
-    w.finish(job, 0, 0, ended_by(StopCause::Requested));
-    let back = w.task_ref(job, 1);
+    w.finish(job, 0, 0, killed_by(StopCause::Requested));
+    let returned = w.task_ref(job, 1);
     w.ok(Command::Returned {
         node: node_id(0),
-        tasks: vec![back],
+        tasks: vec![returned],
     });
     assert_eq!(w.job_state(job), JobState::Cancelled);
     w.check();
@@ -243,7 +243,7 @@ fn retry_runs_failed_and_cancelled_tasks_again() {
     w.finish(job, 0, 1, success());
     w.finish(job, 0, 2, success());
     assert_eq!(w.job_state(job), JobState::Completed);
-    // The failed attempt's record does not count any more.
+    // The failed attempt's record is no longer current.
     assert_eq!(w.results(job).len(), 4);
     let current = |r: &&ResultRecord| r.is_current(&w.task(job, r.index));
     assert_eq!(w.results(job).iter().filter(current).count(), 3);
@@ -255,7 +255,7 @@ fn retry_runs_failed_and_cancelled_tasks_again() {
 }
 
 #[test]
-fn a_paused_job_gets_nothing_new() {
+fn a_paused_job_is_not_scheduled() {
     let mut w = World::new(1, 2);
     let job = w.submit(1, array(4));
     w.place(job, 0, 0..2);
@@ -288,7 +288,7 @@ fn too_many_failures_end_the_job() {
     assert_eq!(w.job(job).record().cancel, None);
     w.finish(job, 0, 1, exit(1));
     assert_eq!(w.job(job).record().cancel, Some(Reason::TooManyFailures));
-    w.finish(job, 0, 2, ended_by(StopCause::Requested));
+    w.finish(job, 0, 2, killed_by(StopCause::Requested));
     w.finish(job, 0, 3, success());
     assert_eq!(w.job_state(job), JobState::Failed);
     assert_eq!(w.job(job).counts().of(TaskState::Cancelled), 7);
@@ -296,7 +296,7 @@ fn too_many_failures_end_the_job() {
 }
 
 #[test]
-fn the_end_says_what_became_of_the_tasks() {
+fn the_final_job_state_reflects_task_outcomes() {
     for (codes, state) in [
         ([0, 0], JobState::Completed),
         ([0, 1], JobState::PartiallyCompleted),
@@ -321,13 +321,13 @@ fn dependencies_release_or_cancel() {
     first.group = Some(name("prepare"));
     let a = w.submit(1, first.clone());
     let b = w.submit(2, first);
-    let mut then = array(1);
-    then.name = name("then");
-    then.after = vec!["prepare".into()];
-    let c = w.submit(3, then.clone());
-    then.name = name("last");
-    then.after = vec!["then".into()];
-    let d = w.submit(4, then);
+    let mut dependent = array(1);
+    dependent.name = name("then");
+    dependent.after = vec!["prepare".into()];
+    let c = w.submit(3, dependent.clone());
+    dependent.name = name("last");
+    dependent.after = vec!["then".into()];
+    let d = w.submit(4, dependent);
     assert_eq!(w.job(c).record().waiting_for.len(), 2);
     assert_eq!(w.place(c, 0, [0]), 0, "it waits");
     w.check();
@@ -339,7 +339,7 @@ fn dependencies_release_or_cancel() {
     for job in [c, d] {
         assert_eq!(w.job_state(job), JobState::Cancelled);
         assert_eq!(w.job(job).record().cancel, Some(Reason::DependencyFailed));
-        // The last one too names the first that failed.
+        // The transitive dependent also names the job that originally failed.
         let name = &w.job(b).spec().name;
         let why = format!(
             "it depends on job {name}, which ended as FAILED: 0 of 1 tasks completed, 1 failed"
@@ -363,7 +363,7 @@ fn dependencies_release_or_cancel() {
 }
 
 #[test]
-fn a_job_after_a_failed_one_is_over_at_once() {
+fn a_job_with_a_failed_dependency_is_cancelled_on_submission() {
     let mut w = World::new(1, 2);
     let a = w.submit(1, array(1));
     w.ok(Command::CancelJob { id: a });
@@ -380,7 +380,7 @@ fn a_job_after_a_failed_one_is_over_at_once() {
 }
 
 #[test]
-fn lanes_keep_within_capacity_and_concurrency() {
+fn slots_respect_capacity_and_concurrency() {
     let mut w = World::new(2, 2);
     let mut s = array(100);
     s.concurrency = Some(5);
@@ -410,7 +410,7 @@ fn lanes_keep_within_capacity_and_concurrency() {
 }
 
 #[test]
-fn what_does_not_fit_the_node_is_dropped() {
+fn infeasible_placements_are_dropped() {
     let mut w = World::new(1, 2);
     let mut s = array(1);
     s.isolation = prism_spec::IsolationSpec::None;
@@ -453,7 +453,7 @@ fn a_node_that_shrinks_loses_grants() {
 }
 
 #[test]
-fn idempotency_keys_answer_again() {
+fn an_idempotency_key_replays_the_response() {
     let mut w = World::new(1, 1);
     let proposal = |n, digest| Proposal {
         command: submission(n, array(1)),
@@ -469,14 +469,14 @@ fn idempotency_keys_answer_again() {
     let why = w.propose(&proposal(3, 2)).unwrap_err();
     assert_eq!(why.reason, Reason::KeyReused);
     w.check();
-    w.pass(KEY_MEMORY.0);
+    w.advance(IDEMPOTENCY_KEY_TTL.0);
     assert_eq!(w.state.key("k"), None);
     assert!(w.propose(&proposal(3, 2)).is_ok());
     w.check();
 }
 
 #[test]
-fn old_events_go() {
+fn old_events_are_trimmed() {
     let mut w = World::new(1, 1);
     for i in 0..10_700u64 {
         w.ok(Command::Cordon {
@@ -491,7 +491,7 @@ fn old_events_go() {
 }
 
 #[test]
-fn old_failures_do_not_stop_what_is_run_again() {
+fn earlier_failures_do_not_cancel_retried_tasks() {
     let mut w = World::new(1, 4);
     let mut s = array(3);
     s.retries = 0;
@@ -523,10 +523,10 @@ fn a_job_runs_after_a_group_of_more_than_a_thousand() {
     let parts: Vec<JobId> = (1..=1_100).map(|n| w.submit(n, part.clone())).collect();
     let merge = w.submit(2_000, merge);
     for part in parts.into_iter().rev() {
-        assert!(!w.job(merge).is_open());
+        assert!(!w.job(merge).is_schedulable());
         w.place(part, 0, [0]);
         w.finish(part, 0, 0, success());
     }
-    assert!(w.job(merge).is_open());
+    assert!(w.job(merge).is_schedulable());
     w.check();
 }

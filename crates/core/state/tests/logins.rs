@@ -71,25 +71,25 @@ fn links_and_sessions_expire() {
     let mut w = world();
     create(&mut w, Link, 1, None).unwrap();
     create(&mut w, Session, 2, None).unwrap();
-    w.pass(Link.lifetime().0);
+    w.advance(Link.lifetime().0);
     assert_eq!(
         create(&mut w, Session, 3, Some(1)),
         Err(Reason::Unauthenticated)
     );
     assert_eq!(valid(&w), [2]);
-    w.pass(Session.lifetime().0);
+    w.advance(Session.lifetime().0);
     assert!(valid(&w).is_empty());
 }
 
 #[test]
 fn setting_the_clock_back_does_not_extend_a_link() {
     let mut w = world();
-    w.pass(600_000);
+    w.advance(600_000);
     create(&mut w, Link, 1, None).unwrap();
     w.now = w.now.stepped(-500_000);
     w.ok(Command::StepClock { by: -500_000 });
     assert_eq!(valid(&w), [1]);
-    w.pass(Link.lifetime().0);
+    w.advance(Link.lifetime().0);
     assert!(valid(&w).is_empty());
 }
 

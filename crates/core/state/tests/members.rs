@@ -33,7 +33,7 @@ fn new_token(w: &World, n: u32, uses: u32) -> JoinTokenRecord {
     }
 }
 
-fn join_of(node: u32, token: u32) -> Join {
+fn join_request(node: u32, token: u32) -> Join {
     Join {
         token: token_id(token),
         hash: secret(token),
@@ -51,7 +51,7 @@ fn world() -> World {
     World::new(0, 1)
 }
 
-/// A world with a token for so many.
+/// A fixture with a join token that allows `uses` joins.
 fn with_token(uses: u32) -> World {
     let mut w = world();
     let new = new_token(&w, 0, uses);
@@ -61,7 +61,7 @@ fn with_token(uses: u32) -> World {
 
 #[test]
 fn an_older_node_is_refused_only_as_a_server_of_an_upgraded_cluster() {
-    for (role, upgraded, refusal) in [
+    for (role, upgraded, expected) in [
         (MemberRole::Server, true, Some(Reason::Conflict)),
         (MemberRole::Server, false, None),
         (MemberRole::Worker, true, None),
@@ -79,20 +79,20 @@ fn an_older_node_is_refused_only_as_a_server_of_an_upgraded_cluster() {
             role,
             server: (role == MemberRole::Server).then(|| "h:1".to_owned()),
             data_format: DataFormat::Legacy,
-            ..join_of(0, 0)
+            ..join_request(0, 0)
         }));
-        assert_eq!(joined.err().map(|why| why.reason), refusal);
+        assert_eq!(joined.err().map(|why| why.reason), expected);
     }
 }
 
 #[test]
-fn a_token_lets_in_as_many_as_it_is_for() {
+fn a_token_admits_nodes_up_to_its_use_limit() {
     let mut w = with_token(2);
     for node in 0..2 {
-        w.ok(Command::Join(join_of(node, 0)));
+        w.ok(Command::Join(join_request(node, 0)));
         w.check();
     }
-    let why = w.err(Command::Join(join_of(2, 0)));
+    let why = w.err(Command::Join(join_request(2, 0)));
     assert_eq!(why.reason, Reason::Unauthenticated);
     assert!(why.message.contains("used up"), "{}", why.message);
     assert_eq!(w.state.members().count(), 2);
@@ -100,34 +100,34 @@ fn a_token_lets_in_as_many_as_it_is_for() {
 }
 
 #[test]
-fn who_has_not_heard_the_answer_asks_again() {
+fn a_repeated_join_is_idempotent() {
     let mut w = with_token(1);
     for _ in 0..3 {
-        w.ok(Command::Join(join_of(1, 0)));
+        w.ok(Command::Join(join_request(1, 0)));
     }
     assert_eq!(w.state.members().count(), 1);
-    // Whoever stole the string comes too late, also with the name and id of the first.
+    // A stolen token is already used up, even with the first node's name and ID.
     assert_eq!(
-        w.err(Command::Join(join_of(2, 0))).reason,
+        w.err(Command::Join(join_request(2, 0))).reason,
         Reason::Unauthenticated
     );
     let thief = Join {
         key: [9; 32],
-        ..join_of(1, 0)
+        ..join_request(1, 0)
     };
     assert_eq!(w.err(Command::Join(thief)).reason, Reason::Conflict);
     w.check();
 }
 
 #[test]
-fn each_rule_of_a_token_is_held() {
+fn each_token_restriction_is_enforced() {
     let mut w = world();
     let mut new = new_token(&w, 0, 1);
     new.name = Some("n1".parse().unwrap());
     new.labels.insert("zone".into(), "a".into());
     new.from = vec!["10.0.0.0/8".parse().unwrap(), "fd00::/8".parse().unwrap()];
     w.ok(Command::CreateJoinToken(new));
-    let good = join_of(1, 0);
+    let good = join_request(1, 0);
     let bad = |change: &dyn Fn(&mut Join)| {
         let mut join = good.clone();
         change(&mut join);
@@ -155,7 +155,7 @@ fn each_rule_of_a_token_is_held() {
         let why = w.err(command.clone());
         assert_eq!(why.reason, reason, "{command:?}: {}", why.message);
     }
-    // A wrong secret and no such token are one.
+    // A wrong secret is indistinguishable from an unknown token.
     let unknown = w.err(bad(&|j| j.token = token_id(1)));
     assert_eq!(unknown, w.err(bad(&|j| j.hash = [0; 32])));
     w.ok(bad(&|j| j.address = "::ffff:10.9.9.9".parse().unwrap()));
@@ -165,14 +165,14 @@ fn each_rule_of_a_token_is_held() {
 }
 
 #[test]
-fn tokens_expire_and_are_forgotten() {
+fn expired_tokens_are_rejected_and_deleted() {
     let mut w = with_token(5);
-    w.ok(Command::Join(join_of(1, 0)));
+    w.ok(Command::Join(join_request(1, 0)));
     w.now = w.now.after(HOUR);
-    let why = w.err(Command::Join(join_of(2, 0)));
+    let why = w.err(Command::Join(join_request(2, 0)));
     assert!(why.message.contains("expired"), "{}", why.message);
-    // Nor does it answer any more to one that joined.
-    w.err(Command::Join(join_of(1, 0)));
+    // An expired token also rejects a retry from a node that already joined.
+    w.err(Command::Join(join_request(1, 0)));
     assert_eq!(w.state.next_timer(), Some(w.now));
     w.ok(Command::Tick);
     assert_eq!(w.state.join_tokens().count(), 0);
@@ -182,19 +182,19 @@ fn tokens_expire_and_are_forgotten() {
 }
 
 #[test]
-fn revoked_tokens_let_nobody_in() {
+fn revoked_tokens_are_rejected() {
     let mut w = with_token(5);
     w.ok(Command::RevokeJoinToken { id: token_id(0) });
-    let why = w.err(Command::Join(join_of(1, 0)));
+    let why = w.err(Command::Join(join_request(1, 0)));
     assert_eq!(why.reason, Reason::Unauthenticated);
     let again = w.err(Command::RevokeJoinToken { id: token_id(0) });
     assert_eq!(again.reason, Reason::NotFound);
 }
 
 #[test]
-fn members_come_back_as_what_they_were() {
+fn a_rejoining_member_can_change_its_name_but_not_its_role() {
     let mut w = with_token(9);
-    w.ok(Command::Join(join_of(1, 0)));
+    w.ok(Command::Join(join_request(1, 0)));
     let new = JoinTokenRecord {
         role: MemberRole::Server,
         ..new_token(&w, 1, 9)
@@ -202,15 +202,15 @@ fn members_come_back_as_what_they_were() {
     w.ok(Command::CreateJoinToken(new));
     let server = Join {
         role: MemberRole::Server,
-        ..join_of(1, 1)
+        ..join_request(1, 1)
     };
     assert_eq!(w.err(Command::Join(server)).reason, Reason::Conflict);
-    // The same, with a new name and another token.
+    // The same node rejoins with a new name and another token.
     let new = new_token(&w, 2, 1);
     w.ok(Command::CreateJoinToken(new));
     let renamed = Join {
         name: "other".parse().unwrap(),
-        ..join_of(1, 2)
+        ..join_request(1, 2)
     };
     w.ok(Command::Join(renamed));
     w.check();
@@ -218,53 +218,53 @@ fn members_come_back_as_what_they_were() {
     // Its old name is free, its new one is not.
     let old_name = Join {
         name: "n1".parse().unwrap(),
-        ..join_of(2, 0)
+        ..join_request(2, 0)
     };
     w.ok(Command::Join(old_name));
     let new_name = Join {
         name: "other".parse().unwrap(),
-        ..join_of(3, 0)
+        ..join_request(3, 0)
     };
     assert_eq!(w.err(Command::Join(new_name)).reason, Reason::Conflict);
     w.check();
 }
 
 #[test]
-fn who_is_removed_or_denied_stays_out_until_allowed() {
+fn removed_and_denied_members_are_blocked_until_allowed() {
     let mut w = with_token(9);
-    w.ok(Command::Join(join_of(1, 0)));
+    w.ok(Command::Join(join_request(1, 0)));
     w.ok(Command::RemoveMember { id: node_id(1) });
     assert_eq!(w.state.members().count(), 0);
     assert_eq!(
-        w.err(Command::Join(join_of(1, 0))).reason,
+        w.err(Command::Join(join_request(1, 0))).reason,
         Reason::Forbidden
     );
-    let whom = DenyTarget::Node(node_id(1));
-    w.ok(Command::Allow { whom });
-    w.ok(Command::Join(join_of(1, 0)));
+    let target = DenyTarget::Node(node_id(1));
+    w.ok(Command::Allow { target });
+    w.ok(Command::Join(join_request(1, 0)));
     w.check();
     let gone = w.err(Command::RemoveMember { id: node_id(7) });
     assert_eq!(gone.reason, Reason::NotFound);
-    assert_eq!(w.err(Command::Allow { whom }).reason, Reason::NotFound);
+    assert_eq!(w.err(Command::Allow { target }).reason, Reason::NotFound);
     let certificate = DenyTarget::Certificate([0xab; 32]);
     for _ in 0..2 {
         w.ok(Command::Deny {
-            whom: certificate,
+            target: certificate,
             why: "stolen".into(),
         });
     }
     assert_eq!(w.state.denied().count(), 1);
     w.check();
     for why in [String::new(), "x".repeat(401)] {
-        let refused = w.err(Command::Deny { whom, why });
-        assert_eq!(refused.reason, Reason::Invalid);
+        let rejection = w.err(Command::Deny { target, why });
+        assert_eq!(rejection.reason, Reason::Invalid);
     }
 }
 
 #[test]
-fn only_the_first_founds() {
+fn only_the_first_server_can_found_the_cluster() {
     let mut w = world();
-    let founder = |n: u32| Command::Found {
+    let founder = |n: u32| Command::AddFirstServer {
         member: MemberRecord {
             id: node_id(n),
             role: MemberRole::Server,
@@ -284,7 +284,7 @@ fn only_the_first_founds() {
 }
 
 #[test]
-fn servers_have_numbers_that_are_never_given_again() {
+fn server_numbers_are_never_reused() {
     let mut w = world();
     let member = MemberRecord {
         id: node_id(0),
@@ -295,7 +295,7 @@ fn servers_have_numbers_that_are_never_given_again() {
         token: None,
         joined: TimeMs(0),
     };
-    let found = |address: &str| Command::Found {
+    let found = |address: &str| Command::AddFirstServer {
         member: member.clone(),
         address: address.to_owned(),
     };
@@ -311,15 +311,15 @@ fn servers_have_numbers_that_are_never_given_again() {
     let join = |n: u32, address: Option<&str>| Join {
         role: MemberRole::Server,
         server: address.map(str::to_owned),
-        ..join_of(n, 0)
+        ..join_request(n, 0)
     };
-    let refused = w.err(Command::Join(join(1, None)));
-    assert_eq!(refused.reason, Reason::Invalid, "it says where it is");
-    let refused = w.err(Command::Join(join(1, Some("10.0.0.1:4200"))));
-    assert_eq!(refused.reason, Reason::Conflict, "another is there");
+    let rejection = w.err(Command::Join(join(1, None)));
+    assert_eq!(rejection.reason, Reason::Invalid, "it says where it is");
+    let rejection = w.err(Command::Join(join(1, Some("10.0.0.1:4200"))));
+    assert_eq!(rejection.reason, Reason::Conflict, "another is there");
     w.ok(Command::Join(join(1, Some("10.0.0.2:4200"))));
     w.ok(Command::Join(join(2, Some("10.0.0.3:4200"))));
-    // Who has not heard the answer asks again, perhaps from elsewhere.
+    // A server that missed the response retries, possibly from another address.
     w.ok(Command::Join(join(2, Some("10.0.0.4:4200"))));
     let servers = |w: &World| -> Vec<(u64, String)> {
         let all = w.state.servers();
@@ -347,7 +347,7 @@ fn servers_have_numbers_that_are_never_given_again() {
     let gone = w.err(moved(node_id(2), "10.0.0.8:4200"));
     assert_eq!(gone.reason, Reason::NotFound);
     assert!(w.state.server(node_id(2)).unwrap().gone);
-    assert_eq!(w.state.gone_servers().count(), 1);
+    assert_eq!(w.state.removed_servers().count(), 1);
     let again = w.err(Command::Join(join(2, Some("10.0.0.7:4200"))));
     assert_eq!(again.reason, Reason::Forbidden, "who has gone stays out");
     for n in [3, 1] {
@@ -359,7 +359,7 @@ fn servers_have_numbers_that_are_never_given_again() {
 }
 
 #[test]
-fn tokens_that_make_no_sense_are_refused() {
+fn invalid_tokens_are_rejected() {
     let mut w = with_token(1);
     let good = new_token(&w, 1, 1);
     let now = w.now;
@@ -433,11 +433,11 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #[test]
-    fn no_order_lets_in_more_than_allowed(steps in steps()) {
+    fn no_request_order_exceeds_the_use_limit(steps in steps()) {
         let mut w = world();
-        // How many each token was made for, in all its lives, and who got in by it.
-        let mut made: BTreeMap<TokenId, u32> = BTreeMap::new();
-        let mut let_in: BTreeMap<TokenId, u32> = BTreeMap::new();
+        // Per token ID: the uses granted across all its re-creations, and the joins accepted.
+        let mut allowed: BTreeMap<TokenId, u32> = BTreeMap::new();
+        let mut admitted: BTreeMap<TokenId, u32> = BTreeMap::new();
         for step in steps {
             let before = w.store.clone();
             let members: BTreeMap<NodeId, MemberRecord> =
@@ -446,13 +446,13 @@ proptest! {
                 Step::Token { n, uses } => Command::CreateJoinToken(new_token(&w, n, uses)),
                 Step::Join { node, name, token, key } => Command::Join(Join {
                     name: format!("n{name}").parse().unwrap(),
-                    key: if key { join_of(node, token).key } else { [99; 32] },
-                    ..join_of(node, token)
+                    key: if key { join_request(node, token).key } else { [99; 32] },
+                    ..join_request(node, token)
                 }),
                 Step::Revoke(n) => Command::RevokeJoinToken { id: token_id(n) },
                 Step::Remove(n) => Command::RemoveMember { id: node_id(n) },
-                Step::Deny(n) => Command::Deny { whom: DenyTarget::Node(node_id(n)), why: "no".into() },
-                Step::Allow(n) => Command::Allow { whom: DenyTarget::Node(node_id(n)) },
+                Step::Deny(n) => Command::Deny { target: DenyTarget::Node(node_id(n)), why: "no".into() },
+                Step::Allow(n) => Command::Allow { target: DenyTarget::Node(node_id(n)) },
                 Step::Hours(hours) => {
                     w.now = w.now.after(Millis(hours * HOUR.0));
                     Command::Tick
@@ -463,20 +463,20 @@ proptest! {
                 prop_assert_eq!(&w.store, &before, "a rejection changes nothing");
             }
             match (&command, done) {
-                (Command::CreateJoinToken(new), Ok(_)) => *made.entry(new.id).or_default() += new.uses,
+                (Command::CreateJoinToken(new), Ok(_)) => *allowed.entry(new.id).or_default() += new.uses,
                 (Command::Join(join), Ok(_)) => {
-                    let whom = DenyTarget::Node(join.node);
-                    prop_assert!(w.state.denied().all(|d| d.whom != whom), "it is kept out");
+                    let target = DenyTarget::Node(join.node);
+                    prop_assert!(w.state.denied().all(|d| d.whom != target), "it is kept out");
                     let now = w.state.member(join.node).unwrap();
                     prop_assert_eq!((now.key, &now.name), (join.key, &join.name));
                     if members.get(&join.node) != Some(now) {
-                        *let_in.entry(join.token).or_default() += 1;
+                        *admitted.entry(join.token).or_default() += 1;
                     }
                 }
                 _ => {}
             }
-            for (id, count) in &let_in {
-                prop_assert!(count <= &made[id], "{} of {}", count, made[id]);
+            for (id, count) in &admitted {
+                prop_assert!(count <= &allowed[id], "{} of {}", count, allowed[id]);
             }
             let names: BTreeSet<&Name> = w.state.members().map(|m| &m.name).collect();
             prop_assert_eq!(names.len(), w.state.members().count());

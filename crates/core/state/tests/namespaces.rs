@@ -37,14 +37,18 @@ fn place_sandbox(w: &mut World, n: u64) -> Reply {
 }
 
 #[test]
-fn the_default_namespace_is_always_there_and_others_are_made_and_removed() {
+fn namespaces_other_than_default_can_be_created_and_removed() {
     let mut w = World::new(1, 8);
     assert!(w.state.namespace(&name("default")).is_some());
-    let why = w.err(submission(1, within("tema", array(1))));
-    assert_eq!(why.reason, Reason::NotFound);
+    let rejection = w.err(submission(1, in_namespace("tema", array(1))));
+    assert_eq!(rejection.reason, Reason::NotFound);
     w.ok(namespace("team", Quota::default()));
-    let why = w.err(submission(1, within("tema", array(1))));
-    assert!(why.message.contains("did you mean team"), "{}", why.message);
+    let rejection = w.err(submission(1, in_namespace("tema", array(1))));
+    assert!(
+        rejection.message.contains("did you mean team"),
+        "{}",
+        rejection.message
+    );
     let again = Command::PutNamespace {
         require_microvm: None,
         name: name("team"),
@@ -59,19 +63,19 @@ fn the_default_namespace_is_always_there_and_others_are_made_and_removed() {
         new: Some(false),
     };
     assert_eq!(w.err(other).reason, Reason::NotFound);
-    let job = w.submit(1, within("team", array(1)));
+    let job = w.submit(1, in_namespace("team", array(1)));
     let remove = |text: &str| Command::RemoveNamespace { name: name(text) };
-    let why = w.err(remove("team"));
+    let rejection = w.err(remove("team"));
     assert!(
-        why.message.contains("1 jobs and 0 sandboxes"),
+        rejection.message.contains("1 jobs and 0 sandboxes"),
         "{}",
-        why.message
+        rejection.message
     );
     w.ok(Command::CancelJob { id: job });
     w.check();
     w.ok(remove("team"));
     w.check();
-    // It would run where there is no quota any more.
+    // A retry would run in a deleted namespace, outside any quota.
     assert_eq!(
         w.err(Command::RetryJob { id: job }).reason,
         Reason::NotFound
@@ -81,46 +85,47 @@ fn the_default_namespace_is_always_there_and_others_are_made_and_removed() {
 }
 
 #[test]
-fn what_could_never_fit_a_quota_is_refused_with_the_numbers() {
+fn work_larger_than_the_quota_is_rejected_with_both_amounts() {
     let mut w = World::new(1, 8);
     w.ok(namespace("team", cpu(400)));
-    let why = w.err(submission(1, within("team", array(1))));
-    assert_eq!(why.reason, Reason::Invalid);
+    let rejection = w.err(submission(1, in_namespace("team", array(1))));
+    assert_eq!(rejection.reason, Reason::Invalid);
     let numbers = "0.5 cpu (quota: 0.4)";
-    let said = why.message.contains(numbers) || why.message.contains("500m cpu (quota: 400m)");
-    assert!(said, "{}", why.message);
-    let why = w.err(create(1, "team", None));
-    assert_eq!(why.reason, Reason::Invalid);
+    let has_numbers =
+        rejection.message.contains(numbers) || rejection.message.contains("500m cpu (quota: 400m)");
+    assert!(has_numbers, "{}", rejection.message);
+    let rejection = w.err(create(1, "team", None));
+    assert_eq!(rejection.reason, Reason::Invalid);
     let none = Quota {
         instances: Some(0),
         ..Quota::default()
     };
     w.ok(namespace("team", none));
     assert!(
-        w.err(submission(1, within("team", array(1))))
+        w.err(submission(1, in_namespace("team", array(1))))
             .message
             .contains("(quota: 0)")
     );
-    // Sandboxes are no tasks.
+    // The `instances` quota does not count sandboxes.
     w.ok(create(1, "team", None));
     w.check();
 }
 
 #[test]
-fn lanes_beyond_the_quota_are_not_granted_and_come_with_room() {
+fn slots_are_capped_until_the_quota_is_raised() {
     let mut w = World::new(2, 8);
     w.ok(namespace("team", cpu(1500)));
-    let job = w.submit(1, within("team", array(20)));
-    let free = w.submit(2, array(20));
-    // Half a core each: three lanes, and what waits with them on the node.
+    let job = w.submit(1, in_namespace("team", array(20)));
+    let unlimited = w.submit(2, array(20));
+    // At half a core each, three slots fit. The other tasks wait on the node.
     w.place(job, 0, 0..10);
     assert_eq!(w.job(job).lanes_total(), 3);
     w.place(job, 1, 10..14);
     assert_eq!(w.job(job).lanes_total(), 3);
     let used = w.state.usage(&name("team"));
     assert_eq!((used.instances, used.resources.cpu), (3, MilliCpu(1500)));
-    w.place(free, 1, 0..4);
-    assert_eq!(w.job(free).lanes_total(), 4);
+    w.place(unlimited, 1, 0..4);
+    assert_eq!(w.job(unlimited).lanes_total(), 4);
     w.check();
     w.ok(namespace("team", cpu(2000)));
     w.place(job, 1, 14..18);
@@ -144,10 +149,10 @@ fn lanes_beyond_the_quota_are_not_granted_and_come_with_room() {
 }
 
 #[test]
-fn two_placements_of_one_plan_share_what_the_quota_leaves() {
+fn placements_in_one_plan_share_the_remaining_quota() {
     let mut w = World::new(2, 8);
     w.ok(namespace("team", cpu(1000)));
-    let job = w.submit(1, within("team", array(20)));
+    let job = w.submit(1, in_namespace("team", array(20)));
     let placement = |n: u32, from: u32| Placement {
         job,
         node: node_id(n),
@@ -164,7 +169,7 @@ fn two_placements_of_one_plan_share_what_the_quota_leaves() {
 }
 
 #[test]
-fn sandboxes_beyond_their_number_are_refused_and_beyond_resources_wait() {
+fn sandboxes_are_rejected_by_the_count_quota_and_queued_by_the_cpu_quota() {
     let mut w = World::new(1, 8);
     let two = Quota {
         sandboxes: Some(2),
@@ -174,12 +179,15 @@ fn sandboxes_beyond_their_number_are_refused_and_beyond_resources_wait() {
     w.ok(namespace("team", two));
     w.ok(create(1, "team", None));
     w.ok(create(2, "team", None));
-    let why = w.err(create(3, "team", None));
-    assert_eq!((why.reason, why.retryable), (Reason::Overloaded, true));
+    let rejection = w.err(create(3, "team", None));
+    assert_eq!(
+        (rejection.reason, rejection.retryable),
+        (Reason::Overloaded, true)
+    );
     assert!(
-        why.message.contains("sandboxes 2 of 2 in use"),
+        rejection.message.contains("sandboxes 2 of 2 in use"),
         "{}",
-        why.message
+        rejection.message
     );
     w.ok(create(4, "default", None));
     assert_eq!(
@@ -222,7 +230,7 @@ fn sandboxes_beyond_their_number_are_refused_and_beyond_resources_wait() {
 }
 
 #[test]
-fn names_are_of_a_namespace_and_what_is_in_another_is_not_there() {
+fn names_are_scoped_and_other_namespaces_are_hidden() {
     let mut w = World::new(1, 8);
     w.ok(namespace("team", Quota::default()));
     w.ok(create(1, "team", Some("box")));
@@ -231,14 +239,16 @@ fn names_are_of_a_namespace_and_what_is_in_another_is_not_there() {
         w.err(create(3, "team", Some("box"))).reason,
         Reason::Conflict
     );
-    let job = w.submit(1, within("team", array(1)));
+    let job = w.submit(1, in_namespace("team", array(1)));
     let visibility = |only: &[&str], within: Option<&str>| Visibility {
-        only: (!only.is_empty()).then(|| only.iter().map(|n| name(n)).collect()),
+        allowed: (!only.is_empty()).then(|| only.iter().map(|n| name(n)).collect()),
         within: within.map(name),
     };
     let sandbox = |text: &str, s: &Visibility| {
         let found = w.state.find_sandbox(text, s);
-        found.map(|b| b.id).map_err(|why| (why.reason, why.message))
+        found
+            .map(|b| b.id)
+            .map_err(|rejection| (rejection.reason, rejection.message))
     };
     assert_eq!(
         sandbox("box", &visibility(&["team"], None)),
@@ -255,7 +265,7 @@ fn names_are_of_a_namespace_and_what_is_in_another_is_not_there() {
     let (reason, message) = sandbox("box", &Visibility::everything()).unwrap_err();
     assert_eq!(reason, Reason::Conflict);
     assert!(message.contains("default and team"), "{message}");
-    // By id it is found wherever names are looked up, and only where it is seen.
+    // An ID resolves whichever namespace is selected, but only if the caller has access.
     let id = sandbox_id(1).to_string();
     assert_eq!(
         sandbox(&id, &visibility(&[], Some("default"))),
@@ -267,9 +277,9 @@ fn names_are_of_a_namespace_and_what_is_in_another_is_not_there() {
         .state
         .find_job(&job_id(77).to_string(), &other)
         .unwrap_err();
-    let text = |why: &Rejection, id: JobId| why.message.replace(&id.to_string(), "ID");
+    let text = |rejection: &Rejection, id: JobId| rejection.message.replace(&id.to_string(), "ID");
     assert_eq!(text(&hidden, job), text(&unknown, job_id(77)));
-    // No hint tells a name of another namespace.
+    // Suggestions never reveal a name from another namespace.
     let near = w.state.find_job("jop", &other).unwrap_err();
     assert!(!near.message.contains("did you mean"), "{}", near.message);
     assert!(
@@ -298,11 +308,15 @@ fn a_job_waits_for_jobs_of_its_own_namespace_only() {
     for text in ["job".to_owned(), other.to_string()] {
         let after = prism_spec::JobSpec {
             after: vec![text],
-            ..within("team", array(1))
+            ..in_namespace("team", array(1))
         };
-        let why = w.err(submission(2, after));
-        assert_eq!(why.reason, Reason::NotFound);
-        assert!(!why.message.contains("did you mean"), "{}", why.message);
+        let rejection = w.err(submission(2, after));
+        assert_eq!(rejection.reason, Reason::NotFound);
+        assert!(
+            !rejection.message.contains("did you mean"),
+            "{}",
+            rejection.message
+        );
     }
     w.check();
 }
@@ -332,7 +346,7 @@ fn only(namespace: &str) -> Scope {
 }
 
 #[test]
-fn a_token_gives_no_right_that_its_maker_has_not() {
+fn a_token_cannot_exceed_its_creators_permissions() {
     let mut w = World::new(1, 8);
     w.ok(namespace("team", Quota::default()));
     w.ok(token(1, Role::Admin, Scope::default(), None, None));
@@ -353,7 +367,7 @@ fn a_token_gives_no_right_that_its_maker_has_not() {
     let by = |n| Some(token_id(n));
     let soon = Some(8_000_000);
     w.ok(token(4, Role::Admin, only("team"), by(2), soon));
-    for (what, command) in [
+    for (case, command) in [
         (
             "all namespaces",
             token(9, Role::Viewer, Scope::default(), by(2), soon),
@@ -379,13 +393,17 @@ fn a_token_gives_no_right_that_its_maker_has_not() {
             token(9, Role::Viewer, Scope::default(), by(7), None),
         ),
     ] {
-        assert_eq!(w.err(command).reason, Reason::Forbidden, "{what}");
+        assert_eq!(w.err(command).reason, Reason::Forbidden, "{case}");
     }
     let nowhere = token(9, Role::Viewer, only("nowhere"), by(1), None);
     assert_eq!(w.err(nowhere).reason, Reason::NotFound);
     let remove = Command::RemoveNamespace { name: name("team") };
-    let why = w.err(remove);
-    assert!(why.message.contains("2 tokens"), "{}", why.message);
+    let rejection = w.err(remove);
+    assert!(
+        rejection.message.contains("2 tokens"),
+        "{}",
+        rejection.message
+    );
     w.now = TimeMs(9_000_000);
     let late = token(9, Role::Viewer, only("team"), by(2), Some(8_999_999));
     assert_eq!(w.err(late).reason, Reason::Forbidden);
@@ -395,10 +413,10 @@ fn a_token_gives_no_right_that_its_maker_has_not() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// Whatever is placed, ended, given back or cancelled, and in whichever order: usage is what a count finds, and never more
-    /// than the quota.
+    /// In any order of assignments, completions, returns and deletions, the usage matches a recount
+    /// and never exceeds the quota.
     #[test]
-    fn usage_stays_within_the_quota_and_is_what_a_count_finds(
+    fn usage_stays_within_the_quota_and_matches_a_recount(
         steps in proptest::collection::vec((0u8..7, 0u32..3, 0u32..24), 1..120),
         quota in (1u32..6, 1u32..5),
     ) {
@@ -410,11 +428,11 @@ proptest! {
             ..Quota::default()
         };
         w.ok(namespace("team", quota));
-        let jobs = [w.submit(1, within("team", array(24))), w.submit(2, within("team", array(24)))];
-        let mut made = 0;
-        for (what, node, n) in steps {
+        let jobs = [w.submit(1, in_namespace("team", array(24))), w.submit(2, in_namespace("team", array(24)))];
+        let mut created = 0;
+        for (case, node, n) in steps {
             let job = jobs[(n % 2) as usize];
-            match what {
+            match case {
                 0 | 1 => { w.place(job, node, n / 2..n / 2 + 3); }
                 2 => {
                     let placed = w.task(job, n);
@@ -425,13 +443,15 @@ proptest! {
                 }
                 3 => { w.finish(job, node, n, success()); }
                 4 => {
-                    made += 1;
-                    let _full = w.run(create(made, "team", None));
+                    created += 1;
+                    // The sandbox quota may be exhausted.
+                    let _ = w.run(create(created, "team", None));
                 }
-                5 => if made > 0 { place_sandbox(&mut w, made); },
-                _ => if made > 0 {
-                    let id = sandbox_id(1 + u64::from(n) % made);
-                    let _over = w.run(Command::DeleteSandbox { id });
+                5 => if created > 0 { place_sandbox(&mut w, created); },
+                _ => if created > 0 {
+                    let id = sandbox_id(1 + u64::from(n) % created);
+                    // The sandbox may have finished already.
+                    let _ = w.run(Command::DeleteSandbox { id });
                     w.ok(Command::InstanceReport { node: node_id(0), id, status: InstanceStatus::new(0, InstancePhase::Gone) });
                 },
             }

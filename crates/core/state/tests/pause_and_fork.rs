@@ -33,9 +33,9 @@ fn fork(id: InstanceId, count: u64) -> Command {
 #[test]
 fn the_lifetime_stops_during_a_pause() {
     let (mut w, id) = running();
-    w.pass(20_000);
+    w.advance(20_000);
     report(&mut w, id, true);
-    w.pass(600_000);
+    w.advance(600_000);
     assert!(w.reloaded().instance(id).unwrap().pause.is_some());
     report(&mut w, id, false);
     assert_eq!(w.instance(id).expires, Some(w.now.after(Millis(40_000))));
@@ -47,7 +47,7 @@ fn a_lifetime_set_during_a_pause_counts_from_the_resume() {
     report(&mut w, id, true);
     let until = Some(w.now.after(Millis(5_000)));
     w.ok(Command::SetSandboxTimeout { id, until });
-    w.pass(10_000);
+    w.advance(10_000);
     report(&mut w, id, false);
     assert_eq!(w.instance(id).expires, Some(w.now.after(Millis(5_000))));
 }
@@ -57,7 +57,7 @@ fn a_sandbox_lost_during_a_pause_keeps_its_files_and_lifetime() {
     let (mut w, id) = running();
     report(&mut w, id, true);
     w.report_phase(id, 1, InstancePhase::Gone);
-    w.pass(86_400_000);
+    w.advance(86_400_000);
     w.ok(Command::StartSandbox { id });
     w.report_phase(id, 0, InstancePhase::Running { since: w.now });
     assert_eq!(w.instance(id).pause, None);
@@ -81,7 +81,7 @@ fn timed_out(can_pause: bool) -> (World, InstanceId) {
         spec: Arc::new(spec),
     });
     w.run_instance(id);
-    w.pass(60_000);
+    w.advance(60_000);
     (w, id)
 }
 
@@ -90,7 +90,7 @@ fn a_pause_on_timeout_renews_the_lifetime() {
     let (mut w, id) = timed_out(true);
     assert!(w.reloaded().instance(id).unwrap().pausing);
     report(&mut w, id, true);
-    w.pass(86_400_000);
+    w.advance(86_400_000);
     report(&mut w, id, false);
     assert_eq!(w.instance(id).expires, Some(w.now.after(Millis(60_000))));
 }
@@ -99,9 +99,9 @@ fn a_pause_on_timeout_renews_the_lifetime() {
 fn a_sandbox_that_is_not_paused_in_time_is_stopped_with_its_files() {
     for can_pause in [true, false] {
         let (mut w, id) = timed_out(can_pause);
-        w.pass(300_000);
+        w.advance(300_000);
         w.report_phase(id, 2, InstancePhase::Gone);
-        w.pass(86_400_000);
+        w.advance(86_400_000);
         assert!(w.instance(id).is_kept() && w.instance(id).is_parked());
     }
 }
@@ -110,15 +110,15 @@ fn a_sandbox_that_is_not_paused_in_time_is_stopped_with_its_files() {
 fn the_retention_counts_from_the_start_of_the_pause() {
     let (mut w, id) = running();
     report(&mut w, id, true);
-    w.pass(5_000);
+    w.advance(5_000);
     w.ok(Command::UpdateSandbox {
         id,
         network: None,
         pause_retention: Some(Millis(8_000)),
     });
-    w.pass(2_000);
+    w.advance(2_000);
     assert!(w.instance(id).is_paused());
-    w.pass(1_000);
+    w.advance(1_000);
     assert!(w.instance(id).is_deleted());
     assert_eq!(w.instance(id).reason, Some(Reason::Expired));
 }

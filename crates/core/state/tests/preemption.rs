@@ -30,7 +30,7 @@ fn preempted() -> (World, JobId) {
 #[test]
 fn a_preempted_task_is_requeued_without_a_retry_or_a_loss() {
     let (mut w, job) = preempted();
-    w.finish(job, 0, 2, ended_by(StopCause::Requested));
+    w.finish(job, 0, 2, killed_by(StopCause::Requested));
     let task = w.task(job, 2);
     assert_eq!(
         (task.state, task.failures, task.losses),
@@ -48,7 +48,7 @@ fn capacity_is_freed_when_the_node_confirms_the_stop() {
         )
     };
     assert_eq!(held(&w), (3, 1));
-    w.finish(job, 0, 2, ended_by(StopCause::Requested));
+    w.finish(job, 0, 2, killed_by(StopCause::Requested));
     assert_eq!(held(&w), (2, 0));
 }
 
@@ -66,6 +66,6 @@ fn a_cancellation_overrides_a_preemption() {
         id: job,
         tasks: vec![2],
     });
-    w.finish(job, 0, 2, ended_by(StopCause::Requested));
+    w.finish(job, 0, 2, killed_by(StopCause::Requested));
     assert_eq!(w.task(job, 2).state, TaskState::Cancelled);
 }

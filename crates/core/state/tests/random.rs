@@ -13,10 +13,10 @@ use proptest::prelude::*;
 
 const NODES: u32 = 3;
 
-/// One step, as small numbers that the run makes sense of.
+/// One random step: an operation code and three arguments that `Run::step` interprets.
 #[derive(Clone, Copy, Debug)]
 struct Step {
-    verb: u8,
+    op: u8,
     a: u8,
     b: u8,
     c: u8,
@@ -24,18 +24,15 @@ struct Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = (0u8..40, any::<u8>(), any::<u8>(), any::<u8>());
-    prop::collection::vec(
-        step.prop_map(|(verb, a, b, c)| Step { verb, a, b, c }),
-        1..120,
-    )
+    prop::collection::vec(step.prop_map(|(op, a, b, c)| Step { op, a, b, c }), 1..120)
 }
 
-/// The world, and what was acknowledged in it.
+/// The fixture, and the jobs and assignments that it has acknowledged.
 struct Run {
     w: World,
     jobs: Vec<JobId>,
-    /// Everything a node was ever given, also what is stale.
-    given: Vec<(u32, TaskRef)>,
+    /// Every assignment so far, including stale ones.
+    assignments: Vec<(u32, TaskRef)>,
     sent: Vec<Command>,
     sandboxes: u64,
 }
@@ -45,7 +42,7 @@ impl Run {
         Self {
             w: World::new(NODES, 2),
             jobs: Vec::new(),
-            given: Vec::new(),
+            assignments: Vec::new(),
             sent: Vec::new(),
             sandboxes: 0,
         }
@@ -60,14 +57,14 @@ impl Run {
 
     fn task(&self, n: u8, m: u8) -> Option<(u32, TaskRef)> {
         let n = usize::from(n) * 256 + usize::from(m);
-        let len = self.given.len();
-        // Mostly one of the latest.
+        let len = self.assignments.len();
+        // Usually pick a recent assignment.
         let from = if n.is_multiple_of(4) {
             0
         } else {
             len.saturating_sub(12)
         };
-        (len > 0).then(|| self.given[from + n % (len - from)])
+        (len > 0).then(|| self.assignments[from + n % (len - from)])
     }
 
     fn send(&mut self, command: Command) {
@@ -89,10 +86,10 @@ impl Run {
                         attempt,
                     };
                     assert!(
-                        !self.given.iter().any(|(_, t)| *t == task),
+                        !self.assignments.iter().any(|(_, t)| *t == task),
                         "attempts repeat"
                     );
-                    self.given.push((node, task));
+                    self.assignments.push((node, task));
                 }
             }
         }
@@ -142,9 +139,9 @@ impl Run {
         };
         let report = match s.c % 8 {
             0 => exit(1),
-            1 => ended_by(StopCause::Requested),
-            2 => ended_by(StopCause::Lost),
-            3 => ended_by(StopCause::OutOfMemory),
+            1 => killed_by(StopCause::Requested),
+            2 => killed_by(StopCause::Lost),
+            3 => killed_by(StopCause::OutOfMemory),
             _ => success(),
         };
         let node = if s.c == 255 { node + 1 } else { node };
@@ -157,7 +154,7 @@ impl Run {
     fn step(&mut self, s: Step) {
         let node = node_id(u32::from(s.a) % NODES);
         let job = self.job(s.a);
-        match s.verb {
+        match s.op {
             0..4 => self.submit(s),
             4..14 => self.place(s),
             14..23 => self.finish(s),
@@ -251,7 +248,7 @@ impl Run {
         }
     }
 
-    /// What must hold beyond one state: nothing acknowledged is lost, and each task has exactly one result.
+    /// Checks invariants that span states: no acknowledged job is lost, and each finished task has one current result.
     fn check(&mut self) {
         self.w.check();
         for id in &self.jobs {
@@ -276,16 +273,16 @@ impl Run {
             }
         }
         for (index, cell) in self.w.job(id).cells(0) {
-            let wanted = match cell.state {
+            let expected = match cell.state {
                 TaskState::Completed | TaskState::Failed => 1,
                 TaskState::Cancelled => current.get(&index).copied().unwrap_or(0).min(1),
                 _ => 0,
             };
-            assert_eq!(current.get(&index).copied().unwrap_or(0), wanted);
+            assert_eq!(current.get(&index).copied().unwrap_or(0), expected);
         }
     }
 
-    /// With living nodes and time, every job comes to its end.
+    /// Checks liveness: with healthy nodes and enough time, every job finishes.
     fn finish_all(&mut self) {
         for n in 0..NODES {
             self.send(Command::RegisterNode(Box::new(registration(n, 2))));
@@ -347,7 +344,7 @@ impl Run {
                         attempt: t.attempt,
                     };
                     let report = match t.stop {
-                        Some(_) => ended_by(StopCause::Requested),
+                        Some(_) => killed_by(StopCause::Requested),
                         None => success(),
                     };
                     result(task, report, None)
@@ -369,7 +366,7 @@ proptest! {
     })]
 
     #[test]
-    fn what_must_hold_holds(steps in steps()) {
+    fn invariants_hold_for_random_commands(steps in steps()) {
         let mut run = Run::new();
         for step in steps {
             run.step(step);

@@ -81,8 +81,8 @@ fn old() -> World {
     w
 }
 
-/// A cluster that has just begun.
-fn new() -> World {
+/// A newly initialised cluster.
+fn empty_cluster() -> World {
     let mut w = World {
         now: TimeMs(5_000_000),
         ..World::default()
@@ -100,15 +100,15 @@ fn new() -> World {
 }
 
 /// Keys and values as they are stored.
-type Stored = BTreeMap<Vec<u8>, Vec<u8>>;
+type StoreEntries = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// What a backup of a world holds, apart.
-fn backup(w: &World) -> (State, Stored, Stored) {
-    let holds = |key: &[u8]| {
+/// Splits a backup of `w` into its state, its events, and its results and blobs.
+fn backup(w: &World) -> (State, StoreEntries, StoreEntries) {
+    let is_backed_up = |key: &[u8]| {
         let mut all = BACKUP_PREFIXES.iter();
         all.any(|p| key.starts_with(p.as_bytes()))
     };
-    let all = w.store.iter().filter(|(key, _)| holds(key));
+    let all = w.store.iter().filter(|(key, _)| is_backed_up(key));
     let all = all.map(|(k, v)| (k.clone(), v.clone()));
     let (events, rest): (BTreeMap<_, _>, BTreeMap<_, _>) =
         all.partition(|(key, _)| key.starts_with(b"events/"));
@@ -118,26 +118,26 @@ fn backup(w: &World) -> (State, Stored, Stored) {
     (State::load(state).unwrap(), events, payload)
 }
 
-/// The new cluster after a restore, as its store has it.
-fn restored(old: &World, own: &World) -> (World, RestoredRecords) {
+/// Restores `old` into `target` and reloads the result from the store.
+fn restored(old: &World, target: &World) -> (World, RestoredRecords) {
     let (state, events, payload) = backup(old);
-    let of = BackupOf {
+    let source = BackupSource {
         cluster: "old".into(),
         revision: 9,
     };
-    let now = own.now.max(old.now);
-    let made = restore(state, events, &own.state, &of, Some(&origin()), now).unwrap();
+    let now = target.now.max(old.now);
+    let records = restore(state, events, &target.state, &source, Some(&origin()), now).unwrap();
     let mut w = World {
-        store: own.store.clone(),
+        store: target.store.clone(),
         now,
         ..World::default()
     };
     w.store.extend(payload);
-    for (key, _) in &made.first {
+    for (key, _) in &records.first {
         let early = RESTORED_FIRST.iter().any(|p| key.starts_with(p.as_bytes()));
         assert!(early, "{}", String::from_utf8_lossy(key));
     }
-    for (key, value) in made.first.iter().chain(&made.last) {
+    for (key, value) in records.first.iter().chain(&records.last) {
         match value {
             Some(value) => w.store.insert(key.clone(), value.clone()),
             None => w.store.remove(key),
@@ -145,7 +145,7 @@ fn restored(old: &World, own: &World) -> (World, RestoredRecords) {
     }
     w.state = w.reloaded();
     w.check();
-    (w, made)
+    (w, records)
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn a_workload_is_restored_with_its_instances_lost() {
     old.ok(apply_workload(1, 1, process_spec("server")));
     let id = old.add_instance(1, 0);
     old.run_instance(id);
-    let (w, _) = restored(&old, &new());
+    let (w, _) = restored(&old, &empty_cluster());
     assert!(w.state.workloads().eq(old.state.workloads()));
     assert_eq!(w.instance(id).reason, Some(Reason::Lost));
 }
@@ -176,7 +176,7 @@ fn a_restore_marks_the_data_on_the_old_nodes_as_lost() {
     let id = old.add_instance(1, 0);
     old.run_instance(id);
     let waiting = old.add_instance(1, 0);
-    let (w, _) = restored(&old, &new());
+    let (w, _) = restored(&old, &empty_cluster());
     assert!(w.state.workloads().all(|it| it.data_nodes.is_empty()));
     assert!(w.state.workloads().all(|it| it.lost_slots.len() == 1));
     assert_eq!(w.instance(waiting).reason, Some(Reason::Lost));
@@ -185,7 +185,7 @@ fn a_restore_marks_the_data_on_the_old_nodes_as_lost() {
 #[test]
 fn a_restore_keeps_the_newer_data_format() {
     for upgraded in 0..2 {
-        let mut worlds = [old(), new()];
+        let mut worlds = [old(), empty_cluster()];
         worlds[upgraded].ok(Command::UpgradeFormat);
         let (w, _) = restored(&worlds[0], &worlds[1]);
         assert_eq!(w.state.data_format(), DataFormat::CURRENT);
@@ -195,10 +195,10 @@ fn a_restore_keeps_the_newer_data_format() {
 }
 
 #[test]
-fn what_is_finished_comes_along_and_what_ran_is_tried_again() {
-    let (old, own) = (old(), new());
-    let (mut w, made) = restored(&old, &own);
-    assert_eq!((made.jobs, made.retried, made.ended), (1, 2, 1));
+fn finished_tasks_are_restored_and_running_tasks_are_retried() {
+    let (old, target) = (old(), empty_cluster());
+    let (mut w, records) = restored(&old, &target);
+    assert_eq!((records.jobs, records.retried, records.ended), (1, 2, 1));
     let job = job_id(1);
     assert_eq!(w.task(job, 0).state, TaskState::Completed);
     assert_eq!(w.results(job).len(), 1);
@@ -208,16 +208,16 @@ fn what_is_finished_comes_along_and_what_ran_is_tried_again() {
         assert_eq!(task.attempt, old.task(job, index).attempt);
     }
     assert_eq!(w.task(job, 3).state, TaskState::Queued);
-    let gone = w.state.sandbox(sandbox_id(1)).unwrap();
-    assert_eq!(gone.state, InstanceState::Failed);
+    let lost = w.state.sandbox(sandbox_id(1)).unwrap();
+    assert_eq!(lost.state, InstanceState::Failed);
     assert!(
-        gone.message
+        lost.message
             .contains("it was running on node n1 of cluster old"),
         "{}",
-        gone.message
+        lost.message
     );
-    let waits = w.state.sandbox(sandbox_id(2)).unwrap();
-    assert_eq!(waits.state, InstanceState::Pending);
+    let pending = w.state.sandbox(sandbox_id(2)).unwrap();
+    assert_eq!(pending.state, InstanceState::Pending);
     assert_eq!(
         w.state.namespace(&name("team")).unwrap().quota.sandboxes,
         Some(9)
@@ -227,7 +227,7 @@ fn what_is_finished_comes_along_and_what_ran_is_tried_again() {
         "the same request is the same job"
     );
     // The attempts that follow have greater numbers, and they run on the new cluster's node.
-    w.pass(1);
+    w.advance(1);
     w.place(job, 40, [1, 2]);
     for index in [1, 2] {
         assert!(w.task(job, index).attempt > old.task(job, index).attempt);
@@ -239,10 +239,10 @@ fn what_is_finished_comes_along_and_what_ran_is_tried_again() {
 }
 
 #[test]
-fn the_new_cluster_keeps_what_is_its_own_and_nobody_comes_in_by_a_backup() {
-    let (old, own) = (old(), new());
-    let (w, _) = restored(&old, &own);
-    assert_eq!(w.state.cluster(), own.state.cluster());
+fn a_restore_keeps_the_targets_identity_tokens_and_nodes() {
+    let (old, target) = (old(), empty_cluster());
+    let (w, _) = restored(&old, &target);
+    assert_eq!(w.state.cluster(), target.state.cluster());
     let tokens: Vec<String> = w.state.tokens().map(|t| t.name.clone()).collect();
     assert_eq!(tokens, ["t1"]);
     assert!(w.state.token_by_hash(&[7; 32], w.now).is_none());
@@ -252,20 +252,20 @@ fn the_new_cluster_keeps_what_is_its_own_and_nobody_comes_in_by_a_backup() {
         .map(|n| n.record().name.to_string())
         .collect();
     assert_eq!(nodes, ["fresh"]);
-    // Results name nodes by number: the old ones' are not given again.
+    // Results refer to nodes by number, so the old cluster's numbers must not be reused.
     let no = w.state.node(node_id(40)).unwrap().record().no;
     assert!(old.state.nodes().all(|n| n.record().no != no));
     assert_eq!(w.state.meta().next_node, no.0 + 1);
 }
 
 #[test]
-fn the_events_go_on_where_the_backup_ends_and_their_chain_holds() {
-    let (old, own) = (old(), new());
-    let (mut w, made) = restored(&old, &own);
+fn the_audit_chain_continues_after_a_restore() {
+    let (old, target) = (old(), empty_cluster());
+    let (mut w, records) = restored(&old, &target);
     let events = w.events();
     let (before, after) = (old.events(), &events);
     assert_eq!(after[..before.len()], before[..]);
-    assert_eq!(after.len(), usize::try_from(made.events).unwrap());
+    assert_eq!(after.len(), usize::try_from(records.events).unwrap());
     let kinds: Vec<&str> = after[before.len()..].iter().map(|e| &*e.kind).collect();
     assert!(kinds.contains(&"cluster.restored") && kinds.contains(&"sandbox.failed"));
     assert_eq!(kinds.last(), Some(&"audit.cluster_restore"));
@@ -282,31 +282,31 @@ fn the_events_go_on_where_the_backup_ends_and_their_chain_holds() {
 }
 
 #[test]
-fn a_cluster_that_is_not_empty_is_refused_by_what_it_has() {
-    let of = BackupOf {
+fn a_non_empty_target_is_rejected_with_a_list_of_its_contents() {
+    let source = BackupSource {
         cluster: "old".into(),
         revision: 9,
     };
-    let refused = |own: &World| {
+    let restore_error = |target: &World| {
         let (state, events, _) = backup(&old());
-        let why = restore(state, events, &own.state, &of, None, own.now).unwrap_err();
+        let why = restore(state, events, &target.state, &source, None, target.now).unwrap_err();
         assert_eq!(why.reason, Reason::Conflict);
         why.message
     };
-    let mut own = new();
-    own.submit(3, array(1));
-    own.submit(4, array(1));
-    own.ok(Command::CreateSandbox {
+    let mut target = empty_cluster();
+    target.submit(3, array(1));
+    target.submit(4, array(1));
+    target.ok(Command::CreateSandbox {
         id: sandbox_id(8),
         spec: Arc::new(sandbox_spec(Some("cell"))),
     });
-    own.ok(namespace("mine", Quota::default()));
-    let why = refused(&own);
+    target.ok(namespace("mine", Quota::default()));
+    let why = restore_error(&target);
     assert!(
         why.contains("it has job job and 1 more, sandbox cell, namespace mine"),
         "{why}"
     );
-    let mut own = new();
+    let mut target = empty_cluster();
     let member = |n: u32, role| MemberRecord {
         id: node_id(n),
         role,
@@ -316,20 +316,21 @@ fn a_cluster_that_is_not_empty_is_refused_by_what_it_has() {
         token: None,
         joined: TimeMs(1),
     };
-    own.ok(Command::Found {
+    target.ok(Command::AddFirstServer {
         member: member(40, MemberRole::Server),
         address: "10.0.0.1:4200".to_owned(),
     });
-    assert!(is_restorable(&own.state).is_ok(), "itself is a member");
-    own.state
+    assert!(is_restorable(&target.state).is_ok(), "itself is a member");
+    target
+        .state
         .apply(&[Change::Member(member(41, MemberRole::Worker))]);
-    let why = is_restorable(&own.state).unwrap_err().message;
+    let why = is_restorable(&target.state).unwrap_err().message;
     assert!(why.contains("it has member m"), "{why}");
 }
 
 #[test]
-fn of_all_servers_one_is_left() {
-    let mut w = new();
+fn recover_alone_removes_all_other_servers() {
+    let mut w = empty_cluster();
     let member = |n: u32| MemberRecord {
         id: node_id(n),
         role: MemberRole::Server,
@@ -349,20 +350,20 @@ fn of_all_servers_one_is_left() {
         w.state
             .apply(&[Change::Member(member(n)), Change::Server(server(n))]);
     }
-    let stranger = w.err(Command::RecoverAlone { id: node_id(9) });
-    assert_eq!(stranger.reason, Reason::NotFound);
+    let rejection = w.err(Command::RecoverAlone { id: node_id(9) });
+    assert_eq!(rejection.reason, Reason::NotFound);
     w.ok(Command::RecoverAlone { id: node_id(3) });
     let left: Vec<u64> = w.state.servers().map(|s| s.number).collect();
     assert_eq!(left, [3]);
     assert_eq!(
-        w.state.gone_servers().count(),
+        w.state.removed_servers().count(),
         2,
         "their numbers stay taken"
     );
     assert_eq!(w.state.members().count(), 1);
-    let said: Vec<String> = w.events().into_iter().map(|e| e.message).collect();
-    let of = |text: &str| said.iter().any(|s| s.contains(text));
-    assert!(of("server s1 was removed") && of("server s2 was removed"));
+    let messages: Vec<String> = w.events().into_iter().map(|e| e.message).collect();
+    let has_event = |text: &str| messages.iter().any(|s| s.contains(text));
+    assert!(has_event("server s1 was removed") && has_event("server s2 was removed"));
     let count = w.events().len();
     w.ok(Command::RecoverAlone { id: node_id(3) });
     assert_eq!(w.events().len(), count, "twice is once");
@@ -372,12 +373,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn whatever_went_on_the_restored_state_holds_together(steps in prop::collection::vec((0u8..8, 0u32..12, 0u32..3), 0..60)) {
+    fn the_restored_state_is_consistent_after_random_commands(steps in prop::collection::vec((0u8..8, 0u32..12, 0u32..3), 0..60)) {
         let mut w = old();
         let mut jobs = 1;
-        for (what, index, node) in steps {
+        for (op, index, node) in steps {
             let job = job_id(u64::from(index) % jobs + 1);
-            match what {
+            match op {
                 0 => {
                     jobs += 1;
                     w.submit(jobs, array(index + 1));
@@ -391,10 +392,10 @@ proptest! {
                 4 if w.state.task(job, index).is_some() => drop(w.finish(job, node, index, success())),
                 5 => drop(w.run(Command::CancelJob { id: job })),
                 6 => drop(w.run(Command::DeleteSandbox { id: sandbox_id(u64::from(index % 2) + 1) })),
-                _ => w.pass(500),
+                _ => w.advance(500),
             }
         }
-        let (restored, _) = restored(&w, &new());
+        let (restored, _) = restored(&w, &empty_cluster());
         prop_assert_eq!(restored.state.jobs().count(), w.state.jobs().count());
         for job in restored.state.jobs() {
             let counts = job.counts();
@@ -407,8 +408,8 @@ proptest! {
 }
 
 #[test]
-fn what_an_old_backup_has_gets_its_whole_age_from_the_restore_on() {
-    let (mut old, mut own) = (World::new(1, 1), new());
+fn retention_age_restarts_at_the_restore() {
+    let (mut old, mut target) = (World::new(1, 1), empty_cluster());
     let age = Some(Millis::DAY);
     old.ok(Command::SetDefaultRetention(Retention {
         age,
@@ -416,11 +417,11 @@ fn what_an_old_backup_has_gets_its_whole_age_from_the_restore_on() {
     }));
     let id = old.submit(1, array(1));
     old.ok(Command::CancelJob { id });
-    own.now = old.now.after(Millis(100 * Millis::DAY.0));
-    let (mut w, _) = restored(&old, &own);
+    target.now = old.now.after(Millis(100 * Millis::DAY.0));
+    let (mut w, _) = restored(&old, &target);
     w.expire();
     assert!(w.state.job(id).is_some());
-    w.pass(Millis::DAY.0);
+    w.advance(Millis::DAY.0);
     w.expire();
     assert!(w.state.job(id).is_none());
 }
@@ -436,23 +437,23 @@ fn a_restored_task_is_compared_with_its_first_run_from_the_backup() {
         let node = node_id(node);
         w.ok(Command::Finished { node, results });
     };
-    let (mut old, mut own) = (World::new(1, 1), new());
+    let (mut old, mut target) = (World::new(1, 1), empty_cluster());
     old.ok(Command::UpgradeFormat);
-    own.ok(Command::UpgradeFormat);
+    target.ok(Command::UpgradeFormat);
     let mut spec = array(1);
     spec.attached.verify = true;
     let job = old.submit(1, spec);
     run_on(&mut old, 0, r#"{"x":1}"#);
-    let (mut w, _) = restored(&old, &own);
+    let (mut w, _) = restored(&old, &target);
     run_on(&mut w, 40, r#"{"x":2}"#);
     assert_eq!(w.task(job, 0).reason, Some(Reason::VerificationFailed));
 }
 
 #[test]
 fn the_volumes_of_an_older_backup_are_lost_after_a_restore() {
-    let (mut old, mut own) = (World::new(0, 0), new());
+    let (mut old, mut target) = (World::new(0, 0), empty_cluster());
     old.ok(crate::volumes::report(0, &["default.db"]));
-    own.ok(Command::UpgradeFormat);
-    let (w, _) = restored(&old, &own);
+    target.ok(Command::UpgradeFormat);
+    let (w, _) = restored(&old, &target);
     assert!(w.state.volume("default.db").unwrap().is_lost());
 }

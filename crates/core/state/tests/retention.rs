@@ -33,7 +33,7 @@ fn ran(w: &mut World, n: u64, spec: JobSpec, kib: usize) -> JobId {
         0,
         &format!("{{\"a\":\"{}\"}}", "x".repeat(kib << 10)),
     );
-    w.pass(60_000);
+    w.advance(60_000);
     id
 }
 
@@ -60,10 +60,10 @@ fn keys_of(w: &World, text: &str) -> Vec<String> {
 fn a_job_goes_after_thirty_days_with_all_its_keys_and_says_when_and_why() {
     let mut w = world(Retention::default());
     let id = ran(&mut w, 1, sweep(1, false, false), 1);
-    w.pass(29 * DAY);
+    w.advance(29 * DAY);
     w.expire();
     assert_eq!(left(&w), [1]);
-    w.pass(DAY);
+    w.advance(DAY);
     w.expire();
     assert_eq!(keys_of(&w, &id.to_string()), [format!("removed/{id}")]);
     assert_eq!(
@@ -90,16 +90,16 @@ fn count_and_size_are_of_each_namespace_and_the_largest_job_pushes_nothing_out()
         size: Some(Bytes(40 << 10)),
         ..Retention::default()
     });
-    ran(&mut w, 1, within("birch", array(1)), 1);
+    ran(&mut w, 1, in_namespace("birch", array(1)), 1);
     for n in 2..=6 {
-        ran(&mut w, n, within("amber", array(1)), 1);
+        ran(&mut w, n, in_namespace("amber", array(1)), 1);
     }
     w.expire();
     assert_eq!(left(&w), [1, 4, 5, 6]);
-    ran(&mut w, 7, within("birch", array(1)), 60);
+    ran(&mut w, 7, in_namespace("birch", array(1)), 60);
     w.expire();
     assert_eq!(left(&w), [1, 4, 5, 6, 7]);
-    ran(&mut w, 8, within("birch", array(1)), 50);
+    ran(&mut w, 8, in_namespace("birch", array(1)), 50);
     let counted = w.state.kept(&name("birch"));
     w.state = w.reloaded();
     assert_eq!(
@@ -125,10 +125,10 @@ fn a_small_memory_is_made_up_for_by_who_keeps_most_and_not_by_who_keeps_for_ever
         rule,
     });
     for (n, team) in (1..).zip([["birch"; 2].as_slice(), &["default"; 5], &["amber"; 5]].concat()) {
-        ran(&mut w, n, within(team, array(1)), 60);
+        ran(&mut w, n, in_namespace(team, array(1)), 60);
     }
     w.ok(Command::Expire(Expiry {
-        room: Bytes(200 << 10),
+        budget: Bytes(200 << 10),
         ..expiry()
     }));
     assert_eq!(left(&w), [1, 2, 3, 4, 5, 6, 7, 10, 11, 12]);
@@ -146,7 +146,7 @@ fn what_is_read_or_run_after_stays_and_a_removed_failure_is_not_taken_for_succes
             ..array(1)
         },
     );
-    w.pass(31 * DAY);
+    w.advance(31 * DAY);
     w.ok(Command::Expire(Expiry {
         in_use: [read].into(),
         ..expiry()
@@ -185,7 +185,7 @@ fn the_newest_of_a_name_stays_as_long_as_an_older_one_does() {
     let held = ran(&mut w, 1, array(1), 1);
     ran(&mut w, 2, array(1), 1);
     ran(&mut w, 3, array(1), 1);
-    w.pass(31 * DAY);
+    w.advance(31 * DAY);
     w.ok(Command::Expire(Expiry {
         in_use: [held].into(),
         ..expiry()
@@ -205,12 +205,12 @@ fn a_failure_stays_while_the_rest_of_its_group_does() {
     };
     let id = w.submit(1, member("one"));
     w.ok(Command::CancelJob { id });
-    w.pass(20 * DAY);
+    w.advance(20 * DAY);
     ran(&mut w, 2, member("two"), 1);
-    w.pass(20 * DAY);
+    w.advance(20 * DAY);
     w.expire();
     assert_eq!(left(&w), [1, 2]);
-    w.pass(20 * DAY);
+    w.advance(20 * DAY);
     (0..2).for_each(|_| w.expire());
     assert_eq!(left(&w), [0; 0]);
 }
@@ -228,7 +228,7 @@ fn a_file_goes_with_the_last_job_that_has_it_and_is_not_there_for_another_namesp
         };
         let spec = JobSpec {
             files: vec![file],
-            ..within(team, array(1))
+            ..in_namespace(team, array(1))
         };
         let blobs = Vec::from_iter(is_sent.then(|| (sha256.clone(), Arc::from(&b"a"[..]))));
         Command::SubmitJob(Submission {
@@ -254,12 +254,12 @@ fn a_file_goes_with_the_last_job_that_has_it_and_is_not_there_for_another_namesp
 fn a_cluster_that_kept_everything_goes_on_so_for_thirty_days_after_its_upgrade() {
     let mut w = World::new(1, 4);
     ran(&mut w, 1, array(1), 1);
-    w.pass(365 * DAY);
+    w.advance(365 * DAY);
     w.ok(Command::SetDefaultRetention(Retention::default()));
-    w.pass(29 * DAY);
+    w.advance(29 * DAY);
     w.expire();
     assert_eq!(left(&w), [1]);
-    w.pass(DAY);
+    w.advance(DAY);
     w.expire();
     assert_eq!(left(&w), [0; 0]);
 }
@@ -268,7 +268,7 @@ fn a_cluster_that_kept_everything_goes_on_so_for_thirty_days_after_its_upgrade()
 fn a_namespace_with_very_many_jobs_goes_in_bounded_steps() {
     let mut w = world(Retention::default());
     for n in 1..=7_000 {
-        let id = w.submit(n, within("amber", array(1)));
+        let id = w.submit(n, in_namespace("amber", array(1)));
         w.ok(Command::CancelJob { id });
     }
     let remove = || Command::RemoveNamespace {
@@ -317,7 +317,7 @@ fn a_job_that_is_spared_pushes_out_no_newer_one() {
     let held = ran(&mut w, 1, called("one"), 1);
     ran(&mut w, 2, called("two"), 1);
     ran(&mut w, 3, called("three"), 1);
-    w.pass(DAY);
+    w.advance(DAY);
     w.ok(Command::Expire(Expiry {
         in_use: [held].into(),
         ..expiry()
@@ -330,7 +330,7 @@ fn a_group_of_which_nothing_is_left_is_told_as_removed() {
     let mut w = world(Retention::default());
     let group = Some(name("samples"));
     ran(&mut w, 1, JobSpec { group, ..array(1) }, 1);
-    w.pass(31 * DAY);
+    w.advance(31 * DAY);
     w.expire();
     let after = vec!["samples".to_owned()];
     let why = w.err(submission(2, JobSpec { after, ..array(1) })).message;
@@ -368,7 +368,7 @@ fn a_job_with_large_files_pushes_nothing_out_while_it_runs_or_afterwards() {
     }));
     assert_eq!(w.state.kept(&name("default")), before);
     w.ok(Command::CancelJob { id });
-    w.pass(DAY);
+    w.advance(DAY);
     w.expire();
     assert_eq!(left(&w), [1, 2, 3]);
     w.ok(Command::RemoveJob { id });

@@ -18,11 +18,15 @@ fn root(n: u8) -> Box<RootRecord> {
 
 fn rotate(old: u8, new: u8, again: bool) -> Command {
     let (old, new) = (root(old), root(new));
-    Command::Rotate { old, new, again }
+    Command::Rotate {
+        old,
+        new,
+        restart: again,
+    }
 }
 
-fn moved(new: u8, members: &[u32]) -> Command {
-    Command::Moved {
+fn renewed(new: u8, members: &[u32]) -> Command {
+    Command::RecordRotatedMembers {
         pin: [new; 32],
         members: members.iter().map(|n| node_id(*n)).collect(),
     }
@@ -31,7 +35,7 @@ fn moved(new: u8, members: &[u32]) -> Command {
 const END: Command = Command::EndRotation { force: false };
 const FORCE: Command = Command::EndRotation { force: true };
 
-/// A server, number 0, and so many workers after it.
+/// A fixture with one server (node 0) and `workers` workers.
 fn world(workers: u32) -> World {
     let mut w = World::new(0, 1);
     let founder = MemberRecord {
@@ -43,7 +47,7 @@ fn world(workers: u32) -> World {
         token: None,
         joined: TimeMs(0),
     };
-    w.ok(Command::Found {
+    w.ok(Command::AddFirstServer {
         member: founder,
         address: "10.0.0.1:4200".to_owned(),
     });
@@ -76,12 +80,12 @@ fn world(workers: u32) -> World {
 }
 
 fn waiting(w: &World) -> Vec<String> {
-    let names = w.state.names_waiting();
+    let names = w.state.unrenewed_member_names();
     names.iter().map(ToString::to_string).collect()
 }
 
 #[test]
-fn it_ends_when_all_have_come_along_and_is_read_back_at_each_step() {
+fn rotation_ends_when_all_members_renew_and_survives_reloads() {
     let mut w = world(2);
     assert!(w.state.rotation().is_none() && !w.state.rotation_is_due(w.now));
     assert_eq!(w.err(END).reason, Reason::WrongState);
@@ -89,11 +93,11 @@ fn it_ends_when_all_have_come_along_and_is_read_back_at_each_step() {
     w.check();
     assert_eq!(waiting(&w), ["s0", "w1", "w2"]);
     assert_eq!(w.err(rotate(1, 3, false)).reason, Reason::Conflict);
-    w.ok(moved(2, &[0, 1]));
-    // What is known already, who is no member, and another root change nothing.
-    for nothing in [moved(2, &[1]), moved(2, &[77]), moved(9, &[2])] {
+    w.ok(renewed(2, &[0, 1]));
+    // Duplicate reports, non-members and reports for another root are ignored.
+    for no_op in [renewed(2, &[1]), renewed(2, &[77]), renewed(9, &[2])] {
         let before = w.state.rotation().cloned();
-        w.ok(nothing);
+        w.ok(no_op);
         assert_eq!(w.state.rotation().cloned(), before);
     }
     w.check();
@@ -101,14 +105,14 @@ fn it_ends_when_all_have_come_along_and_is_read_back_at_each_step() {
     let why = w.err(END);
     assert!(why.message.contains("w2"), "{}", why.message);
     assert!(!w.state.rotation_is_due(w.now));
-    w.ok(moved(2, &[2]));
+    w.ok(renewed(2, &[2]));
     assert!(w.state.rotation_is_due(w.now));
     w.ok(END);
     w.check();
-    let over = w.state.rotation().unwrap();
-    assert_eq!((over.new.pin, over.ended), ([2; 32], Some(w.now)));
-    assert!(w.state.rotating().is_none());
-    // The next begins with the root that there is now, and with no other.
+    let finished = w.state.rotation().unwrap();
+    assert_eq!((finished.new.pin, finished.ended), ([2; 32], Some(w.now)));
+    assert!(w.state.active_rotation().is_none());
+    // The next rotation must start from the current root.
     assert_eq!(w.err(rotate(1, 3, false)).reason, Reason::Conflict);
     assert_eq!(w.err(rotate(2, 2, false)).reason, Reason::Conflict);
     w.ok(rotate(2, 3, false));
@@ -117,17 +121,17 @@ fn it_ends_when_all_have_come_along_and_is_read_back_at_each_step() {
 }
 
 #[test]
-fn workers_are_left_behind_by_force_or_after_a_day_and_servers_only_after_a_day() {
+fn force_skips_workers_but_only_the_deadline_skips_servers() {
     let mut w = world(2);
     w.ok(rotate(1, 2, false));
-    w.ok(moved(2, &[1]));
+    w.ok(renewed(2, &[1]));
     let why = w.err(FORCE);
     assert!(
         why.message.contains("servers") && why.message.contains("s0"),
         "{}",
         why.message
     );
-    w.ok(moved(2, &[0]));
+    w.ok(renewed(2, &[0]));
     w.ok(FORCE);
     w.ok(rotate(2, 3, false));
     w.now = w.now.after(Millis(ROTATION_MAX.0 - 1));
@@ -139,12 +143,12 @@ fn workers_are_left_behind_by_force_or_after_a_day_and_servers_only_after_a_day(
 }
 
 #[test]
-fn nobody_waits_for_those_who_are_kept_out_or_have_gone() {
+fn rotation_ignores_blocked_and_removed_members() {
     let mut w = world(3);
     w.ok(rotate(1, 2, false));
-    w.ok(moved(2, &[0, 1]));
+    w.ok(renewed(2, &[0, 1]));
     w.ok(Command::Deny {
-        whom: DenyTarget::Node(node_id(2)),
+        target: DenyTarget::Node(node_id(2)),
         why: "stolen".to_owned(),
     });
     assert_eq!(waiting(&w), ["w3"]);
@@ -154,11 +158,11 @@ fn nobody_waits_for_those_who_are_kept_out_or_have_gone() {
 }
 
 #[test]
-fn a_root_that_is_lost_gives_way_to_another_and_the_old_one_stays_the_old_one() {
+fn restarting_a_rotation_replaces_only_the_new_root() {
     let mut w = world(1);
     w.ok(rotate(1, 2, false));
-    w.ok(moved(2, &[0]));
-    // Whoever begins again has the root before, or the one that was given up.
+    w.ok(renewed(2, &[0]));
+    // A restart may name either the previous root or the abandoned one as the old root.
     w.ok(rotate(2, 3, true));
     let rotation = w.state.rotation().unwrap();
     assert_eq!((rotation.old.pin, rotation.new.pin), ([1; 32], [3; 32]));
@@ -168,47 +172,48 @@ fn a_root_that_is_lost_gives_way_to_another_and_the_old_one_stays_the_old_one() 
         (vec![1], vec![]),
         (vec![1; 9_000], vec![1]),
     ] {
-        let of = |certificate, n| {
+        let root_with = |certificate, n| {
             Box::new(RootRecord {
                 certificate,
                 pin: [n; 32],
             })
         };
-        let (old, new) = (of(old, 1), of(new, 2));
-        let refused = w.err(Command::Rotate {
+        let (old, new) = (root_with(old, 1), root_with(new, 2));
+        let rejection = w.err(Command::Rotate {
             old,
             new,
-            again: true,
+            restart: true,
         });
-        assert_eq!(refused.reason, Reason::Invalid);
+        assert_eq!(rejection.reason, Reason::Invalid);
     }
 }
 
 proptest! {
-    /// Whatever is asked in whatever order: it ends only when nobody is missing, by force without servers missing, or after a day.
+    /// In any order of commands, a rotation ends only when all members have renewed, by force once
+    /// all servers have, or at its deadline.
     #[test]
-    fn it_never_ends_too_early(steps in proptest::collection::vec((0_u8..6, 0_u32..5), 1..40)) {
+    fn rotation_never_ends_too_early(steps in proptest::collection::vec((0_u8..6, 0_u32..5), 1..40)) {
         let mut w = world(4);
         w.ok(rotate(1, 2, false));
         let mut next = 3;
-        for (what, which) in steps {
-            let before = w.state.rotating().cloned();
+        for (op, member) in steps {
+            let before = w.state.active_rotation().cloned();
             let missing = waiting(&w);
             let new = before.as_ref().map_or(0, |r| r.new.pin[0]);
-            let command = match what {
-                0 | 1 => moved(new, &[which]),
+            let command = match op {
+                0 | 1 => renewed(new, &[member]),
                 2 => { w.now = w.now.after(Millis(2 * HOUR.0)); continue }
                 3 => Command::EndRotation { force: false },
                 4 => Command::EndRotation { force: true },
                 _ => { next += 1; rotate(w.state.rotation().unwrap().new.pin[0], next, false) }
             };
-            let force = what == 4;
+            let force = op == 4;
             let done = w.run(command).is_ok();
-            if let (Some(before), None) = (before, w.state.rotating()) {
+            if let (Some(before), None) = (before, w.state.active_rotation()) {
                 prop_assert!(done);
-                let late = w.now >= before.latest();
-                let fine = missing.is_empty() || late || (force && !missing.contains(&"s0".to_owned()));
-                prop_assert!(fine, "{missing:?}");
+                let late = w.now >= before.deadline();
+                let may_end = missing.is_empty() || late || (force && !missing.contains(&"s0".to_owned()));
+                prop_assert!(may_end, "{missing:?}");
             }
         }
         w.check();

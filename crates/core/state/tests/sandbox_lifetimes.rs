@@ -59,7 +59,7 @@ fn drain(w: &mut World) {
         id: node_id(0),
         limit: Some(Millis(0)),
     });
-    w.pass(0);
+    w.advance(0);
     assert_eq!(w.instance(ID).state, InstanceState::Stopping);
     w.report_phase(ID, 0, InstancePhase::Exited(success()));
 }
@@ -86,7 +86,7 @@ fn fail_to_restart(w: &mut World) {
     w.report_phase(
         ID,
         0,
-        InstancePhase::Exited(ended_by(StopCause::StartFailed)),
+        InstancePhase::Exited(killed_by(StopCause::StartFailed)),
     );
 }
 
@@ -130,7 +130,7 @@ fn a_short_retention_does_not_shorten_a_requested_stop() {
 #[test]
 fn a_drain_completes_a_pause_on_timeout() {
     let mut w = running(true, None);
-    w.pass(LIFETIME.0);
+    w.advance(LIFETIME.0);
     drain(&mut w);
     assert_eq!(w.instance(ID).paused_since(), Some(w.now));
     assert_eq!(w.instance(ID).due(), None);
@@ -141,7 +141,7 @@ fn a_timeout_during_a_restart_counts_as_a_pause() {
     let mut w = running(true, None);
     reboot(&mut w);
     w.ok(Command::StartSandbox { id: ID });
-    w.pass(LIFETIME.0);
+    w.advance(LIFETIME.0);
     reboot(&mut w);
     assert!(w.instance(ID).paused_since().is_some());
     assert_eq!(w.instance(ID).due(), None);
@@ -178,7 +178,7 @@ fn an_extension_keeps_an_unlimited_lifetime() {
 #[test]
 fn an_extension_waits_for_a_pause_on_timeout() {
     let mut w = running(true, None);
-    w.pass(LIFETIME.0);
+    w.advance(LIFETIME.0);
     assert!(w.err(extend(HOUR)).retryable);
     report(&mut w, true);
     w.ok(extend(HOUR));

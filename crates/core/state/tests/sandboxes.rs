@@ -36,7 +36,7 @@ fn state(w: &World, n: u64) -> InstanceState {
 }
 
 #[test]
-fn a_sandbox_lives_and_ends() {
+fn sandbox_lifecycle_from_creation_to_removal() {
     let mut w = World::new(1, 2);
     w.ok(create(1, Some("box")));
     assert_eq!(w.err(create(2, Some("box"))).reason, Reason::Conflict);
@@ -62,13 +62,13 @@ fn a_sandbox_lives_and_ends() {
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 2048));
     w.check();
     w.ok(create(2, Some("box")));
-    w.pass(3_600_000);
+    w.advance(3_600_000);
     assert!(w.state.sandbox(sandbox_id(1)).is_none(), "it is forgotten");
     w.check();
 }
 
 #[test]
-fn a_lease_of_life_ends() {
+fn a_sandbox_stops_when_its_timeout_expires() {
     let mut w = World::new(1, 2);
     w.ok(create(1, None));
     w.ok(create(2, None));
@@ -79,7 +79,7 @@ fn a_lease_of_life_ends() {
         id: sandbox_id(3),
         until,
     });
-    w.pass(60_000);
+    w.advance(60_000);
     assert_eq!(state(&w, 1), InstanceState::Stopping);
     assert_eq!(state(&w, 2), InstanceState::Stopped);
     assert_eq!(state(&w, 3), InstanceState::Pending);
@@ -91,7 +91,7 @@ fn a_lease_of_life_ends() {
 }
 
 #[test]
-fn a_sandbox_dies_with_its_node() {
+fn a_sandbox_fails_when_its_node_goes_offline() {
     let mut w = World::new(1, 2);
     w.ok(create(1, None));
     w.ok(create(2, None));
@@ -155,7 +155,7 @@ fn a_full_node_takes_no_sandbox() {
 fn tokens_are_found_by_hash_until_they_expire() {
     let mut w = World::new(0, 0);
     let id = TokenId::new(1, 1);
-    let make = |id, hash: u8| Command::CreateToken {
+    let create_token = |id, hash: u8| Command::CreateToken {
         id,
         name: "ci".into(),
         role: Role::Admin,
@@ -165,8 +165,11 @@ fn tokens_are_found_by_hash_until_they_expire() {
         expires: Some(TimeMs(1_000_010)),
         plain: false,
     };
-    w.ok(make(id, 1));
-    assert_eq!(w.err(make(TokenId::new(2, 2), 1)).reason, Reason::Conflict);
+    w.ok(create_token(id, 1));
+    assert_eq!(
+        w.err(create_token(TokenId::new(2, 2), 1)).reason,
+        Reason::Conflict
+    );
     assert!(w.state.token_by_hash(&[1; 32], w.now).is_some());
     assert!(w.state.token_by_hash(&[1; 32], TimeMs(1_000_010)).is_none());
     assert!(w.state.token_by_hash(&[2; 32], w.now).is_none());
@@ -178,7 +181,7 @@ fn tokens_are_found_by_hash_until_they_expire() {
 }
 
 #[test]
-fn a_damaged_store_is_refused_with_its_key() {
+fn a_corrupt_record_is_reported_with_its_key() {
     let mut w = World::new(1, 2);
     let job = w.submit(1, sweep(4, true, true));
     w.place(job, 0, 0..2);
@@ -199,7 +202,7 @@ fn a_damaged_store_is_refused_with_its_key() {
             let mut value = value.clone();
             value[at] ^= 0xff;
             store.insert(key.clone(), value);
-            // Damage may go unseen here (the store has checksums); it must not panic.
+            // Loading may miss the corruption, which the store's checksums detect, but must not panic.
             let _ = State::load(store.iter()).map(|s| s.encode().len());
         }
     }
@@ -209,7 +212,7 @@ fn a_damaged_store_is_refused_with_its_key() {
 }
 
 #[test]
-fn a_step_of_the_clock_leaves_every_limit_the_time_that_it_had() {
+fn a_clock_step_preserves_the_remaining_time_of_every_timer() {
     for by in [86_400_000, -900_000] {
         let mut w = World::new(1, 4);
         w.ok(create(1, None));
@@ -233,30 +236,30 @@ fn a_step_of_the_clock_leaves_every_limit_the_time_that_it_had() {
             id: node_id(0),
             limit: Some(Millis(9_000)),
         });
-        let left = |w: &World| {
+        let remaining = |w: &World| {
             let drain = w.state.node(node_id(0)).unwrap().record().drain.unwrap();
             let sandbox = w.state.sandbox(sandbox_id(1)).unwrap();
             [sandbox.expires, w.task(job, 0).due, drain.deadline].map(|at| at.unwrap().since(w.now))
         };
-        let before = left(&w);
+        let before = remaining(&w);
         w.now = w.now.stepped(by);
         w.ok(Command::StepClock { by });
-        assert_eq!(left(&w), before);
+        assert_eq!(remaining(&w), before);
         w.check();
     }
 }
 
 #[test]
-fn its_own_files_take_no_room_from_a_sandbox_when_its_node_greets_again() {
+fn sandbox_files_do_not_reduce_disk_capacity_on_reregistration() {
     let mut w = World::new(1, 2);
-    let greet = |w: &mut World, free| {
+    let register = |w: &mut World, free| {
         let mut node = registration(0, 2);
         node.capacity.disk = Bytes::mib(free);
         w.ok(Command::RegisterNode(Box::new(node)));
         w.check();
         w.state.node(node_id(0)).unwrap().record().capacity.disk
     };
-    greet(&mut w, 3_000);
+    register(&mut w, 3_000);
     let (id, mut spec) = (sandbox_id(1), sandbox_spec(None));
     spec.resources.disk = Bytes::mib(2_400);
     w.ok(Command::CreateSandbox {
@@ -266,15 +269,19 @@ fn its_own_files_take_no_room_from_a_sandbox_when_its_node_greets_again() {
     place(&mut w, 1);
     let at = w.now;
     report(&mut w, 1, InstancePhase::Running { since: at });
-    assert_eq!(greet(&mut w, 1_800), Bytes::mib(3_000));
-    assert_eq!(greet(&mut w, 0), Bytes::mib(2_400), "others have filled it");
+    assert_eq!(register(&mut w, 1_800), Bytes::mib(3_000));
+    assert_eq!(
+        register(&mut w, 0),
+        Bytes::mib(2_400),
+        "others have filled it"
+    );
     assert_eq!(state(&w, 1), InstanceState::Running);
     w.ok(Command::StopSandbox { id });
     report(&mut w, 1, InstancePhase::Exited(exit(0)));
-    greet(&mut w, 1_800);
+    register(&mut w, 1_800);
     w.ok(Command::StartSandbox { id });
     assert_eq!(state(&w, 1), InstanceState::Starting);
     w.ok(Command::DeleteSandbox { id });
     report(&mut w, 1, InstancePhase::Exited(exit(0)));
-    assert_eq!(greet(&mut w, 1_000), Bytes::mib(1_000));
+    assert_eq!(register(&mut w, 1_000), Bytes::mib(1_000));
 }

@@ -6,11 +6,11 @@ use common::*;
 use prism_state::*;
 use prism_types::*;
 
-fn single(w: &mut World) -> JobId {
+fn submit_single_instance(w: &mut World) -> JobId {
     let mut spec = array(1);
     spec.single_instance = true;
     spec.retries = 100;
-    // Nothing but the lease makes it wait.
+    // Minimise the backoff so that only the lease delays a retry.
     (spec.backoff.initial, spec.backoff.max) = (Millis(1), Millis(1));
     w.submit(1, spec)
 }
@@ -29,15 +29,15 @@ fn lost() -> RunReport {
     }
 }
 
-/// How long the task waits from now on.
-fn wait(w: &World, job: JobId) -> u64 {
+/// Milliseconds until the task's retry is due.
+fn retry_delay(w: &World, job: JobId) -> u64 {
     w.task(job, 0).due.unwrap().since(w.now).0
 }
 
 #[test]
 fn a_short_node_lease_does_not_apply_to_a_node_with_a_single_instance_task() {
     let mut w = World::new(2, 4);
-    let job = single(&mut w);
+    let job = submit_single_instance(&mut w);
     w.place(job, 0, [0]);
     let short = Millis(6_000);
     assert_eq!(w.state.offline_after(node_id(0), short), LEASE);
@@ -45,55 +45,55 @@ fn a_short_node_lease_does_not_apply_to_a_node_with_a_single_instance_task() {
 }
 
 #[test]
-fn a_silent_node_is_waited_for_to_the_end_of_its_lease() {
+fn a_retry_waits_for_the_offline_nodes_lease_to_expire() {
     let mut w = World::new(2, 4);
-    let job = single(&mut w);
+    let job = submit_single_instance(&mut w);
     w.place(job, 0, [0]);
     w.start(job, 0, 0);
     offline(&mut w, 0);
     assert_eq!(w.task(job, 0).state, TaskState::Retrying);
     assert_eq!(
-        wait(&w, job),
+        retry_delay(&w, job),
         LEASE_GRACE.0,
         "it was silent for a lease before"
     );
     w.check();
-    w.pass(LEASE_GRACE.0);
+    w.advance(LEASE_GRACE.0);
     assert_eq!(w.place(job, 1, [0]), 1);
     assert_eq!(w.task(job, 0).attempt, 2, "its number is greater");
 }
 
 #[test]
-fn what_a_node_says_is_over_begins_at_once_and_what_it_does_not_know_waits() {
+fn a_confirmed_stop_retries_immediately_and_a_lost_run_waits() {
     let expired = RunReport {
         cause: StopCause::LeaseExpired,
         ..lost()
     };
-    for (report, waits) in [(lost(), LEASE_WAIT.0), (expired, 0)] {
+    for (report, delay) in [(lost(), LEASE_WAIT.0), (expired, 0)] {
         let mut w = World::new(2, 4);
-        let job = single(&mut w);
+        let job = submit_single_instance(&mut w);
         w.place(job, 0, [0]);
         w.finish(job, 0, 0, report);
-        assert_eq!(wait(&w, job), waits);
+        assert_eq!(retry_delay(&w, job), delay);
         assert_eq!(w.task(job, 0).failures, 0, "it uses up no retry");
         w.check();
     }
 }
 
 #[test]
-fn a_node_that_comes_back_smaller_may_run_it_still() {
+fn a_task_evicted_from_a_shrunken_node_waits_for_the_lease() {
     let mut w = World::new(2, 4);
-    let job = single(&mut w);
+    let job = submit_single_instance(&mut w);
     w.place(job, 0, [0]);
     w.start(job, 0, 0);
     w.ok(Command::RegisterNode(Box::new(registration(0, 0))));
-    assert_eq!(wait(&w, job), LEASE_WAIT.0);
+    assert_eq!(retry_delay(&w, job), LEASE_WAIT.0);
     w.check();
 }
 
 #[test]
-fn a_retry_by_hand_waits_unless_the_end_is_known() {
-    for (report, waits) in [(exit(1), None), (lost(), Some(LEASE_WAIT.0))] {
+fn a_manual_retry_waits_unless_the_exit_is_confirmed() {
+    for (report, delay) in [(exit(1), None), (lost(), Some(LEASE_WAIT.0))] {
         let mut w = World::new(2, 4);
         let mut spec = array(1);
         spec.single_instance = true;
@@ -107,23 +107,23 @@ fn a_retry_by_hand_waits_unless_the_end_is_known() {
         w.finish(job, 0, 0, report);
         w.ok(Command::RetryJob { id: job });
         let due = w.task(job, 0).due;
-        assert_eq!(due.map(|at| at.since(w.now).0), waits);
+        assert_eq!(due.map(|at| at.since(w.now).0), delay);
         w.check();
     }
 }
 
 #[test]
-fn a_new_leader_begins_the_wait_anew_and_only_for_what_may_live() {
+fn a_new_leader_restarts_the_wait_only_for_tasks_that_may_be_running() {
     let mut w = World::new(2, 4);
-    let job = single(&mut w);
+    let job = submit_single_instance(&mut w);
     let fresh = w.submit(2, array(1));
     w.place(job, 0, [0]);
     offline(&mut w, 0);
-    // Its clock is ahead of that of the one before.
-    w.pass(3_600_000);
+    // The new leader's clock is ahead of the previous leader's.
+    w.advance(3_600_000);
     assert_eq!(w.task(job, 0).state, TaskState::Queued);
     w.ok(Command::TakeOver);
-    assert_eq!(wait(&w, job), LEASE_WAIT.0);
+    assert_eq!(retry_delay(&w, job), LEASE_WAIT.0);
     assert_eq!(
         w.task(fresh, 0).state,
         TaskState::Queued,
@@ -140,20 +140,20 @@ fn a_new_leader_begins_the_wait_anew_and_only_for_what_may_live() {
 }
 
 #[test]
-fn its_spec_is_read_again_and_others_are_written_as_before() {
+fn only_single_instance_specs_use_the_second_record_version() {
     let mut w = World::new(1, 4);
-    let (job, other) = (single(&mut w), w.submit(2, array(1)));
-    let again = w.reloaded();
-    assert!(again.job(job).unwrap().spec().single_instance);
-    assert!(!again.job(other).unwrap().spec().single_instance);
+    let (job, other) = (submit_single_instance(&mut w), w.submit(2, array(1)));
+    let reloaded = w.reloaded();
+    assert!(reloaded.job(job).unwrap().spec().single_instance);
+    assert!(!reloaded.job(other).unwrap().spec().single_instance);
     let version = |id: JobId| w.store[&format!("specs/{id}").into_bytes()][0];
     assert_eq!((version(job), version(other)), (2, 1));
 }
 
 /// SplitMix64.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, n: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -163,120 +163,120 @@ impl Dice {
     }
 }
 
-/// A node as it really is: what runs there until when, and until when it may begin something.
+/// A node's true state, which the leader may not know: its running attempt and lease expiry.
 #[derive(Clone, Copy, Default)]
-struct Machine {
+struct SimulatedNode {
     run: Option<u32>,
-    until: u64,
-    heard: u64,
-    /// It hears nothing, and is not heard.
-    cut: bool,
+    lease_expiry: u64,
+    last_heartbeat: u64,
+    /// Whether the node is cut off from the leader in both directions.
+    partitioned: bool,
 }
 
-/// Leaders with clocks of their own, nodes that fall silent and come back, in real time.
+/// Simulates leaders with skewed clocks and nodes that are partitioned and reconnect. Times are in true time.
 struct Model {
     w: World,
     job: JobId,
-    machines: [Machine; 3],
+    nodes: [SimulatedNode; 3],
     now: u64,
-    /// When the present leader began, and what its clock is ahead by.
-    began: u64,
-    ahead: u64,
-    greatest: u32,
+    /// When the current leader took over.
+    leader_since: u64,
+    clock_skew: u64,
+    max_attempt: u32,
     runs: u32,
-    /// A node is given up after so long.
-    patience: u64,
+    /// Milliseconds of silence after which the leader marks a node offline.
+    node_timeout: u64,
 }
 
 impl Model {
     fn new() -> Self {
         let mut w = World::new(3, 4);
-        let job = single(&mut w);
+        let job = submit_single_instance(&mut w);
         Self {
             w,
             job,
-            machines: [Machine::default(); 3],
+            nodes: [SimulatedNode::default(); 3],
             now: 0,
-            began: 0,
-            ahead: 2_000_000,
-            greatest: 0,
+            leader_since: 0,
+            clock_skew: 2_000_000,
+            max_attempt: 0,
             runs: 0,
-            patience: LEASE.0,
+            node_timeout: LEASE.0,
         }
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance(&mut self, ms: u64) {
         self.now += ms;
-        for m in &mut self.machines {
-            if m.until <= self.now {
+        for m in &mut self.nodes {
+            if m.lease_expiry <= self.now {
                 m.run = None;
             }
         }
-        self.w.now = TimeMs(self.now + self.ahead);
+        self.w.now = TimeMs(self.now + self.clock_skew);
         (0..3).for_each(|n| self.renew(n));
-        self.look();
+        self.check_leases();
         self.w.ok(Command::Tick);
     }
 
-    /// A leader that still leads answers a node's question.
+    /// The current leader renews a node's lease.
     fn renew(&mut self, n: usize) {
         let id = node_id(u32::try_from(n).unwrap());
         let offline = self.w.state.node(id).unwrap().record().state == NodeState::Offline;
-        let m = &mut self.machines[n];
-        if offline || m.cut {
+        let m = &mut self.nodes[n];
+        if offline || m.partitioned {
             return;
         }
-        (m.heard, m.until) = (self.now, self.now + LEASE_KILL.0);
+        (m.last_heartbeat, m.lease_expiry) = (self.now, self.now + LEASE_KILL.0);
     }
 
-    /// The leader looks at its leases.
-    fn look(&mut self) {
+    /// The leader marks nodes with expired leases offline.
+    fn check_leases(&mut self) {
         for n in 0..3 {
-            let heard = self.machines[n].heard.max(self.began);
-            if self.now >= heard + self.patience {
+            let last_heartbeat = self.nodes[n].last_heartbeat.max(self.leader_since);
+            if self.now >= last_heartbeat + self.node_timeout {
                 offline(&mut self.w, u32::try_from(n).unwrap());
             }
         }
     }
 
-    /// A node greets: it is told what to stop, and what it does not have is lost.
-    fn greet(&mut self, n: usize) {
+    /// A node registers. It stops stale runs, and assigned runs that it lacks are reported lost.
+    fn register(&mut self, n: usize) {
         let no = u32::try_from(n).unwrap();
         self.w
             .ok(Command::RegisterNode(Box::new(registration(no, 4))));
         let desired = self.w.state.desired_for(node_id(no));
         let held = desired.jobs.iter().flat_map(|j| &j.tasks);
         let held = held.map(|t| t.attempt).next();
-        if self.machines[n].run != held {
-            self.machines[n].run = None;
+        if self.nodes[n].run != held {
+            self.nodes[n].run = None;
             if held.is_some() {
                 self.w.finish(self.job, no, 0, lost());
             }
         }
-        self.machines[n].heard = self.now;
+        self.nodes[n].last_heartbeat = self.now;
     }
 
-    /// The leader places the task, and the node begins it if it may.
+    /// The leader assigns the task, and the node starts it if its lease is valid.
     fn place(&mut self, n: usize) {
         let no = u32::try_from(n).unwrap();
-        let m = self.machines[n];
-        if self.w.place(self.job, no, [0]) == 0 || m.cut || m.until <= self.now {
+        let m = self.nodes[n];
+        if self.w.place(self.job, no, [0]) == 0 || m.partitioned || m.lease_expiry <= self.now {
             return;
         }
         let attempt = self.w.task(self.job, 0).attempt;
-        assert!(attempt > self.greatest, "fences grow");
-        let live = self.machines.iter().filter(|m| m.run.is_some()).count();
+        assert!(attempt > self.max_attempt, "fences grow");
+        let live = self.nodes.iter().filter(|m| m.run.is_some()).count();
         assert_eq!(live, 0, "two runs live at {} ms", self.now);
-        self.greatest = attempt;
+        self.max_attempt = attempt;
         self.runs += 1;
-        self.machines[n].run = Some(attempt);
+        self.nodes[n].run = Some(attempt);
     }
 
-    /// A node says that its run is over, by itself or by its lease.
+    /// A node reports that its run has ended.
     fn end(&mut self, n: usize) {
         let no = u32::try_from(n).unwrap();
-        let present = self.w.task_ref(self.job, 0).attempt;
-        self.machines[n].run.take_if(|run| *run == present);
+        let current = self.w.task_ref(self.job, 0).attempt;
+        self.nodes[n].run.take_if(|run| *run == current);
         let report = RunReport {
             cause: StopCause::LeaseExpired,
             ..lost()
@@ -284,45 +284,45 @@ impl Model {
         self.w.finish(self.job, no, 0, report);
     }
 
-    /// Another leads, whose clock is not behind what is known, and may be far ahead.
-    fn succeed(&mut self, ahead: u64) {
-        self.began = self.now;
-        self.ahead += ahead;
-        self.w.now = TimeMs(self.now + self.ahead);
+    /// A new leader takes over. Its clock is never behind the state's, and may be far ahead.
+    fn change_leader(&mut self, clock_skew: u64) {
+        self.leader_since = self.now;
+        self.clock_skew += clock_skew;
+        self.w.now = TimeMs(self.now + self.clock_skew);
         self.w.ok(Command::TakeOver);
         self.w.ok(Command::Tick);
     }
 
-    fn step(&mut self, dice: &mut Dice) {
-        let n = usize::try_from(dice.below(3)).unwrap();
-        let cut = self.machines[n].cut;
-        match dice.below(16) {
-            0..=9 => self.pass(1 + dice.below(1_000)),
-            10 => self.machines[n].cut = !cut,
+    fn step(&mut self, rng: &mut Rng) {
+        let n = usize::try_from(rng.below(3)).unwrap();
+        let partitioned = self.nodes[n].partitioned;
+        match rng.below(16) {
+            0..=9 => self.advance(1 + rng.below(1_000)),
+            10 => self.nodes[n].partitioned = !partitioned,
             11 | 12 => self.place(n),
-            13 if !cut => self.greet(n),
-            14 if !cut && dice.below(4) == 0 => self.end(n),
-            15 if dice.below(8) == 0 => {
-                let ahead = dice.below(2) * 3_600_000;
-                self.succeed(ahead);
+            13 if !partitioned => self.register(n),
+            14 if !partitioned && rng.below(4) == 0 => self.end(n),
+            15 if rng.below(8) == 0 => {
+                let clock_skew = rng.below(2) * 3_600_000;
+                self.change_leader(clock_skew);
             }
             _ => {}
         }
-        let over = self.w.job_state(self.job).is_final();
-        if over {
+        let finished = self.w.job_state(self.job).is_final();
+        if finished {
             self.w.ok(Command::RetryJob { id: self.job });
         }
     }
 }
 
-/// How many runs there were.
-fn model(patience: u64) -> u32 {
+/// Runs the simulation for many seeds and returns the total number of task runs.
+fn model(node_timeout: u64) -> u32 {
     let mut runs = 0;
     for seed in 0..600 {
-        let (mut model, mut dice) = (Model::new(), Dice(seed));
-        model.patience = patience;
+        let (mut model, mut rng) = (Model::new(), Rng(seed));
+        model.node_timeout = node_timeout;
         for _ in 0..1_000 {
-            model.step(&mut dice);
+            model.step(&mut rng);
         }
         runs += model.runs;
     }
@@ -330,19 +330,19 @@ fn model(patience: u64) -> u32 {
 }
 
 #[test]
-fn no_two_runs_live_at_once_whatever_becomes_of_nodes_and_leaders() {
+fn runs_never_overlap_despite_partitions_and_leader_changes() {
     let runs = model(LEASE.0);
     assert!(runs > 2_000, "only {runs} runs: that shows nothing");
 }
 
 #[test]
 #[should_panic(expected = "two runs live")]
-fn a_leader_that_gives_a_node_up_too_early_is_found_out() {
+fn the_model_detects_a_node_timeout_shorter_than_the_lease() {
     model(LEASE.0 / 2);
 }
 
 #[test]
-fn what_is_run_again_does_not_wait_for_jobs_that_wait_for_it() {
+fn a_retried_job_does_not_wait_for_its_dependents() {
     let mut w = World::new(1, 4);
     let mut spec = array(2);
     (spec.single_instance, spec.retries) = (true, 0);

@@ -17,22 +17,22 @@ fn report(w: &mut World, job: JobId, index: u32, step: u32, value: f64) -> Reply
 }
 
 fn stopped(w: &World) -> Vec<u32> {
-    let each = w.actions.iter().flat_map(|a| match a {
+    let stops = w.actions.iter().flat_map(|a| match a {
         Action::StopTasks { tasks, reason, .. } => {
             assert_eq!(*reason, Reason::EarlyStopped);
             tasks.clone()
         }
         _ => Vec::new(),
     });
-    each.map(|t| t.index).collect()
+    stops.map(|t| t.index).collect()
 }
 
 #[test]
-fn halving_gives_up_the_worse_half() {
+fn halving_stops_the_worse_half() {
     let mut w = World::new(1, 4);
     let job = w.submit(1, sweep(6, true, false));
     w.place(job, 0, 0..6);
-    // Rung 0 is reached with the first line; it judges once two beams have reached it.
+    // The first metric line reaches rung 0, which starts stopping beams once two have reached it.
     report(&mut w, job, 0, 1, 0.5);
     assert_eq!(stopped(&w), [0; 0]);
     report(&mut w, job, 1, 1, 0.4);
@@ -46,9 +46,9 @@ fn halving_gives_up_the_worse_half() {
     report(&mut w, job, 2, 2, 0.7);
     assert_eq!(stopped(&w), [0; 0]);
     w.check();
-    let known = report(&mut w, job, 2, 2, 0.1);
+    let duplicate = report(&mut w, job, 2, 2, 0.1);
     assert_eq!(
-        known,
+        duplicate,
         Reply::Recorded {
             accepted: 0,
             duplicates: 1
@@ -62,12 +62,12 @@ fn halving_gives_up_the_worse_half() {
         Some(Reason::EarlyStopped)
     );
 
-    w.finish(job, 0, 1, ended_by(StopCause::Requested));
+    w.finish(job, 0, 1, killed_by(StopCause::Requested));
     assert_eq!(w.task(job, 1).state, TaskState::Completed);
     assert_eq!(w.task(job, 1).reason, Some(Reason::EarlyStopped));
     let kept = &w.results(job)[0];
     assert_eq!(kept.result.as_deref(), Some("{\"acc\":0.4}"));
-    // The other stopped beam's node goes away: it is over all the same, with its last line.
+    // The other stopped beam loses its node, but still finishes with its last metric line.
     w.ok(Command::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
@@ -84,22 +84,22 @@ fn hostile_metrics_are_ignored() {
     let plain = w.submit(2, array(1));
     w.place(job, 0, 0..2);
     w.place(plain, 0, [0]);
-    let none = Reply::Recorded {
+    let ignored = Reply::Recorded {
         accepted: 0,
         duplicates: 1,
     };
-    assert_eq!(report(&mut w, job, 0, 0, 1.0), none);
-    assert_eq!(report(&mut w, plain, 0, 1, 1.0), none);
+    assert_eq!(report(&mut w, job, 0, 0, 1.0), ignored);
+    assert_eq!(report(&mut w, plain, 0, 1, 1.0), ignored);
     assert_eq!(
         report(&mut w, job, 2, 1, 1.0),
-        none,
+        ignored,
         "the aggregate is no beam"
     );
     w.check();
 }
 
 #[test]
-fn the_best_is_kept_and_ties_go_to_the_lowest() {
+fn the_best_beam_is_tracked_and_the_lowest_index_wins_ties() {
     let mut w = World::new(1, 4);
     let job = w.submit(1, sweep(4, false, false));
     w.place(job, 0, 0..4);
@@ -154,7 +154,7 @@ fn the_aggregate_runs_last_and_failed_beams_do_not_fail_the_sweep() {
 }
 
 #[test]
-fn an_aggregate_over_nothing_does_not_run() {
+fn the_aggregate_is_skipped_if_all_beams_fail() {
     let mut w = World::new(1, 4);
     let mut s = sweep(1, false, true);
     s.retries = 0;
@@ -166,7 +166,7 @@ fn an_aggregate_over_nothing_does_not_run() {
 }
 
 #[test]
-fn who_is_as_good_as_the_best_goes_on_and_who_failed_decides_about_nobody() {
+fn tied_beams_continue_and_failed_beams_leave_the_ranking() {
     let mut w = World::new(1, 8);
     let mut spec = sweep(8, true, false);
     spec.retries = 0;
@@ -178,7 +178,7 @@ fn who_is_as_good_as_the_best_goes_on_and_who_failed_decides_about_nobody() {
     }
     // The best so far runs out of memory.
     report(&mut w, job, 4, 1, 0.9);
-    w.finish(job, 0, 4, ended_by(StopCause::OutOfMemory));
+    w.finish(job, 0, 4, killed_by(StopCause::OutOfMemory));
     assert_eq!(w.job(job).sweep().unwrap().rungs()[0].len(), 4);
     report(&mut w, job, 5, 1, 0.2);
     assert_eq!(stopped(&w), [0; 0]);
@@ -188,31 +188,35 @@ fn who_is_as_good_as_the_best_goes_on_and_who_failed_decides_about_nobody() {
 }
 
 #[test]
-fn a_metric_that_does_not_come_is_told_of_while_beams_run() {
+fn a_missing_metric_is_reported_while_the_sweep_runs() {
     let mut w = World::new(1, 4);
     let job = w.submit(1, sweep(3, false, false));
     w.place(job, 0, 0..3);
-    let told = |w: &World| w.job(job).record().message.clone();
+    let message = |w: &World| w.job(job).record().message.clone();
     w.finish_with(job, 0, 0, "{\"epoch\": 3, \"accs\": 0.5}");
-    assert!(told(&w).contains("did you mean accs?"), "{}", told(&w));
+    assert!(
+        message(&w).contains("did you mean accs?"),
+        "{}",
+        message(&w)
+    );
     w.finish_with(job, 0, 1, "{\"acc\": 0.5}");
     // Beam 0 may be the true best.
-    assert!(told(&w).starts_with("warning: beam 0"));
+    assert!(message(&w).starts_with("warning: beam 0"));
     w.check();
 }
 
 #[test]
-fn the_time_of_a_beam_can_be_what_it_has() {
+fn with_time_counts_a_beam_timeout_is_an_early_stop() {
     let mut w = World::new(1, 4);
     let mut spec = sweep(2, false, true);
     (spec.time_counts, spec.retries) = (true, 0);
     let job = w.submit(1, spec);
     w.place(job, 0, 0..2);
-    w.finish(job, 0, 0, ended_by(StopCause::Timeout));
+    w.finish(job, 0, 0, killed_by(StopCause::Timeout));
     assert_eq!(w.task(job, 0).reason, Some(Reason::EarlyStopped));
     w.finish_with(job, 0, 1, "{\"acc\": 0.5}");
     w.place(job, 0, [2]);
-    w.finish(job, 0, 2, ended_by(StopCause::Timeout));
+    w.finish(job, 0, 2, killed_by(StopCause::Timeout));
     assert_eq!(
         w.task(job, 2).state,
         TaskState::Failed,
@@ -221,31 +225,31 @@ fn the_time_of_a_beam_can_be_what_it_has() {
 }
 
 #[test]
-fn the_aggregate_has_room_of_its_own() {
+fn the_aggregate_reserves_its_own_resources() {
     let mut w = World::new(1, 2);
     let mut spec = sweep(2, false, true);
-    let each = spec.resources;
-    let own = each.plus(&each, 1);
-    spec.aggregate_resources = Some(own);
+    let per_beam = spec.resources;
+    let aggregate = per_beam.plus(&per_beam, 1);
+    spec.aggregate_resources = Some(aggregate);
     let job = w.submit(1, spec);
     let reserved = |w: &World| w.state.node(node_id(0)).unwrap().reserved();
     assert_eq!(w.place(job, 0, 0..2), 2);
-    assert_eq!(reserved(&w), own);
+    assert_eq!(reserved(&w), aggregate);
     w.finish_with(job, 0, 0, "{\"acc\": 1}");
-    assert_eq!(reserved(&w), each);
+    assert_eq!(reserved(&w), per_beam);
     w.finish_with(job, 0, 1, "{\"acc\": 2}");
     assert_eq!(reserved(&w), Resources::default());
     assert_eq!(w.place(job, 0, [2]), 1);
-    assert_eq!(reserved(&w), own);
+    assert_eq!(reserved(&w), aggregate);
     w.check();
-    assert_eq!(w.reloaded().node(node_id(0)).unwrap().reserved(), own);
+    assert_eq!(w.reloaded().node(node_id(0)).unwrap().reserved(), aggregate);
     w.finish_with(job, 0, 2, "{}");
     assert_eq!(reserved(&w), Resources::default());
     w.check();
 }
 
 #[test]
-fn a_sweep_that_is_good_enough_ends_with_what_it_has() {
+fn finishing_a_sweep_early_aggregates_the_existing_results() {
     let mut w = World::new(1, 2);
     let job = w.submit(1, sweep(4, false, true));
     w.place(job, 0, 0..2);
@@ -253,7 +257,7 @@ fn a_sweep_that_is_good_enough_ends_with_what_it_has() {
     w.finish_with(job, 0, 0, "{\"acc\": 0.5}");
     w.ok(Command::FinishSweep { id: job });
     assert_eq!(stopped(&w), [1]);
-    w.finish(job, 0, 1, ended_by(StopCause::Requested));
+    w.finish(job, 0, 1, killed_by(StopCause::Requested));
     assert_eq!(w.task(job, 1).reason, Some(Reason::EarlyStopped));
     assert_eq!(w.task(job, 3).state, TaskState::Cancelled);
     assert_eq!(w.place(job, 0, [4]), 1, "the aggregate");
@@ -267,7 +271,7 @@ fn a_sweep_that_is_good_enough_ends_with_what_it_has() {
     );
 }
 
-/// A spec from the lines of a file.
+/// Parses a spec from YAML and checks that it survives the wire format.
 fn file(text: &str) -> prism_spec::JobSpec {
     let document = prism_spec::parse_file("a.yaml", text.as_bytes()).unwrap();
     let submission = document.resolve(Default::default()).unwrap();

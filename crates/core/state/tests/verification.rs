@@ -140,8 +140,8 @@ fn a_repeated_report_is_not_a_second_run() {
 fn the_first_run_outlasts_a_second_that_fails_is_lost_or_is_drained() {
     for report in [
         exit(1),
-        ended_by(StopCause::Lost),
-        ended_by(StopCause::Requested),
+        killed_by(StopCause::Lost),
+        killed_by(StopCause::Requested),
     ] {
         let (mut w, job) = run_once();
         w.place(job, 1, [0]);
@@ -150,7 +150,7 @@ fn the_first_run_outlasts_a_second_that_fails_is_lost_or_is_drained() {
             limit: None,
         });
         w.finish(job, 1, 0, report);
-        w.pass(60_000);
+        w.advance(60_000);
         assert_eq!(w.place(job, 0, [0]), 0);
         run_on(&mut w, job, 2, ONE, files("a"));
         assert_eq!(w.job_state(job), JobState::Completed);

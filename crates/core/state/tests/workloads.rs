@@ -96,7 +96,7 @@ fn an_old_revision_is_dropped_with_its_last_instance() {
     }
     w.report_phase(id, 2, InstancePhase::Gone);
     assert_eq!(stored(&w, "revisions/"), 11);
-    w.pass(HOUR);
+    w.advance(HOUR);
     assert_eq!(stored(&w, "revisions/"), 10);
     w.check();
 }
@@ -219,10 +219,10 @@ fn a_finished_instance_keeps_its_outcome_until_it_is_deleted() {
     let (mut w, id) = running();
     w.report_phase(id, 1, InstancePhase::Exited(success()));
     w.ok(Command::RemoveNode { id: node_id(0) });
-    w.pass(100 * HOUR);
+    w.advance(100 * HOUR);
     assert_eq!(w.instance(id).reason, None);
     w.ok(delete(id));
-    w.pass(HOUR);
+    w.advance(HOUR);
     assert!(w.state.instance(id).is_none());
     w.check();
 }
@@ -375,7 +375,7 @@ fn an_instance_on_an_offline_node_outlives_its_workload_for_an_hour() {
     assert_eq!(stored(&w, "workloads/"), 0);
     assert_eq!(Vec::from_iter(w.state.instances_deleted(node_id(0))), [id]);
     w.check();
-    w.pass(HOUR);
+    w.advance(HOUR);
     assert_eq!(stored(&w, "revisions/") + stored(&w, "sandboxes/"), 0);
     w.check();
 }

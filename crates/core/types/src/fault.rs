@@ -4,18 +4,19 @@ use std::fmt;
 
 use crate::Reason;
 
-/// Stable faults. They are never in an answer of the API; `as_code` gives the page that `prismctl explain` prints.
+/// Stable error codes that never appear in API responses. `as_code` identifies the page that
+/// `prismctl explain` prints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
-    /// The command line is wrong.
+    /// The command line is invalid.
     Usage,
-    /// No server is known to talk to.
+    /// No server is configured.
     NoServer,
     /// The server could not be reached; nothing was sent.
     Unreachable,
     /// The connection broke after the request was sent.
-    AnswerLost,
-    /// What answered is not this API, or of another version.
+    ResponseLost,
+    /// The endpoint is not the Prism API, or has another API version.
     NotPrism,
     /// A local file cannot be read or written.
     File,
@@ -23,21 +24,21 @@ pub enum Fault {
     Output,
     /// The contexts file cannot be used, or has no such context.
     Contexts,
-    /// Whoever answers is not the server that is meant, or does not take the certificate that is shown.
+    /// The peer is not the expected server, or it rejects the client certificate.
     ServerKey,
     /// Another process has the data directory open.
     DataInUse,
-    /// The data directory cannot be made, read or written.
+    /// The data directory cannot be created, read or written.
     DataDir,
-    /// Stored data is damaged.
+    /// Stored data is corrupt.
     DataDamaged,
     /// The store stopped while the server ran: full or failing disk.
     DiskFailed,
     /// The data belongs to another server, or to a newer version.
     DataForeign,
-    /// The address cannot be listened on.
+    /// The listen address cannot be bound.
     Listen,
-    /// The etcd that keeps the state cannot be used.
+    /// The etcd cluster that stores the state is unusable.
     Etcd,
 }
 
@@ -47,7 +48,7 @@ impl Fault {
         (Self::Usage, "PRISM-C001", "usage"),
         (Self::NoServer, "PRISM-C002", "no_server"),
         (Self::Unreachable, "PRISM-C003", "unreachable"),
-        (Self::AnswerLost, "PRISM-C004", "answer_lost"),
+        (Self::ResponseLost, "PRISM-C004", "answer_lost"),
         (Self::NotPrism, "PRISM-C005", "not_prism"),
         (Self::File, "PRISM-C006", "file"),
         (Self::Output, "PRISM-C007", "output"),
@@ -62,7 +63,7 @@ impl Fault {
         (Self::Etcd, "PRISM-E001", "etcd"),
     ];
 
-    fn row(self) -> (&'static str, &'static str) {
+    fn code_and_name(self) -> (&'static str, &'static str) {
         Self::ALL
             .iter()
             .find(|(f, ..)| *f == self)
@@ -71,12 +72,12 @@ impl Fault {
 
     /// The stable code, such as `PRISM-C003`.
     pub fn as_code(self) -> &'static str {
-        self.row().0
+        self.code_and_name().0
     }
 
-    /// The name that people see, such as `unreachable`.
+    /// The display name, such as `unreachable`.
     pub fn as_str(self) -> &'static str {
-        self.row().1
+        self.code_and_name().1
     }
 }
 
@@ -86,7 +87,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Every stable code with its name, of reasons and faults.
+/// The code and name of every reason and fault.
 pub fn codes() -> impl Iterator<Item = (&'static str, &'static str)> {
     let reasons = Reason::ALL.iter().map(|(r, code)| (*code, r.as_str()));
     reasons.chain(Fault::ALL.iter().map(|(_, code, name)| (*code, *name)))

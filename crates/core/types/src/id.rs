@@ -12,7 +12,7 @@ const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Id(pub u128);
 
-/// Why a text is not an id.
+/// The error for an invalid ID string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdError(pub String);
 
@@ -146,7 +146,7 @@ typed_id!(
     JobId
 );
 typed_id!(
-    /// A node, kept in its data directory for life.
+    /// A node. The ID is permanent and stored in the node's data directory.
     NodeId
 );
 typed_id!(
@@ -158,25 +158,25 @@ typed_id!(
     WorkloadId
 );
 typed_id!(
-    /// An API token (its public half; the secret is never stored).
+    /// The public part of an API token. The secret is never stored.
     TokenId
 );
 
-/// A node's small number in the replicated state, given at registration and never reused: what task records hold.
+/// A compact node number for task records. It is assigned at registration and never reused.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct NodeNo(pub u32);
 
-/// A fencing number: grows with every change of leader; a write under an older one is refused.
+/// A fencing token that increases with every leader change. Writes with an older token are rejected.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct Fence(pub u64);
 
-/// One attempt of one task: what a result is recorded by.
+/// Identifies one attempt of one task. Results are keyed by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TaskRef {
     /// The job.
@@ -187,22 +187,22 @@ pub struct TaskRef {
     pub attempt: u32,
 }
 
-/// The number by which others refuse a run of a task once they know a later one: it grows from attempt to attempt, and from a job to those
-/// that are submitted after it. Exact in JavaScript.
+/// The fencing token of a task attempt, which lets other systems reject stale runs. It increases
+/// with each attempt and with each later job, and fits a JavaScript number exactly.
 pub fn fence_of(job: JobId, attempt: u32) -> u64 {
     job.0.unix_ms() * 1_000 + u64::from(attempt)
 }
 
-/// What a runtime calls one thing it runs: `[a-z0-9.-]{1,100}`, unique on a node for ever.
+/// Identifies a run within a runtime. Matches `[a-z0-9.-]{1,100}` and is never reused on a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RunId(String);
 
 impl RunId {
-    /// Checks and wraps a text.
+    /// Validates and wraps a string.
     ///
     /// # Errors
-    /// When it is empty, longer than 100 bytes, or has a character outside `[a-z0-9.-]`, or starts with a dot.
+    /// Fails if it is empty, longer than 100 bytes, starts with a dot or has a character outside `[a-z0-9.-]`.
     pub fn new(text: impl Into<String>) -> Result<Self, IdError> {
         let text = text.into();
         let ok = (1..=100).contains(&text.len())
@@ -225,12 +225,12 @@ impl RunId {
         Self(text)
     }
 
-    /// The run that is a sandbox: `s.<sandbox>`.
+    /// The run ID of a sandbox: `s.<sandbox>`.
     pub fn sandbox(id: InstanceId) -> Self {
         Self(format!("s.{id}"))
     }
 
-    /// The `n`th exec inside a sandbox: `e.<sandbox>.<n>`.
+    /// The run ID of an exec inside a sandbox: `e.<sandbox>.<exec>`.
     pub fn exec(id: InstanceId, exec: &str) -> Result<Self, IdError> {
         Self::new(format!("e.{id}.{exec}"))
     }
@@ -243,7 +243,7 @@ impl RunId {
         }
     }
 
-    /// The task this run is an attempt of, if it is one.
+    /// The task attempt, if this is a task's run ID.
     pub fn as_task(&self) -> Option<TaskRef> {
         let mut parts = self.0.strip_prefix("t.")?.split('.');
         let task = TaskRef {
@@ -259,7 +259,7 @@ impl RunId {
         self.0.starts_with("s.")
     }
 
-    /// The text.
+    /// The ID as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_prints_and_reads_back() {
+    fn an_id_round_trips_through_text() {
         for raw in [0, 1, u128::MAX, Id::new(1_700_000_000_000, 12345).0] {
             let id = Id(raw);
             assert_eq!(id.to_string().parse::<Id>(), Ok(id));

@@ -2,17 +2,17 @@
 
 use crate::Millis;
 
-/// A worker's lease runs so long from the moment at which it sent the question that a leader has answered.
+/// Duration of a worker's lease, measured from when it sent the last renewal request that a leader acknowledged.
 pub const LEASE: Millis = Millis(15_000);
 
-/// So long before the end of its lease a node kills what runs under it: for clocks of unequal speed, and for the kill itself.
+/// A node kills leased work this long before the lease expires, to allow for clock drift and for the kill itself.
 pub const LEASE_MARGIN: Millis = Millis(3_000);
 
-/// So long after the last possible end of a node's lease the same work may begin elsewhere.
+/// Delay between the latest possible expiry of a node's lease and restarting its work elsewhere.
 pub const LEASE_GRACE: Millis = Millis(2_000);
 
-/// So long after a node's last question that was answered nothing runs there any more.
+/// Time from a node's last acknowledged renewal request until it kills its leased work.
 pub const LEASE_KILL: Millis = Millis(LEASE.0 - LEASE_MARGIN.0);
 
-/// So long after a node was last heard of its work may begin elsewhere.
+/// Time from the last contact with a node until its work may restart elsewhere.
 pub const LEASE_WAIT: Millis = Millis(LEASE.0 + LEASE_GRACE.0);

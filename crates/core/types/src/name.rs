@@ -5,12 +5,12 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// A name: `[a-z0-9-]{1,63}`, as DNS labels are.
+/// A resource name in the form of a DNS label: `[a-z0-9-]{1,63}`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct Name(String);
 
-/// Why a text is not a name.
+/// The error for an invalid name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NameError(String);
 
@@ -21,30 +21,30 @@ impl fmt::Display for NameError {
             "{:?} is not a name: expected 1 to 63 characters of a-z, 0-9 and -",
             self.0
         )?;
-        match self.near() {
-            Some(near) => write!(f, "; did you mean {near}?"),
+        match self.suggestion() {
+            Some(suggestion) => write!(f, "; did you mean {suggestion}?"),
             None => Ok(()),
         }
     }
 }
 
 impl NameError {
-    /// The name that this text would be: `sample-01` for `Sample_01`.
-    fn near(&self) -> Option<Name> {
-        // What has signs of a path or of another language names something else.
-        let plain = |c: char| c.is_ascii_alphanumeric() || "-_. ".contains(c);
+    /// Suggests a valid name, such as `sample-01` for `Sample_01`.
+    fn suggestion(&self) -> Option<Name> {
+        // Input with other characters, such as a path, was probably not meant as a name.
+        let is_name_like = |c: char| c.is_ascii_alphanumeric() || "-_. ".contains(c);
         let text = self.0.to_ascii_lowercase();
         let words = text.split(|c: char| !c.is_ascii_alphanumeric());
         let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
         let name = words.join("-").parse().ok();
-        name.filter(|_| self.0.chars().all(plain))
+        name.filter(|_| self.0.chars().all(is_name_like))
     }
 }
 
 impl std::error::Error for NameError {}
 
 impl Name {
-    /// The text.
+    /// The name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -129,17 +129,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_nearly_a_name_is_told_with_the_name() {
-        let told = |text: &str| text.parse::<Name>().unwrap_err().to_string();
+    fn the_error_suggests_a_valid_name() {
+        let error_for = |text: &str| text.parse::<Name>().unwrap_err().to_string();
         for (text, name) in [
             ("Sample_01", "sample-01"),
             ("my job", "my-job"),
             ("_v1.2_", "v1-2"),
         ] {
-            assert!(told(text).ends_with(&format!("; did you mean {name}?")));
+            assert!(error_for(text).ends_with(&format!("; did you mean {name}?")));
         }
         for text in ["../x", "", "__", &"A".repeat(70)] {
-            assert!(!told(text).contains("did you mean"), "{text}");
+            assert!(!error_for(text).contains("did you mean"), "{text}");
         }
     }
 

@@ -9,11 +9,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// A range of IPv4 or IPv6 addresses: `10.0.0.0/8`, `fd00::/8`, or one address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IpRange {
-    first: IpAddr,
+    network: IpAddr,
     bits: u8,
 }
 
-/// Why a text is not a range.
+/// The error for an invalid address range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IpRangeError {
     text: String,
@@ -32,38 +32,42 @@ impl fmt::Display for IpRangeError {
 
 impl std::error::Error for IpRangeError {}
 
-/// As an IPv6 address says it if an IPv4 one is mapped into it, since a listener for both sees those.
-fn plain(address: IpAddr) -> IpAddr {
+/// Converts an IPv4-mapped IPv6 address to IPv4. Dual-stack listeners report IPv4 peers in that form.
+fn unmapped(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V6(v6) => v6.to_ipv4_mapped().map_or(address, IpAddr::V4),
         IpAddr::V4(_) => address,
     }
 }
 
-/// The address with only its first bits.
-fn masked(address: IpAddr, bits: u8) -> IpAddr {
+/// Clears all but the first `prefix_len` bits.
+fn masked(address: IpAddr, prefix_len: u8) -> IpAddr {
     match address {
         IpAddr::V4(v4) => {
-            let mask = u32::MAX.checked_shl(u32::from(32 - bits)).unwrap_or(0);
+            let mask = u32::MAX
+                .checked_shl(u32::from(32 - prefix_len))
+                .unwrap_or(0);
             Ipv4Addr::from_bits(v4.to_bits() & mask).into()
         }
         IpAddr::V6(v6) => {
-            let mask = u128::MAX.checked_shl(u32::from(128 - bits)).unwrap_or(0);
+            let mask = u128::MAX
+                .checked_shl(u32::from(128 - prefix_len))
+                .unwrap_or(0);
             Ipv6Addr::from_bits(v6.to_bits() & mask).into()
         }
     }
 }
 
 impl IpRange {
-    /// Whether they have an address in common.
+    /// Whether the two ranges share an address.
     pub fn overlaps(&self, other: &Self) -> bool {
-        self.contains(other.first) || other.contains(self.first)
+        self.contains(other.network) || other.contains(self.network)
     }
 
-    /// Whether an address is in it. An IPv4 address that is mapped into IPv6 counts as what it is.
+    /// Whether the range contains `address`. IPv4-mapped IPv6 addresses are treated as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let address = plain(address);
-        address.is_ipv4() == self.first.is_ipv4() && masked(address, self.bits) == self.first
+        let address = unmapped(address);
+        address.is_ipv4() == self.network.is_ipv4() && masked(address, self.bits) == self.network
     }
 }
 
@@ -79,30 +83,30 @@ impl FromStr for IpRange {
             Some((address, bits)) => (address, Some(bits)),
             None => (text, None),
         };
-        let first: IpAddr = address.parse().map_err(|_| bad("invalid IP address"))?;
-        if plain(first) != first {
+        let network: IpAddr = address.parse().map_err(|_| bad("invalid IP address"))?;
+        if unmapped(network) != network {
             return Err(bad("it is an IPv4 address written as IPv6"));
         }
-        let most = if first.is_ipv4() { 32 } else { 128 };
+        let max_len = if network.is_ipv4() { 32 } else { 128 };
         let bits = match bits {
-            None => most,
-            // No sign, no leading zero: one range has one text.
+            None => max_len,
+            // Reject signs and leading zeros, so that each prefix length has one spelling.
             Some(text) => text
                 .parse()
                 .ok()
-                .filter(|bits: &u8| *bits <= most && bits.to_string() == text)
+                .filter(|bits: &u8| *bits <= max_len && bits.to_string() == text)
                 .ok_or_else(|| bad("invalid prefix length after the /"))?,
         };
-        if masked(first, bits) != first {
+        if masked(network, bits) != network {
             return Err(bad("the address has bits set beyond the prefix length"));
         }
-        Ok(Self { first, bits })
+        Ok(Self { network, bits })
     }
 }
 
 impl fmt::Display for IpRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.first, self.bits)
+        write!(f, "{}/{}", self.network, self.bits)
     }
 }
 
@@ -132,8 +136,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_range_has_exactly_the_addresses_with_its_first_bits(at: u32, bits in 0_u8..=32, other: u32) {
-            let range = IpRange { first: masked(Ipv4Addr::from_bits(at).into(), bits), bits };
+        fn an_ipv4_range_matches_by_prefix(at: u32, bits in 0_u8..=32, other: u32) {
+            let range = IpRange { network: masked(Ipv4Addr::from_bits(at).into(), bits), bits };
             prop_assert_eq!(range.to_string().parse(), Ok(range));
             let same = bits == 0 || (at ^ other) >> (32 - bits) == 0;
             let other = Ipv4Addr::from_bits(other);
@@ -142,10 +146,10 @@ mod tests {
         }
 
         #[test]
-        fn the_same_in_ipv6(at: u128, bits in 0_u8..=128, other: u128) {
+        fn an_ipv6_range_matches_by_prefix(at: u128, bits in 0_u8..=128, other: u128) {
             let first = Ipv6Addr::from_bits(at);
             prop_assume!(first.to_ipv4_mapped().is_none());
-            let range = IpRange { first: masked(first.into(), bits), bits };
+            let range = IpRange { network: masked(first.into(), bits), bits };
             let same = bits == 0 || (at ^ other) >> (128 - bits) == 0;
             let other = Ipv6Addr::from_bits(other);
             prop_assume!(other.to_ipv4_mapped().is_none());
@@ -153,13 +157,13 @@ mod tests {
         }
 
         #[test]
-        fn no_text_breaks_the_reader(text: String) {
+        fn parsing_never_panics(text: String) {
             let _ = text.parse::<IpRange>();
         }
     }
 
     #[test]
-    fn one_address_is_a_range_and_families_are_apart() {
+    fn single_addresses_parse_and_address_families_never_match() {
         assert!(range("10.1.2.3").contains("10.1.2.3".parse().unwrap()));
         assert!(!range("10.1.2.3").contains("10.1.2.4".parse().unwrap()));
         assert!(!range("0.0.0.0/0").contains("::1".parse().unwrap()));
@@ -168,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_range_is_refused() {
+    fn invalid_ranges_are_rejected() {
         for bad in [
             "",
             "/",

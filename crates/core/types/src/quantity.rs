@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Processor time as thousandths of one core. Written `500m`, `2`, `0.5`. Sums over thousands of nodes have room in it; what one request may
-/// ask for is for whoever reads requests to bound.
+/// CPU in thousandths of a core. Written `500m`, `2`, `0.5`. The range fits totals over thousands
+/// of nodes, so request parsers must apply their own limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct MilliCpu(pub u32);
 
@@ -14,7 +14,7 @@ pub struct MilliCpu(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Bytes(pub u64);
 
-/// Why a text is not a quantity.
+/// The error for an invalid quantity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuantityError(String);
 
@@ -27,7 +27,7 @@ impl fmt::Display for QuantityError {
 impl std::error::Error for QuantityError {}
 
 impl Bytes {
-    /// `n` binary mebibytes.
+    /// `n` mebibytes.
     pub const fn mib(n: u64) -> Self {
         Self(n << 20)
     }
@@ -40,12 +40,12 @@ impl FromStr for MilliCpu {
         let bad = || {
             QuantityError(format!(
                 "{:?} is not an amount of cpu: expected cores (2, 0.5) or thousandths of a core (500m), up to 4294967 cores",
-                short(s)
+                truncated(s)
             ))
         };
         let thousandths = match s.strip_suffix('m') {
-            Some(digits) => whole(digits).ok_or_else(bad)?,
-            None => fraction(s, 1000).ok_or_else(bad)?,
+            Some(digits) => parse_integer(digits).ok_or_else(bad)?,
+            None => parse_scaled(s, 1000).ok_or_else(bad)?,
         };
         u32::try_from(thousandths).map(Self).map_err(|_| bad())
     }
@@ -58,7 +58,7 @@ impl FromStr for Bytes {
         let bad = || {
             QuantityError(format!(
                 "{:?} is not a size: expected bytes (4096) or a number with Ki, Mi, Gi, Ti, k, M, G or T (256Mi), up to 8 EiB",
-                short(s)
+                truncated(s)
             ))
         };
         let split = s
@@ -77,30 +77,31 @@ impl FromStr for Bytes {
             "Ti" | "TiB" => 1 << 40,
             _ => return Err(bad()),
         };
-        fraction(number, unit)
+        parse_scaled(number, unit)
             .filter(|n| i64::try_from(*n).is_ok())
             .map(Self)
             .ok_or_else(bad)
     }
 }
 
-fn short(s: &str) -> String {
+fn truncated(s: &str) -> String {
     s.chars().take(40).collect()
 }
 
-fn whole(s: &str) -> Option<u64> {
+fn parse_integer(s: &str) -> Option<u64> {
     (!s.is_empty() && s.bytes().all(|b| b.is_ascii_digit())).then(|| s.parse().ok())?
 }
 
-/// `s` times `unit`, where `s` may have up to nine decimals; exact, without floating point.
-fn fraction(s: &str, unit: u64) -> Option<u64> {
+/// Parses `s`, which may have up to nine decimals, and multiplies it by `unit` without floating point.
+fn parse_scaled(s: &str, unit: u64) -> Option<u64> {
     let (int, frac) = s.split_once('.').map_or((s, None), |(i, f)| (i, Some(f)));
-    let base = u128::from(whole(int)?) * u128::from(unit);
+    let base = u128::from(parse_integer(int)?) * u128::from(unit);
     let part = match frac {
         None => 0,
         Some(f) if f.len() > 9 => return None,
         Some(f) => {
-            u128::from(whole(f)?) * u128::from(unit) / 10u128.pow(u32::try_from(f.len()).ok()?)
+            u128::from(parse_integer(f)?) * u128::from(unit)
+                / 10u128.pow(u32::try_from(f.len()).ok()?)
         }
     };
     u64::try_from(base + part).ok()
@@ -180,17 +181,17 @@ macro_rules! quantity_serde {
 }
 
 quantity_serde!(MilliCpu, u32, "an amount of cpu such as 2, 0.5 or 500m");
-/// GPUs as thousandths of one. Written `1`, `0.25`.
+/// GPU capacity in thousandths of a device. Written `1`, `0.25`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct MilliGpu(pub u32);
 
 impl MilliGpu {
     /// No GPU.
     pub const NONE: Self = Self(0);
-    /// A whole one.
+    /// One whole GPU.
     pub const ONE: Self = Self(1_000);
 
-    /// Whether it is no GPU at all.
+    /// Whether the amount is zero.
     pub fn is_none(&self) -> bool {
         self.0 == 0
     }
@@ -206,12 +207,12 @@ impl FromStr for MilliGpu {
     type Err = QuantityError;
 
     fn from_str(text: &str) -> Result<Self, QuantityError> {
-        let wrong = |_| {
+        let invalid = |_| {
             QuantityError(
                 "expected a number of GPUs such as 1, or a share of one such as 0.25".to_owned(),
             )
         };
-        text.parse().map(|MilliCpu(n)| Self(n)).map_err(wrong)
+        text.parse().map(|MilliCpu(n)| Self(n)).map_err(invalid)
     }
 }
 
@@ -224,14 +225,14 @@ mod tests {
     use crate::Resources;
 
     #[test]
-    fn quantities_read_and_print() {
+    fn quantities_parse_and_display() {
         assert_eq!("500m".parse(), Ok(MilliCpu(500)));
         assert_eq!("0.5".parse(), Ok(MilliCpu(500)));
         assert_eq!(
             "2".parse::<MilliCpu>().map(|c| c.to_string()),
             Ok("2".into())
         );
-        // What ten thousand nodes of 256 cores have together.
+        // The total of 10,000 nodes with 256 cores each.
         let all = MilliCpu(2_560_000_000);
         assert_eq!(all.to_string().parse(), Ok(all));
         assert!("4294968".parse::<MilliCpu>().is_err());
@@ -282,21 +283,21 @@ mod tests {
     }
 
     #[test]
-    fn room_is_counted_in_every_dimension() {
+    fn fit_is_checked_in_every_dimension() {
         let need = Resources {
             gpu: MilliGpu::NONE,
             cpu: MilliCpu(500),
             memory: Bytes::mib(256),
             disk: Bytes(0),
         };
-        let room = Resources {
+        let capacity = Resources {
             gpu: MilliGpu::NONE,
             cpu: MilliCpu(2000),
             memory: Bytes::mib(600),
             disk: Bytes(0),
         };
-        assert_eq!(need.times_in(&room, 99), 2);
-        assert!(need.fits(&room));
-        assert_eq!(room.minus(&need, 2).memory, Bytes::mib(88));
+        assert_eq!(need.times_in(&capacity, 99), 2);
+        assert!(need.fits(&capacity));
+        assert_eq!(capacity.minus(&need, 2).memory, Bytes::mib(88));
     }
 }

@@ -12,27 +12,27 @@ use crate::{FailureCause, Millis};
 pub enum Reason {
     /// The request or file is invalid, or exceeds a limit, a quota or the capacity of every node.
     Invalid,
-    /// No such thing.
+    /// The object does not exist.
     NotFound,
-    /// The name or id is taken by something different.
+    /// The name or id is in use by a different object.
     Conflict,
-    /// The thing is in a state in which this cannot be done.
+    /// The object's current state does not allow the operation.
     WrongState,
-    /// The same idempotency key came with another request.
+    /// The idempotency key was already used for a different request.
     KeyReused,
-    /// No or a wrong token.
+    /// The token is missing or invalid.
     Unauthenticated,
-    /// The token does not allow it.
+    /// The token does not permit the operation.
     Forbidden,
-    /// No node has room or the wanted properties now.
+    /// No node currently has the required capacity or properties.
     NoPlacement,
-    /// A bound of the system is reached (queue, count, body).
+    /// A system limit is reached, such as a queue length, object count or body size.
     Overloaded,
     /// The node's memory or disk is under pressure.
     Pressure,
     /// The command ended with a non-zero status.
     ExitCode,
-    /// A signal ended the command.
+    /// The command was killed by a signal.
     Signal,
     /// The memory limit was hit.
     OutOfMemory,
@@ -40,27 +40,27 @@ pub enum Reason {
     Timeout,
     /// The command, image or sandbox could not be started.
     StartFailed,
-    /// The node or its supervisor went away while it ran.
+    /// The node or its supervisor was lost during the run.
     Lost,
-    /// Ended by request.
+    /// Cancelled on request.
     Cancelled,
-    /// Ended early by the sweep's rule.
+    /// Stopped by the sweep's early-stopping rule.
     EarlyStopped,
     /// A job it depends on did not complete.
     DependencyFailed,
     /// More tasks failed than allowed.
     TooManyFailures,
-    /// This server does not lead, or the store lost its quorum.
+    /// This server is not the leader, or the store lost its quorum.
     NotLeader,
-    /// The lease of life ended.
+    /// The sandbox's lifetime expired.
     Expired,
-    /// The machine lacks something that was asked for.
+    /// The node lacks a requested capability.
     Unsupported,
-    /// A defect or a failing disk.
+    /// A bug or a failing disk.
     Internal,
     /// The disk limit was hit.
     DiskExceeded,
-    /// What issues the cluster's certificates, and is not Prism, is away or refuses.
+    /// The external certificate issuer is unreachable or rejected the request.
     Issuer,
     /// The agent's process has been replaced or is being stopped.
     Fenced,
@@ -186,38 +186,38 @@ impl fmt::Display for Reason {
     }
 }
 
-/// What became of a request that was not answered with success.
+/// Whether a failed request took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It was carried out.
+    /// The request was applied.
     Applied,
     /// Nothing was changed.
     NotApplied,
-    /// It may have been carried out; repeat it with the same idempotency key.
+    /// The request may have been applied. Retry it with the same idempotency key.
     Unknown,
 }
 
-/// A "no" with its reason.
+/// An error response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejection {
-    /// For programs.
+    /// The machine-readable reason.
     pub reason: Reason,
     /// More specific cause, if there is one.
     #[serde(default, with = "crate::named::only")]
     pub cause: Option<FailureCause>,
-    /// For people: what failed, why, and what to do next.
+    /// Explains to the user what failed, why, and what to do next.
     pub message: String,
     /// Whether the same request may succeed later.
     pub retryable: bool,
     /// When to try again, if that is known.
     pub retry_after: Option<Millis>,
-    /// What became of the request.
+    /// Whether the request took effect.
     pub outcome: Outcome,
 }
 
 impl Rejection {
-    /// A rejection that changed nothing and will not change by itself.
+    /// A permanent rejection. The request was not applied.
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             reason,
@@ -229,7 +229,7 @@ impl Rejection {
         }
     }
 
-    /// A rejection that changed nothing and is worth repeating.
+    /// A transient rejection. The request was not applied and can be retried.
     pub fn retryable(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             retryable: true,
@@ -237,7 +237,7 @@ impl Rejection {
         }
     }
 
-    /// No answer to a request that may have been carried out; it is worth repeating under the same idempotency key.
+    /// A failure whose request may have been applied. It can be retried with the same idempotency key.
     pub fn unknown(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             outcome: Outcome::Unknown,

@@ -10,16 +10,16 @@ use crate::{Millis, Reason, RunNotes, TimeMs};
 pub enum ExitStatus {
     /// `exit(n)`.
     Code(i32),
-    /// Ended by a signal.
+    /// Killed by a signal.
     Signal(i32),
-    /// It never ran (the report's `detail` says why), or how it ended was not seen.
+    /// The process never ran (see the report's `detail`), or its exit was not observed.
     Unknown,
 }
 
-/// A signal for people: `signal 11 (segmentation fault)`.
+/// Formats a signal for display: `signal 11 (segmentation fault)`.
 pub fn signal_text(signal: i32) -> String {
-    // The numbers that Linux gives them on every machine that Prism runs on.
-    let what = match signal {
+    // These numbers are the same on every Linux architecture that Prism supports.
+    let description = match signal {
         1 => "hangup",
         2 => "interrupt",
         3 => "quit",
@@ -38,10 +38,10 @@ pub fn signal_text(signal: i32) -> String {
         31 => "bad system call",
         _ => return format!("signal {signal}"),
     };
-    format!("signal {signal} ({what})")
+    format!("signal {signal} ({description})")
 }
 
-/// An exit code for people: shells tell by 128 and its number of a signal that ended a program in them.
+/// Formats an exit code for display. Shells exit with 128 + N when signal N kills a child.
 pub fn exit_text(code: i32) -> String {
     match code {
         129..=159 => format!(
@@ -52,48 +52,48 @@ pub fn exit_text(code: i32) -> String {
     }
 }
 
-/// Who ended a run, if it did not end by itself.
+/// Why a run was stopped, if it did not exit on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StopCause {
-    /// It ended by itself.
+    /// The process exited on its own.
     None,
-    /// The kernel killed it at its memory limit.
+    /// The kernel killed the run at its memory limit.
     OutOfMemory,
-    /// Its time limit passed.
+    /// The run exceeded its time limit.
     Timeout,
-    /// Someone asked.
+    /// The run was stopped on request.
     Requested,
-    /// It could not be started.
+    /// The run could not be started.
     StartFailed,
-    /// Its supervisor died, so how it ended was not seen.
+    /// The supervisor died, so the exit was not observed.
     Lost,
-    /// It wrote more to disk than it was given.
+    /// The run exceeded its disk limit.
     DiskExceeded,
-    /// It may run once only, and its node had no answer of a leader for so long that another node may soon run it.
+    /// A single-instance task was killed because its node could not renew its lease, so another node may soon run it.
     LeaseExpired,
 }
 
 /// The report of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunReport {
-    /// How it ended.
+    /// The exit status.
     pub exit: ExitStatus,
-    /// Why it ended, if not by itself.
+    /// Why the run was stopped, if it was.
     pub cause: StopCause,
-    /// When it started.
+    /// Start time.
     pub started: TimeMs,
-    /// Wall time it ran.
+    /// Elapsed wall-clock time.
     pub wall: Millis,
-    /// Processor time of all its processes, microseconds.
+    /// CPU time of all processes, in microseconds.
     pub cpu_us: u64,
-    /// Highest memory use in bytes (of its cgroup, or of its largest process where there is none).
+    /// Peak memory of the run's cgroup in bytes, or of its largest process if there is no cgroup.
     pub memory_peak: u64,
-    /// Bytes it wrote to standard output.
+    /// Bytes written to standard output.
     pub stdout_bytes: u64,
-    /// Bytes it wrote to standard error.
+    /// Bytes written to standard error.
     pub stderr_bytes: u64,
-    /// For people, when something went wrong: what and why.
+    /// A human-readable explanation of any problem.
     pub detail: String,
     /// The conditions that `detail` describes. postcard omits them; see [`Self::infer_legacy_notes`].
     #[serde(default, with = "crate::named::only")]
@@ -123,7 +123,7 @@ impl RunReport {
         self.add_detail(text);
     }
 
-    /// Appends text that no code acts on to the detail.
+    /// Appends purely informational text to the detail.
     pub fn add_detail(&mut self, text: &str) {
         if !self.detail.is_empty() {
             self.detail.push_str("; ");
@@ -137,7 +137,7 @@ impl RunReport {
         self.notes = RunNotes::NONE;
     }
 
-    /// The reason it did not succeed, or `None` if it did.
+    /// Why the run failed, or `None` if it succeeded.
     pub fn failure(&self) -> Option<Reason> {
         match (self.cause, self.exit) {
             (StopCause::OutOfMemory, _) => Some(Reason::OutOfMemory),

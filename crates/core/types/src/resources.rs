@@ -4,17 +4,17 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{Bytes, MilliCpu, MilliGpu};
 
-/// What one task, sandbox or node has or asks for.
+/// The resources that a task or sandbox requests, or that a node offers.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 #[serde(remote = "Self", default, deny_unknown_fields)]
 pub struct Resources {
-    /// Processor time.
+    /// CPU in millicores.
     pub cpu: MilliCpu,
     /// Memory, without swap.
     pub memory: Bytes,
-    /// Disk for its own files; 0 means that its files live in (and count as) memory.
+    /// Disk space for the work's own files. With 0, files are stored in memory and count against `memory`.
     pub disk: Bytes,
     /// GPUs, or a share of one.
     #[serde(skip_serializing_if = "MilliGpu::is_none")]
@@ -22,12 +22,12 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// Whether `self` fits into `room` in every dimension.
-    pub fn fits(&self, room: &Self) -> bool {
-        self.cpu <= room.cpu
-            && self.memory <= room.memory
-            && self.disk <= room.disk
-            && self.gpu <= room.gpu
+    /// Whether `self` fits into `capacity` in every dimension.
+    pub fn fits(&self, capacity: &Self) -> bool {
+        self.cpu <= capacity.cpu
+            && self.memory <= capacity.memory
+            && self.disk <= capacity.disk
+            && self.gpu <= capacity.gpu
     }
 
     /// `self + other * n`, saturating.
@@ -68,43 +68,44 @@ impl Resources {
         }
     }
 
-    /// How many times `self` fits into `room`, at most `limit`.
-    pub fn times_in(&self, room: &Self, limit: u32) -> u32 {
-        let each = |need: u64, have: u64| have.checked_div(need).unwrap_or(u64::MAX);
-        let n = each(u64::from(self.cpu.0), u64::from(room.cpu.0))
-            .min(each(self.memory.0, room.memory.0))
-            .min(each(self.disk.0, room.disk.0))
-            .min(each(self.gpu.0.into(), room.gpu.0.into()));
+    /// How many times `self` fits into `capacity`, at most `limit`.
+    pub fn times_in(&self, capacity: &Self, limit: u32) -> u32 {
+        let quotient = |need: u64, have: u64| have.checked_div(need).unwrap_or(u64::MAX);
+        let n = quotient(u64::from(self.cpu.0), u64::from(capacity.cpu.0))
+            .min(quotient(self.memory.0, capacity.memory.0))
+            .min(quotient(self.disk.0, capacity.disk.0))
+            .min(quotient(self.gpu.0.into(), capacity.gpu.0.into()));
         u32::try_from(n).unwrap_or(u32::MAX).min(limit)
     }
 }
 
-/// Without names, the GPUs are the high half of the first number: what has none is written as it was before there were any.
+/// The positional encoding packs GPUs into the high half of the CPU field, so values without GPUs
+/// keep their original encoding.
 impl Serialize for Resources {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        if to.is_human_readable() {
-            return Self::serialize(self, to);
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            return Self::serialize(self, serializer);
         }
         (
             u64::from(self.gpu.0) << 32 | u64::from(self.cpu.0),
             self.memory,
             self.disk,
         )
-            .serialize(to)
+            .serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Resources {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        if from.is_human_readable() {
-            return Self::deserialize(from);
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        if deserializer.is_human_readable() {
+            return Self::deserialize(deserializer);
         }
-        let (both, memory, disk) = <(u64, Bytes, Bytes)>::deserialize(from)?;
+        let (gpu_and_cpu, memory, disk) = <(u64, Bytes, Bytes)>::deserialize(deserializer)?;
         Ok(Self {
-            cpu: MilliCpu(both as u32),
+            cpu: MilliCpu(gpu_and_cpu as u32),
             memory,
             disk,
-            gpu: MilliGpu((both >> 32) as u32),
+            gpu: MilliGpu((gpu_and_cpu >> 32) as u32),
         })
     }
 }

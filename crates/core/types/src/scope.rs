@@ -16,10 +16,10 @@ macro_rules! words {
         pub enum $name { $($(#[doc = $vdoc])* #[serde(rename = $text)] $variant),+ }
 
         impl $name {
-            /// Every value, in order. New ones go to the end: stored tokens name them by their place.
+            /// Every value, in order. Only append, because stored tokens encode values by position.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            /// The word that people write.
+            /// The user-facing name.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text),+ }
             }
@@ -46,39 +46,39 @@ macro_rules! words {
 }
 
 words! {
-    /// What the API is about: each route is about one of these.
+    /// An API resource type. Each route belongs to exactly one.
     pub enum Noun {
-        /// The server itself: health, metrics, the API's own description. Open to everybody.
+        /// Server health, metrics and the API description. Open to all callers.
         Server = "server",
         /// The cluster as a whole.
         Cluster = "cluster",
-        /// Machines.
+        /// Nodes.
         Nodes = "nodes",
-        /// Jobs; sweeps too, as the jobs that they are.
+        /// Jobs, including sweeps when they are accessed as jobs.
         Jobs = "jobs",
         /// Sweeps, with their beams.
         Sweeps = "sweeps",
-        /// Sandboxes, and all that is in them: execs, files, snapshots.
+        /// Sandboxes, with their execs, files and snapshots.
         Sandboxes = "sandboxes",
-        /// Tokens of the API.
+        /// API tokens.
         Tokens = "tokens",
-        /// Who belongs to the cluster, and who is kept out.
+        /// Cluster members and the deny list.
         Members = "members",
-        /// Tokens with which machines join.
+        /// Tokens that let nodes join.
         JoinTokens = "join-tokens",
-        /// What happened.
+        /// The event log.
         Events = "events",
-        /// Why things are as they are.
+        /// Explanations of an object's current state.
         Explain = "explain",
         /// Images on the nodes.
         Images = "images",
         /// Namespaces and their quotas.
         Namespaces = "namespaces",
-        /// Secrets; their values never come back.
+        /// Secrets. Their values are never returned.
         Secrets = "secrets",
         /// Managed volumes.
         Volumes = "volumes",
-        /// URLs that are told of events.
+        /// Webhooks that receive events.
         Webhooks = "webhooks",
         /// Workloads, with their instances and logs.
         Workloads = "workloads",
@@ -88,49 +88,49 @@ words! {
         Agents = "agents",
     }
 
-    /// What is done to it.
+    /// An operation on a resource.
     pub enum Verb {
-        /// Looks at it.
+        /// Read a resource.
         Read = "read",
-        /// Makes one.
+        /// Create a resource.
         Create = "create",
-        /// Changes one, or uses it.
+        /// Modify or use a resource.
         Change = "change",
-        /// Removes one.
+        /// Delete a resource.
         Delete = "delete",
     }
 }
 
-/// What a token is for. What is `None` is not limited.
+/// Restrictions on a token. A field that is `None` allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
-    /// Only in these namespaces.
+    /// The allowed namespaces.
     pub namespaces: Option<BTreeSet<Name>>,
-    /// Only these things.
+    /// The allowed resource types.
     pub nouns: Option<BTreeSet<Noun>>,
-    /// Only these verbs.
+    /// The allowed operations.
     pub verbs: Option<BTreeSet<Verb>>,
 }
 
 impl Scope {
-    /// Whether it is for this verb on this noun, somewhere.
+    /// Whether the scope allows `verb` on `noun`, ignoring namespaces.
     pub fn allows(&self, noun: Noun, verb: Verb) -> bool {
         let has_noun = self.nouns.as_ref().is_none_or(|all| all.contains(&noun));
         has_noun && self.verbs.as_ref().is_none_or(|all| all.contains(&verb))
     }
 
-    /// Whether what is in this namespace is there for it.
-    pub fn sees(&self, namespace: &Name) -> bool {
+    /// Whether the scope includes `namespace`.
+    pub fn allows_namespace(&self, namespace: &Name) -> bool {
         let named = self.namespaces.as_ref();
         named.is_none_or(|all| all.contains(namespace))
     }
 
-    /// Whether it is for every namespace, those to come included.
-    pub fn is_everywhere(&self) -> bool {
+    /// Whether the scope includes all namespaces, present and future.
+    pub fn allows_all_namespaces(&self) -> bool {
         self.namespaces.is_none()
     }
 
-    /// Whether everything that `other` is for, it is for as well.
+    /// Whether this scope allows everything that `other` allows.
     pub fn covers(&self, other: &Self) -> bool {
         includes(&self.namespaces, &other.namespaces)
             && includes(&self.nouns, &other.nouns)
@@ -138,7 +138,7 @@ impl Scope {
     }
 }
 
-/// Whether one limit lets pass all that the other does.
+/// Whether `outer` is a superset of `inner`. `None` is the universal set.
 fn includes<T: Ord>(outer: &Option<BTreeSet<T>>, inner: &Option<BTreeSet<T>>) -> bool {
     match (outer, inner) {
         (None, _) => true,
@@ -160,13 +160,13 @@ mod tests {
     fn limit<T: Ord + Clone + fmt::Debug + 'static>(
         all: Vec<T>,
     ) -> impl Strategy<Value = Option<BTreeSet<T>>> {
-        // Never empty: a scope for nothing is refused where tokens are made.
+        // Never empty, because token creation rejects empty scopes.
         let some = proptest::sample::subsequence(all.clone(), 1..=all.len());
         proptest::option::of(some.prop_map(|picked| picked.into_iter().collect()))
     }
 
     fn scope() -> impl Strategy<Value = Scope> {
-        // To name every word there is, is less than no limit: there may be more words one day.
+        // Use proper subsets: listing every current value is narrower than `None`, which also covers future values.
         let (nouns, verbs) = (
             limit(Noun::ALL[..4].to_vec()),
             limit(Verb::ALL[..3].to_vec()),
@@ -178,12 +178,12 @@ mod tests {
         })
     }
 
-    /// Every single right that a scope gives, over a world with one namespace that no scope names.
-    fn rights(scope: &Scope) -> BTreeSet<(Name, Noun, Verb)> {
-        let mut world = names();
-        world.push("unnamed".parse().unwrap());
+    /// Enumerates a scope's permissions, including those in a namespace that no scope lists.
+    fn permissions(scope: &Scope) -> BTreeSet<(Name, Noun, Verb)> {
+        let mut namespaces = names();
+        namespaces.push("unnamed".parse().unwrap());
         let mut all = BTreeSet::new();
-        for name in world.iter().filter(|n| scope.sees(n)) {
+        for name in namespaces.iter().filter(|n| scope.allows_namespace(n)) {
             for noun in Noun::ALL {
                 let verbs = Verb::ALL.iter().filter(|v| scope.allows(*noun, **v));
                 all.extend(verbs.map(|verb| (name.clone(), *noun, *verb)));
@@ -194,12 +194,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_scope_covers_another_exactly_when_it_gives_every_right_of_it(a in scope(), b in scope()) {
-            prop_assert_eq!(a.covers(&b), rights(&b).is_subset(&rights(&a)));
+        fn covers_is_equivalent_to_a_superset_of_permissions(a in scope(), b in scope()) {
+            prop_assert_eq!(a.covers(&b), permissions(&b).is_subset(&permissions(&a)));
         }
 
         #[test]
-        fn no_limit_covers_every_scope_and_a_scope_covers_itself(a in scope()) {
+        fn every_scope_is_covered_by_itself_and_by_the_default(a in scope()) {
             prop_assert!(Scope::default().covers(&a));
             prop_assert!(a.covers(&a));
             prop_assert_eq!(a.covers(&Scope::default()), a == Scope::default());
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn words_read_back_and_others_are_refused_with_those_that_are_known() {
+    fn names_round_trip_and_errors_list_the_valid_ones() {
         for noun in Noun::ALL {
             assert_eq!(noun.as_str().parse(), Ok(*noun));
         }

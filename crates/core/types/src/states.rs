@@ -31,25 +31,25 @@ pub(crate) use states;
 states! {
     /// A task: `QUEUED -> ASSIGNED -> RUNNING -> COMPLETED | FAILED | RETRYING (-> QUEUED) | CANCELLED`.
     TaskState {
-        /// Waits for a place.
+        /// Waiting to be scheduled.
         Queued = "QUEUED",
-        /// Given to a node, not started there yet.
+        /// Assigned to a node but not started yet.
         Assigned = "ASSIGNED",
-        /// Runs.
+        /// Running on a node.
         Running = "RUNNING",
-        /// Ended well; its one result is recorded.
+        /// Succeeded, with exactly one recorded result.
         Completed = "COMPLETED",
-        /// Ended badly and will not be tried again; its one result is recorded.
+        /// Failed and will not be retried, with exactly one recorded result.
         Failed = "FAILED",
-        /// Failed or was lost, and waits to be tried again.
+        /// Failed or lost, and waiting for a retry.
         Retrying = "RETRYING",
-        /// Ended by request before it finished.
+        /// Cancelled before it finished.
         Cancelled = "CANCELLED",
     }
 }
 
 impl TaskState {
-    /// Whether nothing will change it any more.
+    /// Whether this is a terminal state.
     pub const fn is_final(self) -> bool {
         matches!(self, Self::Completed | Self::Failed | Self::Cancelled)
     }
@@ -58,36 +58,36 @@ impl TaskState {
 states! {
     /// A job or sweep.
     JobState {
-        /// No task has been placed yet, or it waits for other jobs.
+        /// No task has been scheduled yet, or the job is waiting for other jobs.
         Queued = "QUEUED",
-        /// Some task has been placed.
+        /// At least one task has been scheduled.
         Running = "RUNNING",
         /// Every task completed.
         Completed = "COMPLETED",
-        /// It failed: no task completed, or more failed than `max_failures` allows.
+        /// No task completed, or more failed than `max_failures` allows.
         Failed = "FAILED",
-        /// It ended with some tasks completed and some not.
+        /// Finished with only some tasks completed.
         PartiallyCompleted = "PARTIALLY_COMPLETED",
-        /// Ended by request.
+        /// Cancelled on request.
         Cancelled = "CANCELLED",
     }
 }
 
 impl JobState {
-    /// Whether nothing will change it any more.
+    /// Whether this is a terminal state.
     pub const fn is_final(self) -> bool {
         !matches!(self, Self::Queued | Self::Running)
     }
 }
 
 states! {
-    /// A node, by its lease.
+    /// A node's health, derived from its lease.
     NodeState {
-        /// Its lease is fresh.
+        /// The lease was renewed recently.
         Healthy = "HEALTHY",
-        /// Its lease is late; nothing new is placed on it.
+        /// The renewal is overdue. No new work is scheduled on the node.
         Suspect = "SUSPECT",
-        /// Its lease ran out; its tasks run elsewhere.
+        /// The lease expired. The node's tasks are rescheduled.
         Offline = "OFFLINE",
     }
 }
@@ -95,23 +95,23 @@ states! {
 states! {
     /// An instance: a sandbox or a replica of a workload.
     InstanceState {
-        /// Waits for a place.
+        /// Waiting to be scheduled.
         Pending = "PENDING",
         /// Scheduled and starting, or waiting in backoff for a restart.
         Starting = "STARTING",
-        /// Runs and takes execs.
+        /// Running and accepting execs.
         Running = "RUNNING",
-        /// Being removed.
+        /// Being stopped or removed.
         Stopping = "STOPPING",
-        /// Gone, by request or at the end of its lease of life.
+        /// Stopped on request or because its lifetime expired.
         Stopped = "STOPPED",
-        /// Could not start, or died; the reason says why.
+        /// Failed to start or crashed; see the reason.
         Failed = "FAILED",
     }
 }
 
 impl InstanceState {
-    /// Whether nothing will change it any more.
+    /// Whether this is a terminal state.
     pub const fn is_final(self) -> bool {
         matches!(self, Self::Stopped | Self::Failed)
     }

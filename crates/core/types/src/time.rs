@@ -4,14 +4,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A moment: Unix time in milliseconds.
+/// A Unix timestamp in milliseconds.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct TimeMs(pub u64);
 
-/// A length of time in milliseconds.
+/// A duration in milliseconds.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -25,7 +25,7 @@ pub struct BootMs(pub u64);
 
 impl BootMs {
     /// Converts a clock reading in seconds and nanoseconds.
-    pub fn of(seconds: i64, nanos: i64) -> Self {
+    pub fn from_timespec(seconds: i64, nanos: i64) -> Self {
         let seconds = u64::try_from(seconds).unwrap_or_default();
         let millis = u64::try_from(nanos / 1_000_000).unwrap_or_default();
         Self(seconds * 1_000 + millis)
@@ -39,13 +39,13 @@ impl BootMs {
 }
 
 impl TimeMs {
-    /// What this moment is called once the clock was set forward by so many milliseconds, or back.
+    /// Adjusts the timestamp for a clock step of `by` milliseconds, which may be negative.
     #[must_use]
     pub const fn stepped(self, by: i64) -> Self {
         Self(self.0.saturating_add_signed(by))
     }
 
-    /// The moment `d` later.
+    /// The timestamp `d` later.
     #[must_use]
     pub fn after(self, d: Millis) -> Self {
         Self(self.0.saturating_add(d.0))
@@ -58,22 +58,23 @@ impl TimeMs {
 }
 
 impl TimeMs {
-    /// `2026-03-01 12:30:05Z`.
+    /// Formats the timestamp as `2026-03-01 12:30:05Z`.
     pub fn utc(self) -> String {
         let seconds = self.0 / 1000;
-        let (year, month, day) = civil(seconds / 86_400);
+        let (year, month, day) = civil_from_days(seconds / 86_400);
         let (h, m, s) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
         format!("{year:04}-{month:02}-{day:02} {h:02}:{m:02}:{s:02}Z")
     }
 }
 
 /// Days since 1970 as year, month and day (the shifted-March method).
-fn civil(days: u64) -> (u64, u64, u64) {
+fn civil_from_days(days: u64) -> (u64, u64, u64) {
     let z = days + 719_468;
     let era = z / 146_097;
-    let of_era = z % 146_097;
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let day_of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let day_of_era = z % 146_097;
+    let year_of_era =
+        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let shifted = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * shifted + 2) / 5 + 1;
     let month = if shifted < 10 {
@@ -88,8 +89,9 @@ impl Millis {
     /// 24 hours.
     pub const DAY: Self = Self(86_400_000);
 
-    /// In the largest unit that says it exactly, such as `30d` or `90m`: [`parse_duration`] reads it back.
-    pub fn in_days(self) -> String {
+    /// Formats the duration in the largest unit that is exact, such as `30d` or `90m`.
+    /// [`parse_duration`] accepts the result.
+    pub fn to_exact_string(self) -> String {
         let units = [
             (Self::DAY.0, "d"),
             (3_600_000, "h"),
@@ -116,12 +118,12 @@ impl fmt::Display for Millis {
 }
 
 /// 10 years.
-const LONGEST: Millis = Millis(315_360_000_000);
+const DURATION_MAX: Millis = Millis(315_360_000_000);
 
-/// Reads `1500ms`, `90s`, `5m`, `1h`, `2d`, or a bare number of seconds; and as Slurm writes them, `1:00:00` and `2-12:00:00`.
+/// Parses `1500ms`, `90s`, `5m`, `1h`, `2d`, a bare number of seconds, or Slurm's `1:00:00` and `2-12:00:00`.
 ///
 /// # Errors
-/// When the text has another form or is longer than 10 years.
+/// Fails on any other format, and on durations above 10 years.
 pub fn parse_duration(s: &str) -> Result<Millis, String> {
     let bad = || {
         format!(
@@ -130,18 +132,18 @@ pub fn parse_duration(s: &str) -> Result<Millis, String> {
         )
     };
     if s.contains(':') {
-        return clock(s)
-            .filter(|length| *length <= LONGEST)
+        return parse_slurm(s)
+            .filter(|length| *length <= DURATION_MAX)
             .ok_or_else(|| format!("{}, or 1:00:00 for hours, minutes and seconds", bad()));
     }
-    with_units(s)
-        .filter(|length| *length <= LONGEST)
+    parse_with_units(s)
+        .filter(|length| *length <= DURATION_MAX)
         .ok_or_else(bad)
 }
 
-/// Reads `90`, `1.5s` and `1h30m`, the larger unit first.
-fn with_units(s: &str) -> Option<Millis> {
-    let (mut rest, mut total, mut before) = (s, 0_u64, u64::MAX);
+/// Parses `90`, `1.5s` and `1h30m`. Units must be in descending order.
+fn parse_with_units(s: &str) -> Option<Millis> {
+    let (mut rest, mut total, mut previous_unit) = (s, 0_u64, u64::MAX);
     loop {
         let (digits, after) = rest.split_at(
             rest.find(|c: char| !c.is_ascii_digit() && c != '.')
@@ -165,8 +167,8 @@ fn with_units(s: &str) -> Option<Millis> {
         let count: u64 = whole
             .parse()
             .ok()
-            .filter(|_| unit < before && fraction.len() <= 24)?;
-        // Up, since 0 is no limit.
+            .filter(|_| unit < previous_unit && fraction.len() <= 24)?;
+        // Round up, because 0 would mean no limit.
         let part = (fraction.parse::<u128>().ok()? * u128::from(unit))
             .div_ceil(10_u128.pow(fraction.len() as u32));
         total = total
@@ -175,17 +177,18 @@ fn with_units(s: &str) -> Option<Millis> {
         if after.is_empty() {
             return Some(Millis(total));
         }
-        (rest, before) = (after, unit);
+        (rest, previous_unit) = (after, unit);
     }
 }
 
-/// Reads `H:MM:SS` and `D-HH:MM:SS`. `MM:SS` is not read: others take it for hours and minutes.
-fn clock(s: &str) -> Option<Millis> {
+/// Parses `H:MM:SS` and `D-HH:MM:SS`. `MM:SS` is rejected because it could also mean hours and minutes.
+fn parse_slurm(s: &str) -> Option<Millis> {
     let number = |text: &str| {
         let ok = (1..=6).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit());
         ok.then(|| text.parse::<u64>().ok()).flatten()
     };
-    let two = |text: &str, below: u64| number(text).filter(|n| text.len() == 2 && *n < below);
+    let two_digits =
+        |text: &str, below: u64| number(text).filter(|n| text.len() == 2 && *n < below);
     let (days, time) = match s.split_once('-') {
         Some((days, time)) => (Some(number(days)?), time),
         None => (None, s),
@@ -193,10 +196,13 @@ fn clock(s: &str) -> Option<Millis> {
     let mut parts = time.split(':');
     let hours = parts.next()?;
     let hours = match days {
-        Some(days) => days * 24 + two(hours, 24)?,
+        Some(days) => days * 24 + two_digits(hours, 24)?,
         None => number(hours)?,
     };
-    let (minutes, seconds) = (two(parts.next()?, 60)?, two(parts.next()?, 60)?);
+    let (minutes, seconds) = (
+        two_digits(parts.next()?, 60)?,
+        two_digits(parts.next()?, 60)?,
+    );
     let length = Millis(((hours * 60 + minutes) * 60 + seconds) * 1_000);
     parts.next().is_none().then_some(length)
 }
@@ -206,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_read_and_print() {
+    fn durations_parse_and_display() {
         assert_eq!(parse_duration("5m"), Ok(Millis(300_000)));
         assert_eq!(parse_duration("1500ms"), Ok(Millis(1500)));
         assert_eq!(parse_duration("3"), Ok(Millis(3000)));
@@ -237,11 +243,11 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_read_as_slurm_writes_them() {
+    fn slurm_durations_are_parsed() {
         assert_eq!(parse_duration("1:00:00"), Ok(Millis(3_600_000)));
         assert_eq!(parse_duration("36:30:05"), Ok(Millis(131_405_000)));
         assert_eq!(parse_duration("1-12:30:05"), Ok(Millis(131_405_000)));
-        let told = parse_duration("30:00").unwrap_err();
-        assert!(told.contains("5m or 1h, or 1:00:00 for hours"), "{told}");
+        let error = parse_duration("30:00").unwrap_err();
+        assert!(error.contains("5m or 1h, or 1:00:00 for hours"), "{error}");
     }
 }

@@ -187,7 +187,7 @@ impl GuestFactory {
             network: profile.network,
             virtiofs: profile.shared.is_some(),
         };
-        let users = self.runtime.users();
+        let users = self.runtime.user_namespace();
         let image = |layers: &[PathBuf]| self.cache.root_image(layers, users.as_deref());
         let needs_upload_disk = !launch.layers.is_empty() && !has_virtiofs(profile.monitor);
         Ok(BootFiles {

@@ -115,7 +115,7 @@ impl FilesFacet for NativeHost {
         let before = self.stat(id, path).map_or(0, |old| old.size);
         if let more @ 1.. = (data.len() as u64).saturating_sub(before) {
             let disk = (self.scratch_dir(id), disk_limit(spec).0);
-            self.files.take_room(disk, more)?;
+            self.files.reserve_space(disk, more)?;
         }
         self.files.write(&RunId::sandbox(id), path, data, mode)
     }

@@ -8,7 +8,7 @@ use prism_runtime::{
     ContainerSettings, Exec, HostFiles, Image, ImageInfo, Isolation, Launch, Program, Runtime,
     Scratch, ServiceLink, TOOLS, WorkloadOptions,
 };
-use prism_spec::{ImageRef, InstanceSpec, KindSpec, TASK_DIR, TASK_PATH, of_its_share};
+use prism_spec::{ImageRef, InstanceSpec, KindSpec, TASK_DIR, TASK_PATH, thread_count_env};
 use prism_types::{
     Bytes, DISK_VARIABLE, Env, GRACE, GRACE_VARIABLE, InstanceId, LOGIN_PATH_VARIABLE, LOGIN_USER,
     Login, RunId, grace_text, split_user, with_user,
@@ -269,7 +269,7 @@ impl LaunchBuilder<'_> {
                 ("PYTHONUNBUFFERED", "1"),
             ]);
             if !spec.options.unlimited.cpu {
-                env.extend(of_its_share(spec.resources.cpu));
+                env.extend(thread_count_env(spec.resources.cpu));
             }
         }
         let disk = spec.resources.disk.0;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use prism_runtime::{HostFiles, each_apart, make_own};
+use prism_runtime::{HostFiles, make_own, spread_subdirectories};
 
 use crate::lock;
 
@@ -29,7 +29,7 @@ impl SparePool {
             return Err(e);
         }
         make_own(&dir)?;
-        each_apart(&dir)?;
+        spread_subdirectories(&dir)?;
         Ok(Self {
             dir,
             free: Mutex::default(),
@@ -47,7 +47,7 @@ impl SparePool {
     }
 
     pub(crate) fn fill(&self, files: &dyn HostFiles) {
-        while self.add(PRECREATED, |to| files.fresh(to)) {}
+        while self.add(PRECREATED, |to| files.prepare_scratch(to)) {}
     }
 
     /// Moves a spare to `to`. Without one, the runtime creates the directory.

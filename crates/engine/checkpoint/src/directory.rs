@@ -70,7 +70,7 @@ impl AgentDirectory {
             .mode(0o700)
             .create(&options.path)?;
         write_files(&DirectoryTree::open(&options.path)?, &index.manifest, blobs)?;
-        // An account without subordinate IDs has only one user to offer.
+        // An account without subordinate IDs cannot assign files to another user.
         let has_users = options.users.is_some() || rustix::process::geteuid().is_root();
         let owner = options.owner.filter(|_| has_users);
         FileOperation::ApplyMetadata(owner).run(&options, &mut selection, &mut index, None)?;

@@ -19,47 +19,47 @@ use crate::error::{CallError, OpenError, RejectionKind};
 use crate::http::{self, Address, Connection};
 use crate::json;
 
-/// Reads under way at once.
-const CALLS: usize = 32;
-/// Connections to a member that are kept while idle.
-const IDLE: usize = 8;
-/// How long a kept connection may take to be free for the next call; a new one is made otherwise.
-const READY: Duration = Duration::from_millis(50);
-/// Largest answer that is read whole: a page of the largest values.
-const ANSWER: usize = 256 << 20;
+/// Maximum number of concurrent reads.
+const CONCURRENT_READS_MAX: usize = 32;
+/// Maximum number of idle connections per member.
+const IDLE_CONNECTIONS_MAX: usize = 8;
+/// How long to wait for a pooled connection to become ready before discarding it.
+const READY_TIMEOUT: Duration = Duration::from_millis(50);
+/// Maximum size of a buffered response: one page of maximum-size values.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
-/// One member.
+/// An etcd member and its connection pool.
 #[derive(Debug)]
 struct Member {
     address: Address,
     idle: Mutex<Vec<Connection>>,
 }
 
-/// A client of one cluster.
+/// A client for one etcd cluster.
 #[derive(Debug)]
 pub struct Client {
     members: Vec<Member>,
-    /// Which member is asked first: the last that answered.
-    first: AtomicUsize,
-    /// Calls of which there may be many. Renewals and commits are few, and wait for nobody.
-    asking: Semaphore,
+    /// Index of the member to try first: the last one that responded.
+    preferred: AtomicUsize,
+    /// Limits concurrent reads. Lease renewals and commits are few and bypass the limit.
+    read_permits: Semaphore,
     tls: Option<Arc<ClientConfig>>,
     login: Option<Login>,
     token: Mutex<Option<HeaderValue>>,
-    /// The cluster's id, once known: an address of another cluster must not be written to.
+    /// The cluster ID, or 0 until it is known. Detects endpoints of another cluster, which must not be written to.
     cluster: AtomicU64,
     pub(crate) timeout: Duration,
 }
 
-fn held<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    // Nothing here leaves half a change behind.
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    // Poisoning is harmless, because no critical section leaves a partial update.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Client {
     #[doc(hidden)]
     pub fn new(config: &Config) -> Result<Self, OpenError> {
-        let wrong = |what, why: &str| OpenError::Config {
+        let invalid = |what, why: &str| OpenError::Config {
             what,
             why: why.to_owned(),
         };
@@ -67,10 +67,10 @@ impl Client {
         let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
         let secure = addresses.iter().filter(|a| a.is_secure()).count();
         if addresses.is_empty() {
-            return Err(wrong("the etcd endpoints", "at least one is required"));
+            return Err(invalid("the etcd endpoints", "at least one is required"));
         }
         if secure != 0 && secure != addresses.len() {
-            return Err(wrong(
+            return Err(invalid(
                 "the etcd endpoints",
                 "http and https cannot be mixed",
             ));
@@ -79,13 +79,13 @@ impl Client {
             (Some(tls), true) => Some(http::tls(tls)?),
             (None, false) => None,
             (None, true) => {
-                return Err(wrong(
+                return Err(invalid(
                     "the etcd TLS settings",
                     "an https endpoint needs a CA certificate file",
                 ));
             }
             (Some(_), false) => {
-                return Err(wrong(
+                return Err(invalid(
                     "the etcd TLS settings",
                     "TLS files are set, but the endpoints use http",
                 ));
@@ -97,8 +97,8 @@ impl Client {
         };
         Ok(Self {
             members: addresses.into_iter().map(member).collect(),
-            first: AtomicUsize::new(0),
-            asking: Semaphore::new(CALLS),
+            preferred: AtomicUsize::new(0),
+            read_permits: Semaphore::new(CONCURRENT_READS_MAX),
             tls,
             login: config.login.clone(),
             token: Mutex::default(),
@@ -107,86 +107,88 @@ impl Client {
         })
     }
 
-    /// One call. A member that cannot be reached is passed over; one that may have begun to do it is not.
+    /// Makes one call. Fails over if a member is unreachable, but not once a member may have received the request.
     ///
     /// # Errors
-    /// Whether it was certainly not done, or may have been.
+    /// The error distinguishes "not applied" from "outcome unknown".
     pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         path: &str,
         body: Bytes,
     ) -> Result<T, CallError> {
-        self.call_within(path, body, self.timeout).await
+        self.call_with_timeout(path, body, self.timeout).await
     }
 
-    /// The same with another limit than the configuration's.
-    ///
-    /// # Errors
-    /// As [`Client::call`].
-    pub(crate) async fn call_within<T: DeserializeOwned>(
+    /// Like [`Client::call`], with a custom timeout.
+    pub(crate) async fn call_with_timeout<T: DeserializeOwned>(
         &self,
         path: &str,
         body: Bytes,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<T, CallError> {
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + timeout;
         let mut renewed = false;
         loop {
-            let answer = self.once(path, body.clone(), deadline).await;
-            match answer {
-                Err(CallError::Not(RejectionKind::Token, _))
+            let result = self.call_once(path, body.clone(), deadline).await;
+            match result {
+                Err(CallError::NotApplied(RejectionKind::Token, _))
                     if self.login.is_some() && !renewed =>
                 {
                     renewed = true;
-                    *held(&self.token) = None;
+                    *lock(&self.token) = None;
                 }
-                Err(fault) => return Err(fault),
+                Err(error) => return Err(error),
                 Ok(bytes) => {
-                    return serde_json::from_slice(&bytes)
-                        .map_err(|e| CallError::Lost(format!("cannot parse the response: {e}")));
+                    return serde_json::from_slice(&bytes).map_err(|e| {
+                        CallError::OutcomeUnknown(format!("cannot parse the response: {e}"))
+                    });
                 }
             }
         }
     }
 
-    /// A call that may be made again, until it is answered or the time is up.
+    /// Retries an idempotent call on transient errors until `retry_for` has elapsed.
     ///
     /// # Errors
-    /// As [`Client::call`] had at last.
-    pub(crate) async fn ask<T: DeserializeOwned>(
+    /// Returns the error of the last attempt.
+    pub(crate) async fn call_with_retries<T: DeserializeOwned>(
         &self,
         path: &str,
         body: impl Into<Bytes>,
-        patience: Duration,
+        retry_for: Duration,
     ) -> Result<T, CallError> {
-        let (body, until) = (body.into(), Instant::now() + patience);
-        let mut pause = RetryBackoff::default();
+        let (body, deadline) = (body.into(), Instant::now() + retry_for);
+        let mut backoff = RetryBackoff::default();
         loop {
-            let left = until.saturating_duration_since(Instant::now());
-            let place = tokio::time::timeout(left.max(self.timeout), self.asking.acquire()).await;
-            let Ok(Ok(place)) = place else {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let permit =
+                tokio::time::timeout(remaining.max(self.timeout), self.read_permits.acquire())
+                    .await;
+            let Ok(Ok(permit)) = permit else {
                 let why = "too many reads are waiting for etcd".to_owned();
-                return Err(CallError::Not(RejectionKind::Busy, why));
+                return Err(CallError::NotApplied(RejectionKind::Busy, why));
             };
-            let answer = self.call(path, body.clone()).await;
-            drop(place);
-            match answer {
-                Err(fault) if fault.passes() && Instant::now() < until => pause.wait().await,
+            let result = self.call(path, body.clone()).await;
+            drop(permit);
+            match result {
+                Err(error) if error.is_transient() && Instant::now() < deadline => {
+                    backoff.wait().await
+                }
                 other => return other,
             }
         }
     }
 
-    /// Whether an answer comes from the cluster that the others came from.
-    fn same_cluster(&self, bytes: &[u8], member: usize) -> Result<(), CallError> {
-        let Some(id) = cluster_of(bytes) else {
+    /// Checks that a response has the same cluster ID as the earlier ones.
+    fn check_cluster_id(&self, bytes: &[u8], member: usize) -> Result<(), CallError> {
+        let Some(id) = parse_cluster_id(bytes) else {
             return Ok(());
         };
         let order = Ordering::Relaxed;
         let known = self.cluster.compare_exchange(0, id, order, order);
         if known.is_err_and(|known| known != id) {
-            self.turn(member);
-            return Err(CallError::Lost(format!(
+            self.fail_over(member);
+            return Err(CallError::OutcomeUnknown(format!(
                 "{} belongs to a different etcd cluster than the other endpoints; correct the endpoints",
                 self.members[member].address.url
             )));
@@ -194,42 +196,46 @@ impl Client {
         Ok(())
     }
 
-    async fn once(&self, path: &str, body: Bytes, deadline: Instant) -> Result<Bytes, CallError> {
+    async fn call_once(
+        &self,
+        path: &str,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<Bytes, CallError> {
         let response = self.send(path, body, deadline).await?;
         let ok = response.0.status() == StatusCode::OK;
         let status = response.0.status().as_u16();
         let (body, connection, member) = (response.0.into_body(), response.1, response.2);
-        let whole = Limited::new(body, ANSWER).collect();
-        let left = deadline.saturating_duration_since(Instant::now());
-        let bytes = match tokio::time::timeout(left, whole).await {
-            Ok(Ok(whole)) => whole.to_bytes(),
+        let collected = Limited::new(body, RESPONSE_BYTES_MAX).collect();
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let bytes = match tokio::time::timeout(remaining, collected).await {
+            Ok(Ok(collected)) => collected.to_bytes(),
             Ok(Err(error)) => {
-                self.turn(member);
-                return Err(CallError::Lost(format!(
+                self.fail_over(member);
+                return Err(CallError::OutcomeUnknown(format!(
                     "the response was interrupted: {error}"
                 )));
             }
             Err(_) => {
-                self.turn(member);
-                return Err(CallError::Lost("timed out reading the response".to_owned()));
+                self.fail_over(member);
+                return Err(CallError::OutcomeUnknown(
+                    "timed out reading the response".to_owned(),
+                ));
             }
         };
-        self.keep(member, connection);
+        self.return_to_pool(member, connection);
         if ok {
-            self.same_cluster(&bytes, member)?;
+            self.check_cluster_id(&bytes, member)?;
             return Ok(bytes);
         }
-        let fault = CallError::of(status, &json::problem(&bytes));
-        if fault.passes() && fault.kind() != Some(RejectionKind::Token) {
-            self.turn(member);
+        let fault = CallError::from_response(status, &json::error_message(&bytes));
+        if fault.is_transient() && fault.kind() != Some(RejectionKind::Token) {
+            self.fail_over(member);
         }
         Err(fault)
     }
 
-    /// Opens a stream of lines; it has a connection of its own and no end.
-    ///
-    /// # Errors
-    /// As [`Client::call`].
+    /// Opens an unbounded stream of JSON lines on a dedicated connection.
     pub(crate) async fn stream(&self, path: &str, body: Bytes) -> Result<Lines, CallError> {
         let deadline = Instant::now() + self.timeout;
         let (response, connection, _) = self.send(path, body, deadline).await?;
@@ -237,24 +243,24 @@ impl Client {
         if status != StatusCode::OK {
             let body = Limited::new(response.into_body(), 1 << 16).collect();
             let bytes = match tokio::time::timeout_at(deadline.into(), body).await {
-                Ok(Ok(whole)) => whole.to_bytes(),
+                Ok(Ok(collected)) => collected.to_bytes(),
                 _ => Bytes::new(),
             };
-            let fault = CallError::of(status.as_u16(), &json::problem(&bytes));
-            if fault.kind() == Some(RejectionKind::Token) {
-                *held(&self.token) = None;
+            let error = CallError::from_response(status.as_u16(), &json::error_message(&bytes));
+            if error.kind() == Some(RejectionKind::Token) {
+                *lock(&self.token) = None;
             }
-            return Err(fault);
+            return Err(error);
         }
         Ok(Lines {
             body: response.into_body(),
-            read: Vec::new(),
+            buffer: Vec::new(),
             searched: 0,
             _connection: connection,
         })
     }
 
-    /// Sends a request to the first member that can be reached; returns when the answer begins.
+    /// Sends a request to the first reachable member. Returns when the response headers arrive.
     async fn send(
         &self,
         path: &str,
@@ -262,120 +268,129 @@ impl Client {
         deadline: Instant,
     ) -> Result<(Response<Incoming>, Connection, usize), CallError> {
         let token = self.token(deadline).await?;
-        self.send_as(path, body, token.as_ref(), deadline).await
+        self.send_with_token(path, body, token.as_ref(), deadline)
+            .await
     }
 
-    async fn send_as(
+    async fn send_with_token(
         &self,
         path: &str,
         body: Bytes,
         token: Option<&HeaderValue>,
         deadline: Instant,
     ) -> Result<(Response<Incoming>, Connection, usize), CallError> {
-        let mut tried = Vec::new();
+        let mut failures = Vec::new();
         let mut stale = 0;
-        while tried.len() < self.members.len() {
-            let nth = self.first.load(Ordering::Relaxed);
-            let member = &self.members[nth];
-            let mut connection = match self.connection(nth, deadline).await {
+        while failures.len() < self.members.len() {
+            let index = self.preferred.load(Ordering::Relaxed);
+            let member = &self.members[index];
+            let mut connection = match self.connection(index, deadline).await {
                 Ok(connection) => connection,
                 Err(why) => {
-                    tried.push(format!("{}: {why}", member.address.url));
-                    self.turn(nth);
+                    failures.push(format!("{}: {why}", member.address.url));
+                    self.fail_over(index);
                     continue;
                 }
             };
             let request = request(&member.address, path, body.clone(), token)?;
-            let left = deadline.saturating_duration_since(Instant::now());
-            let why = match tokio::time::timeout(left, connection.send_request(request)).await {
-                Ok(Ok(response)) => return Ok((response, connection, nth)),
-                // A kept connection that the member had closed: nothing went out on it.
-                Ok(Err(error)) if error.is_canceled() && stale <= IDLE => {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let why = match tokio::time::timeout(remaining, connection.send_request(request)).await
+            {
+                Ok(Ok(response)) => return Ok((response, connection, index)),
+                // The member had closed this pooled connection, so nothing was sent.
+                Ok(Err(error)) if error.is_canceled() && stale <= IDLE_CONNECTIONS_MAX => {
                     stale += 1;
                     continue;
                 }
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => format!("no answer within {} ms", self.timeout.as_millis()),
             };
-            self.turn(nth);
-            return Err(CallError::Lost(format!("{}: {why}", member.address.url)));
+            self.fail_over(index);
+            return Err(CallError::OutcomeUnknown(format!(
+                "{}: {why}",
+                member.address.url
+            )));
         }
-        Err(CallError::Not(RejectionKind::Unreachable, tried.join("; ")))
+        Err(CallError::NotApplied(
+            RejectionKind::Unreachable,
+            failures.join("; "),
+        ))
     }
 
-    async fn connection(&self, nth: usize, deadline: Instant) -> Result<Connection, String> {
-        let member = &self.members[nth];
+    async fn connection(&self, index: usize, deadline: Instant) -> Result<Connection, String> {
+        let member = &self.members[index];
         loop {
-            let Some(mut kept) = held(&member.idle).pop() else {
+            let Some(mut pooled) = lock(&member.idle).pop() else {
                 break;
             };
-            let ready = tokio::time::timeout(READY, kept.ready()).await;
+            let ready = tokio::time::timeout(READY_TIMEOUT, pooled.ready()).await;
             if matches!(ready, Ok(Ok(()))) {
-                return Ok(kept);
+                return Ok(pooled);
             }
         }
-        let left = deadline.saturating_duration_since(Instant::now());
-        // A member that is gone must leave time for the others.
-        let limit = left / 2;
-        http::connect(&member.address, self.tls.as_ref(), limit).await
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        // Leave time to try other members if this one is down.
+        let timeout = remaining / 2;
+        http::connect(&member.address, self.tls.as_ref(), timeout).await
     }
 
-    fn keep(&self, nth: usize, connection: Connection) {
-        let mut idle = held(&self.members[nth].idle);
-        if idle.len() < IDLE && !connection.is_closed() {
+    fn return_to_pool(&self, index: usize, connection: Connection) {
+        let mut idle = lock(&self.members[index].idle);
+        if idle.len() < IDLE_CONNECTIONS_MAX && !connection.is_closed() {
             idle.push(connection);
         }
     }
 
-    /// Asks the next member first from now on, unless another call has turned from this one already.
-    fn turn(&self, from: usize) {
+    /// Prefers the next member from now on, unless another call has already failed over from this one.
+    fn fail_over(&self, from: usize) {
         let next = (from + 1) % self.members.len();
         let order = Ordering::Relaxed;
-        let _turned = self.first.compare_exchange(from, next, order, order);
+        let _ = self.preferred.compare_exchange(from, next, order, order);
     }
 
-    /// The token of the login, when there is one.
+    /// Returns the auth token, logging in if necessary. `None` if no login is configured.
     async fn token(&self, deadline: Instant) -> Result<Option<HeaderValue>, CallError> {
         let Some(login) = &self.login else {
             return Ok(None);
         };
-        if let Some(token) = held(&self.token).clone() {
+        if let Some(token) = lock(&self.token).clone() {
             return Ok(Some(token));
         }
         let body = serde_json::json!({"name": login.user, "password": login.password});
         let body = Bytes::from(body.to_string());
         let sent = self
-            .send_as("/v3/auth/authenticate", body, None, deadline)
+            .send_with_token("/v3/auth/authenticate", body, None, deadline)
             .await;
-        // A login changes nothing, so whatever was asked for was not done.
-        let not = |why: &str| {
-            CallError::Not(
+        // If the login fails, the caller's request has not been sent, so it was not applied.
+        let login_error = |why: &str| {
+            CallError::NotApplied(
                 RejectionKind::Unreachable,
                 format!("no response to the login request: {why}"),
             )
         };
-        let (response, ..) = sent.map_err(|fault| not(fault.why()))?;
+        let (response, ..) = sent.map_err(|fault| login_error(fault.message()))?;
         let status = response.status();
-        let whole = Limited::new(response.into_body(), 1 << 16).collect();
-        let left = deadline.saturating_duration_since(Instant::now());
-        let whole = tokio::time::timeout(left, whole).await;
-        let bytes = match whole {
-            Ok(Ok(whole)) => whole.to_bytes(),
-            Ok(Err(error)) => return Err(not(&error.to_string())),
-            Err(_) => return Err(not("timed out waiting for a response")),
+        let collected = Limited::new(response.into_body(), 1 << 16).collect();
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let collected = tokio::time::timeout(remaining, collected).await;
+        let bytes = match collected {
+            Ok(Ok(collected)) => collected.to_bytes(),
+            Ok(Err(error)) => return Err(login_error(&error.to_string())),
+            Err(_) => return Err(login_error("timed out waiting for a response")),
         };
         if status != StatusCode::OK {
             return Err(
-                match CallError::of(status.as_u16(), &json::problem(&bytes)) {
-                    CallError::Lost(why) => not(&why),
+                match CallError::from_response(status.as_u16(), &json::error_message(&bytes)) {
+                    CallError::OutcomeUnknown(why) => login_error(&why),
                     refused => refused,
                 },
             );
         }
-        let answer: json::Token =
-            serde_json::from_slice(&bytes).map_err(|e| not(&e.to_string()))?;
-        let token = HeaderValue::from_str(&answer.token).map_err(|e| not(&e.to_string()))?;
-        *held(&self.token) = Some(token.clone());
+        let parsed: json::Token =
+            serde_json::from_slice(&bytes).map_err(|e| login_error(&e.to_string()))?;
+        let token =
+            HeaderValue::from_str(&parsed.token).map_err(|e| login_error(&e.to_string()))?;
+        *lock(&self.token) = Some(token.clone());
         Ok(Some(token))
     }
 }
@@ -400,20 +415,20 @@ fn request(
         request = request.header(AUTHORIZATION, token);
     }
     let request = request.body(Full::new(body));
-    request.map_err(|e| CallError::Not(RejectionKind::Other, e.to_string()))
+    request.map_err(|e| CallError::NotApplied(RejectionKind::Other, e.to_string()))
 }
 
-/// The id of the cluster at the beginning of an answer.
-fn cluster_of(answer: &[u8]) -> Option<u64> {
-    let begin = std::str::from_utf8(&answer[..answer.len().min(200)]).ok()?;
+/// Extracts the cluster ID from the start of a response.
+fn parse_cluster_id(response: &[u8]) -> Option<u64> {
+    let start = std::str::from_utf8(&response[..response.len().min(200)]).ok()?;
     let names = ["\"cluster_id\":\"", "\"clusterId\":\""];
     let at = names
         .iter()
-        .find_map(|name| Some(begin.find(name)? + name.len()))?;
-    begin[at..].split('"').next()?.parse().ok()
+        .find_map(|name| Some(start.find(name)? + name.len()))?;
+    start[at..].split('"').next()?.parse().ok()
 }
 
-/// Longer and longer pauses between tries.
+/// Exponential backoff between retries.
 #[derive(Debug)]
 pub(crate) struct RetryBackoff(Duration);
 
@@ -434,37 +449,36 @@ impl RetryBackoff {
 #[derive(Debug)]
 pub(crate) struct Lines {
     body: Incoming,
-    read: Vec<u8>,
-    /// Bytes of it that hold no end of a line.
+    buffer: Vec<u8>,
+    /// Length of the buffer prefix that is known to contain no newline.
     searched: usize,
     _connection: Connection,
 }
 
 impl Lines {
-    /// The next line; `None` at the end.
-    ///
-    /// # Errors
-    /// Why the stream broke.
+    /// Parses the next line. Returns `None` at the end of the stream.
     pub(crate) async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>, String> {
         loop {
-            let end = self.read[self.searched..].iter().position(|b| *b == b'\n');
+            let end = self.buffer[self.searched..]
+                .iter()
+                .position(|b| *b == b'\n');
             if let Some(end) = end {
-                let line: Vec<u8> = self.read.drain(..=self.searched + end).collect();
+                let line: Vec<u8> = self.buffer.drain(..=self.searched + end).collect();
                 self.searched = 0;
                 let value = serde_json::from_slice(&line).map_err(|e| e.to_string())?;
                 return Ok(Some(value));
             }
-            self.searched = self.read.len();
+            self.searched = self.buffer.len();
             match self.body.frame().await {
                 None => return Ok(None),
                 Some(Err(error)) => return Err(error.to_string()),
                 Some(Ok(frame)) => {
                     if let Some(data) = frame.data_ref() {
-                        self.read.extend_from_slice(data);
+                        self.buffer.extend_from_slice(data);
                     }
                 }
             }
-            if self.read.len() > ANSWER {
+            if self.buffer.len() > RESPONSE_BYTES_MAX {
                 return Err("a line of the stream is too long".to_owned());
             }
         }

@@ -6,37 +6,37 @@ use std::time::Duration;
 
 use prism_store::HistoryLimits;
 
-/// How to open a store on an etcd cluster.
+/// Settings for a store backed by an etcd cluster.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Client URLs of the cluster's members: `http://host:port` or `https://host:port`, all of one kind.
+    /// Client URLs of the members: `http://host:port` or `https://host:port`. All must use the same scheme.
     pub endpoints: Vec<String>,
-    /// What all keys of this store begin with; nothing else may write beneath it.
+    /// Prefix of all the store's keys. No other application may write under it.
     pub prefix: String,
-    /// What other servers show people as the name of this one while it leads.
+    /// The name that other servers display while this one is the leader.
     pub name: String,
-    /// Where other servers reach this one, told to them while it leads; empty: nowhere.
+    /// The address advertised to other servers while this one is the leader. Empty if there is none.
     pub address: String,
-    /// How much of the past can be read and watched from.
+    /// How much history is available to reads and watches.
     pub window: HistoryLimits,
-    /// How long a leadership outlives the last word between its server and etcd. At least 2 s; whole seconds.
+    /// How long leadership lasts after the leader's last contact with etcd. Whole seconds, at least 2.
     pub lease: Duration,
-    /// Longest time of one call to one member.
+    /// Timeout of one call to one member.
     pub timeout: Duration,
-    /// Bytes of keys and values in one request at most. etcd's own limit (`--max-request-bytes`, 1.5 MiB unless set)
-    /// must leave room above it.
+    /// Maximum bytes of keys and values per request. Must leave headroom below etcd's
+    /// `--max-request-bytes`, which defaults to 1.5 MiB.
     pub request_bytes: usize,
-    /// How often the leader drops etcd's history, up to what was current one such time before. It is the history of all
-    /// users of that etcd: `None` leaves it to others, who then must do it.
+    /// How often the leader compacts etcd, up to the revision of one interval earlier. Compaction
+    /// affects all users of that etcd. With `None`, something else must compact it.
     pub compact_every: Option<Duration>,
     /// Needed for `https`.
     pub tls: Option<Tls>,
-    /// When etcd has authentication enabled.
+    /// Credentials, if etcd has authentication enabled.
     pub login: Option<Login>,
 }
 
 impl Config {
-    /// The defaults, for a store on this cluster.
+    /// Default settings for the given endpoints.
     pub fn new(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
@@ -54,21 +54,21 @@ impl Config {
     }
 }
 
-/// Whom to trust, and who we are. Files in PEM form.
+/// TLS files, in PEM format.
 #[derive(Clone, Debug)]
 pub struct Tls {
-    /// The authorities that signed the members' certificates.
+    /// The certificate authorities that signed the members' certificates.
     pub ca: PathBuf,
-    /// Our certificate with its chain, and its key, when the cluster asks for one.
+    /// The client certificate chain and private key, if etcd requires them.
     pub client: Option<(PathBuf, PathBuf)>,
 }
 
-/// A user of etcd. Needs to read and write everything beneath the prefix.
+/// Credentials of an etcd user with read and write access to the whole prefix.
 #[derive(Clone)]
 pub struct Login {
-    /// The name.
+    /// The user name.
     pub user: String,
-    /// The password; never shown.
+    /// The password, omitted from `Debug` output.
     pub password: String,
 }
 

@@ -2,44 +2,44 @@
 
 use std::path::PathBuf;
 
-/// Why a store on etcd does not open. Nothing was changed by the attempt.
+/// Why the etcd store could not be opened. The attempt changed nothing.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The configuration cannot be right.
+    /// The configuration is invalid.
     #[error("{what}: {why}; nothing was sent to etcd; correct the configuration")]
     Config {
-        /// Which setting.
+        /// The invalid setting.
         what: &'static str,
-        /// What is wrong with it.
+        /// The problem with the setting.
         why: String,
     },
-    /// A file of the TLS settings cannot be used.
+    /// A TLS file is unusable.
     #[error("{} cannot be used for TLS with etcd: {why}; correct the file or its path", path.display())]
     Tls {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         why: String,
     },
-    /// No member answered.
+    /// No member responded.
     #[error(
         "no etcd member answered ({why}); nothing was changed; check that etcd is running and reachable with these endpoints and certificates"
     )]
     Unreachable {
-        /// What was tried and how it failed.
+        /// The endpoints tried and their errors.
         why: String,
     },
-    /// etcd answered, and refused.
+    /// etcd rejected the request.
     #[error("etcd refused: {why}; nothing was changed")]
     Refused {
-        /// What it said, and what to do.
+        /// etcd's message and a suggested fix.
         why: String,
     },
-    /// An etcd that is too old for us.
+    /// The etcd version is too old.
     #[error("etcd {found} is too old; nothing was changed; upgrade etcd to 3.4 or newer")]
     TooOld {
-        /// Its version.
+        /// The reported version.
         found: String,
     },
     /// The state was written by a newer version.
@@ -47,14 +47,14 @@ pub enum OpenError {
         "{key} in etcd has format {found}, but this version reads up to {known}; use the version that wrote it"
     )]
     Newer {
-        /// The key that says so.
+        /// The key with the newer format.
         key: String,
-        /// What it says.
+        /// The stored format version.
         found: u8,
-        /// The latest this version reads.
+        /// The newest supported format version.
         known: u8,
     },
-    /// What is stored is not what Prism writes.
+    /// The prefix contains data that Prism did not write.
     #[error(
         "{key} in etcd contains unexpected data: {why}; the store was not opened; \
          remove other applications' keys from the prefix, use another prefix, or \
@@ -63,29 +63,29 @@ pub enum OpenError {
     Foreign {
         /// The key.
         key: String,
-        /// What is wrong with it.
+        /// The problem with the data.
         why: String,
     },
 }
 
-/// What kind of no an etcd member said, when its words say for sure that nothing was done.
+/// Classifies etcd errors that guarantee the request was not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RejectionKind {
-    /// No connection came about, so nothing was sent.
+    /// No connection was established, so nothing was sent.
     Unreachable,
-    /// Its quota is used up.
+    /// etcd's space quota is exhausted.
     NoSpace,
-    /// A request over its limit.
+    /// The request exceeds etcd's size limit.
     TooLarge,
-    /// The revision is gone.
+    /// The revision has been compacted.
     Compacted,
-    /// The token is not, or no more, good.
+    /// The auth token is invalid or expired.
     Token,
-    /// The user or the password is wrong, or must not do this.
+    /// The credentials are wrong, or the user lacks permission.
     Denied,
-    /// Its gateway takes no client certificate with a common name while users are enabled.
-    Named,
-    /// It is too busy.
+    /// With authentication enabled, the gateway rejects client certificates that have a common name.
+    CertificateHasCommonName,
+    /// etcd is overloaded.
     Busy,
     /// Anything else.
     Other,
@@ -94,15 +94,15 @@ pub enum RejectionKind {
 /// How a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallError {
-    /// It was certainly not done.
-    Not(RejectionKind, String),
-    /// It may have been done, or may be yet.
-    Lost(String),
+    /// The request was definitely not applied.
+    NotApplied(RejectionKind, String),
+    /// The request may have been applied, or may still be.
+    OutcomeUnknown(String),
 }
 
 impl CallError {
-    /// What a member's error says.
-    pub fn of(status: u16, said: &str) -> Self {
+    /// Classifies an error response by its status and message.
+    pub fn from_response(status: u16, message: &str) -> Self {
         const KNOWN: &[(&str, RejectionKind)] = &[
             ("database space exceeded", RejectionKind::NoSpace),
             ("request is too large", RejectionKind::TooLarge),
@@ -115,7 +115,10 @@ impl CallError {
             ("invalid user ID or password", RejectionKind::Denied),
             ("permission denied", RejectionKind::Denied),
             ("authentication is not enabled", RejectionKind::Denied),
-            ("CommonName of client", RejectionKind::Named),
+            (
+                "CommonName of client",
+                RejectionKind::CertificateHasCommonName,
+            ),
             ("too many requests", RejectionKind::Busy),
             ("not capable", RejectionKind::Busy),
             ("duplicate key", RejectionKind::Other),
@@ -123,43 +126,43 @@ impl CallError {
             ("requested lease not found", RejectionKind::Other),
             ("is a future revision", RejectionKind::Other),
         ];
-        let said = said.trim();
-        let known = KNOWN.iter().find(|(words, _)| said.contains(words));
+        let message = message.trim();
+        let known = KNOWN.iter().find(|(pattern, _)| message.contains(pattern));
         match known {
-            Some((_, kind)) => Self::Not(*kind, said.to_owned()),
-            None if status == 404 => Self::Not(
+            Some((_, kind)) => Self::NotApplied(*kind, message.to_owned()),
+            None if status == 404 => Self::NotApplied(
                 RejectionKind::Other,
                 "the endpoint has no /v3 API; check that it is etcd with the JSON gateway enabled"
                     .to_owned(),
             ),
-            None => Self::Lost(format!("etcd returned HTTP {status}: {said}")),
+            None => Self::OutcomeUnknown(format!("etcd returned HTTP {status}: {message}")),
         }
     }
 
     #[doc(hidden)]
     pub fn kind(&self) -> Option<RejectionKind> {
         match self {
-            Self::Not(kind, _) => Some(*kind),
-            Self::Lost(_) => None,
+            Self::NotApplied(kind, _) => Some(*kind),
+            Self::OutcomeUnknown(_) => None,
         }
     }
 
-    /// Whether the same call may go better at once, or at another member.
-    pub(crate) fn passes(&self) -> bool {
+    /// Whether a retry may succeed, possibly on another member.
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(
             self.kind(),
             None | Some(RejectionKind::Unreachable | RejectionKind::Busy | RejectionKind::Token)
         )
     }
 
-    /// What was wrong, without what to do about it.
-    pub(crate) fn why(&self) -> &str {
+    /// The error message, without advice.
+    pub(crate) fn message(&self) -> &str {
         match self {
-            Self::Not(_, why) | Self::Lost(why) => why,
+            Self::NotApplied(_, message) | Self::OutcomeUnknown(message) => message,
         }
     }
 
-    /// What a person can do about it.
+    /// A suggested fix for the operator.
     pub fn advice(&self) -> &'static str {
         match self.kind() {
             Some(RejectionKind::NoSpace) => {
@@ -172,7 +175,7 @@ impl CallError {
             Some(RejectionKind::Denied | RejectionKind::Token) => {
                 "check the user and password, and that the user can read and write the whole prefix; restart prismd after changing the password"
             }
-            Some(RejectionKind::Named) => {
+            Some(RejectionKind::CertificateHasCommonName) => {
                 "use a client certificate without a common name (CN) when etcd authentication is enabled"
             }
             Some(RejectionKind::Compacted) => "read the current state",
@@ -186,18 +189,18 @@ impl CallError {
 
 impl std::fmt::Display for CallError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.why())
+        f.write_str(self.message())
     }
 }
 
 impl From<CallError> for OpenError {
-    fn from(fault: CallError) -> Self {
-        match fault.kind() {
+    fn from(error: CallError) -> Self {
+        match error.kind() {
             None | Some(RejectionKind::Unreachable) => Self::Unreachable {
-                why: fault.why().to_owned(),
+                why: error.message().to_owned(),
             },
             Some(_) => Self::Refused {
-                why: format!("{fault}; {}", fault.advice()),
+                why: format!("{error}; {}", error.advice()),
             },
         }
     }

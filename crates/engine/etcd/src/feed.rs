@@ -10,26 +10,26 @@ use crate::client::RetryBackoff;
 use crate::engine::{Engine, FeedMode, HeldLeadership, LeaderRecord};
 use crate::error::CallError;
 use crate::json::{self, EtcdPair, Event, Line, WatchResponse};
-use crate::layout::{HeadOperation, KeyContent, StagedCommit, stored};
-use crate::load::{self, LoadError, gather, staged};
+use crate::layout::{HeadOperation, KeyContent, StagedCommit, decode_value};
+use crate::load::{self, LoadError, read_chunks, read_staged_changes};
 use crate::mirror::{ApplyOutcome, Entry};
 
 /// Why a watch ended.
 #[derive(Debug)]
 enum WatchEnd {
-    /// To be opened again.
+    /// The watch must be reopened.
     Broken(String),
-    /// The state has to be read anew.
+    /// The state must be reloaded.
     Behind(String),
-    /// Somebody removed the store's keys, or wrote what is not ours.
-    Wrong(String),
+    /// The store's keys were deleted or contain foreign data.
+    Fatal(String),
 }
 
 impl From<LoadError> for WatchEnd {
     fn from(error: LoadError) -> Self {
         match error {
-            LoadError::Fault(fault) => Self::Behind(fault.to_string()),
-            LoadError::Open(error) => Self::Wrong(error.to_string()),
+            LoadError::Call(fault) => Self::Behind(fault.to_string()),
+            LoadError::Open(error) => Self::Fatal(error.to_string()),
         }
     }
 }
@@ -37,42 +37,42 @@ impl From<LoadError> for WatchEnd {
 /// Keeps the mirror current until the store is closed.
 pub(crate) async fn run(engine: Arc<Engine>) {
     let mut modes = engine.mode.subscribe();
-    let mut pause = RetryBackoff::default();
+    let mut backoff = RetryBackoff::default();
     loop {
         let mode = *modes.borrow_and_update();
         let before = engine.mirror.version();
         let end = tokio::select! {
-            // The sender lives in the engine that is held here.
-            _changed = modes.changed() => continue,
-            () = engine.poke.notified() => WatchEnd::Behind("the watch has stalled".to_owned()),
+            // The channel cannot close, because `engine` owns the sender.
+            _ = modes.changed() => continue,
+            () = engine.restart_feed.notified() => WatchEnd::Behind("the watch has stalled".to_owned()),
             end = follow(&engine, mode) => end,
         };
         if engine.mirror.version() > before {
-            pause = RetryBackoff::default();
+            backoff = RetryBackoff::default();
         }
         match end {
             WatchEnd::Broken(why) => tracing::debug!(why, "reopening the etcd watch"),
             WatchEnd::Behind(why) => {
                 tracing::info!(why, "reloading the state from etcd");
-                if let Err(why) = again(&engine, mode).await {
+                if let Err(why) = resync(&engine, mode).await {
                     engine.mirror.stop(why);
                     return;
                 }
             }
-            WatchEnd::Wrong(why) => {
+            WatchEnd::Fatal(why) => {
                 engine.mirror.stop(why);
                 return;
             }
         }
-        pause.wait().await;
+        backoff.wait().await;
     }
 }
 
-/// Reads what a watch would have said, when it cannot say it any more. Errors end the store.
-async fn again(engine: &Engine, mode: FeedMode) -> Result<(), String> {
+/// Catches up by reading from etcd when the watch cannot resume. An error stops the store.
+async fn resync(engine: &Engine, mode: FeedMode) -> Result<(), String> {
     if mode == FeedMode::Lead {
-        // What was on the way when the watch ended is looked at, too.
-        if let Err(fault) = look(engine).await {
+        // Pick up any leader change that was in flight when the watch ended.
+        if let Err(fault) = poll_leader_and_version(engine).await {
             tracing::debug!(%fault, "cannot read the leader from etcd; retrying");
         }
         return Ok(());
@@ -81,41 +81,42 @@ async fn again(engine: &Engine, mode: FeedMode) -> Result<(), String> {
     match load::state(&engine.client, &engine.layout, window).await {
         Ok((table, position)) => engine.mirror.replace(table, position),
         Err(LoadError::Open(error)) => Err(error.to_string()),
-        Err(LoadError::Fault(fault)) => {
+        Err(LoadError::Call(fault)) => {
             tracing::warn!(%fault, "cannot read the state from etcd; retrying");
             Ok(())
         }
     }
 }
 
-/// Compares the seat and the number of entries with etcd: a change that a broken watch never told of shows here.
-pub(crate) async fn look(engine: &Engine) -> Result<i64, CallError> {
+/// Reads the leader key and the entry count from etcd, to detect changes that a broken watch
+/// missed. Returns the entry count.
+pub(crate) async fn poll_leader_and_version(engine: &Engine) -> Result<i64, CallError> {
     let held = engine.leader_term().held;
-    let (_, pair) = load::one(&engine.client, &engine.layout.leader).await?;
-    let seated = pair.as_ref().map(|pair| pair.mod_revision);
+    let (_, pair) = load::read_key(&engine.client, &engine.layout.leader).await?;
+    let mod_revision = pair.as_ref().map(|pair| pair.mod_revision);
     match held {
-        Some(held) if seated != Some(held.seated) => {
-            unseat(engine, held, pair.as_ref());
+        Some(held) if mod_revision != Some(held.elected_revision) => {
+            on_leadership_lost(engine, held, pair.as_ref());
         }
         Some(_) => {}
         None => {
-            let seat =
+            let leader =
                 pair.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
-            engine.seat.send_if_modified(|now| {
-                let other = *now != seat;
-                *now = seat;
-                other
+            engine.leader.send_if_modified(|current| {
+                let changed = *current != leader;
+                *current = leader;
+                changed
             });
         }
     }
-    // After the seat, so that nothing of it is skipped by a watch from here.
-    let (version, etcd) = engine.latest().await?;
-    engine.mirror.current(version, etcd);
+    // Read this after the leader key, so that a watch that resumes from here skips no leader change.
+    let (version, etcd_revision) = engine.latest().await?;
+    engine.mirror.confirm_revision(version, etcd_revision);
     Ok(version)
 }
 
 async fn follow(engine: &Engine, mode: FeedMode) -> WatchEnd {
-    let from = engine.mirror.etcd() + 1;
+    let from = engine.mirror.etcd_revision() + 1;
     let span = match mode {
         FeedMode::Follow => engine.layout.everything(),
         FeedMode::Lead => (engine.layout.leader.clone(), Vec::new()),
@@ -127,7 +128,7 @@ async fn follow(engine: &Engine, mode: FeedMode) -> WatchEnd {
     };
     let mut collected = RevisionEvents::default();
     loop {
-        let seen = match lines.next::<Line<WatchResponse>>().await {
+        let response = match lines.next::<Line<WatchResponse>>().await {
             Ok(Some(Line {
                 error: Some(problem),
                 ..
@@ -136,87 +137,89 @@ async fn follow(engine: &Engine, mode: FeedMode) -> WatchEnd {
             Ok(None) => return WatchEnd::Broken("the watch stream closed".to_owned()),
             Err(why) => return WatchEnd::Broken(why),
         };
-        if seen.compact_revision > 0 {
+        if response.compact_revision > 0 {
             return WatchEnd::Behind(format!(
                 "etcd compacted its history before revision {}",
-                seen.compact_revision
+                response.compact_revision
             ));
         }
-        if seen.canceled {
-            return WatchEnd::Broken(seen.cancel_reason);
+        if response.canceled {
+            return WatchEnd::Broken(response.cancel_reason);
         }
-        for event in seen.events {
-            let taken = match mode {
+        for event in response.events {
+            let result = match mode {
                 FeedMode::Lead => {
-                    seated(engine, &event);
+                    on_leader_event(engine, &event);
                     Ok(())
                 }
-                FeedMode::Follow => collected.take(engine, event).await,
+                FeedMode::Follow => collected.push(engine, event).await,
             };
-            if let Err(end) = taken {
+            if let Err(end) = result {
                 return end;
             }
         }
     }
 }
 
-/// Looks at a change of the seat.
-fn seated(engine: &Engine, event: &Event) {
-    let pair = (!event.removes()).then_some(&event.kv);
-    let seat = pair.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
-    if seat
+/// Handles a watch event for the leader key.
+fn on_leader_event(engine: &Engine, event: &Event) {
+    let pair = (!event.is_delete()).then_some(&event.kv);
+    let leader = pair.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
+    if leader
         .as_ref()
-        .is_some_and(|seat| seat.writer == engine.writer)
+        .is_some_and(|leader| leader.writer == engine.writer)
     {
         return;
     }
-    // An event of before this leadership says nothing about it.
+    // Ignore events that predate this term.
     let held = engine.leader_term().held;
-    if let Some(held) = held.filter(|held| event.kv.mod_revision > held.seated) {
-        unseat(engine, held, pair);
+    if let Some(held) = held.filter(|held| event.kv.mod_revision > held.elected_revision) {
+        on_leadership_lost(engine, held, pair);
     }
 }
 
-/// Ends a leadership because of what is on the seat; not another that this server got since.
-fn unseat(engine: &Engine, held: HeldLeadership, pair: Option<&EtcdPair>) {
-    let seat = pair.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
-    let why = match &seat {
-        Some(seat) => format!("{} took over", seat.name),
+/// Ends the term `held` because the leader key changed. A newer term of this server is unaffected.
+fn on_leadership_lost(engine: &Engine, held: HeldLeadership, pair: Option<&EtcdPair>) {
+    let leader = pair.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
+    let why = match &leader {
+        Some(leader) => format!("{} took over", leader.name),
         None => "its etcd lease expired or the leader key was deleted".to_owned(),
     };
-    engine.seat.send_replace(seat);
-    engine.depose(held.fence, &why);
+    engine.leader.send_replace(leader);
+    engine.step_down(held.fence, &why);
 }
 
-/// The events of one revision of etcd, up to its head, which comes last.
+/// Buffers the events of one etcd revision until its `head` event, which comes last.
 #[derive(Debug, Default)]
 struct RevisionEvents {
-    etcd: i64,
+    etcd_revision: i64,
     pairs: Vec<EtcdPair>,
 }
 
 impl RevisionEvents {
-    async fn take(&mut self, engine: &Engine, event: Event) -> Result<(), WatchEnd> {
+    async fn push(&mut self, engine: &Engine, event: Event) -> Result<(), WatchEnd> {
         let pair = event.kv.clone();
-        if pair.mod_revision != self.etcd {
-            self.stray(engine);
-            self.etcd = pair.mod_revision;
+        if pair.mod_revision != self.etcd_revision {
+            self.discard_foreign_keys(engine);
+            self.etcd_revision = pair.mod_revision;
         }
         if pair.key == engine.layout.leader {
-            let seat = serde_json::from_slice::<LeaderRecord>(&pair.value).ok();
-            engine.seat.send_replace(seat.filter(|_| !event.removes()));
+            let leader = serde_json::from_slice::<LeaderRecord>(&pair.value).ok();
+            engine
+                .leader
+                .send_replace(leader.filter(|_| !event.is_delete()));
             return Ok(());
         }
         if pair.key != engine.layout.head {
-            // Removals of keys are in the head.
-            if !event.removes() && engine.layout.name_of(&pair.key).is_some() {
+            // The head record lists the deletions.
+            if !event.is_delete() && engine.layout.store_key(&pair.key).is_some() {
                 self.pairs.push(pair);
             }
             return Ok(());
         }
-        if event.removes() {
+        if event.is_delete() {
             let head = engine.config.prefix.clone();
-            return Err(WatchEnd::Wrong(format!(
+            return Err(WatchEnd::Fatal(format!(
                 "the key {head}head was deleted from etcd, so Prism's state is lost; restore etcd from a backup"
             )));
         }
@@ -226,14 +229,14 @@ impl RevisionEvents {
         }
         let entry = entry(engine, &pair, pairs).await?;
         match engine.mirror.apply(pair.mod_revision, &entry) {
-            ApplyOutcome::Yes => Ok(()),
+            ApplyOutcome::Applied => Ok(()),
             ApplyOutcome::Gap => Err(WatchEnd::Behind(
                 "entries are missing from the watch".to_owned(),
             )),
         }
     }
 
-    fn stray(&mut self, engine: &Engine) {
+    fn discard_foreign_keys(&mut self, engine: &Engine) {
         if let Some(pair) = self.pairs.first() {
             let key = pair.key.escape_ascii();
             let prefix = &engine.config.prefix;
@@ -243,39 +246,40 @@ impl RevisionEvents {
     }
 }
 
-/// The entry that a head and the keys beside it make.
+/// Builds an entry from a head record and the keys written in the same revision.
 async fn entry(engine: &Engine, pair: &EtcdPair, pairs: Vec<EtcdPair>) -> Result<Entry, WatchEnd> {
     let Engine { client, layout, .. } = engine;
-    let head = load::head_of(pair)?;
-    let mut parted: Vec<(Key, crate::layout::ChunkSet)> = Vec::new();
+    let head = load::decode_head(pair)?;
+    let mut chunked: Vec<(Key, crate::layout::ChunkSet)> = Vec::new();
     let mut batches = Vec::new();
     match &head.what {
         HeadOperation::Step | HeadOperation::Granted | HeadOperation::Compacted => {}
         HeadOperation::Commits(count, hidden) => {
             batches.resize(*count as usize, Batch::new());
             let first = head.revision + 1 - u64::from(*count);
-            let nth =
+            let batch_index =
                 |revision: u64| usize::try_from(revision.wrapping_sub(first)).unwrap_or(usize::MAX);
             for pair in pairs {
-                let wrong =
-                    |why: String| WatchEnd::Wrong(format!("{}: {why}", pair.key.escape_ascii()));
-                let found = stored(&pair.value).map_err(wrong)?;
-                let batch = batches.get_mut(nth(found.revision));
-                let batch = batch
-                    .ok_or_else(|| wrong("its revision belongs to a different entry".to_owned()))?;
-                let key = Key::from(layout.name_of(&pair.key).unwrap_or_default());
-                let value = match found.to {
+                let corrupt =
+                    |why: String| WatchEnd::Fatal(format!("{}: {why}", pair.key.escape_ascii()));
+                let found = decode_value(&pair.value).map_err(corrupt)?;
+                let batch = batches.get_mut(batch_index(found.revision));
+                let batch = batch.ok_or_else(|| {
+                    corrupt("its revision belongs to a different entry".to_owned())
+                })?;
+                let key = Key::from(layout.store_key(&pair.key).unwrap_or_default());
+                let value = match found.content {
                     KeyContent::Value(value) => value,
                     KeyContent::Gone => continue,
-                    KeyContent::Parts(parts) => {
-                        parted.push((key.clone(), parts));
-                        gather(client, layout, &parts, pair.mod_revision).await?
+                    KeyContent::Parts(chunks) => {
+                        chunked.push((key.clone(), chunks));
+                        read_chunks(client, layout, &chunks, pair.mod_revision).await?
                     }
                 };
                 batch.puts.push((key, value));
             }
             for change in hidden {
-                let Some(batch) = batches.get_mut(nth(change.revision)) else {
+                let Some(batch) = batches.get_mut(batch_index(change.revision)) else {
                     continue;
                 };
                 match &change.value {
@@ -286,7 +290,8 @@ async fn entry(engine: &Engine, pair: &EtcdPair, pairs: Vec<EtcdPair>) -> Result
         }
         HeadOperation::Staged => {
             if let Some(stage) = &head.pending {
-                let batch = unstage(engine, stage, pair.mod_revision, &mut parted).await?;
+                let batch =
+                    read_staged_batch(engine, stage, pair.mod_revision, &mut chunked).await?;
                 batches.push(batch);
             }
         }
@@ -295,28 +300,28 @@ async fn entry(engine: &Engine, pair: &EtcdPair, pairs: Vec<EtcdPair>) -> Result
         version: pair.version,
         head,
         batches,
-        parted,
+        chunked,
     })
 }
 
-async fn unstage(
+async fn read_staged_batch(
     engine: &Engine,
     stage: &StagedCommit,
-    etcd: i64,
-    parted: &mut Vec<(Key, crate::layout::ChunkSet)>,
+    etcd_revision: i64,
+    chunked: &mut Vec<(Key, crate::layout::ChunkSet)>,
 ) -> Result<Batch, WatchEnd> {
     let Engine { client, layout, .. } = engine;
     let mut batch = Batch::new();
-    for change in staged(client, layout, stage, etcd).await? {
+    for change in read_staged_changes(client, layout, stage, etcd_revision).await? {
         let value = match change.to {
             KeyContent::Value(value) => value,
             KeyContent::Gone => {
                 batch.deletes.push(change.key);
                 continue;
             }
-            KeyContent::Parts(parts) => {
-                parted.push((change.key.clone(), parts));
-                gather(client, layout, &parts, etcd).await?
+            KeyContent::Parts(chunks) => {
+                chunked.push((change.key.clone(), chunks));
+                read_chunks(client, layout, &chunks, etcd_revision).await?
             }
         };
         batch.puts.push((change.key, value));

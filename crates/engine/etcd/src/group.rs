@@ -5,20 +5,23 @@ use std::collections::BTreeMap;
 
 use prism_store::{Batch, Key};
 
-use crate::json::{OPERATIONS, Operations};
-use crate::layout::{ChunkSet, HiddenChange, KeyContent, Layout, before_value, parted_value, span};
+use crate::json::{OPERATIONS_MAX, Operations};
+use crate::layout::{
+    ChunkSet, HiddenChange, KeyContent, Layout, encode_chunked_value, prefix_range, value_header,
+};
 
-/// Batches that become one entry at most: an entry costs what its operations cost, so larger ones would only answer later.
-const BATCHES: usize = 512;
-/// What an operation is reckoned to cost a request on top of its key and its value.
-const COST: usize = 64;
+/// Maximum number of batches per entry. An entry's cost is that of its operations, so larger groups
+/// would only add latency.
+const BATCHES_MAX: usize = 512;
+/// Estimated request bytes per operation, in addition to its key and value.
+const OPERATION_OVERHEAD_BYTES: usize = 64;
 
 /// One entry's worth of commits.
 #[derive(Debug)]
 pub struct CommitGroup {
-    first: u64,
+    first_revision: u64,
     pub(crate) batches: Vec<Batch>,
-    pub(crate) parted: Vec<(Key, ChunkSet)>,
+    pub(crate) chunked: Vec<(Key, ChunkSet)>,
     #[doc(hidden)]
     pub latest: BTreeMap<Key, (u64, KeyContent)>,
     #[doc(hidden)]
@@ -26,23 +29,23 @@ pub struct CommitGroup {
     bytes: usize,
 }
 
-/// What a batch adds to a request, in bytes.
+/// Estimated size of a batch in a request, in bytes.
 pub(crate) fn cost(batch: &Batch) -> usize {
     let keys = batch.puts.iter().map(|(key, _)| key).chain(&batch.deletes);
     let keys: usize = keys.map(|key| key.len()).sum();
-    batch.bytes() + keys + COST * (batch.puts.len() + batch.deletes.len())
+    batch.bytes() + keys + OPERATION_OVERHEAD_BYTES * (batch.puts.len() + batch.deletes.len())
 }
 
 /// Whether a batch fits into one transaction.
 pub(crate) fn fits(batch: &Batch, limit: usize) -> bool {
     let operations = batch.puts.len() + batch.deletes.len();
-    // Each may also remove pieces of what was there.
-    cost(batch) <= limit && 2 * operations <= OPERATIONS
+    // Each operation may need a second one to delete the old value's chunks.
+    cost(batch) <= limit && 2 * operations <= OPERATIONS_MAX
 }
 
-/// What a batch makes of each key.
-pub(crate) fn merged(batch: &Batch, parted: &[(Key, ChunkSet)]) -> BTreeMap<Key, KeyContent> {
-    let gone = batch
+/// The final content of each key that a batch changes.
+pub(crate) fn merged(batch: &Batch, chunked: &[(Key, ChunkSet)]) -> BTreeMap<Key, KeyContent> {
+    let deleted = batch
         .deletes
         .iter()
         .map(|key| (key.clone(), KeyContent::Gone));
@@ -50,20 +53,20 @@ pub(crate) fn merged(batch: &Batch, parted: &[(Key, ChunkSet)]) -> BTreeMap<Key,
         .puts
         .iter()
         .map(|(key, value)| (key.clone(), KeyContent::Value(value.clone())));
-    let mut changes: BTreeMap<Key, KeyContent> = gone.chain(put).collect();
-    for (key, parts) in parted {
-        changes.insert(key.clone(), KeyContent::Parts(*parts));
+    let mut changes: BTreeMap<Key, KeyContent> = deleted.chain(put).collect();
+    for (key, chunks) in chunked {
+        changes.insert(key.clone(), KeyContent::Parts(*chunks));
     }
     changes
 }
 
 impl CommitGroup {
-    /// An empty one, after a revision.
+    /// Creates an empty group that follows `revision`.
     pub fn after(revision: u64) -> Self {
         Self {
-            first: revision + 1,
+            first_revision: revision + 1,
             batches: Vec::new(),
-            parted: Vec::new(),
+            chunked: Vec::new(),
             latest: BTreeMap::new(),
             hidden: Vec::new(),
             bytes: 0,
@@ -71,26 +74,26 @@ impl CommitGroup {
     }
 
     /// Whether one more batch fits; the first always does.
-    pub(crate) fn takes(&self, batch: &Batch, limit: usize) -> bool {
+    pub(crate) fn can_add(&self, batch: &Batch, limit: usize) -> bool {
         let operations = self.latest.len() + batch.puts.len() + batch.deletes.len();
-        let fits = self.bytes + cost(batch) <= limit && 2 * operations <= OPERATIONS;
-        self.batches.is_empty() || (self.batches.len() < BATCHES && fits)
+        let fits = self.bytes + cost(batch) <= limit && 2 * operations <= OPERATIONS_MAX;
+        self.batches.is_empty() || (self.batches.len() < BATCHES_MAX && fits)
     }
 
     #[doc(hidden)]
     pub fn revision(&self) -> u64 {
-        self.first + self.batches.len() as u64 - 1
+        self.first_revision + self.batches.len() as u64 - 1
     }
 
-    /// Adds a commit; what of it lies in pieces is named beside it.
-    pub fn add(&mut self, batch: Batch, parted: Vec<(Key, ChunkSet)>) {
+    /// Adds a commit. `chunked` lists the keys whose values are stored as chunks.
+    pub fn add(&mut self, batch: Batch, chunked: Vec<(Key, ChunkSet)>) {
         self.bytes += cost(&batch);
-        let changes = merged(&batch, &parted);
+        let changes = merged(&batch, &chunked);
         self.batches.push(batch);
-        self.parted.extend(parted);
+        self.chunked.extend(chunked);
         let revision = self.revision();
-        for (key, to) in changes {
-            if to == KeyContent::Gone {
+        for (key, content) in changes {
+            if content == KeyContent::Gone {
                 self.hidden.push(HiddenChange {
                     revision,
                     key: key.clone(),
@@ -98,7 +101,7 @@ impl CommitGroup {
                 });
             }
             let Some((revision, KeyContent::Value(value))) =
-                self.latest.insert(key.clone(), (revision, to))
+                self.latest.insert(key.clone(), (revision, content))
             else {
                 continue;
             };
@@ -110,31 +113,33 @@ impl CommitGroup {
         }
     }
 
-    /// Its operations, with the removal of pieces that nothing will refer to.
+    /// The group's etcd operations, including deletion of the chunks that become unreferenced.
     pub(crate) fn operations(&self, layout: &Layout, old: &BTreeMap<Key, ChunkSet>) -> Operations {
         let mut operations = Operations::default();
-        for (key, (revision, to)) in &self.latest {
-            write(&mut operations, layout, key, *revision, to);
-            if let Some(parts) = old.get(key) {
-                operations.delete(&span(&layout.parts_of(parts)));
+        for (key, (revision, content)) in &self.latest {
+            write(&mut operations, layout, key, *revision, content);
+            if let Some(chunks) = old.get(key) {
+                operations.delete(&prefix_range(&layout.chunk_prefix(chunks)));
             }
         }
         operations
     }
 }
 
-/// One key's operation.
+/// Appends the put or delete for one key.
 pub(crate) fn write(
     operations: &mut Operations,
     layout: &Layout,
     key: &Key,
     revision: u64,
-    to: &KeyContent,
+    content: &KeyContent,
 ) {
     let name = layout.key(key);
-    match to {
-        KeyContent::Value(value) => operations.put(&name, &[&before_value(revision), value], 0),
-        KeyContent::Parts(parts) => operations.put(&name, &[&parted_value(revision, parts)], 0),
+    match content {
+        KeyContent::Value(value) => operations.put(&name, &[&value_header(revision), value], 0),
+        KeyContent::Parts(chunks) => {
+            operations.put(&name, &[&encode_chunked_value(revision, chunks)], 0)
+        }
         KeyContent::Gone => operations.delete(&(name, Vec::new())),
     }
 }

@@ -10,43 +10,44 @@ use crate::engine::{Engine, FeedMode};
 use crate::error::{CallError, OpenError, RejectionKind};
 use crate::feed;
 use crate::json::{Alarms, Header, Version};
-use crate::mirror::SET_BACK;
+use crate::mirror::ROLLBACK_ADVICE;
 
 /// How often the mirror is compared with etcd.
-const COMPARE: Duration = Duration::from_secs(2);
-/// How often alarms and versions are looked at.
-const LOOK: Duration = Duration::from_secs(30);
+const COMPARE_INTERVAL: Duration = Duration::from_secs(2);
+/// How often alarms and the version are checked.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(30);
 
-/// So many times in a row etcd has to be behind the mirror: a member that was paused may answer once with old data.
+/// Consecutive checks in which etcd must be behind the mirror before that counts as data loss. A
+/// paused member may return stale data once.
 const BEHIND_MAX: u32 = 3;
 
-/// How etcd is, as far as is known.
+/// The last known health of etcd.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
-    /// Whether it answered when it was asked last.
+    /// Whether etcd responded to the latest check.
     pub reachable: bool,
-    /// The version of the member that answered last.
+    /// The version of the member that responded last.
     pub version: String,
-    /// What people should know: alarms, faults of its version, why it does not answer.
+    /// Warnings for the operator: alarms, known bugs of the version and connection errors.
     pub warnings: Vec<String>,
 }
 
-/// `3.4.23` as numbers.
+/// Parses a version such as `3.4.23`.
 fn parse(version: &str) -> Option<(u32, u32, u32)> {
     let mut parts = version.split(['.', '-']).map(str::parse);
     let mut next = || parts.next()?.ok();
     Some((next()?, next()?, next()?))
 }
 
-/// What is wrong with a version.
-pub fn faults(version: &str) -> Vec<String> {
+/// Warnings about the known bugs of an etcd version.
+pub fn known_bugs(version: &str) -> Vec<String> {
     let mut found = Vec::new();
-    let Some(is) = parse(version) else {
+    let Some(parsed) = parse(version) else {
         return vec![format!(
             "etcd reports the unrecognized version {version:?}, so Prism cannot check it for known bugs"
         )];
     };
-    if ((3, 5, 0)..=(3, 5, 2)).contains(&is) {
+    if ((3, 5, 0)..=(3, 5, 2)).contains(&parsed) {
         found.push(format!(
             "etcd {version} can lose writes and leave members inconsistent after a \
              crash under load (etcd issue 13766); upgrade to the latest 3.5 or newer"
@@ -57,7 +58,7 @@ pub fn faults(version: &str) -> Vec<String> {
         (3, 5, 0)..(3, 5, 28),
         (3, 6, 0)..(3, 6, 9),
     ];
-    if stale.iter().any(|bad| bad.contains(&is)) {
+    if stale.iter().any(|bad| bad.contains(&parsed)) {
         found.push(format!(
             "etcd {version} can return stale reads after a member was paused (etcd \
              issue 20418): followers may show old state, but commits are not affected; \
@@ -67,16 +68,16 @@ pub fn faults(version: &str) -> Vec<String> {
     found
 }
 
-/// The version of the member that answers.
+/// Fetches the version of the first reachable member.
 pub(crate) async fn version(client: &Client) -> Result<String, CallError> {
     let found: Version = client
-        .ask("/version", Bytes::new(), client.timeout * 2)
+        .call_with_retries("/version", Bytes::new(), client.timeout * 2)
         .await?;
     Ok(found.etcdserver)
 }
 
-/// Whether a version is one to begin with.
-pub fn usable(found: &str) -> Result<(), OpenError> {
+/// Rejects versions older than 3.4.
+pub fn check_version(found: &str) -> Result<(), OpenError> {
     match parse(found) {
         Some(version) if version < (3, 4, 0) => Err(OpenError::TooOld {
             found: found.to_owned(),
@@ -86,29 +87,29 @@ pub fn usable(found: &str) -> Result<(), OpenError> {
 }
 
 async fn alarms(client: &Client) -> Vec<String> {
-    let asked = client
+    let response = client
         .call::<Alarms>("/v3/maintenance/alarm", Bytes::from_static(b"{}"))
         .await;
-    // Who may not ask hears of an alarm from what it refuses.
-    let found = asked.unwrap_or_default().alarms;
+    // A user who may not list alarms still learns of them from rejected requests.
+    let found = response.unwrap_or_default().alarms;
     let advice = |name: &str| {
         match name {
         "NOSPACE" => format!(
             "etcd raised the NOSPACE alarm and rejects writes; {}",
-            CallError::Not(RejectionKind::NoSpace, String::new()).advice()
+            CallError::NotApplied(RejectionKind::NoSpace, String::new()).advice()
         ),
         "CORRUPT" => "etcd raised the CORRUPT alarm because its members are inconsistent; stop writing and restore the corrupt member".to_owned(),
         other => format!("etcd raised the {other} alarm"),
     }
     };
-    let mut said: Vec<String> = found.iter().map(|a| advice(&a.alarm)).collect();
-    said.dedup();
-    said
+    let mut warnings: Vec<String> = found.iter().map(|a| advice(&a.alarm)).collect();
+    warnings.dedup();
+    warnings
 }
 
-/// Looks until the store is closed.
+/// Runs health checks until the store is closed.
 pub(crate) async fn run(engine: Arc<Engine>) {
-    let mut looked: Option<Instant> = None;
+    let mut last_refresh: Option<Instant> = None;
     let mut compacted = (Instant::now(), 0);
     let mut behind = 0;
     loop {
@@ -121,35 +122,36 @@ pub(crate) async fn run(engine: Arc<Engine>) {
         if behind >= BEHIND_MAX {
             return engine
                 .mirror
-                .stop(format!("etcd has lost data: {SET_BACK}"));
+                .stop(format!("etcd has lost data: {ROLLBACK_ADVICE}"));
         }
         let unreachable = compared.err();
-        let due = looked.is_none_or(|at| at.elapsed() >= LOOK);
+        let due = last_refresh.is_none_or(|at| at.elapsed() >= HEALTH_INTERVAL);
         if due || unreachable.is_some() == engine.health().reachable {
-            look(&engine, unreachable).await;
-            looked = Some(Instant::now());
+            refresh_health(&engine, unreachable).await;
+            last_refresh = Some(Instant::now());
         }
-        forget(&engine, &mut compacted).await;
-        tokio::time::sleep(COMPARE).await;
+        compact_history(&engine, &mut compacted).await;
+        tokio::time::sleep(COMPARE_INTERVAL).await;
     }
 }
 
-/// Looks whether the mirror is where etcd is; a watch that is silently dead shows here. Answers whether etcd has all that the mirror has.
+/// Compares the mirror with etcd, and restarts a watch that has silently stalled. Returns `false`
+/// if etcd is behind the mirror.
 async fn compare(engine: &Engine) -> Result<bool, CallError> {
     let before = engine.mirror.version();
-    let version = feed::look(engine).await?;
-    let reached = engine.mirror.reached(version);
+    let version = feed::poll_leader_and_version(engine).await?;
+    let reached = engine.mirror.wait_for_version(version);
     let in_time = tokio::time::timeout(engine.config.timeout, reached)
         .await
         .is_ok();
-    let stands = engine.mirror.version() == before;
-    if !in_time && stands && *engine.mode.borrow() == FeedMode::Follow {
-        engine.poke.notify_one();
+    let is_stalled = engine.mirror.version() == before;
+    if !in_time && is_stalled && *engine.mode.borrow() == FeedMode::Follow {
+        engine.restart_feed.notify_one();
     }
     Ok(version >= before)
 }
 
-async fn look(engine: &Engine, unreachable: Option<CallError>) {
+async fn refresh_health(engine: &Engine, unreachable: Option<CallError>) {
     let mut health = Health {
         reachable: unreachable.is_none(),
         ..Health::default()
@@ -163,7 +165,7 @@ async fn look(engine: &Engine, unreachable: Option<CallError>) {
         }
         None => {
             health.version = version(&engine.client).await.unwrap_or_default();
-            health.warnings = faults(&health.version);
+            health.warnings = known_bugs(&health.version);
             health.warnings.extend(alarms(&engine.client).await);
         }
     }
@@ -176,15 +178,15 @@ async fn look(engine: &Engine, unreachable: Option<CallError>) {
     *engine.health.lock().unwrap_or_else(PoisonError::into_inner) = health;
 }
 
-/// Drops etcd's history of before the last time.
-async fn forget(engine: &Engine, (at, revision): &mut (Instant, i64)) {
-    let Some(every) = engine.config.compact_every else {
+/// Compacts etcd up to the revision recorded one interval ago.
+async fn compact_history(engine: &Engine, (at, revision): &mut (Instant, i64)) {
+    let Some(interval) = engine.config.compact_every else {
         return;
     };
-    if at.elapsed() < every {
+    if at.elapsed() < interval {
         return;
     }
-    let before = std::mem::replace(revision, engine.mirror.etcd());
+    let before = std::mem::replace(revision, engine.mirror.etcd_revision());
     *at = Instant::now();
     if before == 0 || engine.held().is_none() {
         return;
@@ -201,7 +203,7 @@ async fn forget(engine: &Engine, (at, revision): &mut (Instant, i64)) {
         .await
     {
         Ok(_) => tracing::debug!(before, "compacted the etcd history"),
-        // Somebody else did.
+        // Another client has already compacted this revision.
         Err(fault) if fault.kind() == Some(RejectionKind::Compacted) => {}
         Err(fault) => {
             tracing::warn!(%fault, "cannot compact the etcd history; it will grow until compaction succeeds")

@@ -18,10 +18,10 @@ use crate::error::OpenError;
 
 pub(crate) type Connection = SendRequest<Full<Bytes>>;
 
-/// A member's client URL, taken apart.
+/// A member's parsed client URL.
 #[derive(Clone, Debug)]
 pub struct Address {
-    /// As it was given.
+    /// The URL as configured.
     pub(crate) url: String,
     secure: bool,
     host: String,
@@ -31,20 +31,20 @@ pub struct Address {
 impl Address {
     #[doc(hidden)]
     pub fn parse(url: &str) -> Result<Self, OpenError> {
-        let wrong = |why: &str| OpenError::Config {
+        let invalid = |why: &str| OpenError::Config {
             what: "an etcd endpoint",
             why: format!("{url:?} {why}"),
         };
-        let parsed: hyper::Uri = url.parse().map_err(|_| wrong("is not a URL"))?;
+        let parsed: hyper::Uri = url.parse().map_err(|_| invalid("is not a URL"))?;
         let secure = match parsed.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(wrong("must start with http:// or https://")),
+            _ => return Err(invalid("must start with http:// or https://")),
         };
         if !matches!(parsed.path(), "" | "/") {
-            return Err(wrong("must not have a path"));
+            return Err(invalid("must not have a path"));
         }
-        let host = parsed.host().ok_or_else(|| wrong("has no host"))?;
+        let host = parsed.host().ok_or_else(|| invalid("has no host"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         Ok(Self {
             url: url.trim_end_matches('/').to_owned(),
@@ -58,7 +58,7 @@ impl Address {
         self.secure
     }
 
-    /// As the `Host` of requests.
+    /// The value of the `Host` header.
     pub fn authority(&self) -> String {
         let Self { host, port, .. } = self;
         if host.contains(':') {
@@ -69,7 +69,7 @@ impl Address {
     }
 }
 
-/// What TLS needs, from its files.
+/// Loads the TLS client configuration from its files.
 pub(crate) fn tls(tls: &Tls) -> Result<Arc<ClientConfig>, OpenError> {
     let failed = |path: &std::path::Path, why: String| OpenError::Tls {
         path: path.to_owned(),
@@ -110,37 +110,37 @@ pub(crate) fn tls(tls: &Tls) -> Result<Arc<ClientConfig>, OpenError> {
 
 /// Opens a connection. An error means that no request was sent.
 pub(crate) async fn connect(
-    to: &Address,
+    address: &Address,
     tls: Option<&Arc<ClientConfig>>,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<Connection, String> {
     let opening = async {
-        let stream = TcpStream::connect((to.host.as_str(), to.port)).await;
+        let stream = TcpStream::connect((address.host.as_str(), address.port)).await;
         let stream = stream.map_err(|e| e.to_string())?;
-        // Requests are whole: to hold them back saves nothing.
+        // Requests are written in one piece, so Nagle's algorithm would only add latency.
         stream.set_nodelay(true).map_err(|e| e.to_string())?;
-        let Some(tls) = tls.filter(|_| to.secure) else {
-            return over(TokioIo::new(stream)).await;
+        let Some(tls) = tls.filter(|_| address.secure) else {
+            return http_handshake(TokioIo::new(stream)).await;
         };
-        let name = ServerName::try_from(to.host.clone()).map_err(|e| e.to_string())?;
+        let name = ServerName::try_from(address.host.clone()).map_err(|e| e.to_string())?;
         let connector = TlsConnector::from(Arc::clone(tls));
         let stream = connector.connect(name, stream).await;
-        over(TokioIo::new(stream.map_err(|e| e.to_string())?)).await
+        http_handshake(TokioIo::new(stream.map_err(|e| e.to_string())?)).await
     };
-    match tokio::time::timeout(limit, opening).await {
+    match tokio::time::timeout(timeout, opening).await {
         Ok(opened) => opened,
-        Err(_) => Err(format!("no connection within {} ms", limit.as_millis())),
+        Err(_) => Err(format!("no connection within {} ms", timeout.as_millis())),
     }
 }
 
-async fn over<I>(io: I) -> Result<Connection, String>
+async fn http_handshake<I>(io: I) -> Result<Connection, String>
 where
     I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
     let (sender, connection) = handshake(io).await.map_err(|e| e.to_string())?;
     prism_spawn::task(async move {
-        // It ends with its sender; how it fails, the request that it carries says.
-        let _ended = connection.await;
+        // The connection ends when its sender is dropped. The in-flight request reports any error.
+        let _ = connection.await;
     });
     Ok(sender)
 }

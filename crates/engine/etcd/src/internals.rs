@@ -4,13 +4,15 @@ pub use crate::client::Client;
 pub use crate::engine::{Engine, FeedMode, HeldLeadership};
 pub use crate::error::{CallError, RejectionKind};
 pub use crate::group::CommitGroup;
-pub use crate::health::{faults, usable};
+pub use crate::health::{check_version, known_bugs};
 pub use crate::http::Address;
-pub use crate::json::{LEVEL, OPERATIONS, Operations, TxnCondition, transaction};
+pub use crate::json::{
+    OPERATIONS_MAX, OPERATIONS_PER_LEVEL, Operations, TxnCondition, transaction,
+};
 pub use crate::large::BatchEncoding;
 pub use crate::layout::{
     Change, ChunkSet, FORMAT, HeadOperation, HeadRecord, HiddenChange, KeyContent, Layout,
-    StagedCommit, StoredValue, WriteId, before_value, parted_value, stored,
+    StagedCommit, StoredValue, WriteId, decode_value, encode_chunked_value, value_header,
 };
 pub use crate::load::{LoadError, state};
 pub use crate::mirror::{ApplyOutcome, Entry, Mirror, Position};

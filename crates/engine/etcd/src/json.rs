@@ -6,11 +6,12 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, de};
 
-/// Operations of one level of a transaction. etcd allows 128 by default, and takes what a level uses off what the level
-/// below it may use: 62 transactions of 62 operations each fit beneath one with room to spare.
-pub const LEVEL: usize = 62;
-/// Operations of a transaction at most.
-pub const OPERATIONS: usize = LEVEL * LEVEL;
+/// Maximum operations per transaction level. etcd allows 128 by default and subtracts each level's
+/// count from the limit of the level below, so 62 nested transactions of 62 operations fit with
+/// headroom.
+pub const OPERATIONS_PER_LEVEL: usize = 62;
+/// Maximum operations per transaction, including nested ones.
+pub const OPERATIONS_MAX: usize = OPERATIONS_PER_LEVEL * OPERATIONS_PER_LEVEL;
 
 fn base64(text: &mut String, bytes: &[u8]) {
     STANDARD.encode_string(bytes, text);
@@ -24,7 +25,7 @@ pub(crate) fn range(
     keys_only: bool,
 ) -> String {
     let mut text = String::from("{");
-    keyed(&mut text, &span.0);
+    push_key(&mut text, &span.0);
     if !span.1.is_empty() {
         text.push_str(",\"range_end\":\"");
         base64(&mut text, &span.1);
@@ -43,29 +44,29 @@ pub(crate) fn range(
     text
 }
 
-fn keyed(text: &mut String, key: &[u8]) {
+fn push_key(text: &mut String, key: &[u8]) {
     text.push_str("\"key\":\"");
     base64(text, key);
     text.push('"');
 }
 
-/// A request to watch a range from a revision on.
+/// A request to watch a range, starting at revision `from`.
 pub(crate) fn watch(span: &(Vec<u8>, Vec<u8>), from: i64) -> String {
     let mut text = String::from("{\"create_request\":{");
-    keyed(&mut text, &span.0);
+    push_key(&mut text, &span.0);
     if !span.1.is_empty() {
         text.push_str(",\"range_end\":\"");
         base64(&mut text, &span.1);
         text.push('"');
     }
-    // Without fragments one answer could be many requests large.
+    // Without fragmentation, one response could be many times the request size limit.
     text.push_str(&format!(
         ",\"start_revision\":\"{from}\",\"fragment\":true}}}}"
     ));
     text
 }
 
-/// What a transaction does, in its order.
+/// The operations of a transaction, in order.
 #[derive(Debug, Default)]
 pub struct Operations(Vec<String>);
 
@@ -75,7 +76,7 @@ impl Operations {
         let size: usize = value.iter().map(|part| part.len()).sum();
         let mut text = String::with_capacity(64 + (key.len() + size) * 4 / 3);
         text.push_str("{\"request_put\":{");
-        keyed(&mut text, key);
+        push_key(&mut text, key);
         text.push_str(",\"value\":\"");
         match value {
             [one] => base64(&mut text, one),
@@ -92,7 +93,7 @@ impl Operations {
     /// Removes one key, or a range.
     pub(crate) fn delete(&mut self, (key, end): &(Vec<u8>, Vec<u8>)) {
         let mut text = String::from("{\"request_delete_range\":{");
-        keyed(&mut text, key);
+        push_key(&mut text, key);
         if !end.is_empty() {
             text.push_str(",\"range_end\":\"");
             base64(&mut text, end);
@@ -103,58 +104,59 @@ impl Operations {
     }
 
     fn write(self, text: &mut String) {
-        if self.0.len() <= LEVEL {
+        if self.0.len() <= OPERATIONS_PER_LEVEL {
             text.push_str(&self.0.join(","));
             return;
         }
-        for (n, some) in self.0.chunks(LEVEL).enumerate() {
+        for (n, chunk) in self.0.chunks(OPERATIONS_PER_LEVEL).enumerate() {
             text.push_str(if n == 0 { "" } else { "," });
             text.push_str("{\"request_txn\":{\"success\":[");
-            text.push_str(&some.join(","));
+            text.push_str(&chunk.join(","));
             text.push_str("]}}");
         }
     }
 }
 
-/// What must hold for a transaction.
+/// A precondition of a transaction.
 #[derive(Clone, Copy, Debug)]
 pub enum TxnCondition<'a> {
-    /// A key was put so many times since it was made; 0: it is not there.
+    /// The key has been written this many times since its creation. 0 means that it does not exist.
     Version(&'a [u8], i64),
-    /// A key was last changed at this revision; 0: it is not there.
-    Changed(&'a [u8], i64),
+    /// The key was last modified at this revision. 0 means that it does not exist.
+    ModRevision(&'a [u8], i64),
 }
 
-/// A transaction: when all of it holds, the operations and then one put more; or else the keys that are named are read.
+/// Builds a transaction. If all `conditions` hold, it runs `operations` and then puts `last`.
+/// Otherwise it reads the keys in `read_on_failure`.
 pub fn transaction(
-    holds: &[TxnCondition<'_>],
+    conditions: &[TxnCondition<'_>],
     operations: Operations,
     last: Option<(&[u8], &[u8])>,
-    or_read: &[&[u8]],
+    read_on_failure: &[&[u8]],
 ) -> Bytes {
     let mut text = String::from("{\"compare\":[");
-    for (n, hold) in holds.iter().enumerate() {
+    for (n, condition) in conditions.iter().enumerate() {
         text.push_str(if n == 0 { "{" } else { ",{" });
-        let (key, target, field, number) = match hold {
+        let (key, target, field, number) = match condition {
             TxnCondition::Version(key, number) => (key, "VERSION", "version", number),
-            TxnCondition::Changed(key, number) => (key, "MOD", "mod_revision", number),
+            TxnCondition::ModRevision(key, number) => (key, "MOD", "mod_revision", number),
         };
-        keyed(&mut text, key);
+        push_key(&mut text, key);
         let rest =
             format!(",\"target\":\"{target}\",\"result\":\"EQUAL\",\"{field}\":\"{number}\"}}");
         text.push_str(&rest);
     }
     text.push_str("],\"success\":[");
-    let some = !operations.0.is_empty();
+    let has_operations = !operations.0.is_empty();
     operations.write(&mut text);
     if let Some((key, value)) = last {
         let mut put = Operations::default();
         put.put(key, &[value], 0);
-        text.push_str(if some { "," } else { "" });
+        text.push_str(if has_operations { "," } else { "" });
         put.write(&mut text);
     }
     text.push_str("],\"failure\":[");
-    for (n, key) in or_read.iter().enumerate() {
+    for (n, key) in read_on_failure.iter().enumerate() {
         text.push_str(if n == 0 { "" } else { "," });
         text.push_str("{\"request_range\":");
         text.push_str(&range(&(key.to_vec(), Vec::new()), 0, 0, false));
@@ -164,7 +166,7 @@ pub fn transaction(
     text.into()
 }
 
-/// Numbers, as strings or as numbers.
+/// Deserializes an integer from a JSON string or number.
 fn number<'de, D: Deserializer<'de>, N: std::str::FromStr + Default>(d: D) -> Result<N, D::Error> {
     let text = match serde_json::Value::deserialize(d)? {
         serde_json::Value::String(text) => text,
@@ -192,7 +194,7 @@ fn unbase64<'de, D: Deserializer<'de>>(d: D) -> Result<Bytes, D::Error> {
     d.deserialize_str(TextVisitor)
 }
 
-/// What every answer begins with.
+/// The header of every response.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Header {
@@ -200,7 +202,7 @@ pub(crate) struct Header {
     pub(crate) revision: i64,
 }
 
-/// A key of etcd as it is.
+/// A key-value pair with its etcd metadata.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct EtcdPair {
@@ -214,7 +216,7 @@ pub(crate) struct EtcdPair {
     pub(crate) version: i64,
 }
 
-/// The answer to a range.
+/// The response to a range request.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct RangeResponse {
@@ -223,7 +225,7 @@ pub(crate) struct RangeResponse {
     pub(crate) more: bool,
 }
 
-/// The answer to a transaction.
+/// The response to a transaction.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct TxnResponse {
@@ -233,14 +235,14 @@ pub(crate) struct TxnResponse {
 }
 
 impl TxnResponse {
-    /// What the nth read of the transaction found, of one key.
-    pub(crate) fn found(&mut self, nth: usize) -> Option<EtcdPair> {
-        let range = self.responses.get_mut(nth)?.range.take()?;
+    /// Takes the result of the single-key read at `index`.
+    pub(crate) fn take_read(&mut self, index: usize) -> Option<EtcdPair> {
+        let range = self.responses.get_mut(index)?.range.take()?;
         range.kvs.into_iter().next()
     }
 }
 
-/// One part of such an answer; only reads are looked at.
+/// The response to one operation of a transaction. Only reads are decoded.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Response {
@@ -248,7 +250,7 @@ pub(crate) struct Response {
     pub(crate) range: Option<RangeResponse>,
 }
 
-/// The answers about leases.
+/// The response to a lease grant, renewal or revocation.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct LeaseResponse {
@@ -256,14 +258,14 @@ pub(crate) struct LeaseResponse {
     pub(crate) ttl: u64,
 }
 
-/// The answer to a login.
+/// The response to a login.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Token {
     pub(crate) token: String,
 }
 
-/// What a member says of itself.
+/// The response of `/version`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Version {
@@ -277,7 +279,7 @@ pub(crate) struct Alarms {
     pub(crate) alarms: Vec<Alarm>,
 }
 
-/// One of them.
+/// An active alarm.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Alarm {
@@ -314,7 +316,7 @@ pub(crate) struct Event {
 }
 
 impl Event {
-    pub(crate) fn removes(&self) -> bool {
+    pub(crate) fn is_delete(&self) -> bool {
         self.kind == "DELETE"
     }
 }
@@ -327,8 +329,8 @@ pub(crate) struct EtcdErrorBody {
     error: String,
 }
 
-/// What an error's body says.
-pub(crate) fn problem(body: &[u8]) -> String {
+/// Extracts the message from an error body.
+pub(crate) fn error_message(body: &[u8]) -> String {
     match serde_json::from_slice::<EtcdErrorBody>(body) {
         Ok(found) if !found.message.is_empty() => found.message,
         Ok(found) => found.error,

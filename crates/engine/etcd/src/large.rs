@@ -13,75 +13,78 @@ use crate::client::RetryBackoff;
 use crate::engine::{Engine, HeldLeadership, unavailable};
 use crate::error::CallError;
 use crate::group::{fits, merged, write};
-use crate::json::{self, OPERATIONS, Operations, TxnCondition, TxnResponse};
-use crate::layout::{Change, ChunkSet, KeyContent, StagedCommit, span};
-use crate::load::{LoadError, staged};
+use crate::json::{self, OPERATIONS_MAX, Operations, TxnCondition, TxnResponse};
+use crate::layout::{Change, ChunkSet, KeyContent, StagedCommit, prefix_range};
+use crate::load::{LoadError, read_staged_changes};
 use crate::mirror::Entry;
 
-/// How a batch gets into etcd.
+/// How a batch is written to etcd.
 #[derive(Debug)]
 pub enum BatchEncoding {
-    /// In one transaction, also together with others.
-    Whole,
-    /// In one transaction that refers to pieces.
-    Parted(Vec<(Key, ChunkSet)>),
-    /// As a stage.
+    /// Inline in one transaction, which it may share with other batches.
+    Inline,
+    /// In one transaction that references chunked values.
+    Chunked(Vec<(Key, ChunkSet)>),
+    /// As a staged commit, whose list of changes is itself chunked.
     Staged(ChunkSet, Vec<Change>),
 }
 
 impl Engine {
-    /// Brings what is too large of a batch to etcd, where nobody sees it yet.
+    /// Uploads the oversized parts of a batch as chunks, which are not visible yet.
     pub async fn prepare(&self, fence: Fence, batch: &Batch) -> Result<BatchEncoding, StoreError> {
         let limit = self.config.request_bytes;
         if fits(batch, limit) {
-            return Ok(BatchEncoding::Whole);
+            return Ok(BatchEncoding::Inline);
         }
-        let Ok(_place) = self.uploads.acquire().await else {
+        let Ok(_permit) = self.uploads.acquire().await else {
             return Err(StoreError::Stopped("it was closed".to_owned()));
         };
-        let held = self.may_write(fence)?;
-        // What is put twice counts once, and a batch may get small by that.
+        let held = self.check_fence(fence)?;
+        // Merging repeated puts of a key may shrink the batch enough to fit.
         let mut changes = merged(batch, &[]);
-        let mut parted = Vec::new();
-        for (key, to) in &mut changes {
-            let KeyContent::Value(value) = to else {
+        let mut chunked = Vec::new();
+        for (key, content) in &mut changes {
+            let KeyContent::Value(value) = content else {
                 continue;
             };
             if value.len() > limit / 2 {
-                let parts = self.upload(held, value).await?;
-                parted.push((key.clone(), parts));
-                *to = KeyContent::Parts(parts);
+                let chunks = self.upload(held, value).await?;
+                chunked.push((key.clone(), chunks));
+                *content = KeyContent::Parts(chunks);
             }
         }
-        if fits(&rest(&changes), limit) {
-            return Ok(BatchEncoding::Parted(parted));
+        if fits(&inline_remainder(&changes), limit) {
+            return Ok(BatchEncoding::Chunked(chunked));
         }
         let changes: Vec<Change> = changes
             .into_iter()
-            .map(|(key, to)| Change { key, to })
+            .map(|(key, content)| Change { key, to: content })
             .collect();
         let written = postcard::to_allocvec(&changes).expect("changes are plain data");
-        let parts = self.upload(held, &Bytes::from(written)).await?;
-        Ok(BatchEncoding::Staged(parts, changes))
+        let chunks = self.upload(held, &Bytes::from(written)).await?;
+        Ok(BatchEncoding::Staged(chunks, changes))
     }
 
-    /// Brings bytes to etcd in pieces.
+    /// Uploads `bytes` as chunks.
     async fn upload(&self, held: HeldLeadership, bytes: &Bytes) -> Result<ChunkSet, StoreError> {
         let size = self.config.request_bytes / 2;
         let parts = ChunkSet {
             fence: held.fence,
-            stamp: self.stamp(),
+            stamp: self.next_write_id(),
             count: u32::try_from(bytes.len().div_ceil(size)).unwrap_or(u32::MAX),
             bytes: bytes.len() as u64,
         };
-        for (nth, piece) in (0..).zip(bytes.chunks(size)) {
+        for (index, chunk) in (0..).zip(bytes.chunks(size)) {
             let mut operations = Operations::default();
-            operations.put(&self.layout.part(&parts, nth), &[piece], 0);
-            // A late repetition must not put back what a later leader removed.
-            let holds = [TxnCondition::Changed(&self.layout.leader, held.seated)];
-            let body = json::transaction(&holds, operations, None, &[]);
-            if let Err(error) = self.upload_one(held, body).await {
-                if let Err(fault) = self.remove_parts(&parts.id()).await {
+            operations.put(&self.layout.chunk_key(&parts, index), &[chunk], 0);
+            // A delayed retry must not recreate a chunk that a later leader deleted.
+            let conditions = [TxnCondition::ModRevision(
+                &self.layout.leader,
+                held.elected_revision,
+            )];
+            let body = json::transaction(&conditions, operations, None, &[]);
+            if let Err(error) = self.upload_chunk(held, body).await {
+                if let Err(fault) = self.delete_chunks(&parts.id()).await {
                     tracing::info!(%fault, "cannot delete the chunks of an abandoned commit; the next leader will delete them");
                 }
                 return Err(error);
@@ -90,35 +93,35 @@ impl Engine {
         Ok(parts)
     }
 
-    async fn upload_one(&self, held: HeldLeadership, body: Bytes) -> Result<(), StoreError> {
-        let mut pause = RetryBackoff::default();
+    async fn upload_chunk(&self, held: HeldLeadership, body: Bytes) -> Result<(), StoreError> {
+        let mut backoff = RetryBackoff::default();
         loop {
             if self.held() != Some(held) {
-                return Err(self.not_ours(Fence(held.fence)));
+                return Err(self.fence_error(Fence(held.fence)));
             }
             match self
                 .client
                 .call::<TxnResponse>("/v3/kv/txn", body.clone())
                 .await
             {
-                Ok(done) if done.succeeded => return Ok(()),
+                Ok(response) if response.succeeded => return Ok(()),
                 Ok(_) => {
-                    self.depose(
+                    self.step_down(
                         held.fence,
                         "another server took over, or the etcd lease expired",
                     );
                 }
-                Err(fault) if fault.passes() => pause.wait().await,
+                Err(fault) if fault.is_transient() => backoff.wait().await,
                 Err(fault) => return Err(unavailable(&fault)),
             }
         }
     }
 
-    /// Removes the pieces of one thing.
-    pub(crate) async fn remove_parts(&self, id: &str) -> Result<(), CallError> {
+    /// Deletes one chunk set.
+    pub(crate) async fn delete_chunks(&self, id: &str) -> Result<(), CallError> {
         let mut operations = Operations::default();
-        let (all, _) = self.layout.all_parts();
-        operations.delete(&span(&[&all, id.as_bytes(), b"/"].concat()));
+        let (all, _) = self.layout.all_chunks();
+        operations.delete(&prefix_range(&[&all, id.as_bytes(), b"/"].concat()));
         let body = json::transaction(&[], operations, None, &[]);
         self.client
             .call::<TxnResponse>("/v3/kv/txn", body)
@@ -126,8 +129,9 @@ impl Engine {
             .map(|_| ())
     }
 
-    /// Brings a stage into its keys, if there is one; `changes` are its own when they are known here, `garbage` is what it replaces.
-    pub(crate) async fn unfold(
+    /// Applies the pending staged commit, if any, to its keys. `changes` avoids reading it back
+    /// from etcd. `garbage` lists the chunk sets that it replaces.
+    pub(crate) async fn apply_staged(
         &self,
         held: HeldLeadership,
         changes: Option<Vec<Change>>,
@@ -141,14 +145,17 @@ impl Engine {
             Some(changes) => changes,
             None => self.read_stage(&stage).await?,
         };
-        while let Some(next) = self.step(held, stage, &changes, &garbage).await? {
+        while let Some(next) = self
+            .apply_staged_step(held, stage, &changes, &garbage)
+            .await?
+        {
             stage = next;
         }
         Ok(())
     }
 
-    /// One step of it; `None` after the last.
-    pub async fn step(
+    /// Applies one transaction's worth of a staged commit. Returns `None` after the last step.
+    pub async fn apply_staged_step(
         &self,
         held: HeldLeadership,
         mut stage: StagedCommit,
@@ -158,7 +165,7 @@ impl Engine {
         let mut operations = Operations::default();
         let (mut bytes, mut count) = (0, 0);
         let from = usize::try_from(stage.done).unwrap_or(usize::MAX);
-        for change in changes.iter().skip(from).take(OPERATIONS / 2) {
+        for change in changes.iter().skip(from).take(OPERATIONS_MAX / 2) {
             let value = if let KeyContent::Value(value) = &change.to {
                 value.len()
             } else {
@@ -181,9 +188,9 @@ impl Engine {
         stage.done += count;
         let next = (stage.done < changes.len() as u64).then_some(stage);
         if next.is_none() {
-            operations.delete(&span(&self.layout.parts_of(&stage.parts)));
-            for parts in garbage.iter().take(OPERATIONS / 4) {
-                operations.delete(&span(&self.layout.parts_of(parts)));
+            operations.delete(&prefix_range(&self.layout.chunk_prefix(&stage.parts)));
+            for chunks in garbage.iter().take(OPERATIONS_MAX / 4) {
+                operations.delete(&prefix_range(&self.layout.chunk_prefix(chunks)));
             }
         }
         let (version, mut head) = self.next_head();
@@ -192,26 +199,26 @@ impl Engine {
             version,
             head,
             batches: Vec::new(),
-            parted: Vec::new(),
+            chunked: Vec::new(),
         };
         self.propose(held, operations, entry).await?;
         Ok(next)
     }
 
     async fn read_stage(&self, stage: &StagedCommit) -> Result<Vec<Change>, StoreError> {
-        let read = staged(&self.client, &self.layout, stage, 0).await;
+        let read = read_staged_changes(&self.client, &self.layout, stage, 0).await;
         read.map_err(|error| match error {
-            LoadError::Fault(fault) => unavailable(&fault),
+            LoadError::Call(fault) => unavailable(&fault),
             LoadError::Open(error) => StoreError::Stopped(error.to_string()),
         })
     }
 }
 
-/// What is left for a transaction when the pieces lie beside it.
-fn rest(changes: &BTreeMap<Key, KeyContent>) -> Batch {
+/// The batch that remains after large values are replaced by chunk references. Used to estimate its size.
+fn inline_remainder(changes: &BTreeMap<Key, KeyContent>) -> Batch {
     let mut batch = Batch::new();
-    for (key, to) in changes {
-        batch = match to {
+    for (key, content) in changes {
+        batch = match content {
             KeyContent::Value(value) => batch.put(key.clone(), value.clone()),
             KeyContent::Parts(_) => batch.put(key.clone(), Bytes::from_static(&[0; 64])),
             KeyContent::Gone => batch.delete(key.clone()),
@@ -220,12 +227,13 @@ fn rest(changes: &BTreeMap<Key, KeyContent>) -> Batch {
     batch
 }
 
-/// Turns the batch's form into what the queue takes, in a task of its own: a caller that goes away does not take it back.
-pub(crate) async fn prepared(
+/// Prepares a batch for the commit queue. Run it in its own task, so that dropping the caller does
+/// not cancel the commit.
+pub(crate) async fn prepare_batch(
     engine: Arc<Engine>,
     fence: Fence,
     batch: Batch,
 ) -> Result<(Batch, BatchEncoding), StoreError> {
-    let form = engine.prepare(fence, &batch).await?;
-    Ok((batch, form))
+    let encoding = engine.prepare(fence, &batch).await?;
+    Ok((batch, encoding))
 }

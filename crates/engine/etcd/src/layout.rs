@@ -11,10 +11,10 @@ use bytes::Bytes;
 use prism_store::{Key, KeyRange, Value};
 use serde::{Deserialize, Serialize};
 
-/// The format of `head` and of values; a newer one is refused.
+/// The format version of `head` and of values. Newer versions are rejected.
 pub const FORMAT: u8 = 1;
-const WHOLE: u8 = 1;
-const PARTED: u8 = 2;
+const KIND_INLINE: u8 = 1;
+const KIND_CHUNKED: u8 = 2;
 
 /// Names of keys in etcd.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct Layout {
     pub(crate) head: Vec<u8>,
     pub(crate) leader: Vec<u8>,
     keys: Vec<u8>,
-    parts: Vec<u8>,
+    chunks: Vec<u8>,
 }
 
 impl Layout {
@@ -35,68 +35,72 @@ impl Layout {
             head: under("head"),
             leader: under("leader"),
             keys: under("keys/"),
-            parts: under("parts/"),
+            chunks: under("parts/"),
         }
     }
 
-    /// A key of the store.
+    /// The etcd key for a store key.
     pub fn key(&self, key: &[u8]) -> Vec<u8> {
         [&self.keys, key].concat()
     }
 
-    /// The store's key that a key of etcd is, if it is one.
-    pub fn name_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+    /// The store key for an etcd key, or `None` if it is outside `keys/`.
+    pub fn store_key<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         key.strip_prefix(self.keys.as_slice())
     }
 
-    /// One piece.
-    pub fn part(&self, parts: &ChunkSet, nth: u32) -> Vec<u8> {
-        [&self.parts_of(parts), format!("{nth:08x}").as_bytes()].concat()
+    /// The etcd key of one chunk.
+    pub fn chunk_key(&self, chunks: &ChunkSet, index: u32) -> Vec<u8> {
+        [
+            &self.chunk_prefix(chunks),
+            format!("{index:08x}").as_bytes(),
+        ]
+        .concat()
     }
 
-    /// What the pieces of one thing begin with.
-    pub(crate) fn parts_of(&self, parts: &ChunkSet) -> Vec<u8> {
-        [&self.parts, parts.id().as_bytes(), b"/"].concat()
+    /// The key prefix of a chunk set.
+    pub(crate) fn chunk_prefix(&self, chunks: &ChunkSet) -> Vec<u8> {
+        [&self.chunks, chunks.id().as_bytes(), b"/"].concat()
     }
 
-    /// The id in the name of a piece.
-    pub fn id_of<'a>(&self, key: &'a [u8]) -> Option<&'a str> {
-        let rest = std::str::from_utf8(key.strip_prefix(self.parts.as_slice())?).ok()?;
+    /// Extracts the chunk set's ID from a chunk key.
+    pub fn chunk_set_id<'a>(&self, key: &'a [u8]) -> Option<&'a str> {
+        let rest = std::str::from_utf8(key.strip_prefix(self.chunks.as_slice())?).ok()?;
         rest.split_once('/').map(|(id, _)| id)
     }
 
-    /// All keys of the store, all pieces, everything: first key and the end of the range.
+    /// The start and end of the etcd range that holds all store keys.
     pub(crate) fn all_keys(&self) -> (Vec<u8>, Vec<u8>) {
-        span(&self.keys)
+        prefix_range(&self.keys)
     }
 
-    pub(crate) fn all_parts(&self) -> (Vec<u8>, Vec<u8>) {
-        span(&self.parts)
+    pub(crate) fn all_chunks(&self) -> (Vec<u8>, Vec<u8>) {
+        prefix_range(&self.chunks)
     }
 
     pub(crate) fn everything(&self) -> (Vec<u8>, Vec<u8>) {
-        span(&self.prefix)
+        prefix_range(&self.prefix)
     }
 }
 
-/// A prefix as etcd's ranges say it.
-pub(crate) fn span(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
+/// Converts a prefix into an etcd range.
+pub(crate) fn prefix_range(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let end = KeyRange::prefix(prefix.to_vec()).end;
-    // A range to the end of everything ends with a zero byte.
+    // In etcd, a range end of one zero byte means unbounded.
     let end = end.map_or(vec![0], |end| end.to_vec());
     (prefix.to_vec(), end)
 }
 
-/// Something in pieces.
+/// A reference to a value or commit that is stored as chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ChunkSet {
-    /// The leadership that wrote it: pieces of older ones that nothing refers to are left-overs.
+    /// The term that wrote the chunks. Unreferenced chunks of older terms are garbage.
     pub fence: u64,
-    /// Who wrote it, and its how-manyth.
+    /// The unique ID of the upload.
     pub stamp: WriteId,
-    /// How many pieces.
+    /// The number of chunks.
     pub count: u32,
-    /// Bytes of all.
+    /// Total size in bytes.
     pub bytes: u64,
 }
 
@@ -108,7 +112,7 @@ impl ChunkSet {
     }
 }
 
-/// Names one thing that one process wrote; never used again.
+/// Identifies one write by one process. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct WriteId {
     #[doc(hidden)]
@@ -117,8 +121,8 @@ pub struct WriteId {
     pub number: u64,
 }
 
-/// The last entry. Its key's version in etcd counts the entries, so that no entry is written twice and a reader sees
-/// that it has all.
+/// Describes the latest entry. The etcd version of the `head` key counts entries, which prevents
+/// duplicate writes and lets readers detect gaps.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HeadRecord {
     #[doc(hidden)]
@@ -127,32 +131,33 @@ pub struct HeadRecord {
     pub revision: u64,
     /// The latest fence.
     pub fence: u64,
-    /// Revisions before it were compacted.
+    /// Revisions before this one were compacted.
     pub floor: u64,
-    /// A commit that is durable but not yet in its keys.
+    /// A commit that is durable but not yet applied to its keys.
     pub pending: Option<StagedCommit>,
     #[doc(hidden)]
     pub what: HeadOperation,
 }
 
-/// What an entry did.
+/// The kind of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum HeadOperation {
-    /// Nothing that a reader must know: a step of bringing a stage into its keys.
+    /// A step of applying a staged commit. Readers can ignore it.
     #[default]
     Step,
-    /// So many commits, up to the entry's revision. The puts are the keys' events, whose values say their revision;
-    /// these are the changes without such an event: removals, and what a later commit of the entry replaced.
+    /// This many commits, ending at the entry's revision. Puts arrive as key events whose values
+    /// carry their revision. The list holds the other changes: deletions, and values overwritten
+    /// within the entry.
     Commits(u32, Vec<HiddenChange>),
-    /// The commit that is `pending` now.
+    /// Created the staged commit in `pending`.
     Staged,
-    /// A leadership.
+    /// Started a leadership term.
     Granted,
-    /// The floor.
+    /// Raised the compaction floor.
     Compacted,
 }
 
-/// A change that the keys' events do not show.
+/// A change that readers cannot reconstruct from key events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HiddenChange {
     #[doc(hidden)]
@@ -163,25 +168,25 @@ pub struct HiddenChange {
     pub value: Option<Value>,
 }
 
-/// A commit too large for one transaction: in pieces first, then in its keys.
+/// A commit that is too large for one transaction. It is uploaded as chunks and then applied to its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StagedCommit {
     #[doc(hidden)]
     pub parts: ChunkSet,
     #[doc(hidden)]
     pub revision: u64,
-    /// Changes that are in their keys already.
+    /// The number of changes applied so far.
     pub done: u64,
 }
 
-/// One change of a stage.
+/// One change of a staged commit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     pub(crate) key: Key,
     pub(crate) to: KeyContent,
 }
 
-/// What becomes of a key.
+/// A key's new content: an inline value, a chunked value or a deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub enum KeyContent {
@@ -197,8 +202,10 @@ impl HeadRecord {
         body.expect("a vector takes all that is written to it")
     }
 
+    /// Decodes a head record.
+    ///
     /// # Errors
-    /// The format, when it is a newer one, or what is wrong.
+    /// Returns `Err(Ok(format))` for a newer format, and `Err(Err(message))` for invalid data.
     pub fn decode(bytes: &[u8]) -> Result<Self, Result<u8, String>> {
         match bytes.split_first() {
             Some((&FORMAT, body)) => postcard::from_bytes(body).map_err(|e| Err(e.to_string())),
@@ -208,40 +215,43 @@ impl HeadRecord {
     }
 }
 
-/// What lies at a key of the store: its revision, and its value or where that is.
+/// A decoded etcd value: its store revision, and the inline value or chunk reference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredValue {
     #[doc(hidden)]
     pub revision: u64,
     #[doc(hidden)]
-    pub to: KeyContent,
+    pub content: KeyContent,
 }
 
-/// The bytes before a whole value.
-pub fn before_value(revision: u64) -> [u8; 9] {
-    let mut head = [WHOLE; 9];
+/// The header of an inline value.
+pub fn value_header(revision: u64) -> [u8; 9] {
+    let mut head = [KIND_INLINE; 9];
     head[1..].copy_from_slice(&revision.to_le_bytes());
     head
 }
 
-/// The bytes of a value in pieces.
-pub fn parted_value(revision: u64, parts: &ChunkSet) -> Vec<u8> {
-    let mut head = before_value(revision);
-    head[0] = PARTED;
-    postcard::to_extend(parts, head.to_vec()).expect("a vector takes all that is written to it")
+/// Encodes a reference to a chunked value.
+pub fn encode_chunked_value(revision: u64, chunks: &ChunkSet) -> Vec<u8> {
+    let mut head = value_header(revision);
+    head[0] = KIND_CHUNKED;
+    postcard::to_extend(chunks, head.to_vec()).expect("a vector takes all that is written to it")
 }
 
-/// Reads what lies at a key of the store.
-pub fn stored(bytes: &Bytes) -> Result<StoredValue, String> {
+/// Decodes the etcd value of a store key.
+pub fn decode_value(bytes: &Bytes) -> Result<StoredValue, String> {
     let (Some(kind), Some(revision)) = (bytes.first(), bytes.get(1..9)) else {
         return Err("it is too short".to_owned());
     };
     let revision = u64::from_le_bytes(revision.try_into().expect("it is eight bytes"));
     let rest = bytes.slice(9..);
     let to = match *kind {
-        WHOLE => KeyContent::Value(rest),
-        PARTED => KeyContent::Parts(postcard::from_bytes(&rest).map_err(|e| e.to_string())?),
+        KIND_INLINE => KeyContent::Value(rest),
+        KIND_CHUNKED => KeyContent::Parts(postcard::from_bytes(&rest).map_err(|e| e.to_string())?),
         other => return Err(format!("its kind {other} is unknown")),
     };
-    Ok(StoredValue { revision, to })
+    Ok(StoredValue {
+        revision,
+        content: to,
+    })
 }

@@ -16,33 +16,33 @@ use crate::json::{
     self, EtcdPair, LeaseResponse, Line, Operations, RangeResponse, TxnCondition, TxnResponse,
 };
 use crate::layout::HeadOperation;
-use crate::load::{PATIENCE, one};
+use crate::load::{READ_RETRY_TIMEOUT, read_key};
 use crate::mirror::Entry;
 
-/// How often a leadership is tried for while others come between.
-const TRIES: usize = 10;
+/// Maximum number of election attempts when other servers interfere.
+const ELECTION_ATTEMPTS_MAX: usize = 10;
 
-/// How long a lease lasts here: a tenth less than there, for clocks that run at different speeds.
-fn shown(ttl: u64) -> Duration {
+/// The lease duration to assume locally: 10% less than etcd's TTL, to allow for clock drift.
+fn local_ttl(ttl: u64) -> Duration {
     let ttl = Duration::from_secs(ttl);
     ttl - ttl / 10
 }
 
-fn seat_of(pair: &EtcdPair) -> Option<LeaderRecord> {
+fn parse_leader(pair: &EtcdPair) -> Option<LeaderRecord> {
     serde_json::from_slice(&pair.value).ok()
 }
 
 impl Engine {
-    /// Takes the leadership, unless another process has it.
-    pub async fn take(self: &Arc<Self>) -> Result<Leadership, StoreError> {
-        self.mirror.table.running()?;
-        for _ in 0..TRIES {
-            let seated = self.vacancy().await?;
-            self.current().await?;
+    /// Acquires leadership, unless another process holds it.
+    pub async fn acquire_leadership(self: &Arc<Self>) -> Result<Leadership, StoreError> {
+        self.mirror.table.check_running()?;
+        for _ in 0..ELECTION_ATTEMPTS_MAX {
+            let leader_revision = self.check_vacancy().await?;
+            self.wait_until_current().await?;
             let lease = self.lease().await?;
-            if let Some(held) = self.sit(seated, lease).await? {
+            if let Some(held) = self.try_acquire(leader_revision, lease).await? {
                 let leadership = Leadership::new(Fence(held.fence), self.mirror.fences());
-                self.tidy(held).await?;
+                self.clean_up_previous_term(held).await?;
                 return Ok(leadership);
             }
         }
@@ -51,174 +51,186 @@ impl Engine {
         })
     }
 
-    /// Whether the seat is free or ours, and the revision that says so.
-    async fn vacancy(&self) -> Result<i64, StoreError> {
-        let read = one(&self.client, &self.layout.leader).await;
+    /// Checks that the leader key is absent or ours. Returns its modification revision, or 0 if it is absent.
+    async fn check_vacancy(&self) -> Result<i64, StoreError> {
+        let read = read_key(&self.client, &self.layout.leader).await;
         let (_, pair) = read.map_err(|fault| unavailable(&fault))?;
-        let seat = pair.as_ref().and_then(seat_of);
-        self.seat.send_replace(seat.clone());
-        match seat {
-            Some(seat) if seat.writer != self.writer => Err(StoreError::NotLeader {
-                leader: format!("the leader is {}", seat.name),
+        let leader = pair.as_ref().and_then(parse_leader);
+        self.leader.send_replace(leader.clone());
+        match leader {
+            Some(leader) if leader.writer != self.writer => Err(StoreError::NotLeader {
+                leader: format!("the leader is {}", leader.name),
             }),
             _ => Ok(pair.map_or(0, |pair| pair.mod_revision)),
         }
     }
 
-    /// The lease, made anew when there is none that lasts.
+    /// Returns the ID of the current lease, or of a new one if none is valid.
     async fn lease(self: &Arc<Self>) -> Result<i64, StoreError> {
         if let Some(lease) = &self.leader_term().lease
-            && boottime() < lease.until
+            && boottime() < lease.valid_until
         {
             return Ok(lease.id);
         }
         let ttl = self.config.lease.as_secs().max(2);
-        // A name of its own, so that asking twice does not leave a second one behind.
-        let id = i64::try_from(self.stamp().number ^ (self.writer >> 1))
+        // Choose the ID here, so that a retry does not leak a second lease.
+        let id = i64::try_from(self.next_write_id().number ^ (self.writer >> 1))
             .unwrap_or(1)
             .max(1);
         let sent = boottime();
         let body = format!("{{\"TTL\":\"{ttl}\",\"ID\":\"{id}\"}}");
-        let patience = self.config.timeout;
-        let answer = self
+        let timeout = self.config.timeout;
+        let response = self
             .client
-            .ask::<LeaseResponse>("/v3/lease/grant", body, patience)
+            .call_with_retries::<LeaseResponse>("/v3/lease/grant", body, timeout)
             .await;
-        let granted = match answer {
+        let granted = match response {
             Ok(leased) => leased.ttl,
-            Err(CallError::Not(_, why)) if why.contains("already exists") => ttl,
+            Err(CallError::NotApplied(_, why)) if why.contains("already exists") => ttl,
             Err(fault) => return Err(unavailable(&fault)),
         };
         let lease = Lease {
             id,
-            until: sent + shown(granted),
-            keeper: None,
+            valid_until: sent + local_ttl(granted),
+            keepalive: None,
         };
-        // The keeper ends when it does not find its lease, so that is there first.
+        // Store the lease first, because the keepalive task exits if it does not find it.
         let mut leader_term = self.leader_term();
         let before = leader_term.lease.replace(lease);
-        let keeper = prism_spawn::task(keep(Arc::clone(self), id, granted));
+        let keepalive = prism_spawn::task(keep_alive(Arc::clone(self), id, granted));
         if let Some(lease) = &mut leader_term.lease {
-            lease.keeper = Some(keeper.abort_handle());
+            lease.keepalive = Some(keepalive.abort_handle());
         }
         drop(leader_term);
-        if let Some(keeper) = before.and_then(|lease| lease.keeper) {
-            keeper.abort();
+        if let Some(keepalive) = before.and_then(|lease| lease.keepalive) {
+            keepalive.abort();
         }
         Ok(id)
     }
 
-    /// One try to take the seat; `None` when something came between.
-    async fn sit(&self, seated: i64, lease: i64) -> Result<Option<HeldLeadership>, StoreError> {
+    /// Makes one attempt to write the leader key. Returns `None` after a conflicting write.
+    async fn try_acquire(
+        &self,
+        leader_revision: i64,
+        lease: i64,
+    ) -> Result<Option<HeldLeadership>, StoreError> {
         let (version, mut head) = self.next_head();
         head.fence += 1;
         head.what = HeadOperation::Granted;
-        let seat = LeaderRecord {
+        let leader = LeaderRecord {
             name: self.config.name.clone(),
             address: self.config.address.clone(),
             writer: self.writer,
             fence: head.fence,
         };
-        let shown = serde_json::to_vec(&seat).expect("a seat is plain data");
-        let written = head.encode();
+        let encoded_leader = serde_json::to_vec(&leader).expect("a seat is plain data");
+        let encoded_head = head.encode();
         let Self { layout, .. } = self;
         let mut operations = Operations::default();
-        operations.put(&layout.leader, &[&shown], lease);
-        let holds = [
+        operations.put(&layout.leader, &[&encoded_leader], lease);
+        let conditions = [
             TxnCondition::Version(&layout.head, version - 1),
-            TxnCondition::Changed(&layout.leader, seated),
+            TxnCondition::ModRevision(&layout.leader, leader_revision),
         ];
-        let last = Some((layout.head.as_slice(), written.as_slice()));
-        let body = json::transaction(&holds, operations, last, &[&layout.head, &layout.leader]);
-        // A transaction that holds once only, so it may be sent again.
-        let answer = self
+        let last = Some((layout.head.as_slice(), encoded_head.as_slice()));
+        let body = json::transaction(
+            &conditions,
+            operations,
+            last,
+            &[&layout.head, &layout.leader],
+        );
+        // Retrying is safe, because the conditions can hold only once.
+        let response = self
             .client
-            .ask::<TxnResponse>("/v3/kv/txn", body, self.config.timeout)
+            .call_with_retries::<TxnResponse>("/v3/kv/txn", body, self.config.timeout)
             .await;
-        let mut done = match answer {
-            Ok(done) => done,
-            Err(CallError::Lost(why)) => {
-                self.unsure();
+        let mut txn = match response {
+            Ok(txn) => txn,
+            Err(CallError::OutcomeUnknown(why)) => {
+                self.step_down_to_resync();
                 return Err(StoreError::Unanswered(format!("etcd: {why}")));
             }
             Err(fault) => return Err(unavailable(&fault)),
         };
-        let seated = if done.succeeded {
-            done.header.revision
+        let leader_revision = if txn.succeeded {
+            txn.header.revision
         } else {
-            let ours = done.found(0).filter(|pair| pair.value == written);
+            let ours = txn.take_read(0).filter(|pair| pair.value == encoded_head);
             let Some(earlier) = ours else {
-                self.unsure();
+                self.step_down_to_resync();
                 return Ok(None);
             };
             earlier.mod_revision
         };
         let held = HeldLeadership {
             fence: head.fence,
-            seated,
+            elected_revision: leader_revision,
         };
         let entry = Entry {
             version,
             head,
             batches: Vec::new(),
-            parted: Vec::new(),
+            chunked: Vec::new(),
         };
         self.leader_term().held = Some(held);
-        self.seat.send_replace(Some(seat));
-        self.mirror.apply(seated, &entry);
+        self.leader.send_replace(Some(leader));
+        self.mirror.apply(leader_revision, &entry);
         self.mode.send_replace(FeedMode::Lead);
         Ok(Some(held))
     }
 
-    /// What etcd holds is not what is known here: the feed has to read it.
-    fn unsure(&self) {
+    /// Steps down because etcd may differ from the local state. The feed then catches up.
+    fn step_down_to_resync(&self) {
         let held = self.leader_term().held;
         if let Some(held) = held {
-            self.depose(held.fence, "a new leadership term may have started");
+            self.step_down(held.fence, "a new leadership term may have started");
         }
     }
 
-    /// Finishes what the leader before left half done, and removes what nothing refers to.
-    async fn tidy(&self, held: HeldLeadership) -> Result<(), StoreError> {
-        self.unfold(held, None, Vec::new()).await?;
-        let (mut from, end) = self.layout.all_parts();
-        let mut left = std::collections::BTreeSet::new();
+    /// Finishes the previous leader's staged commit and deletes unreferenced chunks.
+    async fn clean_up_previous_term(&self, held: HeldLeadership) -> Result<(), StoreError> {
+        self.apply_staged(held, None, Vec::new()).await?;
+        let (mut from, end) = self.layout.all_chunks();
+        let mut orphans = std::collections::BTreeSet::new();
         loop {
             let body = json::range(&(from, end.clone()), 0, 1000, true);
             let read = self
                 .client
-                .ask::<RangeResponse>("/v3/kv/range", body, PATIENCE)
+                .call_with_retries::<RangeResponse>("/v3/kv/range", body, READ_RETRY_TIMEOUT)
                 .await;
             let page = read.map_err(|fault| unavailable(&fault))?;
             let Some(last) = page.kvs.last() else { break };
             from = [&last.key[..], &[0]].concat();
-            left.extend(
+            orphans.extend(
                 page.kvs
                     .iter()
-                    .filter_map(|p| self.layout.id_of(&p.key).map(str::to_owned)),
+                    .filter_map(|p| self.layout.chunk_set_id(&p.key).map(str::to_owned)),
             );
             if !page.more {
                 break;
             }
         }
-        // Only older leaders': under this one nothing else has been written yet, but callers may begin at once.
-        let this = format!("{:016x}", held.fence);
-        left.retain(|id| id.get(..16).is_some_and(|fence| fence < this.as_str()));
-        self.mirror.parted(|parted| {
-            for parts in parted.values() {
-                left.remove(&parts.id());
+        // Delete only chunks of older terms, because callers may already be uploading under this one.
+        let current_fence = format!("{:016x}", held.fence);
+        orphans.retain(|id| {
+            id.get(..16)
+                .is_some_and(|fence| fence < current_fence.as_str())
+        });
+        self.mirror.with_chunked(|chunked| {
+            for chunks in chunked.values() {
+                orphans.remove(&chunks.id());
             }
         });
-        for id in left {
+        for id in orphans {
             tracing::info!(%id, "deleting chunks left by a previous leader");
-            if let Err(fault) = self.remove_parts(&id).await {
+            if let Err(fault) = self.delete_chunks(&id).await {
                 tracing::warn!(%id, %fault, "cannot delete chunks left by a previous leader; the next leader will retry");
             }
         }
         Ok(())
     }
 
-    /// Gives the leadership up, so that others need not wait for its lease to end.
+    /// Releases leadership, so that other servers need not wait for the lease to expire.
     pub async fn resign(&self) {
         let lease = {
             let mut leader_term = self.leader_term();
@@ -226,65 +238,66 @@ impl Engine {
             let lease = leader_term.lease.take();
             drop(leader_term);
             if let Some(held) = held {
-                self.depose(held.fence, "it resigned");
+                self.step_down(held.fence, "it resigned");
             }
             lease
         };
         let Some(lease) = lease else { return };
-        if let Some(keeper) = lease.keeper {
-            keeper.abort();
+        if let Some(keepalive) = lease.keepalive {
+            keepalive.abort();
         }
         let body = Bytes::from(format!("{{\"ID\":\"{}\"}}", lease.id));
-        let asked = self
+        let request = self
             .client
             .call::<LeaseResponse>("/v3/lease/revoke", body)
             .await;
-        if let Err(fault) = asked {
+        if let Err(fault) = request {
             tracing::info!(%fault, "cannot revoke the lease; it will expire");
         }
     }
 }
 
-/// Renews a lease until it is lost; ends with it.
-async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
-    let every = Duration::from_secs(ttl) / 3;
-    let mut pause = RetryBackoff::default();
-    let mut next = every;
+/// Renews a lease until it is lost, and then steps down.
+async fn keep_alive(engine: Arc<Engine>, id: i64, ttl: u64) {
+    let interval = Duration::from_secs(ttl) / 3;
+    let mut backoff = RetryBackoff::default();
+    let mut next = interval;
     let why = loop {
-        let Some(left) = engine.lease_left(id) else {
+        let Some(remaining) = engine.lease_remaining(id) else {
             return;
         };
-        tokio::time::sleep(next.min(left)).await;
-        let Some(left) = engine.lease_left(id) else {
+        tokio::time::sleep(next.min(remaining)).await;
+        let Some(remaining) = engine.lease_remaining(id) else {
             return;
         };
-        if left.is_zero() {
+        if remaining.is_zero() {
             break "etcd was unreachable for the duration of the lease".to_owned();
         }
         let sent = boottime();
         let body = Bytes::from(format!("{{\"ID\":\"{id}\"}}"));
-        let asked = engine
-            .client
-            .call_within("/v3/lease/keepalive", body, left.min(every));
-        let answer: Result<Line<LeaseResponse>, CallError> = asked.await;
-        match answer.map(|line| line.result.unwrap_or_default().ttl) {
+        let request =
+            engine
+                .client
+                .call_with_timeout("/v3/lease/keepalive", body, remaining.min(interval));
+        let response: Result<Line<LeaseResponse>, CallError> = request.await;
+        match response.map(|line| line.result.unwrap_or_default().ttl) {
             Ok(0) => break "its etcd lease expired".to_owned(),
             Ok(ttl) => {
-                let until = sent + shown(ttl);
+                let until = sent + local_ttl(ttl);
                 if let Some(lease) = engine
                     .leader_term()
                     .lease
                     .as_mut()
                     .filter(|lease| lease.id == id)
                 {
-                    lease.until = lease.until.max(until);
+                    lease.valid_until = lease.valid_until.max(until);
                 }
-                pause = RetryBackoff::default();
-                next = every;
+                backoff = RetryBackoff::default();
+                next = interval;
             }
             Err(fault) => {
                 tracing::warn!(%fault, "cannot renew the leader lease; retrying");
-                pause.wait().await;
+                backoff.wait().await;
                 next = Duration::ZERO;
             }
         }
@@ -301,20 +314,20 @@ async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
         leader_term.held
     };
     if let Some(held) = held {
-        engine.depose(held.fence, &why);
+        engine.step_down(held.fence, &why);
     }
 }
 
 impl Engine {
-    /// How long a lease lasts yet; `None` when it is not this server's any more.
-    fn lease_left(&self, id: i64) -> Option<Duration> {
+    /// The remaining time of a lease, or `None` if this server no longer holds it.
+    fn lease_remaining(&self, id: i64) -> Option<Duration> {
         let leader_term = self.leader_term();
         let lease = leader_term.lease.as_ref().filter(|lease| lease.id == id)?;
-        Some(lease.until.saturating_sub(boottime()))
+        Some(lease.valid_until.saturating_sub(boottime()))
     }
 }
 
-/// A task that ends with its store.
+/// Aborts a background task when the store is dropped.
 #[derive(Debug)]
 pub(crate) struct AbortOnDrop(pub(crate) JoinHandle<()>);
 

@@ -10,58 +10,58 @@ use tokio::sync::watch;
 
 use crate::layout::{ChunkSet, HeadOperation, HeadRecord, WriteId};
 
-/// Why etcd may hold less than the mirror, and what helps.
-pub(crate) const SET_BACK: &str = "it was restored from an older backup or Prism's keys were deleted; newer \
+/// Explanation and advice for when etcd is behind the mirror.
+pub(crate) const ROLLBACK_ADVICE: &str = "it was restored from an older backup or Prism's keys were deleted; newer \
     writes are lost; restart to continue from the remaining data";
 
-/// Entries of which it is remembered who wrote them.
-const RECENT: usize = 256;
+/// The number of recent entries whose write IDs are remembered.
+const RECENT_ENTRIES_MAX: usize = 256;
 
-/// How far the mirror is, and what else of the state has no place in the table.
+/// The mirror's progress, and the state that is not stored in the table.
 #[derive(Clone, Debug, Default)]
 pub struct Position {
     /// Entries applied: the version of `head`.
     pub version: i64,
-    /// The revision of etcd up to which nothing is missing.
-    pub etcd: i64,
+    /// The etcd revision up to which all changes have been applied.
+    pub etcd_revision: i64,
     /// The last entry.
     pub head: HeadRecord,
-    /// Keys whose value lies in pieces.
-    pub parted: BTreeMap<Key, ChunkSet>,
+    /// Keys whose values are stored as chunks.
+    pub chunked: BTreeMap<Key, ChunkSet>,
 }
 
 /// One entry, ready to be applied.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// Its place: the version that `head` has with it.
+    /// The entry's sequence number: the version of `head` after it is written.
     pub version: i64,
     #[doc(hidden)]
     pub head: HeadRecord,
     /// Its commits, in order.
     pub batches: Vec<Batch>,
-    /// Which of their keys lie in pieces.
-    pub parted: Vec<(Key, ChunkSet)>,
+    /// The keys in `batches` whose values are stored as chunks.
+    pub chunked: Vec<(Key, ChunkSet)>,
 }
 
-/// What became of an entry.
+/// The result of applying an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplyOutcome {
-    /// It is in the table now, or was.
-    Yes,
+    /// The entry was applied, now or earlier.
+    Applied,
     /// Entries before it are missing.
     Gap,
 }
 
-/// The mirror.
+/// The in-memory copy of the state in etcd.
 #[derive(Debug)]
 pub struct Mirror {
     #[doc(hidden)]
     pub table: Arc<SharedTable>,
     position: Mutex<Position>,
     recent: Mutex<VecDeque<(i64, WriteId)>>,
-    /// Entries applied, for who waits for one.
+    /// Publishes the number of applied entries to waiters.
     applied: watch::Sender<i64>,
-    /// What a leadership compares its fence with: greater means lost.
+    /// The lowest valid fence. A leadership is lost once this exceeds its own fence.
     fences: watch::Sender<u64>,
     window: HistoryLimits,
 }
@@ -83,24 +83,24 @@ impl Mirror {
         self.position.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How far it is.
+    /// The number of applied entries.
     pub fn version(&self) -> i64 {
         self.lock().version
     }
 
     #[doc(hidden)]
-    pub fn etcd(&self) -> i64 {
-        self.lock().etcd
+    pub fn etcd_revision(&self) -> i64 {
+        self.lock().etcd_revision
     }
 
     pub(crate) fn head(&self) -> (i64, HeadRecord) {
-        let at = self.lock();
-        (at.version, at.head.clone())
+        let position = self.lock();
+        (position.version, position.head.clone())
     }
 
-    /// Looks at what lies in pieces.
-    pub(crate) fn parted<T>(&self, look: impl FnOnce(&BTreeMap<Key, ChunkSet>) -> T) -> T {
-        look(&self.lock().parted)
+    /// Calls `read` with the map of chunked keys.
+    pub(crate) fn with_chunked<T>(&self, read: impl FnOnce(&BTreeMap<Key, ChunkSet>) -> T) -> T {
+        read(&self.lock().chunked)
     }
 
     pub(crate) fn window(&self) -> HistoryLimits {
@@ -111,8 +111,8 @@ impl Mirror {
         self.fences.subscribe()
     }
 
-    /// Says that a fence is dead, or that a greater one was granted.
-    pub(crate) fn outdate(&self, below: u64) {
+    /// Invalidates all fences lower than `below`.
+    pub(crate) fn invalidate_fences(&self, below: u64) {
         self.fences.send_if_modified(|now| {
             let grows = *now < below;
             *now = below.max(*now);
@@ -120,31 +120,31 @@ impl Mirror {
         });
     }
 
-    /// Ends the store for good, and with it a leadership: an idle leader would not hear of it otherwise.
+    /// Stops the store permanently. Also ends leadership, because an idle leader would not notice otherwise.
     pub(crate) fn stop(&self, why: String) {
         self.table.stop(why);
-        self.outdate(u64::MAX);
+        self.invalidate_fences(u64::MAX);
     }
 
-    /// Applies an entry that etcd holds since its revision `etcd`.
-    pub fn apply(&self, etcd: i64, entry: &Entry) -> ApplyOutcome {
-        let mut at = self.lock();
-        if entry.version <= at.version {
-            return ApplyOutcome::Yes;
+    /// Applies an entry that was written at `etcd_revision`.
+    pub fn apply(&self, etcd_revision: i64, entry: &Entry) -> ApplyOutcome {
+        let mut position = self.lock();
+        if entry.version <= position.version {
+            return ApplyOutcome::Applied;
         }
-        if entry.version != at.version + 1 {
+        if entry.version != position.version + 1 {
             return ApplyOutcome::Gap;
         }
         for batch in &entry.batches {
             let keys = batch.puts.iter().map(|(key, _)| key).chain(&batch.deletes);
             for key in keys {
-                at.parted.remove(key);
+                position.chunked.remove(key);
             }
         }
-        at.parted.extend(entry.parted.iter().cloned());
-        at.version = entry.version;
-        at.etcd = at.etcd.max(etcd);
-        at.head = entry.head.clone();
+        position.chunked.extend(entry.chunked.iter().cloned());
+        position.version = entry.version;
+        position.etcd_revision = position.etcd_revision.max(etcd_revision);
+        position.head = entry.head.clone();
         self.table.update(|table| {
             for batch in &entry.batches {
                 let applied = table.apply(table.fence(), batch);
@@ -160,65 +160,68 @@ impl Mirror {
             }
         });
         self.remember(entry);
-        drop(at);
-        self.outdate(entry.head.fence);
+        drop(position);
+        self.invalidate_fences(entry.head.fence);
         self.applied.send_replace(entry.version);
-        ApplyOutcome::Yes
+        ApplyOutcome::Applied
     }
 
     fn remember(&self, entry: &Entry) {
         let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        if recent.len() == RECENT {
+        if recent.len() == RECENT_ENTRIES_MAX {
             recent.pop_front();
         }
         recent.push_back((entry.version, entry.head.stamp));
     }
 
-    /// Who wrote an entry, if that is still known.
-    pub(crate) fn author(&self, version: i64) -> Option<WriteId> {
+    /// The write ID of an entry, if it is recent enough to be remembered.
+    pub(crate) fn write_id(&self, version: i64) -> Option<WriteId> {
         let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         let found = recent.iter().find(|(v, _)| *v == version);
         found.map(|(_, stamp)| *stamp)
     }
 
-    /// Takes a state that was read anew in place of what is here. An older one is refused: etcd was set back.
+    /// Replaces the mirror with a reloaded state. Fails if that state is older, which means that etcd was rolled back.
     pub fn replace(&self, fresh: Table, position: Position) -> Result<(), String> {
-        let mut at = self.lock();
-        let (now, new) = (at.head.revision, position.head.revision);
-        if position.version < at.version || new < now || position.head.fence < at.head.fence {
+        let mut mirrored = self.lock();
+        let (now, new) = (mirrored.head.revision, position.head.revision);
+        if position.version < mirrored.version
+            || new < now
+            || position.head.fence < mirrored.head.fence
+        {
             return Err(format!(
-                "etcd went back from revision {now} to {new}: {SET_BACK}"
+                "etcd went back from revision {now} to {new}: {ROLLBACK_ADVICE}"
             ));
         }
-        if position.version == at.version {
-            at.etcd = at.etcd.max(position.etcd);
+        if position.version == mirrored.version {
+            mirrored.etcd_revision = mirrored.etcd_revision.max(position.etcd_revision);
             return Ok(());
         }
         let (version, fence) = (position.version, position.head.fence);
-        *at = position;
+        *mirrored = position;
         self.table.update(|table| *table = fresh);
-        drop(at);
-        self.outdate(fence);
+        drop(mirrored);
+        self.invalidate_fences(fence);
         self.applied.send_replace(version);
         Ok(())
     }
 
-    /// Notes that nothing was missing at this revision of etcd, which had `version` entries.
-    pub fn current(&self, version: i64, etcd: i64) {
-        let mut at = self.lock();
-        if at.version == version {
-            at.etcd = at.etcd.max(etcd);
+    /// Advances to `etcd_revision` if the mirror has exactly the `version` entries that existed then.
+    pub fn confirm_revision(&self, version: i64, etcd_revision: i64) {
+        let mut position = self.lock();
+        if position.version == version {
+            position.etcd_revision = position.etcd_revision.max(etcd_revision);
         }
     }
 
     /// Waits until an entry is applied; the caller sets the deadline.
-    pub(crate) async fn reached(&self, version: i64) {
+    pub(crate) async fn wait_for_version(&self, version: i64) {
         let mut applied = self.applied.subscribe();
-        // The sender is here, so it cannot be gone.
+        // The channel cannot close, because `self` owns the sender.
         let _applied = applied.wait_for(|now| *now >= version).await;
     }
 
-    /// The latest fence granted, as far as is known.
+    /// The latest fence known to have been granted.
     pub(crate) fn fence(&self) -> Fence {
         Fence(self.lock().head.fence)
     }

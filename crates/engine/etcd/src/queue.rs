@@ -14,14 +14,14 @@ use crate::large::BatchEncoding;
 use crate::layout::{Change, ChunkSet, HeadOperation, StagedCommit};
 use crate::mirror::Entry;
 
-/// Callers that may wait in the queue; more wait for a place in it.
-pub(crate) const WAITING: usize = 8192;
-/// Jobs that are taken from it at once.
-const TAKEN: usize = 1024;
+/// Capacity of the queue. Further callers wait until there is space.
+pub(crate) const CAPACITY: usize = 8192;
+/// Maximum number of jobs received from the queue at once.
+const RECEIVE_BATCH_MAX: usize = 1024;
 
 type EtcdResponder<T> = oneshot::Sender<Result<T, StoreError>>;
 
-/// What a caller waits for.
+/// A queued request with its response channel.
 #[derive(Debug)]
 pub(crate) enum Job {
     Commit(Fence, Batch, BatchEncoding, EtcdResponder<Revision>),
@@ -30,83 +30,85 @@ pub(crate) enum Job {
     Stop,
 }
 
-fn send<T>(done: EtcdResponder<T>, result: Result<T, StoreError>) {
-    // A caller that has gone away does not want to know.
-    let _gone = done.send(result);
+fn respond<T>(responder: EtcdResponder<T>, result: Result<T, StoreError>) {
+    // The caller may have stopped waiting.
+    let _ = responder.send(result);
 }
 
-/// Carries jobs out until it is told to stop.
+/// Processes jobs until it receives `Job::Stop`.
 pub(crate) async fn run(engine: Arc<Engine>, mut jobs: mpsc::Receiver<Job>) {
     let mut waiting = VecDeque::new();
-    let mut taken = Vec::new();
+    let mut received = Vec::new();
     loop {
-        if waiting.is_empty() && jobs.recv_many(&mut taken, TAKEN).await == 0 {
+        if waiting.is_empty() && jobs.recv_many(&mut received, RECEIVE_BATCH_MAX).await == 0 {
             return;
         }
-        while taken.len() + waiting.len() < TAKEN {
+        while received.len() + waiting.len() < RECEIVE_BATCH_MAX {
             let Ok(job) = jobs.try_recv() else { break };
-            taken.push(job);
+            received.push(job);
         }
-        waiting.extend(taken.drain(..));
+        waiting.extend(received.drain(..));
         let Some(job) = waiting.pop_front() else {
             continue;
         };
         match job {
             Job::Stop => return,
-            Job::Lead(done) => send(done, engine.take().await),
-            Job::Compact(to, done) => send(done, engine.drop_before(to).await),
-            Job::Commit(fence, batch, form, done) => match ready(&engine, fence).await {
-                Err(error) => send(done, Err(error)),
-                Ok(held) => match form {
-                    BatchEncoding::Whole => {
-                        together(&engine, held, batch, done, &mut waiting).await
-                    }
-                    BatchEncoding::Parted(parted) => {
-                        let mut group = CommitGroup::after(engine.mirror.head().1.revision);
-                        group.add(batch, parted);
-                        send(done, commit(&engine, held, group).await);
-                    }
-                    BatchEncoding::Staged(parts, changes) => {
-                        stage(&engine, held, (batch, parts, changes), done).await;
-                    }
-                },
-            },
+            Job::Lead(responder) => respond(responder, engine.acquire_leadership().await),
+            Job::Compact(to, responder) => respond(responder, engine.compact(to).await),
+            Job::Commit(fence, batch, encoding, responder) => {
+                match prepare_write(&engine, fence).await {
+                    Err(error) => respond(responder, Err(error)),
+                    Ok(held) => match encoding {
+                        BatchEncoding::Inline => {
+                            commit_grouped(&engine, held, batch, responder, &mut waiting).await
+                        }
+                        BatchEncoding::Chunked(chunked) => {
+                            let mut group = CommitGroup::after(engine.mirror.head().1.revision);
+                            group.add(batch, chunked);
+                            respond(responder, commit(&engine, held, group).await);
+                        }
+                        BatchEncoding::Staged(chunks, changes) => {
+                            commit_staged(&engine, held, (batch, chunks, changes), responder).await;
+                        }
+                    },
+                }
+            }
         }
     }
 }
 
-/// Whether a fence may write, with nothing half done before it.
-async fn ready(engine: &Arc<Engine>, fence: Fence) -> Result<HeldLeadership, StoreError> {
-    let held = engine.may_write(fence)?;
-    engine.unfold(held, None, Vec::new()).await?;
+/// Checks the fence and finishes any pending staged commit.
+async fn prepare_write(engine: &Arc<Engine>, fence: Fence) -> Result<HeldLeadership, StoreError> {
+    let held = engine.check_fence(fence)?;
+    engine.apply_staged(held, None, Vec::new()).await?;
     Ok(held)
 }
 
-/// Commits one batch with those that wait right behind it.
-async fn together(
+/// Commits a batch together with the batches queued directly behind it.
+async fn commit_grouped(
     engine: &Arc<Engine>,
     held: HeldLeadership,
     batch: Batch,
-    done: EtcdResponder<Revision>,
+    responder: EtcdResponder<Revision>,
     waiting: &mut VecDeque<Job>,
 ) {
     let limit = engine.config.request_bytes;
     let before = engine.mirror.head().1.revision;
     let mut group = CommitGroup::after(before);
     group.add(batch, Vec::new());
-    let mut callers = vec![done];
-    while let Some(Job::Commit(fence, batch, BatchEncoding::Whole, _)) = waiting.front() {
-        if fence.0 != held.fence || !group.takes(batch, limit) {
+    let mut callers = vec![responder];
+    while let Some(Job::Commit(fence, batch, BatchEncoding::Inline, _)) = waiting.front() {
+        if fence.0 != held.fence || !group.can_add(batch, limit) {
             break;
         }
-        if let Some(Job::Commit(_, batch, _, done)) = waiting.pop_front() {
+        if let Some(Job::Commit(_, batch, _, responder)) = waiting.pop_front() {
             group.add(batch, Vec::new());
-            callers.push(done);
+            callers.push(responder);
         }
     }
     let result = commit(engine, held, group).await;
-    for (revision, done) in (before + 1..).zip(callers) {
-        send(done, result.clone().map(|_| Revision(revision)));
+    for (revision, responder) in (before + 1..).zip(callers) {
+        respond(responder, result.clone().map(|_| Revision(revision)));
     }
 }
 
@@ -120,67 +122,74 @@ async fn commit(
     let count = u32::try_from(group.batches.len()).expect("a group is small");
     let operations = engine
         .mirror
-        .parted(|old| group.operations(&engine.layout, old));
+        .with_chunked(|old| group.operations(&engine.layout, old));
     head.what = HeadOperation::Commits(count, std::mem::take(&mut group.hidden));
     let entry = Entry {
         version,
         head,
         batches: group.batches,
-        parted: group.parted,
+        chunked: group.chunked,
     };
     engine.propose(held, operations, entry).await
 }
 
-/// Makes a commit that lies in pieces, answers, and brings it into its keys.
-async fn stage(
+/// Writes a staged commit, responds to the caller, and then applies the commit to its keys.
+async fn commit_staged(
     engine: &Arc<Engine>,
     held: HeldLeadership,
-    (batch, parts, changes): (Batch, ChunkSet, Vec<Change>),
-    done: EtcdResponder<Revision>,
+    (batch, chunks, changes): (Batch, ChunkSet, Vec<Change>),
+    responder: EtcdResponder<Revision>,
 ) {
     let (version, mut head) = engine.next_head();
     head.revision += 1;
     head.what = HeadOperation::Staged;
     head.pending = Some(StagedCommit {
-        parts,
+        parts: chunks,
         revision: head.revision,
         done: 0,
     });
-    let old = |change: &Change| engine.mirror.parted(|all| all.get(&change.key).copied());
+    let old = |change: &Change| {
+        engine
+            .mirror
+            .with_chunked(|all| all.get(&change.key).copied())
+    };
     let garbage: Vec<ChunkSet> = changes.iter().filter_map(old).collect();
-    let parted = changes.iter().filter_map(|change| match &change.to {
-        crate::layout::KeyContent::Parts(parts) => Some((change.key.clone(), *parts)),
+    let chunked = changes.iter().filter_map(|change| match &change.to {
+        crate::layout::KeyContent::Parts(chunks) => Some((change.key.clone(), *chunks)),
         _ => None,
     });
     let entry = Entry {
         version,
         head,
         batches: vec![batch],
-        parted: parted.collect(),
+        chunked: chunked.collect(),
     };
     let result = engine
         .propose(held, crate::json::Operations::default(), entry)
         .await;
-    let made = result.is_ok();
-    send(done, result);
-    if made && let Err(error) = engine.unfold(held, Some(changes), garbage).await {
+    let committed = result.is_ok();
+    respond(responder, result);
+    if committed && let Err(error) = engine.apply_staged(held, Some(changes), garbage).await {
         tracing::warn!(%error, "a large commit is durable but not yet applied to its keys; the next commit or leader will finish it");
     }
 }
 
 impl Engine {
-    /// Raises the floor.
-    async fn drop_before(&self, to: Revision) -> Result<(), StoreError> {
-        self.mirror.table.running()?;
+    /// Raises the compaction floor to `to`.
+    async fn compact(&self, to: Revision) -> Result<(), StoreError> {
+        self.mirror.table.check_running()?;
         let Some(held) = self.held() else {
-            let leader = self.who_leads();
+            let leader = self.describe_leader();
             return Err(StoreError::NotLeader { leader });
         };
         // Only a leader knows the latest revision: the copy of any other server may be behind.
         let status = self.mirror.table.status(true);
         if to > status.revision {
             let latest = status.revision;
-            return Err(StoreError::Ahead { asked: to, latest });
+            return Err(StoreError::Ahead {
+                requested: to,
+                latest,
+            });
         }
         if to <= status.oldest {
             return Ok(());
@@ -192,7 +201,7 @@ impl Engine {
             version,
             head,
             batches: Vec::new(),
-            parted: Vec::new(),
+            chunked: Vec::new(),
         };
         let operations = crate::json::Operations::default();
         self.propose(held, operations, entry).await.map(|_| ())

@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::engine::{Engine, LeaderRecord};
 use crate::error::OpenError;
 use crate::health::{self, Health};
-use crate::large::{BatchEncoding, prepared};
+use crate::large::{BatchEncoding, prepare_batch};
 use crate::layout::Layout;
 use crate::lead::AbortOnDrop;
 use crate::mirror::Mirror;
@@ -36,24 +36,25 @@ impl std::fmt::Debug for EtcdStore {
     }
 }
 
-/// Opens a store, making it when there is nothing beneath the prefix; returns when everything that was ever acknowledged can be
-/// read. Must be called on a Tokio runtime.
+/// Opens a store, creating it if the prefix is empty. Returns once all acknowledged commits are
+/// readable. Must be called on a Tokio runtime.
 ///
 /// # Errors
-/// When the configuration cannot be right, etcd does not answer, refuses or is too old, or what is stored is not
-/// what this version of Prism writes. Nothing was changed then.
+/// Fails without changing anything if the configuration is invalid, etcd is unreachable, too old or
+/// rejects the request, or the stored data is unrecognised.
 pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<EtcdStore>, OpenError>> {
     Box::pin(async move {
-        check(&config)?;
+        validate_config(&config)?;
         let client = Client::new(&config)?;
-        health::usable(&health::version(&client).await?)?;
+        health::check_version(&health::version(&client).await?)?;
         let layout = Layout::new(&config.prefix);
         let (table, position) = load::state(&client, &layout, config.window).await?;
-        let (_, leader) = load::one(&client, &layout.leader).await?;
-        let seat = leader.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
+        let (_, leader) = load::read_key(&client, &layout.leader).await?;
+        let record =
+            leader.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
         let mirror = Mirror::new(config.window, table, position);
-        let engine = Arc::new(Engine::new(client, config, mirror, seat));
-        let (jobs, inbox) = mpsc::channel(queue::WAITING);
+        let engine = Arc::new(Engine::new(client, config, mirror, record));
+        let (jobs, inbox) = mpsc::channel(queue::CAPACITY);
         let tasks = [
             prism_spawn::task(feed::run(Arc::clone(&engine))),
             prism_spawn::task(health::run(Arc::clone(&engine))),
@@ -67,24 +68,24 @@ pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<EtcdStore>, OpenErr
     })
 }
 
-fn check(config: &Config) -> Result<(), OpenError> {
-    let wrong = |what, why: &str| {
+fn validate_config(config: &Config) -> Result<(), OpenError> {
+    let invalid = |what, why: &str| {
         Err(OpenError::Config {
             what,
             why: why.to_owned(),
         })
     };
     if config.prefix.is_empty() || !config.prefix.ends_with('/') {
-        return wrong(
+        return invalid(
             "the prefix in etcd",
             "must be a non-empty name that ends with a slash",
         );
     }
     if config.lease.as_secs() < 2 {
-        return wrong("the lease", "must be at least two seconds");
+        return invalid("the lease", "must be at least two seconds");
     }
     if config.request_bytes < 64 * 1024 {
-        return wrong("the request size limit", "must be at least 64 KiB");
+        return invalid("the request size limit", "must be at least 64 KiB");
     }
     Ok(())
 }
@@ -93,92 +94,95 @@ fn check(config: &Config) -> Result<(), OpenError> {
 async fn serve(engine: Arc<Engine>, jobs: mpsc::Receiver<Job>) {
     queue::run(Arc::clone(&engine), jobs).await;
     engine.mirror.table.stop("the store was closed");
-    engine.mirror.outdate(u64::MAX);
+    engine.mirror.invalidate_fences(u64::MAX);
 }
 
 impl Drop for EtcdStore {
     fn drop(&mut self) {
         self.engine.mirror.table.stop("the store was dropped");
-        self.engine.mirror.outdate(u64::MAX);
-        // Whoever waits for the seat must not wait for a process that only forgot the store.
-        if let Some(keeper) = self
+        self.engine.mirror.invalidate_fences(u64::MAX);
+        // Stop renewing the lease, or a dropped store would block other servers from leading.
+        if let Some(keepalive) = self
             .engine
             .leader_term()
             .lease
             .take()
-            .and_then(|lease| lease.keeper)
+            .and_then(|lease| lease.keepalive)
         {
-            keeper.abort();
+            keepalive.abort();
         }
     }
 }
 
 impl EtcdStore {
-    async fn ask<T>(
+    async fn enqueue<T>(
         &self,
         job: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> Job,
     ) -> Result<T, StoreError> {
-        self.engine.mirror.table.running()?;
-        let (done, answer) = oneshot::channel();
-        if self.jobs.send(job(done)).await.is_err() {
+        self.engine.mirror.table.check_running()?;
+        let (responder, response) = oneshot::channel();
+        if self.jobs.send(job(responder)).await.is_err() {
             return Err(StoreError::Stopped("its commit queue is closed".to_owned()));
         }
-        match answer.await {
+        match response.await {
             Ok(result) => result,
             Err(_) => Err(StoreError::Unanswered("it was stopped".to_owned())),
         }
     }
 
-    /// How etcd is.
+    /// The last known health of etcd.
     pub fn health(&self) -> Health {
         self.engine.health()
     }
 
-    /// Who leads, as far as this server has heard; changes when that does. While etcd cannot be reached it stays as it was.
-    pub fn seat(&self) -> watch::Receiver<Option<LeaderRecord>> {
-        self.engine.seat.subscribe()
+    /// Watches the last known leader. The value does not change while etcd is unreachable.
+    pub fn watch_leader(&self) -> watch::Receiver<Option<LeaderRecord>> {
+        self.engine.leader.subscribe()
     }
 
-    /// Whether it goes on.
+    /// Checks that the store is still running.
     ///
     /// # Errors
-    /// [`StoreError::Stopped`] with the reason, once it was closed or found in etcd what cannot be: it is to be opened anew then.
+    /// [`StoreError::Stopped`] with the reason, after the store was closed or found inconsistent
+    /// data in etcd. It must then be reopened.
     pub fn running(&self) -> Result<(), StoreError> {
-        self.engine.mirror.table.running()
+        self.engine.mirror.table.check_running()
     }
 
-    /// Whether it is this process that a seat speaks of.
-    pub fn is_mine(&self, seat: &LeaderRecord) -> bool {
-        seat.writer == self.engine.writer
+    /// Whether a leader record refers to this process.
+    pub fn is_mine(&self, leader: &LeaderRecord) -> bool {
+        leader.writer == self.engine.writer
     }
 
-    /// Waits until nobody leads, or this server does: the moment to try [`Store::lead`] again. The caller sets the deadline.
+    /// Waits until there is no leader or this server is the leader, so that [`Store::lead`] is
+    /// worth retrying. The caller sets the deadline.
     pub fn vacant(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let mut seats = self.engine.seat.subscribe();
+            let mut leaders = self.engine.leader.subscribe();
             let ours = self.engine.writer;
-            let vacant =
-                |seat: &Option<LeaderRecord>| seat.as_ref().is_none_or(|seat| seat.writer == ours);
-            // The sender is here, so it cannot be gone.
-            let _vacant = seats.wait_for(vacant).await;
+            let vacant = |leader: &Option<LeaderRecord>| {
+                leader.as_ref().is_none_or(|leader| leader.writer == ours)
+            };
+            // The channel cannot close, because the engine owns the sender.
+            let _vacant = leaders.wait_for(vacant).await;
         })
     }
 
-    /// Gives the leadership up, if this server has it, so that another can lead at once. The store stays open.
+    /// Releases leadership, if held, so that another server can take over immediately. The store stays open.
     pub fn resign(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.engine.resign())
     }
 
-    /// Stops the store and gives its leadership up, so that another server can lead at once. What was acknowledged is in
-    /// etcd, what was not is answered with an error.
+    /// Stops the store and releases leadership, so that another server can take over immediately.
+    /// Acknowledged commits are in etcd, and pending ones fail.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let running = self.engine.mirror.table.running().is_ok();
+            let running = self.engine.mirror.table.check_running().is_ok();
             self.engine.mirror.table.stop("the store was closed");
-            self.engine.mirror.outdate(u64::MAX);
+            self.engine.mirror.invalidate_fences(u64::MAX);
             if running {
                 // An error means that the queue has ended already.
-                let _ended = self.jobs.send(Job::Stop).await;
+                let _ = self.jobs.send(Job::Stop).await;
                 self.jobs.closed().await;
             }
             self.engine.resign().await;
@@ -188,32 +192,37 @@ impl EtcdStore {
 
 impl Store for EtcdStore {
     fn lead(&self) -> BoxFuture<'_, Result<Leadership, StoreError>> {
-        Box::pin(self.ask(Job::Lead))
+        Box::pin(self.enqueue(Job::Lead))
     }
 
     fn commit(&self, fence: Fence, batch: Batch) -> BoxFuture<'_, Result<Revision, StoreError>> {
         Box::pin(async move {
             batch.check()?;
-            self.engine.may_write(fence)?;
+            self.engine.check_fence(fence)?;
             if group::fits(&batch, self.engine.config.request_bytes) {
                 return self
-                    .ask(|done| Job::Commit(fence, batch, BatchEncoding::Whole, done))
+                    .enqueue(|responder| {
+                        Job::Commit(fence, batch, BatchEncoding::Inline, responder)
+                    })
                     .await;
             }
             let engine = Arc::clone(&self.engine);
             let jobs = self.jobs.clone();
-            let (done, answer) = oneshot::channel();
-            // A task of its own, so that a caller who goes away does not take the batch back.
+            let (responder, response) = oneshot::channel();
+            // Use a separate task, so that dropping the caller does not cancel the commit.
             prism_spawn::task(async move {
-                match prepared(engine, fence, batch).await {
-                    Err(error) => drop(done.send(Err(error))),
-                    // Without its queue the caller hears that the store has stopped.
-                    Ok((batch, form)) => {
-                        drop(jobs.send(Job::Commit(fence, batch, form, done)).await);
+                match prepare_batch(engine, fence, batch).await {
+                    Err(error) => drop(responder.send(Err(error))),
+                    // If the queue is closed, the dropped responder reports that the store has stopped.
+                    Ok((batch, encoding)) => {
+                        drop(
+                            jobs.send(Job::Commit(fence, batch, encoding, responder))
+                                .await,
+                        );
                     }
                 }
             });
-            match answer.await {
+            match response.await {
                 Ok(result) => result,
                 Err(_) => Err(StoreError::Unanswered("it was stopped".to_owned())),
             }
@@ -226,7 +235,7 @@ impl Store for EtcdStore {
         at: Option<Revision>,
     ) -> BoxFuture<'a, Result<Option<Item>, StoreError>> {
         Box::pin(async move {
-            self.fresh(at).await?;
+            self.wait_for_revision(at).await?;
             self.engine.mirror.table.get(key, at)
         })
     }
@@ -238,42 +247,42 @@ impl Store for EtcdStore {
         limit: usize,
     ) -> BoxFuture<'_, Result<Page, StoreError>> {
         Box::pin(async move {
-            self.fresh(at).await?;
+            self.wait_for_revision(at).await?;
             self.engine.mirror.table.range(&range, at, limit)
         })
     }
 
     fn snapshot(&self) -> Result<SnapshotPin, StoreError> {
         let table = &self.engine.mirror.table;
-        table.running()?;
+        table.check_running()?;
         Ok(table.pin())
     }
 
     fn watch(&self, prefix: Key, after: Revision) -> BoxFuture<'_, Result<Watch, StoreError>> {
         Box::pin(async move {
-            self.fresh(Some(after)).await?;
+            self.wait_for_revision(Some(after)).await?;
             self.engine.mirror.table.watch(prefix, after)
         })
     }
 
     fn compact(&self, to: Revision) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(self.ask(move |done| Job::Compact(to, done)))
+        Box::pin(self.enqueue(move |responder| Job::Compact(to, responder)))
     }
 
     fn status(&self) -> Status {
-        let running = self.engine.mirror.table.running().is_ok();
+        let running = self.engine.mirror.table.check_running().is_ok();
         let leader = running && self.engine.held().is_some();
         self.engine.mirror.table.status(leader)
     }
 }
 
 impl EtcdStore {
-    /// Makes sure that a revision, or the latest, is here.
-    async fn fresh(&self, at: Option<Revision>) -> Result<(), StoreError> {
-        let here = self.status().revision;
+    /// Waits until the mirror has revision `at`, or the latest revision for `None`.
+    async fn wait_for_revision(&self, at: Option<Revision>) -> Result<(), StoreError> {
+        let mirrored = self.status().revision;
         match at {
-            Some(at) if at <= here => Ok(()),
-            _ => self.engine.current().await,
+            Some(at) if at <= mirrored => Ok(()),
+            _ => self.engine.wait_until_current().await,
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::kit;
 
 use std::sync::Arc;
 
-use kit::{Etcd, has_etcd, within};
+use kit::{Etcd, has_etcd, with_timeout};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError, Watch};
 use prism_store_kit::conformance::{self, CASES};
 
@@ -18,7 +18,7 @@ async fn the_engine_passes_the_suite() {
     conformance::all(async |name| etcd.open(name).await as Arc<dyn Store>).await;
 }
 
-/// Reads a watch to a revision; a commit after another, unless it is told that it was too slow.
+/// Reads a watch up to revision `to` and checks the order of commits. Fails if the watch falls too far behind.
 async fn follow(mut watch: Watch, to: Revision) -> Result<(), StoreError> {
     let mut last = Revision(0);
     while last < to {
@@ -30,7 +30,7 @@ async fn follow(mut watch: Watch, to: Revision) -> Result<(), StoreError> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_every_case_leaves_is_there_for_others_and_when_opened_again() {
+async fn the_state_of_every_case_is_visible_to_followers_and_after_reopening() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -44,14 +44,14 @@ async fn what_every_case_leaves_is_there_for_others_and_when_opened_again() {
         let page = store.range(KeyRange::all(), None, 10_000).await.unwrap();
         let seen = follower.range(KeyRange::all(), None, 10_000).await.unwrap();
         assert_eq!(seen, page, "{}", case.name);
-        let there = follower.status();
+        let on_follower = follower.status();
         assert_eq!(
             (
-                there.revision,
-                there.fence,
-                there.keys,
-                there.oldest,
-                there.leader
+                on_follower.revision,
+                on_follower.fence,
+                on_follower.keys,
+                on_follower.oldest,
+                on_follower.leader
             ),
             (
                 status.revision,
@@ -66,7 +66,7 @@ async fn what_every_case_leaves_is_there_for_others_and_when_opened_again() {
         let put = Batch::new().put("last", "x");
         let fence = store.lead().await.unwrap().fence;
         let last = store.commit(fence, put).await.unwrap();
-        match within(follow(watch, last)).await {
+        match with_timeout(follow(watch, last)).await {
             Ok(()) | Err(StoreError::Compacted { .. }) => {}
             Err(error) => panic!("{}: {error}", case.name),
         }
@@ -77,8 +77,8 @@ async fn what_every_case_leaves_is_there_for_others_and_when_opened_again() {
         store.close().await;
         drop(store);
 
-        let again = etcd.open(case.name).await;
-        let after = again.status();
+        let reopened = etcd.open(case.name).await;
+        let after = reopened.status();
         assert_eq!(
             (after.revision, after.fence),
             (status.revision, status.fence),
@@ -86,18 +86,18 @@ async fn what_every_case_leaves_is_there_for_others_and_when_opened_again() {
             case.name
         );
         assert_eq!(
-            again.range(KeyRange::all(), None, 10_000).await.unwrap(),
+            reopened.range(KeyRange::all(), None, 10_000).await.unwrap(),
             page,
             "{}",
             case.name
         );
-        let fence = again.lead().await.unwrap().fence;
+        let fence = reopened.lead().await.unwrap().fence;
         assert!(fence > status.fence, "a fence grows over a restart");
-        again
+        reopened
             .commit(fence, Batch::new().put("after", "x"))
             .await
             .unwrap();
-        again.close().await;
+        reopened.close().await;
     }
 }
 
@@ -130,9 +130,9 @@ async fn a_follower_reads_every_revision_as_the_leader_does() {
     }
     for at in 0..=160 {
         let at = Some(Revision(at));
-        let here = leader.range(KeyRange::all(), at, 100).await.unwrap();
-        let there = follower.range(KeyRange::all(), at, 100).await.unwrap();
-        assert_eq!(here, there);
+        let on_leader = leader.range(KeyRange::all(), at, 100).await.unwrap();
+        let on_follower = follower.range(KeyRange::all(), at, 100).await.unwrap();
+        assert_eq!(on_leader, on_follower);
     }
     let text = etcd.ctl(&["get", "/p/keys/", "--prefix", "--keys-only"]);
     assert!(

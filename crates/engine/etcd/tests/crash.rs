@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kit::{Etcd, has_etcd, lead, until, within};
+use kit::{Etcd, has_etcd, lead, wait_until, with_timeout};
 use prism_etcd::{EtcdStore, open};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError};
 use prism_types::Fence;
@@ -14,8 +14,7 @@ use prism_types::Fence;
 const WRITERS: u64 = 24;
 const ROUNDS: u64 = 5;
 
-/// Writes numbered pairs until it is told to stop or does not lead any more; says up to which number it was told that they are
-/// durable, and up to which they may be.
+/// Commits numbered batches until stopped or deposed. Returns how many are known to be durable and how many may be.
 async fn write(
     store: Arc<EtcdStore>,
     fence: Fence,
@@ -38,7 +37,7 @@ async fn write(
     (next, next)
 }
 
-/// How many pairs of each writer there are; checks that each is whole.
+/// Counts each writer's batches and checks that each was applied atomically.
 async fn check(store: &EtcdStore) -> Vec<u64> {
     let mut counts = Vec::new();
     for writer in 0..WRITERS {
@@ -71,13 +70,13 @@ async fn an_etcd_killed_under_load_loses_nothing_acknowledged() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let mut etcd = Etcd::start(&[]);
-    let store = open(etcd.short("p")).await.unwrap();
+    let store = open(etcd.short_lease_config("p")).await.unwrap();
     let follower = etcd.open("p").await;
-    let mut seen = follower.watch("w/".into(), Revision(0)).await.unwrap();
+    let mut watch = follower.watch("w/".into(), Revision(0)).await.unwrap();
     let watched = tokio::spawn(async move {
         let mut last = Revision(0);
-        // Ends with its store.
-        while let Ok(commit) = seen.next().await {
+        // The watch ends when the follower is closed.
+        while let Ok(commit) = watch.next().await {
             assert!(
                 commit.revision > last && commit.changes.len() == 1,
                 "in order, once"
@@ -95,7 +94,7 @@ async fn an_etcd_killed_under_load_loses_nothing_acknowledged() {
             writers.push(tokio::spawn(written));
         }
         let before = store.status().revision;
-        until("there is load", async || {
+        wait_until("there is load", async || {
             store.status().revision.0 > before.0 + 100
         })
         .await;
@@ -103,33 +102,33 @@ async fn an_etcd_killed_under_load_loses_nothing_acknowledged() {
         tokio::time::sleep(Duration::from_millis(round * 150)).await;
         etcd.run();
         let before = store.status();
-        until("it goes on, or the lease has ended", async || {
+        wait_until("it goes on, or the lease has ended", async || {
             let now = store.status();
             now.revision.0 > before.revision.0 + 100 || !now.leader
         })
         .await;
         stop.store(true, Ordering::SeqCst);
-        let mut told = Vec::new();
+        let mut bounds = Vec::new();
         for writer in writers {
-            told.push(within(writer).await.unwrap());
+            bounds.push(with_timeout(writer).await.unwrap());
         }
         let found = check(&store).await;
-        for (told, found) in told.iter().zip(&found) {
+        for (bounds, found) in bounds.iter().zip(&found) {
             assert!(
-                told.0 <= *found && *found <= told.1,
-                "told {told:?}, found {found}"
+                bounds.0 <= *found && *found <= bounds.1,
+                "told {bounds:?}, found {found}"
             );
         }
         assert_eq!(check(&follower).await, found, "the follower has the same");
         from = found;
     }
-    let again = etcd.open("p").await;
-    assert_eq!(check(&again).await, from);
+    let reopened = etcd.open("p").await;
+    assert_eq!(check(&reopened).await, from);
     assert_eq!(
-        again.status().revision.0,
+        reopened.status().revision.0,
         from.iter().sum::<u64>(),
         "nothing was done twice"
     );
     follower.close().await;
-    within(watched).await.unwrap();
+    with_timeout(watched).await.unwrap();
 }

@@ -4,8 +4,10 @@ use crate::kit;
 
 use std::sync::Arc;
 
-use kit::proxy::{CALLED_FULL, HELD, NO_ANSWERS, ONE_LOST, OPEN, SHUT};
-use kit::{Etcd, has_etcd, lead, until, within};
+use kit::proxy::{
+    BLOCKED, DROP_ONE_RESPONSE, DROP_RESPONSES, FAKE_QUOTA_ERROR, HOLD_RESPONSES, OPEN,
+};
+use kit::{Etcd, has_etcd, lead, wait_until, with_timeout};
 use prism_etcd::{EtcdStore, open};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError};
 use prism_types::{Fence, Outcome};
@@ -20,7 +22,7 @@ async fn keys(store: &EtcdStore) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_servers_one_leads_and_the_other_says_who() {
+async fn only_one_server_leads_and_the_follower_names_it() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -29,73 +31,76 @@ async fn of_two_servers_one_leads_and_the_other_says_who() {
     let second = etcd.open_named("p", "server two").await;
     let mut leadership = first.lead().await.unwrap();
     first.commit(leadership.fence, put("a")).await.unwrap();
-    let refused = second.lead().await.unwrap_err();
+    let error = second.lead().await.unwrap_err();
     assert!(
-        refused.to_string().contains("leader is server one"),
-        "{refused}"
+        error.to_string().contains("leader is server one"),
+        "{error}"
     );
-    until("the second has heard of the fence", async || {
+    wait_until("the second has heard of the fence", async || {
         second.status().fence == leadership.fence
     })
     .await;
-    let refused = second.commit(leadership.fence, put("b")).await.unwrap_err();
-    assert!(matches!(refused, StoreError::NotLeader { .. }), "{refused}");
-    // Whether or not it has heard of that revision.
+    let error = second.commit(leadership.fence, put("b")).await.unwrap_err();
+    assert!(matches!(error, StoreError::NotLeader { .. }), "{error}");
+    // A follower rejects compaction whether or not it has the revision.
     for to in [Revision(1), Revision(1000)] {
-        let refused = second.compact(to).await.unwrap_err();
-        assert!(matches!(refused, StoreError::NotLeader { .. }), "{refused}");
+        let error = second.compact(to).await.unwrap_err();
+        assert!(matches!(error, StoreError::NotLeader { .. }), "{error}");
     }
     assert_eq!(keys(&second).await, ["a"]);
     assert!(first.status().leader && !second.status().leader);
 
     first.close().await;
-    within(leadership.lost()).await;
-    let after = lead(&second).await;
-    assert!(after.fence > leadership.fence);
-    second.commit(after.fence, put("c")).await.unwrap();
-    let refused = first.commit(leadership.fence, put("d")).await.unwrap_err();
-    assert!(matches!(refused, StoreError::Stopped(_)), "{refused}");
+    with_timeout(leadership.lost()).await;
+    let new_term = lead(&second).await;
+    assert!(new_term.fence > leadership.fence);
+    second.commit(new_term.fence, put("c")).await.unwrap();
+    let error = first.commit(leadership.fence, put("d")).await.unwrap_err();
+    assert!(matches!(error, StoreError::Stopped(_)), "{error}");
     assert_eq!(keys(&second).await, ["a", "c"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_deposes_itself_before_its_lease_ends_and_is_fenced_after() {
+async fn a_partitioned_leader_steps_down_before_its_lease_expires_and_is_fenced() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
-    let (way, first) = etcd.shortly_behind().await;
+    let (proxy, first) = etcd.open_proxied_with_short_lease().await;
     let second = etcd.open("p").await;
     let mut leadership = first.lead().await.unwrap();
     first.commit(leadership.fence, put("a")).await.unwrap();
-    way.set(SHUT);
+    proxy.set(BLOCKED);
     let late = {
         let (first, fence) = (Arc::clone(&first), leadership.fence);
         tokio::spawn(async move { first.commit(fence, put("late")).await })
     };
-    within(leadership.lost()).await;
+    with_timeout(leadership.lost()).await;
     assert!(!first.status().leader);
-    let seat = etcd.ctl(&["get", "/p/leader", "--keys-only"]);
+    let leader_key = etcd.ctl(&["get", "/p/leader", "--keys-only"]);
     assert!(
-        seat.contains("/p/leader"),
+        leader_key.contains("/p/leader"),
         "etcd still holds the lease when its leader has given up"
     );
-    let refused = first.commit(leadership.fence, put("b")).await.unwrap_err();
-    assert!(matches!(refused, StoreError::NotLeader { .. }), "{refused}");
-    assert!(refused.to_string().contains("unreachable"), "{refused}");
+    let error = first.commit(leadership.fence, put("b")).await.unwrap_err();
+    assert!(matches!(error, StoreError::NotLeader { .. }), "{error}");
+    assert!(error.to_string().contains("unreachable"), "{error}");
 
-    let after = lead(&second).await;
-    second.commit(after.fence, put("c")).await.unwrap();
-    way.set(OPEN);
-    let outcome = within(late).await.unwrap().expect_err("it was never done");
+    let new_term = lead(&second).await;
+    second.commit(new_term.fence, put("c")).await.unwrap();
+    proxy.set(OPEN);
+    let outcome = with_timeout(late)
+        .await
+        .unwrap()
+        .expect_err("it was never done");
     assert!(!matches!(outcome, StoreError::TooLarge { .. }), "{outcome}");
-    until("the first hears of the other fence", async || {
-        first.status().fence == after.fence
+    wait_until("the first hears of the other fence", async || {
+        first.status().fence == new_term.fence
     })
     .await;
     let expected = StoreError::Fenced {
         given: leadership.fence,
-        latest: after.fence,
+        latest: new_term.fence,
     };
     assert_eq!(
         first.commit(leadership.fence, put("d")).await,
@@ -106,7 +111,7 @@ async fn a_leader_that_is_cut_off_deposes_itself_before_its_lease_ends_and_is_fe
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leadership_ends_when_its_key_is_taken_away() {
+async fn deleting_the_leader_key_ends_leadership() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -115,53 +120,59 @@ async fn a_leadership_ends_when_its_key_is_taken_away() {
     let mut leadership = store.lead().await.unwrap();
     store.commit(leadership.fence, put("a")).await.unwrap();
     etcd.ctl(&["del", "/p/leader"]);
-    within(leadership.lost()).await;
-    let refused = store.commit(leadership.fence, put("b")).await.unwrap_err();
-    assert_eq!(refused.outcome(), Outcome::NotApplied);
-    let again = store.lead().await.unwrap();
-    assert!(again.fence > leadership.fence);
-    assert_eq!(store.commit(again.fence, put("c")).await, Ok(Revision(2)));
+    with_timeout(leadership.lost()).await;
+    let error = store.commit(leadership.fence, put("b")).await.unwrap_err();
+    assert_eq!(error.outcome(), Outcome::NotApplied);
+    let new_term = store.lead().await.unwrap();
+    assert!(new_term.fence > leadership.fence);
+    assert_eq!(
+        store.commit(new_term.fence, put("c")).await,
+        Ok(Revision(2))
+    );
     assert_eq!(keys(&store).await, ["a", "c"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_only_dropped_is_followed_when_its_lease_ends() {
+async fn a_dropped_leader_is_replaced_when_its_lease_expires() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
-    let first = open(etcd.short("p")).await.unwrap();
+    let first = open(etcd.short_lease_config("p")).await.unwrap();
     let mut leadership = first.lead().await.unwrap();
     first.commit(leadership.fence, put("a")).await.unwrap();
     let mut watch = first.watch("".into(), Revision(1)).await.unwrap();
     drop(first);
-    within(leadership.lost()).await;
+    with_timeout(leadership.lost()).await;
     assert!(matches!(
-        within(watch.next()).await,
+        with_timeout(watch.next()).await,
         Err(StoreError::Stopped(_))
     ));
     let second = etcd.open("p").await;
-    let after = lead(&second).await;
-    assert!(after.fence > leadership.fence);
-    assert_eq!(second.commit(after.fence, put("b")).await, Ok(Revision(2)));
+    let new_term = lead(&second).await;
+    assert!(new_term.fence > leadership.fence);
+    assert_eq!(
+        second.commit(new_term.fence, put("b")).await,
+        Ok(Revision(2))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_answer_is_found_out_and_nothing_is_done_twice() {
+async fn a_lost_response_does_not_duplicate_the_commit() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
-    let (way, store) = etcd.behind().await;
+    let (proxy, store) = etcd.open_proxied().await;
     let fence = store.lead().await.unwrap().fence;
     let mut lost = 0;
     for n in 0..60 {
         if n % 2 == 0 {
-            way.set(ONE_LOST);
+            proxy.set(DROP_ONE_RESPONSE);
         }
-        let done = store.commit(fence, put(&format!("{n:03}"))).await;
-        assert_eq!(done, Ok(Revision(n + 1)));
-        lost += u64::from(n % 2 == 0 && way.mode() == OPEN);
+        let result = store.commit(fence, put(&format!("{n:03}"))).await;
+        assert_eq!(result, Ok(Revision(n + 1)));
+        lost += u64::from(n % 2 == 0 && proxy.mode() == OPEN);
     }
     assert!(lost > 20, "answers got lost: {lost}");
     let page = store.range(KeyRange::all(), None, 100).await.unwrap();
@@ -175,18 +186,18 @@ async fn a_lost_answer_is_found_out_and_nothing_is_done_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_that_etcd_did_and_refused_is_found_out() {
+async fn a_write_applied_despite_a_quota_error_succeeds() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
-    let (way, store) = etcd.behind().await;
+    let (proxy, store) = etcd.open_proxied().await;
     let fence = store.lead().await.unwrap().fence;
     for n in 0..20 {
-        way.set(CALLED_FULL);
-        let done = store.commit(fence, put(&format!("{n:03}"))).await;
+        proxy.set(FAKE_QUOTA_ERROR);
+        let result = store.commit(fence, put(&format!("{n:03}"))).await;
         assert_eq!(
-            done,
+            result,
             Ok(Revision(n + 1)),
             "an etcd at its quota may do what it refuses"
         );
@@ -195,22 +206,22 @@ async fn a_write_that_etcd_did_and_refused_is_found_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_never_shows_less_than_what_others_have_seen() {
+async fn leader_reads_include_commits_that_followers_have_seen() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
-    let (way, store) = etcd.behind().await;
+    let (proxy, store) = etcd.open_proxied().await;
     let follower = etcd.open("p").await;
     let fence = store.lead().await.unwrap().fence;
     for n in 0..3 {
         let key = format!("k{n}");
-        way.set(HELD);
+        proxy.set(HOLD_RESPONSES);
         let write = {
             let (store, key) = (Arc::clone(&store), key.clone());
             tokio::spawn(async move { store.commit(fence, put(&key)).await })
         };
-        until("another server shows it", async || {
+        wait_until("another server shows it", async || {
             follower.get(key.as_bytes(), None).await.unwrap().is_some()
         })
         .await;
@@ -221,42 +232,47 @@ async fn a_leader_never_shows_less_than_what_others_have_seen() {
         for _ in 0..20 {
             tokio::task::yield_now().await;
         }
-        way.set(OPEN);
+        proxy.set(OPEN);
         assert!(
-            within(read).await.unwrap().unwrap().is_some(),
+            with_timeout(read).await.unwrap().unwrap().is_some(),
             "so the leader must not deny it"
         );
-        within(write).await.unwrap().unwrap();
+        with_timeout(write).await.unwrap().unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outcome_that_cannot_be_known_is_called_unknown() {
+async fn an_unconfirmed_write_reports_an_unknown_outcome() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
-    let (way, store) = etcd.shortly_behind().await;
+    let (proxy, store) = etcd.open_proxied_with_short_lease().await;
     let fence = store.lead().await.unwrap().fence;
     store.commit(fence, put("a")).await.unwrap();
-    way.set(NO_ANSWERS);
-    let error = within(store.commit(fence, put("b"))).await.unwrap_err();
+    proxy.set(DROP_RESPONSES);
+    let error = with_timeout(store.commit(fence, put("b")))
+        .await
+        .unwrap_err();
     assert!(matches!(error, StoreError::Unanswered(_)), "{error}");
     assert_eq!(error.outcome(), Outcome::Unknown);
     let seen = etcd.ctl(&["get", "/p/keys/b", "--keys-only"]);
     assert!(seen.contains("/p/keys/b"), "here it was done");
-    way.set(OPEN);
-    let again = lead(&store).await;
+    proxy.set(OPEN);
+    let new_term = lead(&store).await;
     assert_eq!(
         keys(&store).await,
         ["a", "b"],
         "and shows once etcd answers"
     );
-    assert_eq!(store.commit(again.fence, put("c")).await, Ok(Revision(3)));
+    assert_eq!(
+        store.commit(new_term.fence, put("c")).await,
+        Ok(Revision(3))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_many_servers_that_race_each_fence_goes_to_one() {
+async fn racing_servers_get_distinct_fences() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -282,7 +298,7 @@ async fn of_many_servers_that_race_each_fence_goes_to_one() {
     }
     let mut fences = Vec::new();
     for one in racing {
-        fences.extend(within(one).await.unwrap());
+        fences.extend(with_timeout(one).await.unwrap());
     }
     fences.sort_unstable();
     let count = fences.len();

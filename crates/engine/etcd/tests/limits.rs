@@ -4,15 +4,15 @@ use crate::kit;
 
 use std::time::Duration;
 
-use kit::proxy::{OPEN, SHUT};
-use kit::{Etcd, has_etcd, lead, until, within};
+use kit::proxy::{BLOCKED, OPEN};
+use kit::{Etcd, has_etcd, lead, wait_until, with_timeout};
 use prism_etcd::{Config, OpenError, open};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError};
 use prism_store_kit::etcd::free_ports;
 use prism_types::Outcome;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_etcd_refuses_in_words_and_takes_writes_again_when_there_is_room() {
+async fn a_full_etcd_rejects_writes_with_advice_until_space_is_freed() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -33,10 +33,10 @@ async fn a_full_etcd_refuses_in_words_and_takes_writes_again_when_there_is_room(
         (error.outcome(), error.retryable()),
         (Outcome::NotApplied, true)
     );
-    let said = error.to_string();
+    let message = error.to_string();
     assert!(
-        said.contains("quota") && said.contains("alarm disarm"),
-        "{said}"
+        message.contains("quota") && message.contains("alarm disarm"),
+        "{message}"
     );
     assert_eq!(
         store.status().revision,
@@ -53,7 +53,7 @@ async fn a_full_etcd_refuses_in_words_and_takes_writes_again_when_there_is_room(
     );
     assert!(store.status().leader, "and the leadership too");
     let fresh = etcd.open("p").await;
-    until("the alarm is among the warnings", async || {
+    wait_until("the alarm is among the warnings", async || {
         fresh
             .health()
             .warnings
@@ -62,13 +62,13 @@ async fn a_full_etcd_refuses_in_words_and_takes_writes_again_when_there_is_room(
     })
     .await;
 
-    etcd.make_room("/p/head");
+    etcd.reclaim_space("/p/head");
     let after = store.commit(fence, Batch::new().put("small", "x")).await;
     assert_eq!(after, Ok(Revision(done + 1)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_smaller_limit_of_requests_is_named() {
+async fn a_request_size_error_names_the_etcd_flag() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -92,12 +92,12 @@ async fn a_smaller_limit_of_requests_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn history_that_others_dropped_costs_a_follower_its_past_and_nothing_else() {
+async fn a_follower_loses_only_history_after_external_compaction() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
-    let (way, follower) = etcd.behind().await;
+    let (proxy, follower) = etcd.open_proxied().await;
     let store = etcd.open("p").await;
     let fence = store.lead().await.unwrap().fence;
     store
@@ -106,8 +106,8 @@ async fn history_that_others_dropped_costs_a_follower_its_past_and_nothing_else(
         .unwrap();
     let mut watch = follower.watch("".into(), Revision(0)).await.unwrap();
     assert_eq!(watch.next().await.unwrap().revision, Revision(1));
-    let mut kept = follower.watch("".into(), Revision(1)).await.unwrap();
-    way.set(SHUT);
+    let mut old_watch = follower.watch("".into(), Revision(1)).await.unwrap();
+    proxy.set(BLOCKED);
     store
         .commit(fence, Batch::new().delete("gone").put("a", "1"))
         .await
@@ -119,13 +119,13 @@ async fn history_that_others_dropped_costs_a_follower_its_past_and_nothing_else(
             .unwrap();
     }
     etcd.ctl(&["compact", &etcd.revision("/p/head")]);
-    // The watch that was open may still be sent what was dropped; a new one is not.
+    // An existing watch may still receive compacted events, but a new one cannot.
     let mut fresh = etcd.config("p");
-    fresh.endpoints = vec![way.url.clone()];
-    way.set(OPEN);
-    let (here, there) = (
+    fresh.endpoints = vec![proxy.url.clone()];
+    proxy.set(OPEN);
+    let (on_leader, on_follower) = (
         store.range(KeyRange::all(), None, 100).await.unwrap(),
-        within(async {
+        with_timeout(async {
             loop {
                 if let Ok(page) = follower.range(KeyRange::all(), None, 100).await {
                     break page;
@@ -134,10 +134,10 @@ async fn history_that_others_dropped_costs_a_follower_its_past_and_nothing_else(
         })
         .await,
     );
-    assert_eq!(here, there);
+    assert_eq!(on_leader, on_follower);
     let mut last = 1;
     while last < 52 {
-        match within(kept.next()).await {
+        match with_timeout(old_watch.next()).await {
             Ok(commit) => {
                 assert_eq!(commit.revision.0, last + 1, "no gap");
                 last += 1;
@@ -149,8 +149,11 @@ async fn history_that_others_dropped_costs_a_follower_its_past_and_nothing_else(
             Err(error) => panic!("{error}"),
         }
     }
-    let again = open(fresh).await.unwrap();
-    assert_eq!(again.range(KeyRange::all(), None, 100).await.unwrap(), here);
+    let reopened = open(fresh).await.unwrap();
+    assert_eq!(
+        reopened.range(KeyRange::all(), None, 100).await.unwrap(),
+        on_leader
+    );
     store
         .commit(fence, Batch::new().put("b", "1"))
         .await
@@ -160,7 +163,7 @@ async fn history_that_others_dropped_costs_a_follower_its_past_and_nothing_else(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_drops_old_history_of_etcd() {
+async fn the_leader_compacts_etcd() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -169,12 +172,12 @@ async fn the_leader_drops_old_history_of_etcd() {
     config.compact_every = Some(Duration::from_millis(100));
     let store = open(config).await.unwrap();
     let fence = store.lead().await.unwrap().fence;
-    until("the first revisions are gone", async || {
+    wait_until("the first revisions are gone", async || {
         store
             .commit(fence, Batch::new().put("a", "1"))
             .await
             .unwrap();
-        let asked = std::process::Command::new("etcdctl")
+        let output = std::process::Command::new("etcdctl")
             .env("ETCDCTL_API", "3")
             .args([
                 &format!("--endpoints={}", etcd.url),
@@ -184,7 +187,7 @@ async fn the_leader_drops_old_history_of_etcd() {
             ])
             .output()
             .unwrap();
-        String::from_utf8_lossy(&asked.stderr).contains("compacted")
+        String::from_utf8_lossy(&output.stderr).contains("compacted")
     })
     .await;
     let page = etcd
@@ -197,7 +200,7 @@ async fn the_leader_drops_old_history_of_etcd() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_are_gone_are_passed_over() {
+async fn the_client_fails_over_from_dead_members() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -216,30 +219,35 @@ async fn members_that_are_gone_are_passed_over() {
         for _ in 0..20 {
             next += 1;
             let done =
-                within(store.commit(fence, Batch::new().put(format!("{next:03}"), "x"))).await;
+                with_timeout(store.commit(fence, Batch::new().put(format!("{next:03}"), "x")))
+                    .await;
             assert_eq!(done, Ok(Revision(next)));
         }
         member.kill();
         for _ in 0..20 {
             next += 1;
             let done =
-                within(store.commit(fence, Batch::new().put(format!("{next:03}"), "x"))).await;
+                with_timeout(store.commit(fence, Batch::new().put(format!("{next:03}"), "x")))
+                    .await;
             assert_eq!(done, Ok(Revision(next)), "two of three go on");
         }
         member.run();
         member.wait_healthy();
     }
     for n in 1..=next {
-        assert_eq!(within(watch.next()).await.unwrap().revision, Revision(n));
+        assert_eq!(
+            with_timeout(watch.next()).await.unwrap().revision,
+            Revision(n)
+        );
     }
-    let page = within(follower.range(KeyRange::all(), None, 1000))
+    let page = with_timeout(follower.range(KeyRange::all(), None, 1000))
         .await
         .unwrap();
     assert_eq!(page.items.len() as u64, next);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_etcd_that_is_not_there_is_named_and_so_is_every_odd_setting() {
+async fn open_reports_unreachable_endpoints_and_invalid_settings() {
     let [port] = free_ports();
     let address = format!("http://127.0.0.1:{port}");
     let mut config = Config::new([&address]);
@@ -247,19 +255,19 @@ async fn an_etcd_that_is_not_there_is_named_and_so_is_every_odd_setting() {
     let error = open(config.clone()).await.unwrap_err();
     assert!(matches!(error, OpenError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains(&address), "{error}");
-    let wrong = |change: fn(&mut Config)| {
+    let invalid = |change: fn(&mut Config)| {
         let mut config = config.clone();
         change(&mut config);
         config
     };
     for config in [
-        wrong(|c| c.endpoints.clear()),
-        wrong(|c| c.endpoints = vec!["127.0.0.1:2379".to_owned()]),
-        wrong(|c| c.endpoints.push("https://127.0.0.1:1".to_owned())),
-        wrong(|c| c.prefix.clear()),
-        wrong(|c| c.prefix = "/prism".to_owned()),
-        wrong(|c| c.lease = Duration::from_secs(1)),
-        wrong(|c| c.request_bytes = 1000),
+        invalid(|c| c.endpoints.clear()),
+        invalid(|c| c.endpoints = vec!["127.0.0.1:2379".to_owned()]),
+        invalid(|c| c.endpoints.push("https://127.0.0.1:1".to_owned())),
+        invalid(|c| c.prefix.clear()),
+        invalid(|c| c.prefix = "/prism".to_owned()),
+        invalid(|c| c.lease = Duration::from_secs(1)),
+        invalid(|c| c.request_bytes = 1000),
     ] {
         let error = open(config).await.unwrap_err();
         assert!(matches!(error, OpenError::Config { .. }), "{error}");
@@ -267,7 +275,7 @@ async fn an_etcd_that_is_not_there_is_named_and_so_is_every_odd_setting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_ours_is_not_served_and_a_state_that_vanishes_stops_the_store() {
+async fn foreign_data_is_rejected_and_deleted_state_stops_the_store() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -292,27 +300,27 @@ async fn what_is_not_ours_is_not_served_and_a_state_that_vanishes_stops_the_stor
         .unwrap();
     assert!(follower.get(b"a", None).await.unwrap().is_some());
     etcd.ctl(&["del", "/r/", "--prefix"]);
-    within(leadership.lost()).await;
-    let said = async |store: &prism_etcd::EtcdStore| loop {
+    with_timeout(leadership.lost()).await;
+    let stop_reason = async |store: &prism_etcd::EtcdStore| loop {
         match store.get(b"a", None).await {
             Err(StoreError::Stopped(why)) => break why,
             _ => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     };
     for store in [&store, &follower] {
-        let why = within(said(store)).await;
+        let why = with_timeout(stop_reason(store)).await;
         assert!(why.contains("deleted") && why.contains("backup"), "{why}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_version_is_known_and_judged() {
+async fn health_reports_the_version_known_bugs_and_outages() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let mut etcd = Etcd::start(&[]);
     let store = etcd.open("p").await;
-    until("it has been looked at", async || store.health().reachable).await;
+    wait_until("it has been looked at", async || store.health().reachable).await;
     let health = store.health();
     assert!(!health.version.is_empty());
     let affected = ["3.4.2", "3.4.3"]
@@ -325,7 +333,7 @@ async fn the_version_is_known_and_judged() {
         );
     }
     etcd.kill();
-    until("it is said that etcd does not answer", async || {
+    wait_until("it is said that etcd does not answer", async || {
         !store.health().reachable
     })
     .await;
@@ -340,8 +348,12 @@ async fn the_version_is_known_and_judged() {
         store.get(b"a", None).await.is_err(),
         "the latest cannot be known"
     );
-    let here = store.get(b"a", Some(store.status().revision)).await;
-    assert_eq!(here, Ok(None), "what is known can be read at its revision");
+    let cached = store.get(b"a", Some(store.status().revision)).await;
+    assert_eq!(
+        cached,
+        Ok(None),
+        "what is known can be read at its revision"
+    );
     etcd.run();
-    until("it answers again", async || store.health().reachable).await;
+    wait_until("it answers again", async || store.health().reachable).await;
 }

@@ -4,7 +4,7 @@ use crate::kit;
 
 use std::path::Path;
 
-use kit::{Etcd, SHORT, has_etcd, lead, until};
+use kit::{Etcd, SHORT_LEASE, has_etcd, lead, wait_until};
 use prism_etcd::{Config, Login, OpenError, Tls, open};
 use prism_store::{Batch, Revision, Store, StoreError};
 use prism_store_kit::etcd::Certificates;
@@ -16,14 +16,14 @@ fn tls(files: &Certificates) -> Tls {
     }
 }
 
-async fn refused(mut config: Config) -> String {
-    // What is refused is asked for again until then.
-    config.timeout = SHORT / 2;
+async fn open_error(mut config: Config) -> String {
+    // Failed requests are retried until the timeout, so shorten it.
+    config.timeout = SHORT_LEASE / 2;
     open(config).await.unwrap_err().to_string()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_sides_prove_who_they_are() {
+async fn mutual_tls_authenticates_both_sides() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -40,32 +40,35 @@ async fn both_sides_prove_who_they_are() {
     let follower = open(config.clone()).await.unwrap();
     assert!(follower.get(b"a", None).await.unwrap().is_some());
 
-    let mut nobody = config.clone();
-    nobody.tls = Some(Tls {
+    let mut anonymous = config.clone();
+    anonymous.tls = Some(Tls {
         client: None,
         ..tls(&files)
     });
-    let said = refused(nobody).await;
-    assert!(said.contains("no etcd member answered"), "{said}");
-    let strangers = Certificates::new();
+    let message = open_error(anonymous).await;
+    assert!(message.contains("no etcd member answered"), "{message}");
+    let other_ca = Certificates::new();
     let mut other = config.clone();
     other.tls = Some(Tls {
-        ca: strangers.path("ca.pem"),
+        ca: other_ca.path("ca.pem"),
         ..tls(&files)
     });
-    let said = refused(other).await;
-    assert!(said.contains("certificate"), "{said}");
-    let mut none = config.clone();
-    none.tls = None;
-    let said = refused(none).await;
-    assert!(said.contains("https") && said.contains("CA"), "{said}");
-    let mut plain = config.clone();
-    plain.endpoints = vec![etcd.url.replace("https", "http")];
-    let said = refused(plain.clone()).await;
-    assert!(said.contains("http"), "{said}");
-    plain.tls = None;
-    let said = refused(plain).await;
-    assert!(said.contains("nothing was changed"), "{said}");
+    let message = open_error(other).await;
+    assert!(message.contains("certificate"), "{message}");
+    let mut without_tls = config.clone();
+    without_tls.tls = None;
+    let message = open_error(without_tls).await;
+    assert!(
+        message.contains("https") && message.contains("CA"),
+        "{message}"
+    );
+    let mut plaintext = config.clone();
+    plaintext.endpoints = vec![etcd.url.replace("https", "http")];
+    let message = open_error(plaintext.clone()).await;
+    assert!(message.contains("http"), "{message}");
+    plaintext.tls = None;
+    let message = open_error(plaintext).await;
+    assert!(message.contains("nothing was changed"), "{message}");
     for wrong in ["absent.pem", "server.key"] {
         let mut config = config.clone();
         config.tls = Some(Tls {
@@ -88,12 +91,12 @@ fn login(etcd: &Etcd, prefix: &str, password: &str) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_has_its_prefix_and_a_token_that_is_renewed() {
+async fn a_user_is_limited_to_its_prefix_and_its_token_is_renewed() {
     if !has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let mut etcd = Etcd::start(&[]);
-    etcd.have_users("/p/");
+    etcd.enable_auth("/p/");
     let store = open(login(&etcd, "p", "right")).await.unwrap();
     let fence = store.lead().await.unwrap().fence;
     store
@@ -103,21 +106,24 @@ async fn a_user_has_its_prefix_and_a_token_that_is_renewed() {
     let follower = open(login(&etcd, "p", "right")).await.unwrap();
     assert!(follower.get(b"a", None).await.unwrap().is_some());
 
-    let said = refused(login(&etcd, "p", "wrong")).await;
+    let message = open_error(login(&etcd, "p", "wrong")).await;
     assert!(
-        said.contains("etcd refused") && said.contains("user and password"),
-        "{said}"
+        message.contains("etcd refused") && message.contains("user and password"),
+        "{message}"
     );
-    assert!(!said.contains("wrong"), "a password is never shown: {said}");
-    let said = refused(login(&etcd, "other", "right")).await;
     assert!(
-        said.contains("permission denied") && said.contains("prefix"),
-        "{said}"
+        !message.contains("wrong"),
+        "a password is never shown: {message}"
     );
-    let said = refused(etcd.config("p")).await;
-    assert!(said.contains("etcd refused"), "{said}");
+    let message = open_error(login(&etcd, "other", "right")).await;
+    assert!(
+        message.contains("permission denied") && message.contains("prefix"),
+        "{message}"
+    );
+    let message = open_error(etcd.config("p")).await;
+    assert!(message.contains("etcd refused"), "{message}");
 
-    // An etcd that starts again knows no token any more.
+    // A restart invalidates all auth tokens.
     etcd.kill();
     etcd.run();
     let done = async {
@@ -132,8 +138,8 @@ async fn a_user_has_its_prefix_and_a_token_that_is_renewed() {
             }
         }
     };
-    assert_eq!(kit::within(done).await, Revision(2));
-    until("the follower goes on", async || {
+    assert_eq!(kit::with_timeout(done).await, Revision(2));
+    wait_until("the follower goes on", async || {
         follower
             .get(b"b", None)
             .await
@@ -143,7 +149,7 @@ async fn a_user_has_its_prefix_and_a_token_that_is_renewed() {
 }
 
 #[test]
-fn a_password_is_not_in_what_is_printed() {
+fn debug_output_omits_the_password() {
     let login = Login {
         user: "a".to_owned(),
         password: "hidden".to_owned(),

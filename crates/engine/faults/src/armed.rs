@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use prism_types::nearest;
 
 use crate::table::POINTS;
-use crate::{ACTIVE, Id, SEEN, VARIABLE};
+use crate::{ACTIVE, FAULTS_ENV, HIT_LOG_ENV, Id};
 
 const ACTIONS: [(&str, Action); 4] = [
     ("panic", Action::Panic),
@@ -17,7 +17,7 @@ const ACTIONS: [(&str, Action); 4] = [
     ("kill", Action::Kill),
     ("eio", Action::Eio),
 ];
-/// The error of a disk that failed, as the kernel numbers it.
+/// The errno for an I/O error.
 const EIO: i32 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,42 +32,42 @@ enum Action {
 struct Fault {
     id: Id,
     action: Action,
-    /// The text it was given as.
+    /// The fault as written in `PRISM_FAULTS`.
     text: String,
-    /// How often the place is still passed without harm.
-    left: AtomicU64,
+    /// Hits remaining until the fault fires, including the one that fires it.
+    remaining_hits: AtomicU64,
 }
 
 #[derive(Debug)]
 struct ArmedFaults {
     faults: Vec<Fault>,
-    seen: Option<PathBuf>,
-    passed: Vec<AtomicBool>,
+    hit_log: Option<PathBuf>,
+    was_hit: Vec<AtomicBool>,
 }
 
 static ARMED: OnceLock<ArmedFaults> = OnceLock::new();
 
-/// Reads the environment. Called first thing in a process; a later call changes nothing. Answers what will fail, to be announced.
+/// Enables the faults listed in the environment and returns the list for logging. Call it once, at process start.
 ///
 /// # Errors
-/// What is wrong with the value, with the nearest name where a name is not known; nothing is armed then.
+/// Fails without arming anything if the value is invalid. For an unknown name, the message suggests the closest one.
 pub fn arm() -> Result<Option<String>, String> {
-    let value = match std::env::var(VARIABLE) {
+    let value = match std::env::var(FAULTS_ENV) {
         Ok(value) => value,
         Err(std::env::VarError::NotPresent) => String::new(),
-        Err(e) => return Err(format!("{VARIABLE}: {e}")),
+        Err(e) => return Err(format!("{FAULTS_ENV}: {e}")),
     };
-    let seen = std::env::var_os(SEEN)
+    let hit_log = std::env::var_os(HIT_LOG_ENV)
         .filter(|v| !v.is_empty())
         .map(PathBuf::from);
     let faults = parse(&value)?;
-    if faults.is_empty() && seen.is_none() {
+    if faults.is_empty() && hit_log.is_none() {
         return Ok(None);
     }
     let armed = ArmedFaults {
         faults,
-        seen,
-        passed: POINTS.iter().map(|_| AtomicBool::new(false)).collect(),
+        hit_log,
+        was_hit: POINTS.iter().map(|_| AtomicBool::new(false)).collect(),
     };
     ACTIVE.store(ARMED.set(armed).is_ok(), Ordering::Relaxed);
     Ok((!value.is_empty()).then_some(value))
@@ -79,10 +79,10 @@ fn parse(value: &str) -> Result<Vec<Fault>, String> {
 }
 
 fn parse_one(text: &str) -> Result<Fault, String> {
-    let bad = |what: String| format!("{VARIABLE}: {text:?}: {what}");
-    let form = || bad("expected name=action or name=action@N".to_owned());
-    let (name, rest) = text.split_once('=').ok_or_else(form)?;
-    let (action, at) = rest.split_once('@').unwrap_or((rest, "1"));
+    let bad = |what: String| format!("{FAULTS_ENV}: {text:?}: {what}");
+    let syntax_error = || bad("expected name=action or name=action@N".to_owned());
+    let (name, rest) = text.split_once('=').ok_or_else(syntax_error)?;
+    let (action, nth_hit) = rest.split_once('@').unwrap_or((rest, "1"));
     let Some(number) = POINTS.iter().position(|p| p.name == name) else {
         return Err(bad(unknown(
             "failpoint",
@@ -98,12 +98,16 @@ fn parse_one(text: &str) -> Result<Fault, String> {
             ACTIONS.iter().map(|(word, _)| *word),
         )));
     };
-    let at: u64 = at.parse().ok().filter(|at| *at > 0).ok_or_else(form)?;
+    let nth_hit: u64 = nth_hit
+        .parse()
+        .ok()
+        .filter(|nth_hit| *nth_hit > 0)
+        .ok_or_else(syntax_error)?;
     Ok(Fault {
         id: Id(number),
         action: *action,
         text: text.to_owned(),
-        left: AtomicU64::new(at),
+        remaining_hits: AtomicU64::new(nth_hit),
     })
 }
 
@@ -114,45 +118,47 @@ fn unknown<'n>(what: &str, given: &str, known: impl Iterator<Item = &'n str> + C
     }
 }
 
-/// Passes a place in a process that was armed.
+/// Records a hit on a failpoint in an armed process, and fires any fault that is due.
 #[cold]
-pub(crate) fn pass(id: Id) -> io::Result<()> {
+pub(crate) fn hit(id: Id) -> io::Result<()> {
     let Some(armed) = ARMED.get() else {
         return Ok(());
     };
-    if !armed.passed[id.0].swap(true, Ordering::Relaxed) {
-        armed.note(&format!("passed {}\n", POINTS[id.0].name));
+    if !armed.was_hit[id.0].swap(true, Ordering::Relaxed) {
+        armed.log(&format!("passed {}\n", POINTS[id.0].name));
     }
     for fault in armed.faults.iter().filter(|fault| fault.id == id) {
-        let left = fault
-            .left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1));
-        if left == Ok(1) && armed.claims(fault) {
-            fault.happen()?;
+        let remaining_hits =
+            fault
+                .remaining_hits
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1));
+        if remaining_hits == Ok(1) && armed.claim(fault) {
+            fault.fire()?;
         }
     }
     Ok(())
 }
 
 impl ArmedFaults {
-    /// Whether no process before this one has had the fault; notes that this one has it.
-    fn claims(&self, fault: &Fault) -> bool {
+    /// Claims the fault for this process. Returns `false` if an earlier process has already fired it.
+    fn claim(&self, fault: &Fault) -> bool {
         let line = format!("failed {}\n", fault.text);
-        let mut before = String::new();
-        if let Some(path) = &self.seen {
-            // A file that is not there yet says nothing.
-            let _ = File::open(path).and_then(|mut f| f.read_to_string(&mut before));
+        let mut logged = String::new();
+        if let Some(path) = &self.hit_log {
+            // A missing file means that no fault has fired yet.
+            let _ = File::open(path).and_then(|mut f| f.read_to_string(&mut logged));
         }
-        let first = !before.contains(&line);
+        let first = !logged.contains(&line);
         if first {
-            self.note(&line);
+            self.log(&line);
         }
         first
     }
 
-    /// One write, so that lines of several processes do not mix. The file is the test's: it finds out when it is not written.
-    fn note(&self, line: &str) {
-        if let Some(path) = &self.seen {
+    /// Appends a line in a single write, so that concurrent processes do not interleave. Errors are
+    /// ignored, because the test notices a missing line.
+    fn log(&self, line: &str) {
+        if let Some(path) = &self.hit_log {
             let file = OpenOptions::new().create(true).append(true).open(path);
             let _ = file.and_then(|mut f| f.write_all(line.as_bytes()));
         }
@@ -160,7 +166,7 @@ impl ArmedFaults {
 }
 
 impl Fault {
-    fn happen(&self) -> io::Result<()> {
+    fn fire(&self) -> io::Result<()> {
         let pid = std::process::id();
         // A closed stderr must not turn this into another fault.
         let _ = writeln!(io::stderr(), "failpoint {} in process {pid}", self.text);
@@ -184,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn faults_are_read_and_wrong_ones_refused_with_the_nearest_name() {
+    fn faults_parse_and_typos_get_a_suggestion() {
         let name = POINTS[0].name;
         let faults = parse(&format!("{name}=kill@3; {name}=eio")).unwrap();
         assert_eq!(faults.len(), 2);
@@ -192,7 +198,7 @@ mod tests {
             (faults[0].action, faults[1].action),
             (Action::Kill, Action::Eio)
         );
-        assert_eq!(faults[0].left.load(Ordering::Relaxed), 3);
+        assert_eq!(faults[0].remaining_hits.load(Ordering::Relaxed), 3);
         assert!(parse("").unwrap().is_empty());
         for (text, part) in [
             (format!("{name}x=kill"), format!("did you mean {name:?}")),

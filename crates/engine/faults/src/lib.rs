@@ -17,26 +17,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub use armed::arm;
 pub use table::{POINTS, Point, Process};
 
-/// The variable that says what is to fail.
-pub const VARIABLE: &str = "PRISM_FAULTS";
-/// The variable that names the file of what was passed.
-pub const SEEN: &str = "PRISM_FAULTS_SEEN";
+/// The environment variable that lists the faults to inject.
+pub const FAULTS_ENV: &str = "PRISM_FAULTS";
+/// The environment variable with the path of the hit log.
+pub const HIT_LOG_ENV: &str = "PRISM_FAULTS_SEEN";
 
 static ACTIVE: AtomicBool = AtomicBool::new(false);
 
-/// The number of a place in [`POINTS`].
+/// The index of a failpoint in [`POINTS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Id(usize);
 
 impl Id {
-    /// The place with this name; use [`id!`], which asks while it compiles.
+    /// Looks up a failpoint by name. Prefer [`id!`], which does so at compile time.
     ///
     /// # Panics
-    /// When it is not in the table.
+    /// Panics if the name is not in the table.
     pub const fn of(name: &str) -> Self {
         let mut n = 0;
         while n < POINTS.len() {
-            if same(POINTS[n].name, name) {
+            if str_eq(POINTS[n].name, name) {
                 return Self(n);
             }
             n += 1;
@@ -44,24 +44,24 @@ impl Id {
         panic!("this failpoint is not in crates/engine/faults/src/table.rs")
     }
 
-    /// Passes the place.
+    /// Hits the failpoint.
     ///
     /// # Errors
-    /// The error that a test wants here.
+    /// Returns `EIO` if an `eio` fault fires here.
     ///
     /// # Panics
-    /// When a test wants that here.
+    /// Panics if a `panic` fault fires here.
     #[inline]
     pub fn pass(self) -> io::Result<()> {
         if ACTIVE.load(Ordering::Relaxed) {
-            armed::pass(self)
+            armed::hit(self)
         } else {
             Ok(())
         }
     }
 }
 
-/// All places as text, a line each: name, process, step.
+/// Lists all failpoints, one per line: name, process and step.
 pub fn list() -> String {
     let line = |p: &Point| {
         let process = format!("{:?}", p.process).to_lowercase();
@@ -70,7 +70,7 @@ pub fn list() -> String {
     POINTS.iter().map(line).collect()
 }
 
-const fn same(one: &str, other: &str) -> bool {
+const fn str_eq(one: &str, other: &str) -> bool {
     let (one, other) = (one.as_bytes(), other.as_bytes());
     if one.len() != other.len() {
         return false;
@@ -85,7 +85,7 @@ const fn same(one: &str, other: &str) -> bool {
     true
 }
 
-/// The [`Id`] of a name, found while it compiles.
+/// Resolves a failpoint name to its [`Id`] at compile time.
 #[macro_export]
 macro_rules! id {
     ($name:literal) => {
@@ -93,7 +93,7 @@ macro_rules! id {
     };
 }
 
-/// Passes a place: `Ok(())`, or the error that a test wants there.
+/// Hits a failpoint. Evaluates to `Ok(())` or the injected error.
 #[macro_export]
 macro_rules! point {
     ($name:literal) => {
@@ -106,17 +106,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_unique_and_of_one_form() {
+    fn names_are_unique_and_well_formed() {
         for (n, point) in POINTS.iter().enumerate() {
             assert_eq!(Id::of(point.name), Id(n), "{} is there twice", point.name);
-            let plain = |c: char| c.is_ascii_lowercase() || c == '_' || c == '.';
-            assert!(point.name.chars().all(plain), "{}", point.name);
+            let is_allowed = |c: char| c.is_ascii_lowercase() || c == '_' || c == '.';
+            assert!(point.name.chars().all(is_allowed), "{}", point.name);
         }
         assert!(POINTS.len() >= 40);
     }
 
     #[test]
-    fn nothing_happens_unless_it_is_armed() {
+    fn unarmed_failpoints_do_nothing() {
         assert!(POINTS.iter().all(|p| Id::of(p.name).pass().is_ok()));
     }
 }

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use prism_faults::POINTS;
 
-fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
+fn collect_sources(dir: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).expect("the sources can be read") {
         let entry = entry.expect("the sources can be read");
         let (path, name) = (entry.path(), entry.file_name());
         if entry.path().is_dir() {
             if name != "tests" && name != "target" {
-                sources(&path, into);
+                collect_sources(&path, into);
             }
         } else if path.extension().is_some_and(|e| e == "rs") {
             into.push(path);
@@ -21,11 +21,11 @@ fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
 }
 
 #[test]
-fn every_failpoint_of_the_table_stands_in_the_code_once() {
+fn every_listed_failpoint_is_used_exactly_once() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
     let mut files = Vec::new();
-    sources(&root.join("crates"), &mut files);
-    sources(&root.join("src"), &mut files);
+    collect_sources(&root.join("crates"), &mut files);
+    collect_sources(&root.join("src"), &mut files);
     let mut uses: BTreeMap<String, u32> = BTreeMap::new();
     for file in files.iter().filter(|f| !f.ends_with("faults/src/lib.rs")) {
         let text = fs::read_to_string(file).unwrap();

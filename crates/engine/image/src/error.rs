@@ -3,17 +3,17 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// One reason to refuse an archive.
+/// Why an archive is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ArchiveViolation {
     /// The entry has no name.
     #[error("the name is empty")]
     EmptyName,
-    /// The name starts at the root of the machine.
+    /// The path is absolute.
     #[error("the path is absolute")]
     AbsolutePath,
-    /// The name climbs with `..`.
+    /// The path contains `..`.
     #[error("the path contains '..'")]
     ParentPath,
     /// The name holds a NUL byte.
@@ -22,13 +22,13 @@ pub enum ArchiveViolation {
     /// The path, or one component of it, is too long.
     #[error("the path is longer than the file system allows (4096, 255 per component)")]
     PathTooLong,
-    /// Too many directories inside one another.
+    /// Directories are nested too deeply.
     #[error("the path is more than {max} directories deep")]
     TooDeep {
-        /// The deepest allowed.
+        /// The maximum depth.
         max: usize,
     },
-    /// A `.wh.` name that hides nothing that can be named.
+    /// A `.wh.` whiteout without a valid target name.
     #[error("the whiteout name is malformed")]
     BadWhiteout,
     /// A parent of the entry is a link or a file.
@@ -37,7 +37,7 @@ pub enum ArchiveViolation {
     /// A directory was unpacked under this name before.
     #[error("it would replace a directory of the same archive")]
     ReplacesDirectory,
-    /// A hard link to nothing in the archive, to a directory or to itself.
+    /// A hard link whose target is missing from the archive, a directory or the link itself.
     #[error("the hard link's target is not an earlier file of the same archive")]
     BadLinkTarget,
     /// A symbolic link without a usable target.
@@ -46,10 +46,10 @@ pub enum ArchiveViolation {
     /// A character or block device.
     #[error("device nodes are not allowed")]
     DeviceNode,
-    /// A kind of entry nobody should send.
+    /// An unsupported entry type.
     #[error("entries of type {0:?} are not allowed")]
     UnknownType(char),
-    /// A sparse file where none is allowed, or one with a senseless map.
+    /// A sparse file that is not allowed or has an invalid map.
     #[error("sparse file: {0}")]
     Sparse(&'static str),
     /// More entries than the limit.
@@ -75,19 +75,19 @@ pub enum ArchiveViolation {
     /// The directories would take too much memory.
     #[error("the names and attributes of directories exceed 1 GiB")]
     TooMuchMetadata,
-    /// It expands too much to be honest.
+    /// The compression ratio suggests a decompression bomb.
     #[error("expands more than {max} times")]
     ExpandsTooMuch {
         /// The largest factor allowed.
         max: u64,
     },
-    /// A tar header that makes no sense.
+    /// A malformed tar header.
     #[error("malformed header: {0}")]
     BadHeader(&'static str),
-    /// An extended header that makes no sense.
+    /// A malformed extended header.
     #[error("malformed extended header: {0}")]
     BadExtension(&'static str),
-    /// It ends too early.
+    /// The archive ends unexpectedly.
     #[error("the archive is truncated")]
     Truncated,
     /// Not a tar at all.
@@ -96,16 +96,16 @@ pub enum ArchiveViolation {
     /// Compressed, and compressed again.
     #[error("compressed more than once")]
     NestedCompression,
-    /// Compressed in a way that is not read here.
+    /// An unsupported compression format.
     #[error("{0} compression is not supported (use gzip, zstd or none)")]
     Compression(&'static str),
     /// The compressed stream is damaged.
     #[error("the compressed data is damaged: {0}")]
     Damaged(String),
-    /// An attribute that would steer the overlay file system.
+    /// An extended attribute that is reserved for overlayfs.
     #[error("the attribute {0} is reserved for the overlay file system")]
     OverlayAttribute(String),
-    /// The file system below cannot hold whiteouts.
+    /// The underlying file system does not support whiteouts.
     #[error(
         "the file system does not support whiteouts; use ext4, xfs, btrfs or tmpfs for the data directory"
     )]
@@ -113,9 +113,9 @@ pub enum ArchiveViolation {
     /// Reading or writing failed.
     #[error("{action}: {error}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// What the system said.
+        /// The system error.
         error: io::Error,
     },
 }
@@ -138,10 +138,10 @@ impl ArchiveViolation {
         }
     }
 
-    /// What went wrong when reading the archive's stream: our own limits arrive wrapped.
-    pub(crate) fn reading(error: io::Error) -> Self {
+    /// Classifies a read error. Limit violations arrive wrapped in an `io::Error` and are unwrapped.
+    pub(crate) fn from_read_error(error: io::Error) -> Self {
         match error.downcast::<Self>() {
-            Ok(refusal) => refusal,
+            Ok(violation) => violation,
             Err(error) => match error.kind() {
                 io::ErrorKind::UnexpectedEof => Self::Truncated,
                 io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput | io::ErrorKind::Other => {
@@ -152,7 +152,7 @@ impl ArchiveViolation {
         }
     }
 
-    pub(crate) fn at(self, name: &[u8]) -> ArchiveError {
+    pub(crate) fn at_entry(self, name: &[u8]) -> ArchiveError {
         ArchiveError {
             place: format!("entry \"{}\"", printable(name)),
             reason: self,
@@ -166,7 +166,7 @@ impl ArchiveViolation {
         }
     }
 
-    pub(crate) fn whole(self) -> ArchiveError {
+    pub(crate) fn in_archive(self) -> ArchiveError {
         ArchiveError {
             place: "archive".to_owned(),
             reason: self,
@@ -174,13 +174,13 @@ impl ArchiveViolation {
     }
 }
 
-/// A refused archive: which entry, and why.
+/// The location of a violation in an archive, and its reason.
 #[derive(Debug, thiserror::Error)]
 #[error("{place}: {reason}")]
 pub struct ArchiveError {
     /// The entry, escaped and shortened, or the offset when no entry has a name yet.
     pub place: String,
-    /// Why it is refused.
+    /// Why the archive is rejected.
     pub reason: ArchiveViolation,
 }
 
@@ -215,36 +215,36 @@ pub enum ImageError {
         /// What is wrong with it.
         why: String,
     },
-    /// The content is not what its digest or size promises.
+    /// The content does not match its declared digest or size.
     #[error("{file}: blob {blob}: {what} is {found}, expected {expected}; nothing was loaded")]
     Mismatch {
         /// The archive or directory.
         file: String,
-        /// The blob's digest as referred to.
+        /// The digest by which the blob is referenced.
         blob: String,
         /// "size", "digest" or "unpacked digest".
         what: &'static str,
-        /// What was found.
+        /// The actual value.
         found: String,
-        /// What was promised.
+        /// The declared value.
         expected: String,
     },
-    /// The archive, or a layer of it, is refused.
+    /// The archive or one of its layers is rejected.
     #[error("{file}: {error}{}; nothing was loaded", .error.reason.image_advice())]
     Archive {
         /// The archive or directory, and the layer in it.
         file: String,
-        /// Where and why.
+        /// The offending entry and the reason.
         error: ArchiveError,
     },
     /// The store's own files cannot be read or written.
     #[error("image store: {action} {path}: {error}")]
     Store {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// To which file.
+        /// The affected path.
         path: PathBuf,
-        /// What the system said.
+        /// The system error.
         error: io::Error,
     },
 }
@@ -266,7 +266,7 @@ impl ImageError {
     }
 }
 
-/// A hostile name made fit for a message: escaped, at most 120 characters.
+/// Escapes an untrusted name for use in a message and truncates it to 120 characters.
 pub fn printable(name: &[u8]) -> String {
     let mut text: String = name.escape_ascii().take(120).map(char::from).collect();
     if name.len() > 120 {

@@ -18,15 +18,15 @@ use super::metadata::{self, is_opaque};
 use super::path::split;
 use super::stream::hex;
 
-/// Changes when the same layers are to give another result.
+/// Part of the correction layer's cache key. Change it when the same layers must produce a different result.
 const VERSION: &str = "directories 1";
-/// An unpacked owner is one of these, wherever the files were moved since.
-pub(super) const ID_BITS: u32 = 0xffff;
+/// Mask that recovers an image's own user or group ID after files were shifted into another ID range.
+pub(super) const ID_MASK: u32 = 0xffff;
 
-/// Paths within a layer, without a `/` before them.
+/// Paths within a layer, without a leading `/`.
 type Paths = BTreeSet<Vec<u8>>;
 
-/// Keeps beside a layer's files which directories it only implies.
+/// Writes the list of a layer's implied directories next to its files.
 pub(super) fn write(work: &Path, implied: &[Vec<u8>]) -> io::Result<()> {
     let mut bytes = implied.join(&0);
     if !implied.is_empty() {
@@ -35,13 +35,14 @@ pub(super) fn write(work: &Path, implied: &[Vec<u8>]) -> io::Result<()> {
     fs::write(work.join("implied"), bytes)
 }
 
-/// Whether it is known of a stored layer. Versions before this one did not keep it.
-pub(super) fn is_known(published: &Path) -> bool {
+/// Whether a stored layer has a list of implied directories. Older versions did not write one.
+pub(super) fn is_recorded(published: &Path) -> bool {
     published.join("implied").is_file()
 }
 
-/// Adds that to a layer that is stored without it, from a copy that was unpacked anew: somebody may be using the layer.
-pub(super) fn complete(work: &Path, published: &Path) -> Result<(), ImageError> {
+/// Moves the list from a freshly unpacked copy into a stored layer that lacks it. The layer is not
+/// replaced, because it may be in use.
+pub(super) fn backfill(work: &Path, published: &Path) -> Result<(), ImageError> {
     let to = published.join("implied");
     File::open(work.join("implied"))
         .and_then(|file| file.sync_all())
@@ -58,117 +59,127 @@ fn read(store: &Path, diff: &str) -> Result<Paths, ImageError> {
     Ok(paths.map(<[u8]>::to_vec).collect())
 }
 
-/// The layer that goes on top of these (topmost first), if they need one.
-pub(super) fn correction(store: &Path, layers: &[String]) -> Result<Option<String>, ImageError> {
-    let mut below = Vec::with_capacity(layers.len());
+/// Creates the correction layer for `layers` (topmost first) and returns its name, if one is needed.
+pub(super) fn correction_layer(
+    store: &Path,
+    layers: &[String],
+) -> Result<Option<String>, ImageError> {
+    let mut lower = Vec::with_capacity(layers.len());
     for diff in layers {
-        below.push(LowerLayer {
+        lower.push(LowerLayer {
             files: layer::directory(store, diff),
             implied: read(store, diff)?,
         });
     }
-    let directories = shown(&below)?;
-    let wrong: Paths = directories
+    let directories = merged_directories(&lower)?;
+    let to_correct: Paths = directories
         .iter()
-        .filter(|(_, it)| it.is_wrong())
+        .filter(|(_, it)| it.needs_correction())
         .flat_map(|(path, _)| with_parents(path))
         .collect();
-    if wrong.is_empty() {
+    if to_correct.is_empty() {
         return Ok(None);
     }
     let name = hex(&Sha256::digest(
         [&[VERSION.to_owned()], layers].concat().join("\n"),
     ));
-    let made: Vec<_> = wrong
+    let templates: Vec<_> = to_correct
         .iter()
         .filter_map(|path| Some((path, directories.get(path)?)))
-        .map(|(path, it)| (path.as_slice(), below[it.described()].files.join(os(path))))
+        .map(|(path, it)| {
+            (
+                path.as_slice(),
+                lower[it.metadata_layer()].files.join(os(path)),
+            )
+        })
         .collect();
     layer::put(store, &name, |work| {
         write(work, &[])?;
-        copy(&made, &work.join("fs"))
+        create_directories(&templates, &work.join("fs"))
     })?;
     Ok(Some(name))
 }
 
-/// A layer, as far as it matters here.
+/// A layer's root directory and its implied directories.
 struct LowerLayer {
     files: PathBuf,
     implied: Paths,
 }
 
-/// A directory as the overlay shows it.
+/// A directory in the merged overlay view.
 struct MergedDirectory {
-    /// The layers whose files are seen in it, topmost first.
-    parts: Vec<usize>,
-    /// The topmost layer that says something of the directory itself.
+    /// Indexes of the layers that contribute entries, topmost first.
+    layers: Vec<usize>,
+    /// The topmost layer that lists the directory explicitly.
     source: Option<usize>,
 }
 
 impl MergedDirectory {
-    fn is_wrong(&self) -> bool {
-        self.source.is_some_and(|source| source != self.parts[0])
+    fn needs_correction(&self) -> bool {
+        self.source.is_some_and(|source| source != self.layers[0])
     }
 
-    fn described(&self) -> usize {
-        self.source.unwrap_or(self.parts[0])
+    fn metadata_layer(&self) -> usize {
+        self.source.unwrap_or(self.layers[0])
     }
 }
 
-/// Every directory that some layer implies, and its parents, unless a layer above hides it.
-fn shown(below: &[LowerLayer]) -> Result<BTreeMap<Vec<u8>, MergedDirectory>, ImageError> {
-    let implied = below.iter().flat_map(|layer| &layer.implied);
+/// Resolves every implied directory and its ancestors, except those hidden by an upper layer.
+fn merged_directories(
+    lower: &[LowerLayer],
+) -> Result<BTreeMap<Vec<u8>, MergedDirectory>, ImageError> {
+    let implied = lower.iter().flat_map(|layer| &layer.implied);
     let wanted: Paths = implied.flat_map(|path| with_parents(path)).collect();
-    let everywhere: Vec<usize> = (0..below.len()).collect();
+    let all_layers: Vec<usize> = (0..lower.len()).collect();
     let mut all: BTreeMap<Vec<u8>, MergedDirectory> = BTreeMap::new();
-    // A parent comes before what is in it.
+    // Sorted order visits parents before their children.
     for path in wanted {
         let (parent, _) = split(&path);
-        let within = match all.get(parent) {
-            Some(parent) => &parent.parts,
-            None if parent.is_empty() => &everywhere,
+        let parent_layers = match all.get(parent) {
+            Some(parent) => &parent.layers,
+            None if parent.is_empty() => &all_layers,
             None => continue,
         };
-        let found = look(below, within, &path)?;
-        if !found.parts.is_empty() {
+        let found = resolve_directory(lower, parent_layers, &path)?;
+        if !found.layers.is_empty() {
             all.insert(path, found);
         }
     }
     Ok(all)
 }
 
-/// Looks for a directory in those layers that show in its parent.
-fn look(
-    below: &[LowerLayer],
-    within: &[usize],
+/// Resolves a directory across the layers that contribute to its parent.
+fn resolve_directory(
+    lower: &[LowerLayer],
+    parent_layers: &[usize],
     path: &[u8],
 ) -> Result<MergedDirectory, ImageError> {
     let mut found = MergedDirectory {
-        parts: Vec::new(),
+        layers: Vec::new(),
         source: None,
     };
     let mut opaque = false;
-    for number in within.iter().copied() {
-        let layer = &below[number];
-        let at = layer.files.join(os(path));
-        let refuse = |error| ImageError::store("cannot stat", &at, error);
-        match fs::symlink_metadata(&at) {
+    for number in parent_layers.iter().copied() {
+        let layer = &lower[number];
+        let full_path = layer.files.join(os(path));
+        let store_error = |error| ImageError::store("cannot stat", &full_path, error);
+        match fs::symlink_metadata(&full_path) {
             Ok(meta) if meta.is_dir() => {}
-            // Anything else hides what is below.
+            // A non-directory hides the lower layers.
             Ok(_) => break,
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            // An ordinary user cannot look into a directory that its owner may not enter.
+            // An unprivileged user cannot inspect a directory that denies its owner search permission.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => continue,
-            Err(error) => return Err(refuse(error)),
+            Err(error) => return Err(store_error(error)),
         }
         if !opaque {
-            found.parts.push(number);
+            found.layers.push(number);
         }
         if found.source.is_none() && !layer.implied.contains(path) {
             found.source = Some(number);
         }
-        // It hides what the directory held below, and not what the directory was.
-        opaque |= is_opaque(&at);
+        // An opaque directory hides the contents of lower layers, but not their metadata for the directory.
+        opaque |= is_opaque(&full_path);
         if opaque && found.source.is_some() {
             break;
         }
@@ -176,19 +187,19 @@ fn look(
     Ok(found)
 }
 
-/// Makes directories like those beside their names, which are in order.
-fn copy(made: &[(&[u8], PathBuf)], root: &Path) -> io::Result<()> {
-    for (path, _) in made {
+/// Creates each directory with the metadata of its template path. Parents must come first.
+fn create_directories(templates: &[(&[u8], PathBuf)], root: &Path) -> io::Result<()> {
+    for (path, _) in templates {
         fs::create_dir(root.join(os(path)))?;
     }
-    // Backwards, so that a directory is closed only after everything inside it.
-    for (path, like) in made.iter().rev() {
+    // Reverse order, so that a restrictive mode is set only after the directory's children are done.
+    for (path, template) in templates.iter().rev() {
         let directory = File::open(root.join(os(path)))?;
-        let like = File::open(like)?;
-        let meta = like.metadata()?;
-        metadata::copy_attributes(&like, &directory)?;
+        let template = File::open(template)?;
+        let meta = template.metadata()?;
+        metadata::copy_attributes(&template, &directory)?;
         if rustix::process::geteuid().is_root() {
-            let (user, group) = (meta.uid() & ID_BITS, meta.gid() & ID_BITS);
+            let (user, group) = (meta.uid() & ID_MASK, meta.gid() & ID_MASK);
             std::os::unix::fs::fchown(&directory, Some(user), Some(group))?;
         }
         directory.set_permissions(fs::Permissions::from_mode(meta.mode() & 0o7777))?;
@@ -197,10 +208,10 @@ fn copy(made: &[(&[u8], PathBuf)], root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A path and all above it but the root, whose mode is the sandbox's own.
+/// A path and its ancestors, excluding the root, whose mode the sandbox sets.
 fn with_parents(path: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    let above = std::iter::successors(Some(path), |path| Some(split(path).0));
-    above
+    let ancestors = std::iter::successors(Some(path), |path| Some(split(path).0));
+    ancestors
         .take_while(|path| !path.is_empty())
         .map(<[u8]>::to_vec)
 }

@@ -14,10 +14,10 @@ use super::limits::{Budget, Limits};
 use super::manifest::{Layer, mismatch};
 use super::metadata::OwnerMapping;
 use super::source::Source;
-use super::stream::{MeteredReader, Slice, plain};
+use super::stream::{MeteredReader, Slice, decompress};
 use super::unpack::{UnpackRules, Unpacker};
 
-/// Where the layer with this unpacked digest lives.
+/// The root directory of the layer with this uncompressed digest.
 pub(super) fn directory(store: &Path, diff: &str) -> PathBuf {
     store.join("layers").join(diff).join("fs")
 }
@@ -68,29 +68,29 @@ fn ensure(
     budget: &mut Budget,
 ) -> Result<(), ImageError> {
     let published = store.join("layers").join(&layer.diff);
-    let there = published.join("fs").is_dir();
-    if there && implied::is_known(&published) {
+    let exists = published.join("fs").is_dir();
+    if exists && implied::is_recorded(&published) {
         // Cached layers count too, or the limits would depend on earlier pulls.
         let (entries, bytes) = usage(&published).unwrap_or_default();
         return budget
             .count(entries, bytes)
             .map_err(|why| ImageError::Archive {
                 file: source.label.clone(),
-                error: why.whole(),
+                error: why.in_archive(),
             });
     }
     let work = store.join("tmp").join(&layer.diff);
-    let made = make(source, layer, &work, budget).and_then(|()| match there {
-        true => implied::complete(&work, &published),
+    let result = unpack_into(source, layer, &work, budget).and_then(|()| match exists {
+        true => implied::backfill(&work, &published),
         false => publish(&work, &published),
     });
-    if made.is_err() || there {
+    if result.is_err() || exists {
         discard(store, &layer.diff);
     }
-    made
+    result
 }
 
-/// Makes sure that a layer of our own making, which `fill` makes in an empty directory, is in the store.
+/// Ensures that a generated layer is in the store. `fill` populates an empty directory with it.
 pub(super) fn put(
     store: &Path,
     name: &str,
@@ -101,24 +101,24 @@ pub(super) fn put(
         return Ok(());
     }
     let work = store.join("tmp").join(name);
-    let made = fs::create_dir_all(work.join("fs"))
+    let result = fs::create_dir_all(work.join("fs"))
         .and_then(|()| fill(&work))
         .map_err(|error| ImageError::store("cannot create", &work, error))
         .and_then(|()| publish(&work, &published));
-    if made.is_err() {
+    if result.is_err() {
         discard(store, name);
     }
-    made
+    result
 }
 
-fn make(
+fn unpack_into(
     source: &Source,
     layer: &Layer,
     work: &Path,
     budget: &mut Budget,
 ) -> Result<(), ImageError> {
     let Some(blob) = source.blob(&layer.blob)? else {
-        return Err(source.wrong(&layer.blob, "missing"));
+        return Err(source.layout_error(&layer.blob, "missing"));
     };
     if let Some((_, size)) = &layer.stored
         && blob.size() != *size
@@ -133,16 +133,16 @@ fn make(
         ));
     }
     let root = work.join("fs");
-    let refuse = |error: io::Error| ImageError::store("cannot create", &root, error);
+    let to_error = |error: io::Error| ImageError::store("cannot create", &root, error);
     point!("image.layer.before_unpack")
         .and_then(|()| fs::create_dir_all(&root))
-        .map_err(refuse)?;
-    let opened = OwnedFd::from(File::open(&root).map_err(refuse)?);
+        .map_err(to_error)?;
+    let opened = OwnedFd::from(File::open(&root).map_err(to_error)?);
     let (entries, bytes) = (budget.entries(), budget.bytes());
     let implied = unpack(source, layer, blob, opened, budget)?;
     let usage = format!("{} {}", budget.entries() - entries, budget.bytes() - bytes);
-    fs::write(work.join("usage"), usage).map_err(refuse)?;
-    implied::write(work, &implied).map_err(refuse)
+    fs::write(work.join("usage"), usage).map_err(to_error)?;
+    implied::write(work, &implied).map_err(to_error)
 }
 
 fn unpack(
@@ -152,31 +152,33 @@ fn unpack(
     root: OwnedFd,
     budget: &mut Budget,
 ) -> Result<Vec<Vec<u8>>, ImageError> {
-    let refuse = |error| ImageError::Archive {
+    let to_error = |error| ImageError::Archive {
         file: format!("{}: {}", source.label, layer.blob.escape_debug()),
         error,
     };
-    let again = blob.clone();
+    let blob_copy = blob.clone();
     let stream_max = budget.stream_max();
-    let stream = plain(blob, budget.limits, stream_max).map_err(|why| refuse(why.whole()))?;
+    let stream =
+        decompress(blob, budget.limits, stream_max).map_err(|why| to_error(why.in_archive()))?;
     let (metered, unpacked) = MeteredReader::new(stream.reader);
     let rules = UnpackRules {
         owners: owners(),
         snapshot: false,
     };
-    let done = Unpacker::new(root, rules, budget).run(BufReader::with_capacity(64 << 10, metered));
-    let implied = match done {
+    let result =
+        Unpacker::new(root, rules, budget).run(BufReader::with_capacity(64 << 10, metered));
+    let implied = match result {
         Ok(implied) => implied,
         Err(error) => {
-            // A damaged blob shows as some parse error first; its digest says what really happened.
-            check_stored(source, layer, again)?;
-            return Err(refuse(error));
+            // A corrupt blob first surfaces as a parse error. A digest mismatch is the more accurate report.
+            verify_blob_digest(source, layer, blob_copy)?;
+            return Err(to_error(error));
         }
     };
     if let Some((digest, size)) = &layer.stored {
         if stream.stored.bytes() != *size {
             let why = "unexpected data after the compressed stream".to_owned();
-            return Err(refuse(ArchiveViolation::Damaged(why).whole()));
+            return Err(to_error(ArchiveViolation::Damaged(why).in_archive()));
         }
         let found = stream.stored.hex();
         if found != *digest {
@@ -196,14 +198,14 @@ fn unpack(
     Ok(implied)
 }
 
-/// Reads the blob to its end only for its digest.
-fn check_stored(source: &Source, layer: &Layer, blob: Slice) -> Result<(), ImageError> {
+/// Reads the whole blob to verify its digest.
+fn verify_blob_digest(source: &Source, layer: &Layer, blob: Slice) -> Result<(), ImageError> {
     let Some((digest, _)) = &layer.stored else {
         return Ok(());
     };
     let (mut metered, meter) = MeteredReader::new(blob);
     io::copy(&mut metered, &mut io::sink())
-        .map_err(|error| source.wrong(&layer.blob, format!("cannot read it: {error}")))?;
+        .map_err(|error| source.layout_error(&layer.blob, format!("cannot read it: {error}")))?;
     let found = meter.hex();
     if found == *digest {
         return Ok(());
@@ -211,7 +213,7 @@ fn check_stored(source: &Source, layer: &Layer, blob: Slice) -> Result<(), Image
     Err(mismatch(source, &layer.blob, "digest", &found, digest))
 }
 
-/// As root the image's own ids, which the isolation maps into the sandbox's range when mounting.
+/// As root, keeps the image's own IDs, which are mapped into the sandbox's range at mount time.
 fn owners() -> OwnerMapping {
     if rustix::process::geteuid().is_root() {
         OwnerMapping::Offset(0)
@@ -221,21 +223,21 @@ fn owners() -> OwnerMapping {
 }
 
 fn publish(work: &Path, published: &Path) -> Result<(), ImageError> {
-    let refuse = |error: io::Error| ImageError::store("cannot publish", published, error);
-    let opened = File::open(work).map_err(refuse)?;
-    // The name must never outlive the content in a power cut.
+    let to_error = |error: io::Error| ImageError::store("cannot publish", published, error);
+    let opened = File::open(work).map_err(to_error)?;
+    // Sync before renaming, so that a power cut cannot leave a published layer without its content.
     point!("image.layer.before_sync")
         .and_then(|()| Ok(rustix::fs::syncfs(&opened)?))
-        .map_err(refuse)?;
+        .map_err(to_error)?;
     match point!("image.layer.before_rename").and_then(|()| fs::rename(work, published)) {
         Ok(()) => {}
         Err(_) if published.join("fs").is_dir() => {}
-        Err(error) => return Err(refuse(error)),
+        Err(error) => return Err(to_error(error)),
     }
     match published.parent() {
         Some(layers) => sync_directory(layers)
             .and_then(|()| point!("image.layer.after"))
-            .map_err(refuse),
+            .map_err(to_error),
         None => Ok(()),
     }
 }

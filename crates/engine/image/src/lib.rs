@@ -40,5 +40,5 @@ pub(crate) use limits::Budget;
 pub(crate) use metadata::OwnerMapping;
 pub(crate) use path::{DEPTH_MAX, NAME_MAX, PATH_MAX};
 pub(crate) use pax::{LITERAL_KEY, XATTR_PREFIX};
-pub(crate) use stream::{hex, plain};
-pub(crate) use unpack::{DIRECTORY_MODE_KEPT, UnpackRules, Unpacker};
+pub(crate) use stream::{decompress, hex};
+pub(crate) use unpack::{DIRECTORY_MODE_MASK, UnpackRules, Unpacker};

@@ -18,7 +18,7 @@ pub struct Limits {
     pub bytes_max: u64,
     /// How many times larger than its compressed form a stream may be.
     pub ratio_max: u64,
-    /// Unpacked bytes up to which the ratio does not matter.
+    /// The ratio limit applies only above this many unpacked bytes.
     pub ratio_floor_bytes: u64,
 }
 
@@ -42,8 +42,8 @@ impl Limits {
         }
     }
 
-    /// The limits for snapshots. The ratio is left to the byte limit: a sandbox may well have
-    /// written a gigabyte of the same line, and its snapshot must come back.
+    /// The limits for snapshots. There is no ratio limit, because a sandbox may legitimately write
+    /// highly compressible data and its snapshot must be restorable.
     pub const SNAPSHOT: Self = Self {
         entries_max: 200_000,
         bytes_max: 10 << 30,
@@ -58,7 +58,7 @@ impl Default for Limits {
     }
 }
 
-/// What is left of a [`Limits`] while archives are unpacked against it.
+/// Tracks usage against [`Limits`] while archives are unpacked.
 #[derive(Debug)]
 pub(crate) struct Budget {
     pub(crate) limits: Limits,
@@ -96,7 +96,7 @@ impl Budget {
         Ok(())
     }
 
-    /// Counts one entry that announces `size` bytes of content.
+    /// Counts one entry that declares `size` bytes of content.
     pub(crate) fn charge(&mut self, size: u64) -> Result<(), ArchiveViolation> {
         self.count(1, size)?;
         match &mut self.disk {
@@ -132,7 +132,7 @@ impl Budget {
         self.entries
     }
 
-    /// The most a tar stream may be long within what is left: content, headers and trailer.
+    /// The maximum length of a tar stream under the remaining budget, including headers and trailer.
     pub(crate) fn stream_max(&self) -> u64 {
         let entries_left = self.limits.entries_max - self.entries.min(self.limits.entries_max);
         let bytes_left = self.limits.bytes_max - self.bytes.min(self.limits.bytes_max);

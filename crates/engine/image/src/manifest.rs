@@ -11,9 +11,9 @@ use super::error::ImageError;
 use super::source::{DOCUMENT_MAX, Source};
 use super::stream::hex;
 
-/// The most layers of one image, as elsewhere in the field.
+/// Maximum number of layers per image, in line with other container runtimes.
 const LAYERS_MAX: usize = 127;
-/// The most manifests looked at in one index.
+/// Maximum number of manifests examined in one index.
 const MANIFESTS_MAX: usize = 1024;
 /// An index may point to an index, which may point to manifests.
 const INDEX_DEPTH_MAX: u32 = 3;
@@ -77,10 +77,10 @@ struct RootFs {
     diff_ids: Option<Vec<String>>,
 }
 
-/// How the image wants to be started, as its author wrote it.
+/// The image's default runtime settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, Deserialize)]
 pub struct StartConfig {
-    /// `NAME=value` each.
+    /// Environment entries of the form `NAME=value`.
     #[serde(rename = "Env", default, deserialize_with = "or_empty")]
     pub env: Vec<String>,
     /// The program and its first arguments.
@@ -122,19 +122,19 @@ impl StartConfig {
     /// # Errors
     /// The blob is malformed or for another platform.
     pub fn parse(blob: &[u8]) -> Result<Self, String> {
-        checked_start(serde_json::from_slice(blob).map_err(|e| e.to_string())?)
+        validated_start_config(serde_json::from_slice(blob).map_err(|e| e.to_string())?)
     }
 
     /// The settings that apply to a workload's main program.
     pub fn settings(&self) -> ImageConfig {
-        let stated = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let health = &self.health;
         ImageConfig {
             entrypoint: self.entrypoint.clone(),
             cmd: self.cmd.clone(),
-            user: stated(&self.user),
-            workdir: stated(&self.workdir),
-            stop_signal: stated(&self.stop_signal),
+            user: non_empty(&self.user),
+            workdir: non_empty(&self.workdir),
+            stop_signal: non_empty(&self.stop_signal),
             health: ImageHealthCheck::from_docker(
                 &health.test,
                 health.interval,
@@ -155,10 +155,10 @@ where
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Where a layer is, and what it must be.
+/// A layer's location and expected digests.
 #[derive(Debug)]
 pub(super) struct Layer {
-    /// Its file in the layout.
+    /// The blob's path in the layout.
     pub(super) blob: String,
     /// Digest (hex) and size of that file, when the manifest states them.
     pub(super) stored: Option<(String, u64)>,
@@ -166,12 +166,12 @@ pub(super) struct Layer {
     pub(super) diff: String,
 }
 
-/// An image of a layout, not loaded yet.
+/// An image found in a layout but not loaded yet.
 #[derive(Debug)]
 pub(super) struct LayoutImage {
-    /// Names the layout gives it.
+    /// The image's names in the layout.
     pub(super) names: Vec<String>,
-    /// `sha256:<hex>` of its manifest; of its configuration in a `docker save` archive.
+    /// `sha256:<hex>` of the manifest, or of the configuration for a `docker save` archive.
     pub(super) digest: String,
     /// Bottom layer first.
     pub(super) layers: Vec<Layer>,
@@ -200,13 +200,13 @@ fn check_layout_version(source: &Source) -> Result<(), ImageError> {
         version: String,
     }
     let Some(bytes) = source.document("oci-layout")? else {
-        return Err(source.wrong("oci-layout", "missing: this is not an OCI image layout"));
+        return Err(source.layout_error("oci-layout", "missing: this is not an OCI image layout"));
     };
     let marker: LayoutMarker = parse(source, "oci-layout", &bytes)?;
     if marker.version.starts_with("1.") {
         return Ok(());
     }
-    Err(source.wrong(
+    Err(source.layout_error(
         "oci-layout",
         format!("version {:?} is not supported", marker.version),
     ))
@@ -219,19 +219,25 @@ fn find_oci(
 ) -> Result<LayoutImage, ImageError> {
     let index: Index = parse(source, "index.json", bytes)?;
     if index.manifests.len() > MANIFESTS_MAX {
-        return Err(source.wrong("index.json", format!("more than {MANIFESTS_MAX} manifests")));
+        return Err(
+            source.layout_error("index.json", format!("more than {MANIFESTS_MAX} manifests"))
+        );
     }
-    let mut images: Vec<&Descriptor> = index.manifests.iter().filter(|it| it.is_ours()).collect();
+    let mut images: Vec<&Descriptor> = index
+        .manifests
+        .iter()
+        .filter(|it| it.matches_platform())
+        .collect();
     if let (Some(wanted), true) = (wanted, images.len() > 1) {
         images.retain(|image| image.names().iter().any(|name| same_name(name, wanted)));
     }
     let descriptor = match images.as_slice() {
         [one] => *one,
-        [] => return Err(source.wrong("index.json", no_match(&index, wanted))),
+        [] => return Err(source.layout_error("index.json", no_match(&index, wanted))),
         many => {
             let names: Vec<String> = many.iter().flat_map(|image| image.names()).collect();
             let why = format!("contains {} images: specify one of {names:?}", many.len());
-            return Err(source.wrong("index.json", why));
+            return Err(source.layout_error("index.json", why));
         }
     };
     let names = descriptor.names();
@@ -265,14 +271,21 @@ fn find_oci(
 
 fn no_match(index: &Index, wanted: Option<&str>) -> String {
     match wanted {
-        Some(wanted) if index.manifests.iter().filter(|it| it.is_ours()).count() > 1 => {
+        Some(wanted)
+            if index
+                .manifests
+                .iter()
+                .filter(|it| it.matches_platform())
+                .count()
+                > 1 =>
+        {
             format!("contains several images, but none named {wanted:?}")
         }
         _ => format!("no image for linux/{}", architecture()),
     }
 }
 
-/// Follows indexes down to the one manifest for this machine.
+/// Follows nested indexes to the manifest for this node's platform.
 fn manifest_bytes(
     source: &Source,
     descriptor: &Descriptor,
@@ -285,23 +298,25 @@ fn manifest_bytes(
         | "application/vnd.docker.distribution.manifest.list.v2+json" => true,
         "application/vnd.oci.image.manifest.v1+json"
         | "application/vnd.docker.distribution.manifest.v2+json" => false,
-        other => return Err(source.wrong(&name, format!("media type {other:?} is not an image"))),
+        other => {
+            return Err(source.layout_error(&name, format!("media type {other:?} is not an image")));
+        }
     };
     if !is_index {
         return Ok((hex, bytes));
     }
     if depth + 1 >= INDEX_DEPTH_MAX {
-        return Err(source.wrong(&name, "the image indexes are nested too deeply"));
+        return Err(source.layout_error(&name, "the image indexes are nested too deeply"));
     }
     let index: Index = parse(source, &name, &bytes)?;
-    let ours = index
+    let matching = index
         .manifests
         .iter()
         .take(MANIFESTS_MAX)
-        .find(|it| it.is_ours());
-    match ours {
+        .find(|it| it.matches_platform());
+    match matching {
         Some(next) => manifest_bytes(source, next, depth + 1),
-        None => Err(source.wrong(&name, format!("no image for linux/{}", architecture()))),
+        None => Err(source.layout_error(&name, format!("no image for linux/{}", architecture()))),
     }
 }
 
@@ -322,15 +337,15 @@ fn find_docker(
             "contains {} images: specify one of {names:?}",
             entries.len()
         );
-        return Err(source.wrong("manifest.json", why));
+        return Err(source.layout_error("manifest.json", why));
     };
     let Some(bytes) = source.document(&entry.config)? else {
-        return Err(source.wrong(&entry.config, "missing"));
+        return Err(source.layout_error(&entry.config, "missing"));
     };
     let hex = hex(&Sha256::digest(&bytes));
-    let promised = entry.config.rsplit('/').next().unwrap_or_default();
-    if promised.strip_suffix(".json").unwrap_or(promised) != hex {
-        return Err(mismatch(source, &entry.config, "digest", &hex, promised));
+    let expected = entry.config.rsplit('/').next().unwrap_or_default();
+    if expected.strip_suffix(".json").unwrap_or(expected) != hex {
+        return Err(mismatch(source, &entry.config, "digest", &hex, expected));
     }
     let config: Config = parse(source, &entry.config, &bytes)?;
     let diffs = diffs(source, &config, &entry.layers)?;
@@ -350,33 +365,33 @@ fn find_docker(
     })
 }
 
-/// The unpacked digests, one per layer.
+/// The digest of each layer's uncompressed tar stream.
 fn diffs<T>(source: &Source, config: &Config, layers: &[T]) -> Result<Vec<String>, ImageError> {
     let ids = config.rootfs.diff_ids.as_deref().unwrap_or_default();
     let what = "image configuration";
     if ids.len() != layers.len() {
         let why = format!("{} diff ids for {} layers", ids.len(), layers.len());
-        return Err(source.wrong(what, why));
+        return Err(source.layout_error(what, why));
     }
     if ids.is_empty() || ids.len() > LAYERS_MAX {
         let why = format!("{} layers (1 to {LAYERS_MAX} are allowed)", ids.len());
-        return Err(source.wrong(what, why));
+        return Err(source.layout_error(what, why));
     }
     ids.iter().map(|id| digest_hex(source, id)).collect()
 }
 
 fn start(source: &Source, config: Config) -> Result<StartConfig, ImageError> {
-    checked_start(config).map_err(|why| source.wrong("image configuration", why))
+    validated_start_config(config).map_err(|why| source.layout_error("image configuration", why))
 }
 
-fn checked_start(config: Config) -> Result<StartConfig, String> {
+fn validated_start_config(config: Config) -> Result<StartConfig, String> {
     let other_os = !config.os.is_empty() && config.os != "linux";
     let other_arch = !config.architecture.is_empty() && config.architecture != architecture();
     if other_os || other_arch {
         let image = format!("{}/{}", config.os, config.architecture);
-        let here = architecture();
+        let node_arch = architecture();
         return Err(format!(
-            "the image is for {image:?}, but this node is linux/{here}"
+            "the image is for {image:?}, but this node is linux/{node_arch}"
         ));
     }
     let mut start = config.config.unwrap_or_default();
@@ -398,8 +413,8 @@ fn checked_start(config: Config) -> Result<StartConfig, String> {
 }
 
 impl Descriptor {
-    /// For this machine, as far as the descriptor says; attestations are for no machine.
-    fn is_ours(&self) -> bool {
+    /// Whether the descriptor has no platform or matches this node's. Attestations match no platform.
+    fn matches_platform(&self) -> bool {
         self.platform.as_ref().is_none_or(|platform| {
             platform.os == "linux" && platform.architecture == architecture()
         })
@@ -420,41 +435,44 @@ impl Descriptor {
     }
 }
 
-/// The hex of `sha256:<64 hex>`, the only digests that are accepted.
+/// Extracts the hex part of `sha256:<64 hex>`, the only accepted digest format.
 fn digest_hex(source: &Source, digest: &str) -> Result<String, ImageError> {
     let hex = digest.strip_prefix("sha256:").unwrap_or_default();
     let valid = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
     if hex.len() == 64 && hex.bytes().all(valid) {
         return Ok(hex.to_owned());
     }
-    let shown: String = digest.chars().take(80).collect();
-    Err(source.wrong(&shown, "not a digest of the form sha256:<64 hex digits>"))
+    let truncated: String = digest.chars().take(80).collect();
+    Err(source.layout_error(
+        &truncated,
+        "not a digest of the form sha256:<64 hex digits>",
+    ))
 }
 
-/// A JSON document by its descriptor, checked against size and digest.
-fn document(source: &Source, at: &Descriptor) -> Result<(String, Vec<u8>), ImageError> {
-    let hex = at.hex(source)?;
+/// Reads the JSON document that a descriptor refers to, and verifies its size and digest.
+fn document(source: &Source, descriptor: &Descriptor) -> Result<(String, Vec<u8>), ImageError> {
+    let hex = descriptor.hex(source)?;
     let name = format!("blobs/sha256/{hex}");
     let Some(mut slice) = source.blob(&name)? else {
-        return Err(source.wrong(&name, "missing"));
+        return Err(source.layout_error(&name, "missing"));
     };
-    if slice.size() != at.size {
+    if slice.size() != descriptor.size {
         let found = slice.size().to_string();
         return Err(mismatch(
             source,
             &name,
             "size",
             &found,
-            &at.size.to_string(),
+            &descriptor.size.to_string(),
         ));
     }
-    if at.size > DOCUMENT_MAX {
-        return Err(source.wrong(&name, format!("larger than {DOCUMENT_MAX} bytes")));
+    if descriptor.size > DOCUMENT_MAX {
+        return Err(source.layout_error(&name, format!("larger than {DOCUMENT_MAX} bytes")));
     }
     let mut bytes = Vec::new();
     slice
         .read_to_end(&mut bytes)
-        .map_err(|error| source.wrong(&name, format!("cannot read it: {error}")))?;
+        .map_err(|error| source.layout_error(&name, format!("cannot read it: {error}")))?;
     let found = super::stream::hex(&Sha256::digest(&bytes));
     if found != hex {
         return Err(mismatch(source, &name, "digest", &found, &hex));
@@ -484,7 +502,7 @@ fn parse<'a, T: Deserialize<'a>>(
     bytes: &'a [u8],
 ) -> Result<T, ImageError> {
     serde_json::from_slice(bytes)
-        .map_err(|error| source.wrong(name, format!("not the expected JSON: {error}")))
+        .map_err(|error| source.layout_error(name, format!("not the expected JSON: {error}")))
 }
 
 fn same_name(one: &str, other: &str) -> bool {

@@ -7,20 +7,20 @@ use rustix::io::Errno;
 
 use super::error::ArchiveViolation;
 
-/// Ids beyond what a sandbox's range holds become the overflow id.
+/// IDs above a sandbox's range are mapped to the overflow ID.
 const ID_MAX: u64 = 65_535;
 const ID_OVERFLOW: u32 = 65_534;
 
-/// To whom unpacked files belong.
+/// How the owners of unpacked files are chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OwnerMapping {
-    /// To the user of this process, whatever the archive says.
+    /// This process's user owns all files, regardless of the archive.
     Caller,
-    /// To this base plus the archive's id (0 to 65535).
+    /// The owner is this base plus the ID in the archive (0 to 65535).
     Offset(u32),
 }
 
-/// The ids the archive names, moved into the range.
+/// Maps an archive's ID into the range that starts at `base`.
 fn shifted(base: u32, id: u64) -> u32 {
     let id = u32::try_from(id.min(ID_MAX + 1)).unwrap_or(ID_OVERFLOW);
     base.saturating_add(if u64::from(id) > ID_MAX {
@@ -66,7 +66,7 @@ pub(super) fn set_attributes(
     Ok(())
 }
 
-/// Gives a directory the attributes of another, but for those by which an overlay works.
+/// Copies `user.*` extended attributes, except those of overlayfs.
 pub(super) fn copy_attributes(from: impl AsFd, to: impl AsFd) -> std::io::Result<()> {
     let mut names = vec![0; 64 << 10];
     let length = rustix::fs::flistxattr(from.as_fd(), &mut names)?;
@@ -80,25 +80,26 @@ pub(super) fn copy_attributes(from: impl AsFd, to: impl AsFd) -> std::io::Result
     Ok(())
 }
 
-/// Whether [`mark_opaque`] marked it.
+/// Whether [`mark_opaque`] marked the directory.
 pub(super) fn is_opaque(directory: &std::path::Path) -> bool {
     let mut value = [0; 1];
     let found = rustix::fs::lgetxattr(directory, "user.overlay.opaque", &mut value);
     found.is_ok_and(|length| value[..length] == *b"y")
 }
 
-/// Hides what the layers below have here. Both spellings, where allowed: which one the kernel
-/// reads depends on how the overlay is mounted (`userxattr`), and the other is inert.
+/// Marks a directory opaque, which hides its contents in lower layers. Sets both the `trusted` and
+/// `user` attributes if permitted: the `userxattr` mount option selects one, and the kernel ignores
+/// the other.
 pub(super) fn mark_opaque(directory: impl AsFd) -> Result<(), ArchiveViolation> {
     let mark =
         |name: &str| rustix::fs::fsetxattr(directory.as_fd(), name, b"y", XattrFlags::empty());
-    let refused = |error| ArchiveViolation::io("cannot mark the directory opaque", error);
+    let to_error = |error| ArchiveViolation::io("cannot mark the directory opaque", error);
     if rustix::process::geteuid().is_root() {
         match mark("trusted.overlay.opaque") {
-            // Root of a container, whose overlays read the other one.
+            // Root in a container gets EPERM, but its overlays read the `user` attribute.
             Ok(()) | Err(Errno::PERM) => {}
-            Err(error) => return Err(refused(error)),
+            Err(error) => return Err(to_error(error)),
         }
     }
-    mark("user.overlay.opaque").map_err(refused)
+    mark("user.overlay.opaque").map_err(to_error)
 }

@@ -7,7 +7,7 @@ use super::error::{ImageError, printable};
 const NAME_MAX: usize = 255;
 const TAG_MAX: usize = 128;
 
-/// A checked image name with its tag; `docker.io/library/` is dropped, no tag means `latest`.
+/// A validated image name with its tag. `docker.io/library/` is removed, and the tag defaults to `latest`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ImageName(String);
 
@@ -17,14 +17,14 @@ impl ImageName {
     /// # Errors
     /// [`ImageError::Name`] with the rule that is broken.
     pub fn parse(text: &str) -> Result<Self, ImageError> {
-        let refuse = |why| {
+        let invalid = |why| {
             Err(ImageError::Name {
                 name: printable(text.as_bytes()),
                 why,
             })
         };
         if text.len() > NAME_MAX {
-            return refuse("it is longer than 255 characters");
+            return invalid("it is longer than 255 characters");
         }
         let short = text.strip_prefix("docker.io/").unwrap_or(text);
         let short = short.strip_prefix("library/").unwrap_or(short);
@@ -36,7 +36,7 @@ impl ImageName {
             ),
             None => (short, "latest"),
         };
-        let sound = |part: &str| {
+        let has_alphanumeric_ends = |part: &str| {
             part.starts_with(|first: char| first.is_ascii_alphanumeric())
                 && part.ends_with(|last: char| last.is_ascii_alphanumeric())
         };
@@ -51,21 +51,21 @@ impl ImageName {
         };
         if !without_port
             .split('/')
-            .all(|part| sound(part) && part.chars().all(allowed))
+            .all(|part| has_alphanumeric_ends(part) && part.chars().all(allowed))
         {
-            return refuse("use letters, digits, '.', '_', '-' in parts separated by '/'");
+            return invalid("use letters, digits, '.', '_', '-' in parts separated by '/'");
         }
         if name.contains("..") {
-            return refuse("it contains '..'");
+            return invalid("it contains '..'");
         }
         let tag_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         let tag_start =
             tag.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '_');
         if tag.len() > TAG_MAX || !tag_start || !tag.chars().all(tag_allowed) {
-            return refuse("the tag must be 1 to 128 letters, digits, '.', '_' or '-'");
+            return invalid("the tag must be 1 to 128 letters, digits, '.', '_' or '-'");
         }
         if name == "host" {
-            return refuse("'host' is the built-in image");
+            return invalid("'host' is the built-in image");
         }
         Ok(Self(format!("{name}:{tag}")))
     }

@@ -3,12 +3,12 @@
 
 use super::error::ArchiveViolation;
 
-/// The most directories inside one another, small enough to hold a descriptor for each.
+/// Maximum directory depth. Low enough to keep a descriptor open for each level.
 pub(crate) const DEPTH_MAX: usize = 128;
 pub(crate) const PATH_MAX: usize = 4096;
 pub(crate) const NAME_MAX: usize = 255;
 
-/// A relative path without empty, `.` or `..` components; empty for the root itself.
+/// Normalizes to a relative path without empty or `.` components, and rejects `..`. The root becomes the empty path.
 pub(crate) fn clean(raw: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
     if raw.is_empty() {
         return Err(ArchiveViolation::EmptyName);
@@ -43,7 +43,7 @@ pub(crate) fn clean(raw: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
     Ok(path)
 }
 
-/// The same for a name in a layer. Some builders write a `/` first; what is meant is beneath the layer's root all the same.
+/// Like [`clean`], but accepts a leading `/`, which some builders write for paths under the layer's root.
 pub(super) fn clean_in_layer(raw: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
     match raw.iter().position(|byte| *byte != b'/') {
         None if !raw.is_empty() => Ok(Vec::new()),
@@ -64,16 +64,16 @@ pub(crate) fn split(path: &[u8]) -> (&[u8], &[u8]) {
 pub(crate) enum NameKind<'a> {
     /// A file to unpack.
     File,
-    /// Hides this name of the layers below.
-    Hides(&'a [u8]),
-    /// Hides everything the layers below have in the parent directory.
+    /// A whiteout that hides this name in the lower layers.
+    Whiteout(&'a [u8]),
+    /// Hides the parent directory's contents in all lower layers.
     Opaque,
-    /// Housekeeping of an old storage driver, without meaning here.
+    /// AUFS metadata, which is skipped.
     Ignored,
 }
 
-/// Reads the `.wh.` conventions in the components of a clean path.
-pub(crate) fn meaning(path: &[u8]) -> Result<NameKind<'_>, ArchiveViolation> {
+/// Classifies a normalized path by its `.wh.` components.
+pub(crate) fn classify(path: &[u8]) -> Result<NameKind<'_>, ArchiveViolation> {
     let (parent, name) = split(path);
     for component in path.split(|byte| *byte == b'/') {
         if matches!(
@@ -94,6 +94,6 @@ pub(crate) fn meaning(path: &[u8]) -> Result<NameKind<'_>, ArchiveViolation> {
         Some(b".wh..opq") => Ok(NameKind::Opaque),
         Some(b"" | b"." | b"..") => Err(ArchiveViolation::BadWhiteout),
         Some(hidden) if hidden.starts_with(b".wh.") => Err(ArchiveViolation::BadWhiteout),
-        Some(hidden) => Ok(NameKind::Hides(hidden)),
+        Some(hidden) => Ok(NameKind::Whiteout(hidden)),
     }
 }

@@ -7,7 +7,7 @@ use super::error::ArchiveViolation;
 pub(crate) enum WhiteoutMode {
     /// The path names an ordinary file.
     File,
-    /// The path names what is hidden.
+    /// The entry is a whiteout for this exact path.
     Whiteout,
     /// Only the last component is a marker, its parents are ordinary directories.
     Mark,
@@ -24,10 +24,10 @@ pub(crate) enum Extension {
 
 /// Prefix under which tar programs keep extended attributes.
 pub(crate) const XATTR_PREFIX: &str = "SCHILY.xattr.";
-/// How an entry of a snapshot with a `.wh.` name on its path is to be read.
+/// The PAX key that stores a [`WhiteoutMode`].
 pub(crate) const LITERAL_KEY: &str = "PRISM.literal";
 
-/// What the extended headers before an entry say about it.
+/// Values from the extended headers that precede an entry.
 #[derive(Debug, Default)]
 pub(crate) struct Extensions {
     pub(crate) path: Option<Vec<u8>>,
@@ -36,13 +36,13 @@ pub(crate) struct Extensions {
     pub(crate) uid: Option<u64>,
     pub(crate) gid: Option<u64>,
     pub(crate) mtime: Option<(i64, u32)>,
-    /// The size with holes of a sparse file in PAX format 1.0; its map precedes the content.
+    /// The apparent size of a PAX 1.0 sparse file, whose map precedes its content.
     pub(crate) sparse_size: Option<u64>,
-    /// How a snapshot wants a name that looks like a whiteout to be read.
+    /// In a snapshot, disambiguates a name that looks like a whiteout.
     pub(crate) literal: Option<WhiteoutMode>,
-    /// `user.*` attributes; others are dropped, those of the overlay are refused.
+    /// `user.*` attributes. Overlayfs attributes are rejected, and all others are dropped.
     pub(crate) attributes: Vec<(Vec<u8>, Vec<u8>)>,
-    seen: u32,
+    header_count: u32,
     sparse_version: [Option<u64>; 2],
 }
 
@@ -51,37 +51,37 @@ impl Extensions {
     const HEADERS_MAX: u32 = 8;
     const ATTRIBUTES_MAX: usize = 256;
 
-    /// Takes one extended header into account.
+    /// Parses and merges one extended header.
     pub(crate) fn add(&mut self, kind: Extension, data: &[u8]) -> Result<(), ArchiveViolation> {
-        self.seen += 1;
-        if self.seen > Self::HEADERS_MAX {
+        self.header_count += 1;
+        if self.header_count > Self::HEADERS_MAX {
             return Err(ArchiveViolation::BadExtension(
                 "more than 8 before one entry",
             ));
         }
         match kind {
-            Extension::Pax => self.records(data, false),
-            Extension::PaxGlobal => self.records(data, true),
-            Extension::GnuLongName => once(&mut self.path, long(data)),
-            Extension::GnuLongLink => once(&mut self.link, long(data)),
+            Extension::Pax => self.parse_records(data, false),
+            Extension::PaxGlobal => self.parse_records(data, true),
+            Extension::GnuLongName => set_once(&mut self.path, strip_nul(data)),
+            Extension::GnuLongLink => set_once(&mut self.link, strip_nul(data)),
         }
     }
 
-    fn records(&mut self, mut data: &[u8], global: bool) -> Result<(), ArchiveViolation> {
+    fn parse_records(&mut self, mut data: &[u8], global: bool) -> Result<(), ArchiveViolation> {
         while !data.is_empty() {
             let (key, value, rest) =
-                record(data).ok_or(ArchiveViolation::BadExtension("invalid record"))?;
+                split_record(data).ok_or(ArchiveViolation::BadExtension("invalid record"))?;
             data = rest;
-            let names_one_entry = matches!(key, "path" | "linkpath" | "size")
+            let is_per_entry = matches!(key, "path" | "linkpath" | "size")
                 || key.starts_with("GNU.sparse.")
                 || key.starts_with(XATTR_PREFIX);
-            if global && names_one_entry {
+            if global && is_per_entry {
                 return Err(ArchiveViolation::BadExtension(
                     "a global header sets a per-entry field",
                 ));
             }
             if !global {
-                self.record(key, value)?;
+                self.apply_record(key, value)?;
             }
         }
         if self.sparse_size.is_some() && self.sparse_version != [Some(1), Some(0)] {
@@ -92,39 +92,39 @@ impl Extensions {
         Ok(())
     }
 
-    fn record(&mut self, key: &str, value: &[u8]) -> Result<(), ArchiveViolation> {
+    fn apply_record(&mut self, key: &str, value: &[u8]) -> Result<(), ArchiveViolation> {
         match key {
-            "path" => once(&mut self.path, value.to_vec()),
-            "linkpath" => once(&mut self.link, value.to_vec()),
-            "size" => once(&mut self.size, decimal(value)?),
-            "uid" => once(&mut self.uid, decimal(value)?),
-            "gid" => once(&mut self.gid, decimal(value)?),
-            "mtime" => once(&mut self.mtime, parse_pax_time(value)?),
-            "GNU.sparse.major" => once(&mut self.sparse_version[0], decimal(value)?),
-            "GNU.sparse.minor" => once(&mut self.sparse_version[1], decimal(value)?),
-            "GNU.sparse.realsize" => once(&mut self.sparse_size, decimal(value)?),
+            "path" => set_once(&mut self.path, value.to_vec()),
+            "linkpath" => set_once(&mut self.link, value.to_vec()),
+            "size" => set_once(&mut self.size, decimal(value)?),
+            "uid" => set_once(&mut self.uid, decimal(value)?),
+            "gid" => set_once(&mut self.gid, decimal(value)?),
+            "mtime" => set_once(&mut self.mtime, parse_pax_time(value)?),
+            "GNU.sparse.major" => set_once(&mut self.sparse_version[0], decimal(value)?),
+            "GNU.sparse.minor" => set_once(&mut self.sparse_version[1], decimal(value)?),
+            "GNU.sparse.realsize" => set_once(&mut self.sparse_size, decimal(value)?),
             "GNU.sparse.name" => {
-                // Replaces the made-up path of the same header, by the format's definition.
+                // The format specifies that this overrides the header's placeholder path.
                 self.path = Some(value.to_vec());
                 Ok(())
             }
             LITERAL_KEY => match value {
-                b"file" => once(&mut self.literal, WhiteoutMode::File),
-                b"whiteout" => once(&mut self.literal, WhiteoutMode::Whiteout),
-                b"mark" => once(&mut self.literal, WhiteoutMode::Mark),
+                b"file" => set_once(&mut self.literal, WhiteoutMode::File),
+                b"whiteout" => set_once(&mut self.literal, WhiteoutMode::Whiteout),
+                b"mark" => set_once(&mut self.literal, WhiteoutMode::Mark),
                 _ => Err(ArchiveViolation::BadExtension("unknown name type")),
             },
             _ if key.starts_with("GNU.sparse.") => Err(ArchiveViolation::Sparse(
                 "only the PAX format 1.0 is supported",
             )),
             _ => match key.strip_prefix(XATTR_PREFIX) {
-                Some(name) => self.attribute(name, value),
+                Some(name) => self.add_attribute(name, value),
                 None => Ok(()),
             },
         }
     }
 
-    fn attribute(&mut self, name: &str, value: &[u8]) -> Result<(), ArchiveViolation> {
+    fn add_attribute(&mut self, name: &str, value: &[u8]) -> Result<(), ArchiveViolation> {
         if name.starts_with("trusted.overlay.") || name.starts_with("user.overlay.") {
             return Err(ArchiveViolation::OverlayAttribute(
                 name.escape_default().take(80).collect(),
@@ -144,7 +144,7 @@ impl Extensions {
     }
 }
 
-fn once<T>(slot: &mut Option<T>, value: T) -> Result<(), ArchiveViolation> {
+fn set_once<T>(slot: &mut Option<T>, value: T) -> Result<(), ArchiveViolation> {
     match slot.replace(value) {
         None => Ok(()),
         Some(_) => Err(ArchiveViolation::BadExtension(
@@ -153,12 +153,12 @@ fn once<T>(slot: &mut Option<T>, value: T) -> Result<(), ArchiveViolation> {
     }
 }
 
-fn long(data: &[u8]) -> Vec<u8> {
+fn strip_nul(data: &[u8]) -> Vec<u8> {
     data.strip_suffix(b"\0").unwrap_or(data).to_vec()
 }
 
-/// Splits `"<length> <key>=<value>\n"` off.
-fn record(data: &[u8]) -> Option<(&str, &[u8], &[u8])> {
+/// Parses one `"<length> <key>=<value>\n"` record. Returns the key, the value and the remaining data.
+fn split_record(data: &[u8]) -> Option<(&str, &[u8], &[u8])> {
     let space = data.iter().take(10).position(|byte| *byte == b' ')?;
     let length: usize = std::str::from_utf8(&data[..space]).ok()?.parse().ok()?;
     if length <= space + 1 || length > data.len() {
@@ -181,7 +181,7 @@ fn decimal(value: &[u8]) -> Result<u64, ArchiveViolation> {
     text.parse().map_err(|_| bad)
 }
 
-/// Seconds with an optional fraction; nothing finer than a nanosecond is kept.
+/// Parses seconds with an optional fraction, truncated to nanoseconds.
 pub fn parse_pax_time(value: &[u8]) -> Result<(i64, u32), ArchiveViolation> {
     let bad = || ArchiveViolation::BadExtension("invalid timestamp");
     let text = std::str::from_utf8(value).map_err(|_| bad())?;

@@ -15,14 +15,14 @@ use super::disk::DiskGuard;
 use super::error::{ArchiveError, ArchiveViolation, ImageError};
 use super::limits::{Budget, Limits};
 use super::path::{clean, split};
-use super::stream::{Compression, Slice, plain};
+use super::stream::{Compression, Slice, decompress};
 use super::tar::{Ending, Kind, TarReader};
 
-/// The largest JSON document that is read.
+/// Maximum size of a JSON document, in bytes.
 pub(crate) const DOCUMENT_MAX: u64 = 4 << 20;
 /// Limit on the blobs and documents in an archive, whose names are held in memory.
 const MEMBERS_MAX: u64 = 200_000;
-/// How many links one name of an old `docker save` archive may go through.
+/// Maximum number of links followed to resolve a name in an old `docker save` archive.
 const LINK_HOPS_MAX: usize = 4;
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ enum Member {
 /// An opened layout.
 #[derive(Debug)]
 pub(crate) struct Source {
-    /// How messages call it.
+    /// The layout's name in error messages.
     pub(crate) label: String,
     content: Content,
 }
@@ -65,42 +65,43 @@ impl Source {
             FileType::RegularFile => {
                 let file =
                     reopen(&handle, OFlags::RDONLY).map_err(|error| cannot_open(&label, error))?;
-                archive(file, limits, spool, &label)?
+                open_archive(file, limits, spool, &label)?
             }
             _ => return Err(ImageError::layout(label, "neither a file nor a directory")),
         };
         Ok(Self { label, content })
     }
 
-    /// A small document of the layout, or nothing when there is none by that name.
+    /// Reads a small document from the layout. Returns `None` if it does not exist.
     pub(crate) fn document(&self, name: &str) -> Result<Option<Vec<u8>>, ImageError> {
         let Some(slice) = self.blob(name)? else {
             return Ok(None);
         };
         if slice.size() > DOCUMENT_MAX {
-            return Err(self.wrong(name, format!("larger than {DOCUMENT_MAX} bytes")));
+            return Err(self.layout_error(name, format!("larger than {DOCUMENT_MAX} bytes")));
         }
         let mut bytes = Vec::new();
         let mut slice = slice;
         slice
             .read_to_end(&mut bytes)
-            .map_err(|error| self.wrong(name, format!("cannot read it: {error}")))?;
+            .map_err(|error| self.layout_error(name, format!("cannot read it: {error}")))?;
         Ok(Some(bytes))
     }
 
     /// A file of the layout by its path.
     pub(crate) fn blob(&self, name: &str) -> Result<Option<Slice>, ImageError> {
-        let path = clean(name.as_bytes()).map_err(|why| self.wrong(name, why.to_string()))?;
+        let path =
+            clean(name.as_bytes()).map_err(|why| self.layout_error(name, why.to_string()))?;
         match &self.content {
             Content::Directory(root) => self.file(root, name),
             Content::Archive { file, members } => {
-                let found = find(members, path).map_err(|why| self.wrong(name, why))?;
+                let found = find(members, path).map_err(|why| self.layout_error(name, why))?;
                 Ok(found.map(|(offset, size)| Slice::new(Arc::clone(file), offset, size)))
             }
         }
     }
 
-    pub(crate) fn wrong(&self, name: &str, why: impl Into<String>) -> ImageError {
+    pub(crate) fn layout_error(&self, name: &str, why: impl Into<String>) -> ImageError {
         ImageError::layout(self.label_of(name), why)
     }
 
@@ -118,9 +119,9 @@ impl Source {
             }
         };
         let stat = rustix::fs::fstat(&handle)
-            .map_err(|error| self.wrong(name, format!("cannot stat it: {error}")))?;
+            .map_err(|error| self.layout_error(name, format!("cannot stat it: {error}")))?;
         if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
-            return Err(self.wrong(name, "not a regular file (links are not followed)"));
+            return Err(self.layout_error(name, "not a regular file (links are not followed)"));
         }
         let file = reopen(&handle, OFlags::RDONLY)
             .map_err(|error| cannot_open(&self.label_of(name), error))?;
@@ -150,13 +151,13 @@ fn find(
     Err("too many links")
 }
 
-fn archive(
+fn open_archive(
     mut file: File,
     limits: Limits,
     spool: impl FnOnce() -> Result<(File, DiskGuard), ImageError>,
     label: &str,
 ) -> Result<Content, ImageError> {
-    let refuse = |error: ArchiveError| ImageError::Archive {
+    let to_error = |error: ArchiveError| ImageError::Archive {
         file: label.to_owned(),
         error,
     };
@@ -164,20 +165,23 @@ fn archive(
     let read = file
         .read(&mut start)
         .and_then(|read| file.seek(SeekFrom::Start(0)).map(|_| read))
-        .map_err(|error| refuse(ArchiveViolation::reading(error).whole()))?;
-    if Compression::of(&start[..read]) != Compression::None {
+        .map_err(|error| to_error(ArchiveViolation::from_read_error(error).in_archive()))?;
+    if Compression::detect(&start[..read]) != Compression::None {
         let stream_max = Budget::new(limits).stream_max();
-        let mut stream = plain(file, limits, stream_max).map_err(|why| refuse(why.whole()))?;
+        let mut stream =
+            decompress(file, limits, stream_max).map_err(|why| to_error(why.in_archive()))?;
         let (mut plain_file, disk) = spool()?;
-        spool_into(&mut stream.reader, &mut plain_file, disk).map_err(|why| refuse(why.whole()))?;
+        spool_into(&mut stream.reader, &mut plain_file, disk)
+            .map_err(|why| to_error(why.in_archive()))?;
         file = plain_file;
     }
     let size = file
         .metadata()
-        .map_err(|error| refuse(ArchiveViolation::reading(error).whole()))?
+        .map_err(|error| to_error(ArchiveViolation::from_read_error(error).in_archive()))?
         .len();
     let file = Arc::new(file);
-    let members = index(Slice::new(Arc::clone(&file), 0, size), limits).map_err(refuse)?;
+    let members =
+        index_members(Slice::new(Arc::clone(&file), 0, size), limits).map_err(to_error)?;
     Ok(Content::Archive { file, members })
 }
 
@@ -188,7 +192,9 @@ fn spool_into(
 ) -> Result<(), ArchiveViolation> {
     let mut buffer = vec![0; 128 << 10];
     loop {
-        let read = from.read(&mut buffer).map_err(ArchiveViolation::reading)?;
+        let read = from
+            .read(&mut buffer)
+            .map_err(ArchiveViolation::from_read_error)?;
         if read == 0 {
             return Ok(());
         }
@@ -198,7 +204,7 @@ fn spool_into(
     }
 }
 
-fn index(slice: Slice, limits: Limits) -> Result<BTreeMap<Vec<u8>, Member>, ArchiveError> {
+fn index_members(slice: Slice, limits: Limits) -> Result<BTreeMap<Vec<u8>, Member>, ArchiveError> {
     let mut members = BTreeMap::new();
     let mut budget = Budget::new(Limits {
         bytes_max: u64::MAX,
@@ -207,34 +213,36 @@ fn index(slice: Slice, limits: Limits) -> Result<BTreeMap<Vec<u8>, Member>, Arch
     });
     let mut tar = TarReader::new(slice, Ending::Padded);
     while let Some(header) = tar.next()? {
-        let refuse = |why: ArchiveViolation| why.at(&header.path);
-        budget.charge(0).map_err(refuse)?;
+        let to_error = |why: ArchiveViolation| why.at_entry(&header.path);
+        budget.charge(0).map_err(to_error)?;
         if header.extensions.sparse_size.is_some() {
-            return Err(refuse(ArchiveViolation::Sparse(
+            return Err(to_error(ArchiveViolation::Sparse(
                 "not allowed in image archives",
             )));
         }
-        let path = clean(&header.path).map_err(refuse)?;
+        let path = clean(&header.path).map_err(to_error)?;
         let member = match header.kind {
             Kind::Directory => continue,
             Kind::File => Member::File {
                 offset: header.offset,
                 size: header.size,
             },
-            Kind::Symlink => Member::Link(inside(&path, &header.link).map_err(refuse)?),
-            Kind::HardLink => Member::Link(clean(&header.link).map_err(refuse)?),
-            Kind::Device => return Err(refuse(ArchiveViolation::DeviceNode)),
-            Kind::Fifo => return Err(refuse(ArchiveViolation::UnknownType('6'))),
+            Kind::Symlink => Member::Link(resolve_link(&path, &header.link).map_err(to_error)?),
+            Kind::HardLink => Member::Link(clean(&header.link).map_err(to_error)?),
+            Kind::Device => return Err(to_error(ArchiveViolation::DeviceNode)),
+            Kind::Fifo => return Err(to_error(ArchiveViolation::UnknownType('6'))),
         };
         if members.insert(path, member).is_some() {
-            return Err(refuse(ArchiveViolation::BadHeader("the name occurs twice")));
+            return Err(to_error(ArchiveViolation::BadHeader(
+                "the name occurs twice",
+            )));
         }
     }
     Ok(members)
 }
 
-/// The target of a link inside the archive: `../<layer>/layer.tar` as `docker save` once wrote.
-fn inside(path: &[u8], target: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
+/// Resolves a symlink within the archive, such as the `../<layer>/layer.tar` that old `docker save` versions wrote.
+fn resolve_link(path: &[u8], target: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
     if target.starts_with(b"/") {
         return Err(ArchiveViolation::AbsolutePath);
     }

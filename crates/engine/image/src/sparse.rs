@@ -7,20 +7,20 @@ use super::error::ArchiveViolation;
 use super::tar::BLOCK;
 use super::unpack::copy;
 
-/// A stretch of real content.
+/// A range of a sparse file that contains data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Extent {
     pub(crate) offset: u64,
     pub(crate) size: u64,
 }
 
-/// The most extents kept apart in one file; beyond it, holes are stored as zeros.
+/// Maximum number of extents per file. Further holes are stored as zeros.
 pub(crate) const EXTENTS_MAX: usize = 4096;
-/// The largest size with holes that a file may pretend to (16 TiB).
-const APPARENT_MAX: u64 = 16 << 40;
+/// Maximum apparent size of a file, including holes (16 TiB).
+const APPARENT_SIZE_MAX: u64 = 16 << 40;
 
-/// The map in its stored form, padded to whole blocks.
-pub(crate) fn map(extents: &[Extent]) -> Vec<u8> {
+/// Encodes the sparse map, padded to whole blocks.
+pub(crate) fn encode_map(extents: &[Extent]) -> Vec<u8> {
     let mut text = format!("{}\n", extents.len());
     for extent in extents {
         text.push_str(&format!("{}\n{}\n", extent.offset, extent.size));
@@ -30,21 +30,21 @@ pub(crate) fn map(extents: &[Extent]) -> Vec<u8> {
     bytes
 }
 
-/// Writes the content of a sparse entry of `stored` bytes into `file`, `apparent` bytes long.
+/// Unpacks a sparse entry that takes `stored` bytes in the archive, and sets the length of `file` to `apparent`.
 pub(crate) fn unpack(
     from: &mut impl Read,
     stored: u64,
     file: &mut File,
     apparent: u64,
 ) -> Result<(), ArchiveViolation> {
-    if apparent > APPARENT_MAX {
+    if apparent > APPARENT_SIZE_MAX {
         return Err(ArchiveViolation::Sparse("the size is out of range"));
     }
     let mut numbers = SparseMapReader {
         from,
-        left: stored,
+        remaining: stored,
         block: Vec::new(),
-        at: 0,
+        position: 0,
     };
     let count = numbers.next()?;
     if count > EXTENTS_MAX as u64 {
@@ -62,7 +62,7 @@ pub(crate) fn unpack(
         ))?;
         extents.push(Extent { offset, size });
     }
-    if extents.iter().map(|extent| extent.size).sum::<u64>() != numbers.left {
+    if extents.iter().map(|extent| extent.size).sum::<u64>() != numbers.remaining {
         return Err(ArchiveViolation::Sparse(
             "the map and the content differ in size",
         ));
@@ -79,9 +79,9 @@ pub(crate) fn unpack(
 /// Reads the decimal lines of a map, block by block.
 struct SparseMapReader<'a, R> {
     from: &'a mut R,
-    left: u64,
+    remaining: u64,
     block: Vec<u8>,
-    at: usize,
+    position: usize,
 }
 
 impl<R: Read> SparseMapReader<'_, R> {
@@ -101,18 +101,18 @@ impl<R: Read> SparseMapReader<'_, R> {
     }
 
     fn byte(&mut self) -> Result<u8, ArchiveViolation> {
-        if self.at == self.block.len() {
-            if self.left < BLOCK {
+        if self.position == self.block.len() {
+            if self.remaining < BLOCK {
                 return Err(ArchiveViolation::Sparse("the map is truncated"));
             }
             self.block.resize(BLOCK as usize, 0);
             self.from
                 .read_exact(&mut self.block)
-                .map_err(ArchiveViolation::reading)?;
-            self.left -= BLOCK;
-            self.at = 0;
+                .map_err(ArchiveViolation::from_read_error)?;
+            self.remaining -= BLOCK;
+            self.position = 0;
         }
-        self.at += 1;
-        Ok(self.block[self.at - 1])
+        self.position += 1;
+        Ok(self.block[self.position - 1])
     }
 }

@@ -18,7 +18,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use prism_faults::point;
-use prism_runtime::sealed;
+use prism_runtime::checksummed;
 use rustix::fs::{FlockOperation, Mode, OFlags};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -36,19 +36,19 @@ use super::stream::hex;
 /// A loaded image, ready to be a sandbox's lower layers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoadedImage {
-    /// The name it was asked for or loaded under.
+    /// The name under which the image was requested or loaded.
     pub name: ImageName,
     /// `sha256:<hex>`, of the manifest (of the configuration for a `docker save` archive).
     pub digest: String,
-    /// Directories for `lowerdir`, topmost first, none twice.
+    /// Directories for `lowerdir`, topmost first, without duplicates.
     pub layers: Vec<PathBuf>,
-    /// How the image wants to be started.
+    /// The image's default runtime settings.
     pub config: StartConfig,
     /// False if an older release loaded it, without `STOPSIGNAL`, `HEALTHCHECK` and `VOLUME`.
     pub has_full_config: bool,
 }
 
-/// What a collection of garbage removed.
+/// The result of a garbage collection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RemovedLayers {
     /// Layers deleted.
@@ -82,10 +82,10 @@ impl ImageStore {
         Self::open_with(dir, Limits::IMAGE)
     }
 
-    /// Opens the store with other limits for what is loaded from now on.
+    /// Opens the store with custom limits for subsequent loads.
     ///
     /// # Errors
-    /// When the directories cannot be created.
+    /// Fails if the directories cannot be created.
     pub fn open_with(dir: impl Into<PathBuf>, limits: Limits) -> Result<Self, ImageError> {
         let store = Self {
             dir: dir.into(),
@@ -98,24 +98,24 @@ impl ImageStore {
                 .map_err(|error| ImageError::store("cannot create", &path, error))?;
         }
         if let Some(lock) = store.lock(FlockOperation::NonBlockingLockExclusive)? {
-            // What belongs to further users of an ordinary account is left to whoever loads next.
+            // An unprivileged account cannot delete files of its subordinate IDs here. The next load removes them.
             let _ = store.clear_tmp(&lock);
         }
         Ok(store)
     }
 
-    /// Loads an image from an OCI layout directory, an OCI archive or a `docker save` archive,
-    /// told apart by their content.
+    /// Loads an image from an OCI layout directory, an OCI archive or a `docker save` archive. The
+    /// format is detected from the content.
     ///
-    /// With a `name` the image is known by that name only; when the archive holds several images
-    /// it also selects one. Without, it gets every name the archive gives it, and the first is
-    /// returned.
+    /// If `name` is set, it becomes the image's only name and selects among several images in the
+    /// archive. Otherwise the image gets all its names from the archive and is returned under the
+    /// first.
     ///
     /// # Errors
-    /// What is wrong with the archive and where. A refused image leaves no new layers behind.
+    /// The error locates the problem in the archive. A rejected image leaves no new layers behind.
     pub fn load(&self, path: &Path, name: Option<&str>) -> Result<LoadedImage, ImageError> {
         let given = name.map(ImageName::parse).transpose()?;
-        let lock = self.locked()?;
+        let lock = self.lock_exclusive()?;
         self.clear_tmp(&lock)?;
         let source = Source::open(path, self.limits, || self.spool())?;
         let found = manifest::find(&source, given.as_ref().map(ImageName::as_str))?;
@@ -133,7 +133,7 @@ impl ImageStore {
         };
         layer::ensure_all(&self.dir, &source, &found.layers, self.limits)?;
         let mut layers = topmost_first(found.layers.into_iter().map(|layer| layer.diff));
-        if let Some(correction) = implied::correction(&self.dir, &layers)? {
+        if let Some(correction) = implied::correction_layer(&self.dir, &layers)? {
             layers.insert(0, correction);
         }
         let record = Record {
@@ -149,10 +149,10 @@ impl ImageStore {
         self.image(first.clone(), record)
     }
 
-    /// Every image by name, in order of the names.
+    /// All images, sorted by name.
     ///
     /// # Errors
-    /// When a record cannot be read.
+    /// Fails if a record cannot be read.
     pub fn list(&self) -> Result<Vec<LoadedImage>, ImageError> {
         let mut images = Vec::new();
         for record in self.records()? {
@@ -173,10 +173,10 @@ impl ImageStore {
         Ok(names)
     }
 
-    /// The image called `name` (`name[:tag]`); with `@digest` behind it, the one that was called so with that digest.
+    /// Resolves `name[:tag]`. An `@digest` suffix selects that version, even if the name has since been reassigned.
     ///
     /// # Errors
-    /// [`ImageError::NotFound`] when there is none.
+    /// [`ImageError::NotFound`] if no image matches.
     pub fn resolve(&self, name: &str) -> Result<LoadedImage, ImageError> {
         let (name, digest) = match name
             .find("@sha256:")
@@ -188,7 +188,9 @@ impl ImageStore {
         let name = ImageName::parse(name)?;
         let mut record = read_record(&self.record_path(&name))?;
         if let Some(digest) = digest
-            && record.as_ref().is_none_or(|now| now.digest != digest)
+            && record
+                .as_ref()
+                .is_none_or(|current| current.digest != digest)
         {
             record = read_record(&self.replaced_path(digest))?;
         }
@@ -198,13 +200,13 @@ impl ImageStore {
         }
     }
 
-    /// Forgets the name; layers stay until [`Self::collect_garbage`].
+    /// Removes the name. The layers remain until [`Self::collect_garbage`].
     ///
     /// # Errors
-    /// [`ImageError::NotFound`] when there is none.
+    /// [`ImageError::NotFound`] if no image has the name.
     pub fn remove(&self, name: &str) -> Result<(), ImageError> {
         let name = ImageName::parse(name)?;
-        let _lock = self.locked()?;
+        let _lock = self.lock_exclusive()?;
         let path = self.record_path(&name);
         match fs::remove_file(&path) {
             Ok(()) => Ok(()),
@@ -222,22 +224,22 @@ impl ImageStore {
     /// When a record cannot be read or a layer not deleted; nothing that is referred to is
     /// touched.
     pub fn collect_garbage(&self, in_use: &[PathBuf]) -> Result<RemovedLayers, ImageError> {
-        let lock = self.locked()?;
+        let lock = self.lock_exclusive()?;
         self.clear_tmp(&lock)?;
         let records = self.records()?;
         let mut keep: BTreeSet<PathBuf> = in_use.iter().cloned().collect();
-        let referred = records.iter().flat_map(|record| &record.layers);
-        keep.extend(referred.map(|diff| layer::directory(&self.dir, diff)));
+        let referenced = records.iter().flat_map(|record| &record.layers);
+        keep.extend(referenced.map(|diff| layer::directory(&self.dir, diff)));
         let mut removed = RemovedLayers::default();
         let layers = self.dir.join("layers");
         for entry in entries(&layers)? {
             if keep.contains(&layers.join(&entry).join("fs")) {
                 continue;
             }
-            // Out of sight first: a crash in between leaves rubbish in tmp, not half a layer.
-            let aside = self.dir.join("tmp").join(&entry);
+            // Move it to `tmp` first, so that a crash cannot leave a partially deleted layer published.
+            let trash = self.dir.join("tmp").join(&entry);
             let from = layers.join(&entry);
-            fs::rename(&from, &aside)
+            fs::rename(&from, &trash)
                 .map_err(|error| ImageError::store("cannot remove", &from, error))?;
             removed.layers += 1;
         }
@@ -245,10 +247,10 @@ impl ImageStore {
         Ok(removed)
     }
 
-    /// The layers of images whose names others have taken; sandboxes and snapshots may lie on them.
+    /// The layers of images whose names were reassigned. Sandboxes and snapshots may still depend on them.
     ///
     /// # Errors
-    /// When a record cannot be read.
+    /// Fails if a record cannot be read.
     pub fn replaced_layers(&self) -> Result<Vec<PathBuf>, ImageError> {
         let (dir, mut layers) = (self.dir.join("replaced"), Vec::new());
         for entry in if dir.exists() {
@@ -297,9 +299,9 @@ impl ImageStore {
         self.dir.join("replaced").join(hex(&Sha256::digest(digest)))
     }
 
-    /// Keeps the record at a place for the sandboxes and snapshots that were made on it, unless it is of this digest.
-    fn keep_replaced(&self, path: &Path, digest: &str) -> io::Result<()> {
-        // A damaged one is mended by loading again.
+    /// Preserves the record at `path` for existing sandboxes and snapshots, unless it already has `digest`.
+    fn preserve_replaced(&self, path: &Path, digest: &str) -> io::Result<()> {
+        // Ignore a corrupt record, so that loading the image again repairs it.
         let Some(old) = read_record(path)
             .ok()
             .flatten()
@@ -338,9 +340,9 @@ impl ImageStore {
             config: record.config.clone(),
             has_full_config: record.has_full_config,
         };
-        let refuse = |error: io::Error| ImageError::store("cannot write", &path, error);
-        let bytes = serde_json::to_vec(&named).map_err(|error| refuse(error.into()))?;
-        let bytes = sealed::seal(bytes);
+        let store_error = |error: io::Error| ImageError::store("cannot write", &path, error);
+        let bytes = serde_json::to_vec(&named).map_err(|error| store_error(error.into()))?;
+        let bytes = checksummed::append_checksum(bytes);
         let new = self.dir.join("tmp").join("record");
         let put = || {
             point!("image.record.before_write")?;
@@ -348,13 +350,13 @@ impl ImageStore {
             file.write_all(&bytes)?;
             point!("image.record.before_sync")?;
             file.sync_all()?;
-            self.keep_replaced(&path, &record.digest)?;
+            self.preserve_replaced(&path, &record.digest)?;
             point!("image.record.before_rename")?;
             fs::rename(&new, &path)?;
             layer::sync_directory(&self.dir.join("images"))?;
             point!("image.record.after")
         };
-        put().map_err(refuse)
+        put().map_err(store_error)
     }
 
     fn spool(&self) -> Result<(File, DiskGuard), ImageError> {
@@ -365,44 +367,45 @@ impl ImageStore {
             .create_new(true)
             .open(&path);
         let file = options.map_err(|error| ImageError::store("cannot create", &path, error))?;
-        // Without a name it is gone with the descriptor, whatever happens.
+        // Unlink now, so that the file is freed when its descriptor closes, even after a crash.
         fs::remove_file(&path).map_err(|error| ImageError::store("cannot unlink", &path, error))?;
         Ok((file, DiskGuard::new(&self.dir)))
     }
 
     fn clear_tmp(&self, _lock: &File) -> Result<(), ImageError> {
         let tmp = self.dir.join("tmp");
-        let refuse = |error: io::Error| ImageError::store("cannot clear", &tmp, error);
-        let opened = File::open(&tmp).map_err(refuse)?;
+        let store_error = |error: io::Error| ImageError::store("cannot clear", &tmp, error);
+        let opened = File::open(&tmp).map_err(store_error)?;
         for entry in entries(&tmp)? {
-            prism_sys::beneath::remove_tree(&opened, entry.as_os_str()).map_err(refuse)?;
+            prism_sys::beneath::remove_tree(&opened, entry.as_os_str()).map_err(store_error)?;
         }
         Ok(())
     }
 
-    fn locked(&self) -> Result<File, ImageError> {
+    fn lock_exclusive(&self) -> Result<File, ImageError> {
         let path = self.dir.join("lock");
-        let gone =
+        let lock_failed =
             || ImageError::store("cannot lock", &path, io::Error::from(io::ErrorKind::Other));
-        self.lock(FlockOperation::LockExclusive)?.ok_or_else(gone)
+        self.lock(FlockOperation::LockExclusive)?
+            .ok_or_else(lock_failed)
     }
 
     fn lock(&self, operation: FlockOperation) -> Result<Option<File>, ImageError> {
         let path = self.dir.join("lock");
-        let refuse = |error: io::Error| ImageError::store("cannot lock", &path, error);
+        let store_error = |error: io::Error| ImageError::store("cannot lock", &path, error);
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         let file = rustix::fs::open(&path, flags, Mode::from_raw_mode(0o600))
-            .map_err(|error| refuse(error.into()))?;
+            .map_err(|error| store_error(error.into()))?;
         match rustix::fs::flock(&file, operation) {
             Ok(()) => Ok(Some(File::from(file))),
             Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
-            Err(error) => Err(refuse(error.into())),
+            Err(error) => Err(store_error(error.into())),
         }
     }
 }
 
-/// Bottom-first digests turned around. A layer that occurs twice counts where it is topmost: the
-/// overlay refuses one directory twice, and everything its lower copy shows, the upper one shows.
+/// Reverses the layer order and keeps only the topmost occurrence of each layer. Overlayfs rejects
+/// duplicate directories, and the upper copy covers everything in the lower one.
 fn topmost_first(bottom_first: impl DoubleEndedIterator<Item = String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     bottom_first
@@ -412,28 +415,32 @@ fn topmost_first(bottom_first: impl DoubleEndedIterator<Item = String>) -> Vec<S
 }
 
 fn entries(directory: &Path) -> Result<Vec<std::ffi::OsString>, ImageError> {
-    let refuse = |error: io::Error| ImageError::store("cannot list", directory, error);
+    let store_error = |error: io::Error| ImageError::store("cannot list", directory, error);
     let mut names = Vec::new();
-    for entry in fs::read_dir(directory).map_err(refuse)? {
-        names.push(entry.map_err(refuse)?.file_name());
+    for entry in fs::read_dir(directory).map_err(store_error)? {
+        names.push(entry.map_err(store_error)?.file_name());
     }
     names.sort_by(|one, other| one.as_bytes().cmp(other.as_bytes()));
     Ok(names)
 }
 
 fn read_record(path: &Path) -> Result<Option<Record>, ImageError> {
-    let refuse = |error: io::Error| ImageError::store("cannot read", path, error);
+    let store_error = |error: io::Error| ImageError::store("cannot read", path, error);
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(refuse(error)),
+        Err(error) => return Err(store_error(error)),
     };
     let mut bytes = Vec::new();
     file.take(DOCUMENT_MAX * 2)
         .read_to_end(&mut bytes)
-        .map_err(refuse)?;
-    let text = sealed::unseal(path, &bytes).map_err(refuse)?;
-    serde_json::from_slice(text)
-        .map(Some)
-        .map_err(|error| refuse(sealed::damaged(path, error.column(), &error.to_string())))
+        .map_err(store_error)?;
+    let text = checksummed::verify_checksum(path, &bytes).map_err(store_error)?;
+    serde_json::from_slice(text).map(Some).map_err(|error| {
+        store_error(checksummed::damaged(
+            path,
+            error.column(),
+            &error.to_string(),
+        ))
+    })
 }

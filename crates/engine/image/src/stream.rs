@@ -26,8 +26,8 @@ pub(crate) enum Compression {
 }
 
 impl Compression {
-    /// Recognises the first bytes.
-    pub(crate) fn of(start: &[u8]) -> Self {
+    /// Detects the compression from the magic bytes.
+    pub(crate) fn detect(start: &[u8]) -> Self {
         match start {
             [0x1f, 0x8b, ..] => Self::Gzip,
             [0x28, 0xb5, 0x2f, 0xfd, ..] => Self::Zstd,
@@ -38,12 +38,12 @@ impl Compression {
     }
 }
 
-/// Reading on without looking.
+/// A reader that can skip bytes.
 pub(crate) trait SkipRead: Read + Sized {
-    /// Passes over exactly `count` bytes.
+    /// Skips exactly `count` bytes.
     fn skip(&mut self, count: u64) -> io::Result<()> {
-        let passed = io::copy(&mut self.by_ref().take(count), &mut io::sink())?;
-        if passed < count {
+        let skipped = io::copy(&mut self.by_ref().take(count), &mut io::sink())?;
+        if skipped < count {
             Err(io::ErrorKind::UnexpectedEof.into())
         } else {
             Ok(())
@@ -53,12 +53,12 @@ pub(crate) trait SkipRead: Read + Sized {
 
 impl<R: Read> SkipRead for BufReader<R> {}
 
-/// A part of a file, read by position so that many can be open on one descriptor.
+/// A byte range of a file. Uses positional reads, so that many slices can share one descriptor.
 #[derive(Debug, Clone)]
 pub(crate) struct Slice {
     file: Arc<File>,
     offset: u64,
-    left: u64,
+    remaining: u64,
 }
 
 impl Slice {
@@ -66,18 +66,19 @@ impl Slice {
         Self {
             file,
             offset,
-            left: size,
+            remaining: size,
         }
     }
 
     pub(crate) fn size(&self) -> u64 {
-        self.left
+        self.remaining
     }
 }
 
 impl Read for Slice {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let wanted = usize::try_from(self.left).map_or(buffer.len(), |left| left.min(buffer.len()));
+        let wanted = usize::try_from(self.remaining)
+            .map_or(buffer.len(), |remaining| remaining.min(buffer.len()));
         if wanted == 0 {
             return Ok(0);
         }
@@ -86,23 +87,23 @@ impl Read for Slice {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.offset += read as u64;
-        self.left -= read as u64;
+        self.remaining -= read as u64;
         Ok(read)
     }
 }
 
 impl SkipRead for Slice {
     fn skip(&mut self, count: u64) -> io::Result<()> {
-        if count > self.left {
+        if count > self.remaining {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.offset += count;
-        self.left -= count;
+        self.remaining -= count;
         Ok(())
     }
 }
 
-/// Counts and digests what passes; shared between a stream's owner and its innermost reader.
+/// Counts and hashes the bytes read. Shared between a stream's owner and its innermost reader.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     hasher: RefCell<Sha256>,
@@ -119,7 +120,7 @@ impl Meter {
         self.bytes.get()
     }
 
-    /// The digest of what passed so far, as hex.
+    /// The hex digest of the bytes read so far.
     pub(crate) fn hex(&self) -> String {
         hex(&self.hasher.borrow().clone().finalize())
     }
@@ -136,7 +137,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     text
 }
 
-/// A reader under a [`Meter`].
+/// A reader that feeds a [`Meter`].
 #[derive(Debug)]
 pub(crate) struct MeteredReader<R> {
     inner: R,
@@ -164,7 +165,7 @@ impl<R: Read> Read for MeteredReader<R> {
     }
 }
 
-/// Ends a stream that grows beyond what was agreed.
+/// Fails a stream that exceeds its size or compression ratio limit.
 #[derive(Debug)]
 pub(crate) struct LimitedReader<R> {
     inner: R,
@@ -183,8 +184,8 @@ impl<R: Read> Read for LimitedReader<R> {
                 max: self.limits.bytes_max,
             }));
         }
-        let honest = self.source.bytes().saturating_mul(self.limits.ratio_max);
-        if self.produced > self.limits.ratio_floor_bytes && self.produced > honest {
+        let allowed = self.source.bytes().saturating_mul(self.limits.ratio_max);
+        if self.produced > self.limits.ratio_floor_bytes && self.produced > allowed {
             return Err(io::Error::other(ArchiveViolation::ExpandsTooMuch {
                 max: self.limits.ratio_max,
             }));
@@ -193,7 +194,7 @@ impl<R: Read> Read for LimitedReader<R> {
     }
 }
 
-/// What [`plain`] makes of a compressed stream.
+/// The decompressed stream that [`decompress`] returns.
 pub(crate) struct DecodedStream {
     pub(crate) reader: LimitedReader<Box<dyn Read>>,
     /// Digest and size of the stream as stored.
@@ -201,23 +202,27 @@ pub(crate) struct DecodedStream {
 }
 
 /// Decompresses `source` if it is compressed, within `limits` and `stream_max` bytes.
-pub(crate) fn plain(
+pub(crate) fn decompress(
     source: impl Read + 'static,
     limits: Limits,
     stream_max: u64,
 ) -> Result<DecodedStream, ArchiveViolation> {
     let (metered, stored) = MeteredReader::new(source);
     let mut buffered = BufReader::with_capacity(128 << 10, metered);
-    let compression = Compression::of(buffered.fill_buf().map_err(ArchiveViolation::reading)?);
+    let compression = Compression::detect(
+        buffered
+            .fill_buf()
+            .map_err(ArchiveViolation::from_read_error)?,
+    );
     let inner: Box<dyn Read> = match compression {
         Compression::None => Box::new(buffered),
         Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(buffered)),
         Compression::Zstd => {
             let mut decoder = zstd::stream::read::Decoder::with_buffer(buffered)
-                .map_err(ArchiveViolation::reading)?;
+                .map_err(ArchiveViolation::from_read_error)?;
             decoder
                 .window_log_max(ZSTD_WINDOW_LOG_MAX)
-                .map_err(ArchiveViolation::reading)?;
+                .map_err(ArchiveViolation::from_read_error)?;
             Box::new(decoder)
         }
         Compression::Unsupported(name) => return Err(ArchiveViolation::Compression(name)),

@@ -9,7 +9,7 @@ use super::stream::SkipRead;
 
 pub(crate) const BLOCK: u64 = 512;
 
-/// What an entry is.
+/// The type of a tar entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     File,
@@ -20,7 +20,7 @@ pub(crate) enum Kind {
     Device,
 }
 
-/// One entry. Names are as in the archive: not yet cleaned.
+/// An entry's header. Paths are raw and have not been validated.
 #[derive(Debug)]
 pub(crate) struct Header {
     pub(crate) path: Vec<u8>,
@@ -54,7 +54,7 @@ pub(crate) enum Ending {
 pub(crate) struct TarReader<R> {
     inner: R,
     offset: u64,
-    left: u64,
+    remaining: u64,
     padding: u64,
     ending: Ending,
     ended: bool,
@@ -67,7 +67,7 @@ impl<R: SkipRead> TarReader<R> {
         Self {
             inner,
             offset: 0,
-            left: 0,
+            remaining: 0,
             padding: 0,
             ending,
             ended: false,
@@ -83,7 +83,7 @@ impl<R: SkipRead> TarReader<R> {
             let Some(block) = self.block()? else {
                 return Ok(None);
             };
-            let size = number(&block[124..136], "size").map_err(|why| why.at_byte(start))?;
+            let size = parse_number(&block[124..136], "size").map_err(|why| why.at_byte(start))?;
             let extension = match block[156] {
                 b'x' => Extension::Pax,
                 b'g' => Extension::PaxGlobal,
@@ -104,7 +104,7 @@ impl<R: SkipRead> TarReader<R> {
     pub(crate) fn drain(&mut self) -> Result<(), ArchiveError> {
         self.skip_rest()?;
         std::io::copy(&mut self.inner, &mut std::io::sink())
-            .map_err(|error| ArchiveViolation::reading(error).at_byte(self.offset))?;
+            .map_err(|error| ArchiveViolation::from_read_error(error).at_byte(self.offset))?;
         Ok(())
     }
 
@@ -118,9 +118,9 @@ impl<R: SkipRead> TarReader<R> {
             .path
             .clone()
             .unwrap_or_else(|| header_path(block));
-        let named = path.clone();
+        let error_path = path.clone();
         self.fields(block, size, path, extensions)
-            .map_err(|why| why.at(&named))
+            .map_err(|why| why.at_entry(&error_path))
     }
 
     fn fields(
@@ -157,23 +157,24 @@ impl<R: SkipRead> TarReader<R> {
         if extensions.sparse_size.is_some() && kind != Kind::File {
             return Err(ArchiveViolation::Sparse("only files can be sparse"));
         }
-        self.left = size;
+        self.remaining = size;
         self.padding = size.next_multiple_of(BLOCK) - size;
         let (mtime_s, mtime_ns) = match extensions.mtime {
             Some(time) => time,
-            None => (signed(&block[136..148]), 0),
+            None => (parse_mtime(&block[136..148]), 0),
         };
         let link = extensions
             .link
             .take()
-            .unwrap_or_else(|| text(&block[157..257]).to_vec());
+            .unwrap_or_else(|| until_nul(&block[157..257]).to_vec());
         Ok(Header {
             path,
             link,
             kind,
-            mode: u32::try_from(number(&block[100..108], "mode")? & 0o7777).unwrap_or_default(),
-            uid: pick(extensions.uid, &block[108..116], "uid")?,
-            gid: pick(extensions.gid, &block[116..124], "gid")?,
+            mode: u32::try_from(parse_number(&block[100..108], "mode")? & 0o7777)
+                .unwrap_or_default(),
+            uid: extended_or_field(extensions.uid, &block[108..116], "uid")?,
+            gid: extended_or_field(extensions.gid, &block[116..124], "gid")?,
             mtime_s,
             mtime_ns,
             size,
@@ -189,16 +190,16 @@ impl<R: SkipRead> TarReader<R> {
         let mut data = vec![0; usize::try_from(size).unwrap_or_default()];
         self.inner
             .read_exact(&mut data)
-            .map_err(ArchiveViolation::reading)?;
+            .map_err(ArchiveViolation::from_read_error)?;
         let padding = size.next_multiple_of(BLOCK) - size;
         self.inner
             .skip(padding)
-            .map_err(ArchiveViolation::reading)?;
+            .map_err(ArchiveViolation::from_read_error)?;
         self.offset += size + padding;
         Ok(data)
     }
 
-    /// The next header, or nothing at the end of the archive.
+    /// Reads the next header block. Returns `None` at the end of the archive.
     fn block(&mut self) -> Result<Option<Block>, ArchiveError> {
         if self.ended {
             return Ok(None);
@@ -240,17 +241,18 @@ impl<R: SkipRead> TarReader<R> {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(ArchiveViolation::reading(error)),
+                Err(error) => return Err(ArchiveViolation::from_read_error(error)),
             }
         }
         Ok(filled)
     }
 
     fn skip_rest(&mut self) -> Result<(), ArchiveError> {
-        if self.left > 0 {
-            let skipped = self.inner.skip(self.left);
-            skipped.map_err(|error| ArchiveViolation::reading(error).at_byte(self.offset))?;
-            self.offset += std::mem::take(&mut self.left);
+        if self.remaining > 0 {
+            let skipped = self.inner.skip(self.remaining);
+            skipped
+                .map_err(|error| ArchiveViolation::from_read_error(error).at_byte(self.offset))?;
+            self.offset += std::mem::take(&mut self.remaining);
         }
         let padding = usize::try_from(std::mem::take(&mut self.padding)).unwrap_or_default();
         let mut block: Block = [0; BLOCK as usize];
@@ -267,7 +269,8 @@ impl<R: SkipRead> TarReader<R> {
 
 impl<R: Read> Read for TarReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let wanted = usize::try_from(self.left).map_or(buffer.len(), |left| left.min(buffer.len()));
+        let wanted = usize::try_from(self.remaining)
+            .map_or(buffer.len(), |remaining| remaining.min(buffer.len()));
         if wanted == 0 {
             return Ok(0);
         }
@@ -275,29 +278,33 @@ impl<R: Read> Read for TarReader<R> {
         if read == 0 {
             return Err(std::io::ErrorKind::UnexpectedEof.into());
         }
-        self.left -= read as u64;
+        self.remaining -= read as u64;
         self.offset += read as u64;
         Ok(read)
     }
 }
 
-fn pick(extended: Option<u64>, field: &[u8], name: &'static str) -> Result<u64, ArchiveViolation> {
+fn extended_or_field(
+    extended: Option<u64>,
+    field: &[u8],
+    name: &'static str,
+) -> Result<u64, ArchiveViolation> {
     match extended {
         Some(value) => Ok(value),
-        None => number(field, name),
+        None => parse_number(field, name),
     }
 }
 
 fn header_path(block: &Block) -> Vec<u8> {
-    let name = text(&block[..100]);
-    let prefix = text(&block[345..500]);
+    let name = until_nul(&block[..100]);
+    let prefix = until_nul(&block[345..500]);
     if &block[257..263] != b"ustar\0" || prefix.is_empty() {
         return name.to_vec();
     }
     [prefix, b"/", name].concat()
 }
 
-fn text(field: &[u8]) -> &[u8] {
+fn until_nul(field: &[u8]) -> &[u8] {
     let end = field
         .iter()
         .position(|byte| *byte == 0)
@@ -313,8 +320,8 @@ fn printable_type(byte: u8) -> char {
     }
 }
 
-/// Octal text, or big-endian binary when the first bit is set; never negative.
-fn number(field: &[u8], name: &'static str) -> Result<u64, ArchiveViolation> {
+/// Parses a non-negative numeric field: octal text, or big-endian binary if the top bit is set.
+fn parse_number(field: &[u8], name: &'static str) -> Result<u64, ArchiveViolation> {
     if field[0] & 0x80 != 0 {
         if field[0] != 0x80 {
             return Err(ArchiveViolation::BadHeader(name));
@@ -339,19 +346,19 @@ fn number(field: &[u8], name: &'static str) -> Result<u64, ArchiveViolation> {
     Ok(value)
 }
 
-/// A time may be negative or nonsense without harm: then it is the epoch.
-fn signed(field: &[u8]) -> i64 {
-    number(field, "mtime")
+/// Parses an mtime field. Negative or invalid values are harmless and become the epoch.
+fn parse_mtime(field: &[u8]) -> i64 {
+    parse_number(field, "mtime")
         .ok()
         .and_then(|value| i64::try_from(value).ok())
         .unwrap_or_default()
 }
 
 fn checksum_matches(block: &Block) -> bool {
-    let Ok(stored) = number(&block[148..156], "checksum") else {
+    let Ok(stored) = parse_number(&block[148..156], "checksum") else {
         return false;
     };
-    let sum = |as_u64: fn(u8) -> i64| -> i64 {
+    let sum = |widen: fn(u8) -> i64| -> i64 {
         let field = 148..156;
         let bytes = block.iter().enumerate();
         bytes
@@ -359,7 +366,7 @@ fn checksum_matches(block: &Block) -> bool {
                 if field.contains(&at) {
                     32
                 } else {
-                    as_u64(*byte)
+                    widen(*byte)
                 }
             })
             .sum()
@@ -370,7 +377,7 @@ fn checksum_matches(block: &Block) -> bool {
 }
 
 fn not_tar(block: &Block) -> ArchiveViolation {
-    match super::stream::Compression::of(block) {
+    match super::stream::Compression::detect(block) {
         super::stream::Compression::None => ArchiveViolation::NotTar,
         _ => ArchiveViolation::NestedCompression,
     }

@@ -15,22 +15,23 @@ use rustix::io::Errno;
 use super::error::{ArchiveError, ArchiveViolation};
 use super::limits::Budget;
 use super::metadata::{OwnerMapping, ids, mark_opaque, set_attributes, times};
-use super::path::{NameKind, clean, clean_in_layer, meaning, split};
+use super::path::{NameKind, classify, clean, clean_in_layer, split};
 use super::pax::WhiteoutMode;
 use super::stream::SkipRead;
 use super::tar::{Ending, Header, Kind, TarReader};
 
-/// Permission bits that survive: no setuid, no setgid; the sticky bit of `/tmp` stays.
-const MODE_KEPT: u32 = 0o1777;
-/// The same of directories, where setgid gives no power: what is made in them belongs to their group.
-pub(crate) const DIRECTORY_MODE_KEPT: u32 = 0o3777;
+/// Mode bits that are preserved for files. Drops setuid and setgid, and keeps the sticky bit.
+const FILE_MODE_MASK: u32 = 0o1777;
+/// Mode bits that are preserved for directories. Their setgid bit grants no privilege; it only sets
+/// the group of new files.
+pub(crate) const DIRECTORY_MODE_MASK: u32 = 0o3777;
 const SYMLINK_MAX: usize = 4095;
 
-/// What differs between layers and snapshots.
+/// The options that differ between image layers and snapshots.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct UnpackRules {
     pub(crate) owners: OwnerMapping,
-    /// A snapshot of ours: sparse files and literal names are allowed, the end must be there.
+    /// Whether this is a Prism snapshot, which allows sparse files and literal names and requires the end marker.
     pub(crate) snapshot: bool,
 }
 
@@ -41,12 +42,12 @@ struct Directory {
     gid: u64,
     mtime: Option<(i64, u32)>,
     opaque: bool,
-    /// The archive has something in it, and says nothing of it.
+    /// The archive has entries under this directory but none for the directory itself.
     implied: bool,
     attributes: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// The state of one unpacking.
+/// Unpacks one archive.
 #[derive(Debug)]
 pub(crate) struct Unpacker<'a> {
     root: OwnedFd,
@@ -69,7 +70,7 @@ impl<'a> Unpacker<'a> {
         }
     }
 
-    /// Unpacks the whole stream, to its very end. Answers the directories that it only implies.
+    /// Unpacks the archive and reads the stream to its end. Returns the implied directories.
     pub(crate) fn run<R: SkipRead>(mut self, stream: R) -> Result<Vec<Vec<u8>>, ArchiveError> {
         let ending = match self.rules.snapshot {
             true => Ending::Marker,
@@ -79,7 +80,7 @@ impl<'a> Unpacker<'a> {
         while let Some(mut header) = tar.next()? {
             let name = header.path.clone();
             self.entry(&mut header, &mut tar)
-                .map_err(|why| why.at(&name))?;
+                .map_err(|why| why.at_entry(&name))?;
         }
         tar.drain()?;
         self.finish()
@@ -108,18 +109,18 @@ impl<'a> Unpacker<'a> {
             if header.kind != Kind::Directory {
                 return Err(ArchiveViolation::EmptyName);
             }
-            self.describe(&path, header);
+            self.record_directory(&path, header);
             return Ok(());
         }
         let (parent, name) = split(&path);
         let literal = header.extensions.literal.filter(|_| self.rules.snapshot);
-        let meant = match literal {
-            None => meaning(&path)?,
+        let name_kind = match literal {
+            None => classify(&path)?,
             Some(WhiteoutMode::File) => NameKind::File,
-            Some(WhiteoutMode::Whiteout) => NameKind::Hides(name),
-            Some(WhiteoutMode::Mark) => meaning(name)?,
+            Some(WhiteoutMode::Whiteout) => NameKind::Whiteout(name),
+            Some(WhiteoutMode::Mark) => classify(name)?,
         };
-        match meant {
+        match name_kind {
             NameKind::Ignored => Ok(()),
             NameKind::Opaque => {
                 self.parent(parent)?;
@@ -129,12 +130,12 @@ impl<'a> Unpacker<'a> {
                     .opaque = true;
                 Ok(())
             }
-            NameKind::Hides(hidden) => self.whiteout(parent, hidden),
+            NameKind::Whiteout(hidden) => self.whiteout(parent, hidden),
             NameKind::File => self.file(&path, parent, name, header, tar),
         }
     }
 
-    /// Snapshots are written here, and never with a `/` first.
+    /// Normalizes a path. Prism never writes a leading `/` in snapshots, so only layers may have one.
     fn clean(&self, raw: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
         match self.rules.snapshot {
             true => clean(raw),
@@ -162,9 +163,10 @@ impl<'a> Unpacker<'a> {
                 self.create(parent, name, |at| {
                     rustix::fs::symlinkat(target.as_slice(), at, name)
                 })?;
-                self.describe_unopened(parent, name, header, None)
+                self.set_metadata_at(parent, name, header, None)
             }
-            // Images that debootstrap or rpm made have them. A sandbox gets a `/dev` of its own.
+            // Images built with debootstrap or rpm contain device nodes. Skip them, because a
+            // sandbox gets its own `/dev`.
             Kind::Device if !self.rules.snapshot && path.starts_with(b"dev/") => Ok(()),
             Kind::Device => Err(ArchiveViolation::DeviceNode),
             Kind::Fifo => {
@@ -172,7 +174,7 @@ impl<'a> Unpacker<'a> {
                 self.create(parent, name, |at| {
                     rustix::fs::mknodat(at, name, FileType::Fifo, mode, 0)
                 })?;
-                self.describe_unopened(parent, name, header, Some(header.mode & MODE_KEPT))
+                self.set_metadata_at(parent, name, header, Some(header.mode & FILE_MODE_MASK))
             }
         }
     }
@@ -190,7 +192,7 @@ impl<'a> Unpacker<'a> {
             Ok(()) => {}
             Err(Errno::EXIST) if self.directories.contains_key(path) => {}
             Err(Errno::EXIST) => {
-                // A whiteout and then a directory of that name: nothing from below shows in it.
+                // A directory that replaces a whiteout is opaque.
                 let at = self.parent(parent)?;
                 opaque = is_whiteout(at, name)?;
                 rustix::fs::unlinkat(at, name, AtFlags::empty())
@@ -200,7 +202,7 @@ impl<'a> Unpacker<'a> {
             }
             Err(error) => return Err(ArchiveViolation::io("cannot create the directory", error)),
         }
-        self.describe(path, header);
+        self.record_directory(path, header);
         if let Some(directory) = self.directories.get_mut(path) {
             directory.opaque |= opaque;
         }
@@ -227,8 +229,8 @@ impl<'a> Unpacker<'a> {
         }
         let attributes = std::mem::take(&mut header.extensions.attributes);
         set_attributes(&file, &attributes)?;
-        self.own(&file, header.uid, header.gid)?;
-        rustix::fs::fchmod(&file, Mode::from_raw_mode(header.mode & MODE_KEPT))
+        self.set_owner(&file, header.uid, header.gid)?;
+        rustix::fs::fchmod(&file, Mode::from_raw_mode(header.mode & FILE_MODE_MASK))
             .map_err(|error| ArchiveViolation::io("cannot set the mode", error))?;
         rustix::fs::futimens(&file, &times(Some((header.mtime_s, header.mtime_ns))))
             .map_err(|error| ArchiveViolation::io("cannot set the time", error))
@@ -265,7 +267,7 @@ impl<'a> Unpacker<'a> {
         match rustix::fs::mknodat(at, hidden, FileType::CharacterDevice, Mode::empty(), 0) {
             Ok(()) => Ok(()),
             Err(Errno::EXIST) => {
-                // The layer's own file stays; a directory of its own hides what is below.
+                // The layer already has this name. A file is left in place, and a directory becomes opaque.
                 let path = join(parent, hidden);
                 if let Some(directory) = self.directories.get_mut(&path) {
                     directory.opaque = true;
@@ -280,7 +282,7 @@ impl<'a> Unpacker<'a> {
         }
     }
 
-    /// Creates something new at `name`; an earlier file of that name goes, a directory does not.
+    /// Creates an entry at `name`. Replaces an existing file, but never a directory.
     fn create<T>(
         &mut self,
         parent: &[u8],
@@ -288,7 +290,7 @@ impl<'a> Unpacker<'a> {
         make: impl Fn(&OwnedFd) -> Result<T, Errno>,
     ) -> Result<T, ArchiveViolation> {
         let at = self.parent(parent)?;
-        let made = match make(at) {
+        let result = match make(at) {
             Err(Errno::EXIST) => {
                 match rustix::fs::unlinkat(at, name, AtFlags::empty()) {
                     Ok(()) => {}
@@ -301,16 +303,16 @@ impl<'a> Unpacker<'a> {
             }
             other => other,
         };
-        made.map_err(|error| ArchiveViolation::io("cannot create it", error))
+        result.map_err(|error| ArchiveViolation::io("cannot create it", error))
     }
 
-    /// The directory at `path`, made with its parents if need be, never through a link.
+    /// Opens the directory at `path`, creating it and its parents if needed. Never follows links.
     fn parent(&mut self, path: &[u8]) -> Result<&OwnedFd, ArchiveViolation> {
-        let known = self.parent.as_ref().is_some_and(|(last, _)| last == path);
-        if !known {
+        let is_cached = self.parent.as_ref().is_some_and(|(last, _)| last == path);
+        if !is_cached {
             let opened = match self.open_directory(path) {
                 Err(Errno::NOENT) => {
-                    self.make_parents(path)?;
+                    self.create_parents(path)?;
                     self.open_directory(path)
                 }
                 other => other,
@@ -337,7 +339,7 @@ impl<'a> Unpacker<'a> {
         .map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
     }
 
-    fn make_parents(&mut self, path: &[u8]) -> Result<(), ArchiveViolation> {
+    fn create_parents(&mut self, path: &[u8]) -> Result<(), ArchiveViolation> {
         let ends = path
             .iter()
             .enumerate()
@@ -365,9 +367,9 @@ impl<'a> Unpacker<'a> {
         Ok(())
     }
 
-    fn describe(&mut self, path: &[u8], header: &mut Header) {
+    fn record_directory(&mut self, path: &[u8], header: &mut Header) {
         let directory = self.directories.entry(path.to_vec()).or_default();
-        directory.mode = header.mode & DIRECTORY_MODE_KEPT;
+        directory.mode = header.mode & DIRECTORY_MODE_MASK;
         directory.uid = header.uid;
         directory.gid = header.gid;
         directory.mtime = Some((header.mtime_s, header.mtime_ns));
@@ -375,8 +377,8 @@ impl<'a> Unpacker<'a> {
         directory.attributes = std::mem::take(&mut header.extensions.attributes);
     }
 
-    /// Owner, time and mode of what cannot be opened: links and pipes.
-    fn describe_unopened(
+    /// Sets the owner, mtime and mode by path, for symlinks and FIFOs, which cannot be opened.
+    fn set_metadata_at(
         &mut self,
         parent: &[u8],
         name: &[u8],
@@ -391,7 +393,7 @@ impl<'a> Unpacker<'a> {
                 .map_err(|error| ArchiveViolation::io("cannot set the owner", error))?;
         }
         if let Some(mode) = mode {
-            // The tree is private and the name is a pipe made just now: nothing to follow.
+            // No symlink can be followed here: the tree is private and the FIFO was just created.
             rustix::fs::chmodat(at, name, Mode::from_raw_mode(mode), AtFlags::empty())
                 .map_err(|error| ArchiveViolation::io("cannot set the mode", error))?;
         }
@@ -400,7 +402,7 @@ impl<'a> Unpacker<'a> {
             .map_err(|error| ArchiveViolation::io("cannot set the time", error))
     }
 
-    fn own(&self, file: impl AsFd, uid: u64, gid: u64) -> Result<(), ArchiveViolation> {
+    fn set_owner(&self, file: impl AsFd, uid: u64, gid: u64) -> Result<(), ArchiveViolation> {
         let OwnerMapping::Offset(base) = self.rules.owners else {
             return Ok(());
         };
@@ -412,9 +414,10 @@ impl<'a> Unpacker<'a> {
     fn finish(mut self) -> Result<Vec<Vec<u8>>, ArchiveError> {
         self.parent = None;
         let mut implied = Vec::new();
-        // Backwards, so that a directory is closed only after everything inside it.
+        // Reverse order, so that a restrictive mode is set only after the directory's children are done.
         for (path, directory) in std::mem::take(&mut self.directories).into_iter().rev() {
-            self.close(&path, &directory).map_err(|why| why.at(&path))?;
+            self.finalize_directory(&path, &directory)
+                .map_err(|why| why.at_entry(&path))?;
             if directory.implied && !path.is_empty() {
                 implied.push(path);
             }
@@ -422,7 +425,11 @@ impl<'a> Unpacker<'a> {
         Ok(implied)
     }
 
-    fn close(&self, path: &[u8], directory: &Directory) -> Result<(), ArchiveViolation> {
+    fn finalize_directory(
+        &self,
+        path: &[u8],
+        directory: &Directory,
+    ) -> Result<(), ArchiveViolation> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY;
         let opened = open_beneath(&self.root, os(path), flags, Mode::empty())
             .map_err(|error| ArchiveViolation::io("cannot open the directory", error))?;
@@ -430,7 +437,7 @@ impl<'a> Unpacker<'a> {
             mark_opaque(&opened)?;
         }
         set_attributes(&opened, &directory.attributes)?;
-        self.own(&opened, directory.uid, directory.gid)?;
+        self.set_owner(&opened, directory.uid, directory.gid)?;
         rustix::fs::fchmod(&opened, Mode::from_raw_mode(directory.mode))
             .map_err(|error| ArchiveViolation::io("cannot set the mode", error))?;
         rustix::fs::futimens(&opened, &times(directory.mtime))
@@ -465,25 +472,26 @@ fn is_whiteout(at: &OwnedFd, name: &[u8]) -> Result<bool, ArchiveViolation> {
     Ok(device && stat.st_rdev == 0)
 }
 
-/// Copies exactly `size` bytes, telling a broken archive from a full disk.
+/// Copies exactly `size` bytes. Distinguishes read errors (a broken archive) from write errors (a full disk).
 pub(super) fn copy(
     from: &mut impl Read,
     to: &mut impl io::Write,
     size: u64,
 ) -> Result<(), ArchiveViolation> {
     let mut buffer = vec![0; 64 << 10];
-    let mut left = size;
-    while left > 0 {
-        let wanted = usize::try_from(left).map_or(buffer.len(), |left| left.min(buffer.len()));
+    let mut remaining = size;
+    while remaining > 0 {
+        let wanted = usize::try_from(remaining)
+            .map_or(buffer.len(), |remaining| remaining.min(buffer.len()));
         let read = match from.read(&mut buffer[..wanted]) {
             Ok(0) => return Err(ArchiveViolation::Truncated),
             Ok(read) => read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(ArchiveViolation::reading(error)),
+            Err(error) => return Err(ArchiveViolation::from_read_error(error)),
         };
         to.write_all(&buffer[..read])
             .map_err(|error| ArchiveViolation::io("cannot write it", error))?;
-        left -= read as u64;
+        remaining -= read as u64;
     }
     Ok(())
 }

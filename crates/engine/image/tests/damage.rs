@@ -6,12 +6,12 @@ use crate::kit;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kit::{LayerOf, Layout, Tar};
+use kit::{Layout, Tar, TestLayer};
 use prism_image::snapshot::{restore, snapshot};
 use prism_image::{ImageStore, Limits};
 
-/// Offsets spread over a file, with its first and last ones.
-fn spread(len: usize, count: usize) -> Vec<usize> {
+/// About `count` evenly spaced offsets, including the first and last.
+fn sample_offsets(len: usize, count: usize) -> Vec<usize> {
     let mut offsets: Vec<usize> = (0..count).map(|n| n * len / count).collect();
     offsets.extend([1, len.saturating_sub(1)]);
     offsets.sort_unstable();
@@ -19,45 +19,50 @@ fn spread(len: usize, count: usize) -> Vec<usize> {
     offsets
 }
 
-/// The bytes with one bit flipped, and cut, at each of many places.
-fn damaged(bytes: &[u8], count: usize) -> impl Iterator<Item = (String, Vec<u8>)> {
-    spread(bytes.len(), count).into_iter().flat_map(|at| {
-        let mut flipped = bytes.to_vec();
-        flipped[at] ^= 1 << (at % 8);
-        let cut = bytes[..at].to_vec();
-        [
-            (format!("flipped at {at}"), flipped),
-            (format!("cut at {at}"), cut),
-        ]
-    })
+/// Corrupted copies of `bytes`: one bit flip and one truncation per offset.
+fn corruptions(bytes: &[u8], count: usize) -> impl Iterator<Item = (String, Vec<u8>)> {
+    sample_offsets(bytes.len(), count)
+        .into_iter()
+        .flat_map(|at| {
+            let mut flipped = bytes.to_vec();
+            flipped[at] ^= 1 << (at % 8);
+            let truncated = bytes[..at].to_vec();
+            [
+                (format!("flipped at {at}"), flipped),
+                (format!("cut at {at}"), truncated),
+            ]
+        })
 }
 
 #[test]
-fn a_damaged_record_of_an_image_is_refused_by_name() {
+fn a_corrupt_image_record_is_reported_with_its_path() {
     let dir = tempfile::tempdir().unwrap();
-    let layer = LayerOf::plain(Tar::new().dir("bin").file("bin/sh", b"#!").end());
+    let layer = TestLayer::plain(Tar::new().dir("bin").file("bin/sh", b"#!").end());
     let layout = dir.path().join("layout");
     Layout::of(&[layer], Some("one:1")).write(&layout);
     let store = ImageStore::open(dir.path().join("store")).unwrap();
-    let whole = store.load(&layout, Some("one:1")).unwrap();
+    let original = store.load(&layout, Some("one:1")).unwrap();
     let record = fs::read_dir(dir.path().join("store/images")).unwrap();
     let record = record.map(|e| e.unwrap().path()).next().unwrap();
     let bytes = fs::read(&record).unwrap();
-    let (mut tried, mut refused) = (0, 0);
-    for (what, bytes) in damaged(&bytes, 50) {
+    let (mut tried, mut rejected) = (0, 0);
+    for (case, bytes) in corruptions(&bytes, 50) {
         fs::write(&record, bytes).unwrap();
         tried += 1;
         match store.resolve("one:1") {
-            Ok(found) => assert_eq!(found, whole, "{what}"),
+            Ok(found) => assert_eq!(found, original, "{case}"),
             Err(e) => {
-                let said = format!("{e}: {:?}", std::error::Error::source(&e));
-                assert!(said.contains(&*record.to_string_lossy()), "{what}: {said}");
-                assert!(said.contains("is damaged at byte"), "{what}: {said}");
-                refused += 1;
+                let message = format!("{e}: {:?}", std::error::Error::source(&e));
+                assert!(
+                    message.contains(&*record.to_string_lossy()),
+                    "{case}: {message}"
+                );
+                assert!(message.contains("is damaged at byte"), "{case}: {message}");
+                rejected += 1;
             }
         }
     }
-    assert!(refused * 10 > tried * 9, "{refused} of {tried}");
+    assert!(rejected * 10 > tried * 9, "{rejected} of {tried}");
 }
 
 /// Every file with its content.
@@ -80,7 +85,7 @@ fn content(root: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_by_name_and_leaves_nothing() {
+fn a_corrupt_snapshot_is_reported_with_its_path_and_leaves_no_files() {
     let dir = tempfile::tempdir().unwrap();
     let upper = dir.path().join("upper");
     fs::create_dir_all(upper.join("work/deep")).unwrap();
@@ -92,25 +97,28 @@ fn a_damaged_snapshot_is_refused_by_name_and_leaves_nothing() {
     }
     let archive = dir.path().join("saved.tar.zst");
     snapshot(&upper, &archive, None, Limits::SNAPSHOT).unwrap();
-    let whole = content(&upper);
+    let original = content(&upper);
     let bytes = fs::read(&archive).unwrap();
     let target = dir.path().join("target");
-    let (mut tried, mut refused) = (0, 0);
-    for (what, bytes) in damaged(&bytes, 60) {
+    let (mut tried, mut rejected) = (0, 0);
+    for (case, bytes) in corruptions(&bytes, 60) {
         fs::write(&archive, bytes).unwrap();
         tried += 1;
         match restore(&archive, &target, None, Limits::SNAPSHOT) {
             Ok(_) => {
-                assert_eq!(content(&target), whole, "{what}");
+                assert_eq!(content(&target), original, "{case}");
                 fs::remove_dir_all(&target).unwrap();
             }
             Err(e) => {
-                let said = e.to_string();
-                assert!(said.contains(&*archive.to_string_lossy()), "{what}: {said}");
-                assert!(!target.exists(), "{what}");
-                refused += 1;
+                let message = e.to_string();
+                assert!(
+                    message.contains(&*archive.to_string_lossy()),
+                    "{case}: {message}"
+                );
+                assert!(!target.exists(), "{case}");
+                rejected += 1;
             }
         }
     }
-    assert!(refused * 10 > tried * 9, "{refused} of {tried}");
+    assert!(rejected * 10 > tried * 9, "{rejected} of {tried}");
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use kit::{LayerOf, Layout, Tar, docker_save, gzip, named, names, zstd};
+use kit::{Layout, Tar, TestLayer, docker_save, gzip, named, names, zstd};
 use prism_image::{ImageStore, LoadedImage};
 
 fn base_layer() -> Vec<u8> {
@@ -53,7 +53,7 @@ fn top_layer() -> Vec<u8> {
 }
 
 fn check(image: &LoadedImage) {
-    // Above them is one with `replaced`, of which the top layer says only that it is emptied.
+    // The first layer is the correction for `replaced`, which the top layer marks opaque but does not list.
     let [_, top, base] = image.layers.as_slice() else {
         panic!("{:?}", image.layers)
     };
@@ -110,18 +110,18 @@ fn every_format_gives_the_same_layers() {
     let dir = kit::scratch();
     let (base, top) = (base_layer(), top_layer());
     let layers = [
-        LayerOf {
+        TestLayer {
             tar: base.clone(),
             blob: gzip(&base),
         },
-        LayerOf {
+        TestLayer {
             tar: top.clone(),
             blob: zstd(&top),
         },
     ];
     let layout = Layout::of(&layers, Some("demo:1"));
-    let at = dir.path().join("layout");
-    layout.write(&at);
+    let layout_dir = dir.path().join("layout");
+    layout.write(&layout_dir);
     fs::write(dir.path().join("oci.tar"), layout.archive()).unwrap();
     fs::write(dir.path().join("oci.tar.gz"), gzip(&layout.archive())).unwrap();
     fs::write(dir.path().join("oci.tar.zst"), zstd(&layout.archive())).unwrap();
@@ -131,22 +131,22 @@ fn every_format_gives_the_same_layers() {
     )
     .unwrap();
     let mut seen: Vec<Vec<String>> = Vec::new();
-    for form in [
+    for input in [
         "layout",
         "oci.tar",
         "oci.tar.gz",
         "oci.tar.zst",
         "docker.tar",
     ] {
-        let store_dir = dir.path().join(format!("store-{form}"));
+        let store_dir = dir.path().join(format!("store-{input}"));
         let store = ImageStore::open(&store_dir).unwrap();
-        let image = store.load(&dir.path().join(form), None).unwrap();
-        assert_eq!(image.name.as_str(), "demo:1", "{form}");
+        let image = store.load(&dir.path().join(input), None).unwrap();
+        assert_eq!(image.name.as_str(), "demo:1", "{input}");
         check(&image);
         assert_eq!(store.resolve("demo:1").unwrap(), image);
-        assert!(names(&store_dir.join("tmp")).is_empty(), "{form}");
+        assert!(names(&store_dir.join("tmp")).is_empty(), "{input}");
         seen.push(names(&store_dir.join("layers")));
-        if form != "docker.tar" {
+        if input != "docker.tar" {
             assert_eq!(image.config.env, ["PATH=/bin"]);
             assert_eq!(image.config.cmd, ["sh"]);
             assert!(image.config.entrypoint.is_empty());
@@ -159,11 +159,14 @@ fn every_format_gives_the_same_layers() {
     assert!(seen.windows(2).all(|pair| pair[0] == pair[1]), "{seen:?}");
 }
 
-/// The kernel agrees: mounted as an overlay, the layers show what the image means.
+/// Checks the unpacked layers against a real overlay mount.
 #[test]
-fn an_overlay_over_the_layers_hides_what_the_whiteouts_say() {
+fn a_mounted_overlay_honours_the_whiteouts() {
     let dir = kit::scratch();
-    let layers = [LayerOf::plain(base_layer()), LayerOf::plain(top_layer())];
+    let layers = [
+        TestLayer::plain(base_layer()),
+        TestLayer::plain(top_layer()),
+    ];
     Layout::of(&layers, Some("demo:1")).write(&dir.path().join("layout"));
     let store = ImageStore::open(dir.path().join("store")).unwrap();
     let image = store.load(&dir.path().join("layout"), None).unwrap();
@@ -192,35 +195,38 @@ fn an_overlay_over_the_layers_hides_what_the_whiteouts_say() {
             .current_dir(dir.path())
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        if !root && said.contains("unshare") {
-            prism_test_kit::skip!("user namespaces are not available here: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        if !root && stderr.contains("unshare") {
+            prism_test_kit::skip!("user namespaces are not available here: {stderr}");
         }
-        let shown = String::from_utf8(output.stdout).unwrap();
-        let lines: Vec<&str> = shown.lines().collect();
-        assert!(output.status.success(), "{flags}: {said}");
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        let lines: Vec<&str> = stdout.lines().collect();
+        assert!(output.status.success(), "{flags}: {stderr}");
         assert!(
             lines.contains(&"was-link") && lines.contains(&"new"),
-            "{flags}: {shown}"
+            "{flags}: {stdout}"
         );
         for hidden in ["removed", "gone", "old"] {
-            assert!(!lines.contains(&hidden), "{flags}: {hidden} shows: {shown}");
+            assert!(
+                !lines.contains(&hidden),
+                "{flags}: {hidden} shows: {stdout}"
+            );
         }
-        assert!(shown.ends_with("second"), "{flags}: {shown}");
+        assert!(stdout.ends_with("second"), "{flags}: {stdout}");
     }
 }
 
 #[test]
-fn names_select_list_and_remove() {
+fn images_are_selected_listed_and_removed_by_name() {
     let dir = kit::scratch();
     let mut layout = Layout::empty();
     let one = layout.image(
-        &[LayerOf::plain(Tar::new().file("one", b"").end())],
+        &[TestLayer::plain(Tar::new().file("one", b"").end())],
         |_| {},
         |_| {},
     );
     let two = layout.image(
-        &[LayerOf::plain(Tar::new().file("two", b"").end())],
+        &[TestLayer::plain(Tar::new().file("two", b"").end())],
         |_| {},
         |_| {},
     );
@@ -231,13 +237,15 @@ fn names_select_list_and_remove() {
         named(one, Some("docker.io/library/one")),
         named(two, Some("reg.example:5000/two:v2")),
     ]);
-    let at = dir.path().join("layout");
-    layout.write(&at);
+    let layout_dir = dir.path().join("layout");
+    layout.write(&layout_dir);
     let store = ImageStore::open(dir.path().join("store")).unwrap();
-    assert!(store.load(&at, Some("three")).is_err());
-    let image = store.load(&at, Some("one:latest")).unwrap();
+    assert!(store.load(&layout_dir, Some("three")).is_err());
+    let image = store.load(&layout_dir, Some("one:latest")).unwrap();
     assert!(image.layers[0].join("one").exists());
-    store.load(&at, Some("reg.example:5000/two:v2")).unwrap();
+    store
+        .load(&layout_dir, Some("reg.example:5000/two:v2"))
+        .unwrap();
     let list = store.list().unwrap();
     let listed: Vec<&str> = list.iter().map(|image| image.name.as_str()).collect();
     assert_eq!(listed, ["one:latest", "reg.example:5000/two:v2"]);
@@ -259,7 +267,7 @@ fn names_select_list_and_remove() {
 }
 
 #[test]
-fn a_layer_is_unpacked_once_and_never_twice_in_one_image() {
+fn layers_are_reused_and_deduplicated() {
     let dir = kit::scratch();
     let (a, b) = (
         Tar::new().file("a", b"").end(),
@@ -283,34 +291,39 @@ fn a_layer_is_unpacked_once_and_never_twice_in_one_image() {
 }
 
 #[test]
-fn a_crash_leaves_only_work_that_the_next_one_clears() {
+fn opening_the_store_clears_files_left_by_a_crash() {
     let dir = kit::scratch();
-    let at = dir.path().join("layout");
-    Layout::of(&[LayerOf::plain(base_layer())], Some("demo:1")).write(&at);
-    let half = dir.path().join("store/tmp/half/fs/closed");
-    fs::create_dir_all(&half).unwrap();
-    fs::write(half.join("x"), "x").unwrap();
-    fs::set_permissions(&half, fs::Permissions::from_mode(0o0)).unwrap();
+    let layout_dir = dir.path().join("layout");
+    Layout::of(&[TestLayer::plain(base_layer())], Some("demo:1")).write(&layout_dir);
+    let partial = dir.path().join("store/tmp/half/fs/closed");
+    fs::create_dir_all(&partial).unwrap();
+    fs::write(partial.join("x"), "x").unwrap();
+    fs::set_permissions(&partial, fs::Permissions::from_mode(0o0)).unwrap();
     let store = ImageStore::open(dir.path().join("store")).unwrap();
     assert!(names(&dir.path().join("store/tmp")).is_empty());
-    store.load(&at, None).unwrap();
+    store.load(&layout_dir, None).unwrap();
 }
 
 #[test]
 fn parallel_loads_agree() {
     let dir = kit::scratch();
-    let at = dir.path().join("layout");
+    let layout_dir = dir.path().join("layout");
     Layout::of(
-        &[LayerOf::plain(base_layer()), LayerOf::plain(top_layer())],
+        &[
+            TestLayer::plain(base_layer()),
+            TestLayer::plain(top_layer()),
+        ],
         Some("demo:1"),
     )
-    .write(&at);
+    .write(&layout_dir);
     let store = ImageStore::open(dir.path().join("store")).unwrap();
     std::thread::scope(|scope| {
         for number in 0..6 {
-            let (store, at) = (&store, &at);
+            let (store, layout_dir) = (&store, &layout_dir);
             scope.spawn(move || {
-                let image = store.load(at, Some(&format!("demo-{number}"))).unwrap();
+                let image = store
+                    .load(layout_dir, Some(&format!("demo-{number}")))
+                    .unwrap();
                 check(&image);
                 store.collect_garbage(&[]).unwrap();
             });

@@ -6,12 +6,12 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use kit::{LayerOf, Layout, Tar, names};
+use kit::{Layout, Tar, TestLayer, names};
 use prism_image::{ImageStore, LoadedImage};
 
 fn load(store: &ImageStore, layers: &[Vec<u8>], name: &str) -> LoadedImage {
     let dir = kit::scratch();
-    let layers: Vec<_> = layers.iter().cloned().map(LayerOf::plain).collect();
+    let layers: Vec<_> = layers.iter().cloned().map(TestLayer::plain).collect();
     Layout::of(&layers, Some(name)).write(&dir.path().join("layout"));
     store.load(&dir.path().join("layout"), None).unwrap()
 }

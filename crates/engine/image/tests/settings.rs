@@ -6,10 +6,10 @@ use prism_image::{ImageStore, LoadedImage, StartConfig};
 use prism_types::Millis;
 use serde_json::{Value, json};
 
-use crate::kit::{LayerOf, Layout, Tar, scratch};
+use crate::kit::{Layout, Tar, TestLayer, scratch};
 
 fn load(dir: &Path, settings: Value) -> (ImageStore, LoadedImage) {
-    let layer = LayerOf::plain(
+    let layer = TestLayer::plain(
         Tar::new()
             .file("file", settings.to_string().as_bytes())
             .end(),

@@ -5,16 +5,16 @@ use std::path::Path;
 
 use prism_image::{ImageError, ImageStore, Limits, LoadedImage};
 
-use crate::kit::{self, LayerOf, Layout, Tar};
+use crate::kit::{self, Layout, Tar, TestLayer};
 
-fn load(dir: &Path, bytes_max: u64, layers: &[LayerOf]) -> Result<LoadedImage, ImageError> {
+fn load(dir: &Path, bytes_max: u64, layers: &[TestLayer]) -> Result<LoadedImage, ImageError> {
     Layout::of(layers, Some("app:1")).write(&dir.join("layout"));
     ImageStore::open_with(dir.join("store"), Limits::image(bytes_max))?
         .load(&dir.join("layout"), None)
 }
 
-fn layer(file: &str) -> LayerOf {
-    LayerOf::plain(Tar::new().file(file, &[7; 600]).end())
+fn layer(file: &str) -> TestLayer {
+    TestLayer::plain(Tar::new().file(file, &[7; 600]).end())
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn a_file_larger_than_the_disk_is_refused_at_its_header() {
         .pax(&[("size", size.as_bytes())])
         .file("a", b"")
         .end();
-    let error = load(dir.path(), u64::MAX, &[LayerOf::plain(tar)])
+    let error = load(dir.path(), u64::MAX, &[TestLayer::plain(tar)])
         .unwrap_err()
         .to_string();
     assert!(error.contains("not enough disk space"), "{error}");
@@ -65,7 +65,7 @@ fn a_layer_may_end_without_padding() {
         let dir = kit::scratch();
         let tar = layer("a").tar[..512 + 600 + padding].to_vec();
         let blob = kit::gzip(&tar);
-        let image = load(dir.path(), 1000, &[LayerOf { tar, blob }]).unwrap();
+        let image = load(dir.path(), 1000, &[TestLayer { tar, blob }]).unwrap();
         assert_eq!(fs::read(image.layers[0].join("a")).unwrap(), [7; 600]);
     }
 }

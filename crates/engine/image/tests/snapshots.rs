@@ -20,27 +20,27 @@ use prism_image::Limits;
 use prism_image::snapshot::{SnapshotError, restore, snapshot};
 use rustix::fs::{CWD, FileType, Mode, XattrFlags};
 
-const BASE: u32 = 2_000_000;
+const UID_BASE: u32 = 2_000_000;
 
 fn base() -> Option<u32> {
-    rustix::process::geteuid().is_root().then_some(BASE)
+    rustix::process::geteuid().is_root().then_some(UID_BASE)
 }
 
-/// A small generator, so that every run makes the same trees.
-struct Dice(u64);
+/// A deterministic generator, so that every run builds the same trees.
+struct Rng(u64);
 
-impl Dice {
-    fn roll(&mut self, sides: u64) -> u64 {
+impl Rng {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 = self
             .0
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % sides
+        (self.0 >> 33) % bound
     }
 
     fn name(&mut self) -> OsString {
-        let number = self.roll(1_000_000);
-        let bytes: Vec<u8> = match self.roll(9) {
+        let number = self.below(1_000_000);
+        let bytes: Vec<u8> = match self.below(9) {
             0 => format!("späce and ünïcode {number} \u{1F600}").into_bytes(),
             1 => [
                 b"\xff\xfe\n\t\"'\\ ".as_slice(),
@@ -58,76 +58,77 @@ impl Dice {
     }
 
     fn bytes(&mut self, length: usize) -> Vec<u8> {
-        (0..length).map(|_| self.roll(256) as u8).collect()
+        (0..length).map(|_| self.below(256) as u8).collect()
     }
 }
 
-fn tree(dice: &mut Dice, dir: &Path, depth: u32, files: &mut Vec<PathBuf>) {
-    for _ in 0..dice.roll(8) {
-        let path = dir.join(dice.name());
+fn tree(rng: &mut Rng, dir: &Path, depth: u32, files: &mut Vec<PathBuf>) {
+    for _ in 0..rng.below(8) {
+        let path = dir.join(rng.name());
         if fs::symlink_metadata(&path).is_ok() {
             continue;
         }
-        match dice.roll(10) {
+        match rng.below(10) {
             0..=2 if depth < 5 => {
                 fs::create_dir(&path).unwrap();
-                tree(dice, &path, depth + 1, files);
-                if dice.roll(4) == 0 {
+                tree(rng, &path, depth + 1, files);
+                if rng.below(4) == 0 {
                     rustix::fs::setxattr(&path, "user.overlay.opaque", b"y", XattrFlags::empty())
                         .unwrap();
                 }
             }
             0..=3 => {
-                let length = dice.roll(3000) as usize;
-                fs::write(&path, dice.bytes(length)).unwrap();
+                let length = rng.below(3000) as usize;
+                fs::write(&path, rng.bytes(length)).unwrap();
                 files.push(path.clone());
             }
             4 => {
                 let file = fs::File::create(&path).unwrap();
-                for _ in 0..dice.roll(4) {
-                    let at = dice.roll(40) * 65_536;
-                    file.write_all_at(&dice.bytes(5000), at).unwrap();
+                for _ in 0..rng.below(4) {
+                    let at = rng.below(40) * 65_536;
+                    file.write_all_at(&rng.bytes(5000), at).unwrap();
                 }
-                file.set_len(file.metadata().unwrap().len() + dice.roll(3) * 1_000_000)
+                file.set_len(file.metadata().unwrap().len() + rng.below(3) * 1_000_000)
                     .unwrap();
                 rustix::fs::fsetxattr(
                     &file,
                     "user.k\u{e4}se",
-                    &dice.bytes(200),
+                    &rng.bytes(200),
                     XattrFlags::empty(),
                 )
                 .unwrap();
                 files.push(path.clone());
             }
-            5 => symlink(dice.name(), &path).unwrap(),
-            6 => symlink("/x".repeat(1 + dice.roll(200) as usize), &path).unwrap(),
+            5 => symlink(rng.name(), &path).unwrap(),
+            6 => symlink("/x".repeat(1 + rng.below(200) as usize), &path).unwrap(),
             7 => rustix::fs::mknodat(CWD, &path, FileType::CharacterDevice, Mode::empty(), 0)
                 .unwrap(),
             8 => rustix::fs::mknodat(CWD, &path, FileType::Fifo, Mode::from_raw_mode(0o622), 0)
                 .unwrap(),
             _ => match files.last() {
-                // Its directory may be closed by now, to an ordinary user.
+                // An unprivileged user may no longer have access to the target's directory.
                 Some(known) if fs::hard_link(known, &path).is_ok() => {}
                 _ => fs::write(&path, b"").unwrap(),
             },
         }
         let kind = fs::symlink_metadata(&path).unwrap();
         if base().is_some() {
-            let owner = |dice: &mut Dice| Some(BASE + dice.roll(65_536) as u32);
-            std::os::unix::fs::lchown(&path, owner(dice), owner(dice)).unwrap();
+            let owner = |rng: &mut Rng| Some(UID_BASE + rng.below(65_536) as u32);
+            std::os::unix::fs::lchown(&path, owner(rng), owner(rng)).unwrap();
         }
         if kind.is_file() || kind.is_dir() {
-            let mode = [0o644, 0o755, 0o000, 0o1777, 0o400, 0o555][dice.roll(6) as usize];
+            let mode = [0o644, 0o755, 0o000, 0o1777, 0o400, 0o555][rng.below(6) as usize];
             fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
         }
     }
 }
 
-/// Everything a snapshot promises to keep, by relative path. Hard links by their first name.
+/// Describes everything that a snapshot must preserve, by relative path. Hard links are identified
+/// by their first path.
 fn describe(root: &Path) -> BTreeMap<Vec<u8>, String> {
     let mut found = BTreeMap::new();
-    let mut first = BTreeMap::new();
-    walk(root, root, &mut found, &mut first);
+    let mut first_paths = BTreeMap::new();
+    walk(root, root, &mut found, &mut first_paths);
     found
 }
 
@@ -135,7 +136,7 @@ fn walk(
     root: &Path,
     path: &Path,
     found: &mut BTreeMap<Vec<u8>, String>,
-    first: &mut BTreeMap<u64, Vec<u8>>,
+    first_paths: &mut BTreeMap<u64, Vec<u8>>,
 ) {
     let stat = fs::symlink_metadata(path).unwrap();
     let mode = stat.permissions().mode();
@@ -146,9 +147,9 @@ fn walk(
         .as_bytes()
         .to_vec();
     let plain = stat.is_file() || stat.is_dir();
-    // An ordinary user may look only where the mode lets it; the test gives and takes that back.
-    let closed = plain && mode & 0o700 != 0o700;
-    if closed {
+    // An unprivileged user needs owner permissions to read the entry, so grant them temporarily.
+    let is_restricted = plain && mode & 0o700 != 0o700;
+    if is_restricted {
         fs::set_permissions(path, fs::Permissions::from_mode(mode | 0o700)).unwrap();
     }
     let mut text = format!("{mode:o} {}.{}", stat.mtime(), stat.mtime_nsec());
@@ -159,7 +160,9 @@ fn walk(
     }
     if stat.is_file() {
         text += &format!(" {} {}", stat.len(), kit::sha(&fs::read(path).unwrap()));
-        let linked = first.entry(stat.ino()).or_insert_with(|| name.clone());
+        let linked = first_paths
+            .entry(stat.ino())
+            .or_insert_with(|| name.clone());
         text += &format!(" {}", linked.escape_ascii());
     }
     if stat.is_symlink() {
@@ -180,47 +183,47 @@ fn walk(
             .collect();
         names.sort();
         for child in names {
-            walk(root, &child, found, first);
+            walk(root, &child, found, first_paths);
         }
     }
-    if closed {
+    if is_restricted {
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
     }
     found.insert(name, text);
 }
 
 #[test]
-fn random_trees_come_back_the_same() {
+fn random_trees_round_trip() {
     let (mut entries, mut holes) = (0, 0);
     for seed in 0..20 {
         let dir = kit::scratch();
         let upper = dir.path().join("upper");
         fs::create_dir(&upper).unwrap();
-        let mut dice = Dice(seed * 7919 + 1);
+        let mut rng = Rng(seed * 7919 + 1);
         let mut files = Vec::new();
         for _ in 0..3 {
-            tree(&mut dice, &upper, 0, &mut files);
+            tree(&mut rng, &upper, 0, &mut files);
         }
         if let Some(base) = base() {
             std::os::unix::fs::chown(&upper, Some(base), Some(base)).unwrap();
         }
         let before = describe(&upper);
         let out = dir.path().join("s.tar.zst");
-        let taken = snapshot(&upper, &out, base(), Limits::SNAPSHOT).unwrap();
+        let captured = snapshot(&upper, &out, base(), Limits::SNAPSHOT).unwrap();
         assert_eq!(
-            (taken.changed, taken.vanished, taken.skipped),
+            (captured.changed, captured.vanished, captured.skipped),
             (0, 0, 0),
             "seed {seed}"
         );
-        assert_eq!(taken.bytes, fs::metadata(&out).unwrap().len());
-        let back = dir.path().join("back");
-        let restored = restore(&out, &back, base(), Limits::SNAPSHOT).unwrap();
+        assert_eq!(captured.bytes, fs::metadata(&out).unwrap().len());
+        let restored_dir = dir.path().join("back");
+        let restored = restore(&out, &restored_dir, base(), Limits::SNAPSHOT).unwrap();
         assert_eq!(
             (restored.digest, restored.files),
-            (taken.digest.clone(), taken.files),
+            (captured.digest.clone(), captured.files),
             "seed {seed}"
         );
-        let after = describe(&back);
+        let after = describe(&restored_dir);
         for (name, text) in &before {
             assert_eq!(
                 after.get(name),
@@ -230,8 +233,11 @@ fn random_trees_come_back_the_same() {
             );
         }
         assert_eq!(before.len(), after.len(), "seed {seed}");
-        let again = snapshot(&back, &out, base(), Limits::SNAPSHOT).unwrap();
-        assert_eq!(again.digest, taken.digest, "seed {seed}: not deterministic");
+        let again = snapshot(&restored_dir, &out, base(), Limits::SNAPSHOT).unwrap();
+        assert_eq!(
+            again.digest, captured.digest,
+            "seed {seed}: not deterministic"
+        );
         entries += before.len();
         holes += files.iter().filter(|file| sparse(file)).count();
         let opened = fs::File::open(dir.path()).unwrap();
@@ -250,30 +256,33 @@ fn sparse(path: &Path) -> bool {
 }
 
 #[test]
-fn big_and_hollow_files_stay_small() {
+fn sparse_and_repetitive_files_give_a_small_archive() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");
     fs::create_dir(&upper).unwrap();
-    let hollow = fs::File::create(upper.join("hollow")).unwrap();
-    hollow.write_all_at(b"start", 0).unwrap();
-    hollow.write_all_at(b"end", 3 << 40).unwrap();
+    let sparse_file = fs::File::create(upper.join("hollow")).unwrap();
+    sparse_file.write_all_at(b"start", 0).unwrap();
+    sparse_file.write_all_at(b"end", 3 << 40).unwrap();
     fs::write(upper.join("zeros"), vec![0; 80 << 20]).unwrap();
     fs::write(upper.join("same"), b"the same line\n".repeat(1 << 20)).unwrap();
     let out = dir.path().join("s");
-    let taken = snapshot(&upper, &out, None, Limits::SNAPSHOT).unwrap();
-    assert!(taken.bytes < 1 << 20, "{taken:?}");
-    let back = dir.path().join("back");
-    restore(&out, &back, None, Limits::SNAPSHOT).unwrap();
-    let stat = fs::metadata(back.join("hollow")).unwrap();
+    let captured = snapshot(&upper, &out, None, Limits::SNAPSHOT).unwrap();
+    assert!(captured.bytes < 1 << 20, "{captured:?}");
+    let restored_dir = dir.path().join("back");
+    restore(&out, &restored_dir, None, Limits::SNAPSHOT).unwrap();
+    let stat = fs::metadata(restored_dir.join("hollow")).unwrap();
     assert!(stat.len() == (3 << 40) + 3 && stat.blocks() < 100);
     let mut end = [0; 3];
-    fs::File::open(back.join("hollow"))
+    fs::File::open(restored_dir.join("hollow"))
         .unwrap()
         .read_exact_at(&mut end, 3 << 40)
         .unwrap();
     assert_eq!(&end, b"end");
-    assert_eq!(fs::metadata(back.join("zeros")).unwrap().len(), 80 << 20);
-    assert_eq!(fs::read(back.join("same")).unwrap().len(), 14 << 20);
+    assert_eq!(
+        fs::metadata(restored_dir.join("zeros")).unwrap().len(),
+        80 << 20
+    );
+    assert_eq!(fs::read(restored_dir.join("same")).unwrap().len(), 14 << 20);
 }
 
 /// Another tar reader understands the archive.
@@ -346,7 +355,7 @@ fn hostile_archives_are_refused_and_leave_nothing() {
     let mut flipped = good.clone();
     let middle = flipped.len() / 2;
     flipped[middle] ^= 0x55;
-    let heavy = (0..9)
+    let oversized = (0..9)
         .fold(t(), |tar, at| {
             tar.file(&format!("f{at}"), &vec![7; 1 << 20])
         })
@@ -418,7 +427,7 @@ fn hostile_archives_are_refused_and_leave_nothing() {
                 .end(),
             "entries",
         ),
-        ("too many bytes", heavy, "bytes"),
+        ("too many bytes", oversized, "bytes"),
         (
             "sparse: extents overlap",
             sparse(size, b"2\n0\n3\n2\n1\n"),
@@ -505,24 +514,27 @@ fn hostile_archives_are_refused_and_leave_nothing() {
 }
 
 #[test]
-fn restoring_needs_room_and_an_empty_place() {
+fn restore_needs_a_valid_id_range_and_an_empty_directory() {
     let dir = kit::scratch();
     let archive = dir.path().join("archive");
     fs::write(&archive, zstd(&Tar::new().dir("./").file("a", b"x").end())).unwrap();
     let full = dir.path().join("full");
     fs::create_dir(&full).unwrap();
     fs::write(full.join("mine"), "").unwrap();
-    let into = |path: &Path, base| restore(&archive, path, base, Limits::SNAPSHOT);
-    assert!(matches!(into(&full, None), Err(SnapshotError::NotEmpty(_))));
+    let restore_into = |path: &Path, base| restore(&archive, path, base, Limits::SNAPSHOT);
+    assert!(matches!(
+        restore_into(&full, None),
+        Err(SnapshotError::NotEmpty(_))
+    ));
     assert_eq!(kit::names(&full), ["mine"]);
     assert!(matches!(
-        into(&dir.path().join("n"), Some(u32::MAX - 5)),
-        Err(SnapshotError::Base(_))
+        restore_into(&dir.path().join("n"), Some(u32::MAX - 5)),
+        Err(SnapshotError::IdRangeOverflow(_))
     ));
-    assert!(into(&dir.path().join("no/such/parent"), None).is_err());
+    assert!(restore_into(&dir.path().join("no/such/parent"), None).is_err());
     let empty = dir.path().join("empty");
     fs::create_dir(&empty).unwrap();
-    into(&empty, base()).unwrap();
+    restore_into(&empty, base()).unwrap();
     assert_eq!(kit::names(&empty), ["a"]);
     let owner = fs::metadata(empty.join("a")).unwrap().uid();
     let expected = base().map_or(rustix::process::geteuid().as_raw(), |base| base + 0o1750);
@@ -530,7 +542,7 @@ fn restoring_needs_room_and_an_empty_place() {
 }
 
 #[test]
-fn what_cannot_be_kept_is_counted_or_refused() {
+fn unsupported_entries_are_skipped_or_rejected() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");
     fs::create_dir(&upper).unwrap();
@@ -561,13 +573,16 @@ fn what_cannot_be_kept_is_counted_or_refused() {
         )
         .unwrap();
         let error = snapshot(&upper, &out, base(), Limits::SNAPSHOT).unwrap_err();
-        assert!(matches!(error, SnapshotError::Refers { .. }), "{error}");
+        assert!(
+            matches!(error, SnapshotError::LowerLayerReference { .. }),
+            "{error}"
+        );
     }
 }
 
-/// The sandbox goes on writing, truncating, deleting and swapping while snapshots are taken.
+/// Takes snapshots while another thread writes, truncates, deletes and replaces files.
 #[test]
-fn a_busy_upper_layer_gives_sound_archives() {
+fn snapshots_stay_valid_under_concurrent_changes() {
     let dir = kit::scratch();
     let upper = dir.path().join("upper");
     fs::create_dir(&upper).unwrap();
@@ -579,13 +594,16 @@ fn a_busy_upper_layer_gives_sound_archives() {
     let (mut seen, mut rounds) = (0, 0);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let mut dice = Dice(5);
+            let mut rng = Rng(5);
             while !done.load(Ordering::Acquire) {
-                let path = upper.join(format!("f{}", dice.roll(40)));
-                match dice.roll(5) {
+                let path = upper.join(format!("f{}", rng.below(40)));
+                match rng.below(5) {
                     0 => {
-                        let file = unblocked().create(true).truncate(true).open(&path);
-                        let bytes = vec![b'b'; dice.roll(300_000) as usize];
+                        let file = nonblocking_write_options()
+                            .create(true)
+                            .truncate(true)
+                            .open(&path);
+                        let bytes = vec![b'b'; rng.below(300_000) as usize];
                         drop(file.and_then(|file| file.write_all_at(&bytes, 0)));
                     }
                     1 => drop(fs::remove_file(&path)),
@@ -596,8 +614,8 @@ fn a_busy_upper_layer_gives_sound_archives() {
                         let _ = rustix::fs::mknodat(CWD, &path, FileType::Fifo, mode, 0);
                     }
                     _ => {
-                        let file = unblocked().open(&path);
-                        drop(file.and_then(|file| file.set_len(dice.roll(1000))));
+                        let file = nonblocking_write_options().open(&path);
+                        drop(file.and_then(|file| file.set_len(rng.below(1000))));
                     }
                 }
             }
@@ -605,10 +623,10 @@ fn a_busy_upper_layer_gives_sound_archives() {
         let out = dir.path().join("out");
         while rounds < 30 {
             rounds += 1;
-            let taken = snapshot(&upper, &out, None, Limits::SNAPSHOT).unwrap();
-            seen += taken.changed + taken.vanished;
-            let back = dir.path().join(format!("back{rounds}"));
-            restore(&out, &back, None, Limits::SNAPSHOT).unwrap();
+            let captured = snapshot(&upper, &out, None, Limits::SNAPSHOT).unwrap();
+            seen += captured.changed + captured.vanished;
+            let restored_dir = dir.path().join(format!("back{rounds}"));
+            restore(&out, &restored_dir, None, Limits::SNAPSHOT).unwrap();
             let plain = zstd::decode_all(fs::File::open(&out).unwrap()).unwrap();
             assert!(!plain.windows(6).any(|bytes| bytes == b"SECRET"));
         }
@@ -617,8 +635,8 @@ fn a_busy_upper_layer_gives_sound_archives() {
     eprintln!("{rounds} snapshots, {seen} changed or vanished files counted");
 }
 
-/// For writing, without following a link or waiting at a pipe.
-fn unblocked() -> fs::OpenOptions {
+/// Write options that neither follow links nor block on a FIFO.
+fn nonblocking_write_options() -> fs::OpenOptions {
     use std::os::unix::fs::OpenOptionsExt;
     let flags = rustix::fs::OFlags::NONBLOCK | rustix::fs::OFlags::NOFOLLOW;
     let mut options = fs::OpenOptions::new();

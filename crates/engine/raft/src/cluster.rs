@@ -19,17 +19,17 @@ use crate::RaftStore;
 use crate::peers::{Progress, RaftStatus, Server};
 use crate::raft::{Raft, Types};
 
-/// How long a change of the configuration may take. One that takes longer may still come about.
-const CHANGE: Duration = Duration::from_secs(10);
-/// How long handing over may take.
-const TRANSFER: Duration = Duration::from_secs(3);
+/// Timeout of a membership change. A change that times out may still take effect.
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of a leadership transfer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A leader that says nothing for so long is none that is known.
-const SILENT: Duration = Duration::from_secs(2);
-/// How often that is looked at.
-const LOOK: Duration = Duration::from_millis(500);
+/// After this long without contact, the leader is reported as unknown.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often to check for a silent leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// When a leader was heard of last.
+/// The time of the last message from a leader.
 #[derive(Debug)]
 pub(crate) struct LeaderContact(Mutex<std::time::Instant>);
 
@@ -38,31 +38,32 @@ impl LeaderContact {
         Self(Mutex::new(std::time::Instant::now()))
     }
 
-    pub(crate) fn now(&self) {
+    pub(crate) fn touch(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = std::time::Instant::now();
     }
 
     fn is_silent(&self) -> bool {
         let last = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        last.elapsed() > SILENT
+        last.elapsed() > SILENCE_TIMEOUT
     }
 }
 
-fn standing(metrics: &RaftServerMetrics<Types>) -> RaftStatus {
+fn status_from(metrics: &RaftServerMetrics<Types>) -> RaftStatus {
     let membership = metrics.membership_config.membership();
-    // While one configuration goes over into the next, the votes of both count: who is in one of them only is no voter yet, or no more.
+    // During joint consensus, report a server as a voter only if it is in both configurations.
     let configurations = membership.get_joint_config();
-    // Nor is it one before the others have the new configuration: they could not elect without this leader.
+    // The leader also waits for the new configuration to commit. Until then the others could not
+    // hold an election without it.
     let leading = metrics.state == ServerState::Leader;
-    let agreed = metrics
+    let committed_configs = metrics
         .committed_membership_config
         .membership()
         .get_joint_config();
-    let is_agreed = |number| !leading || agreed.iter().all(|c| c.contains(number));
+    let is_committed = |number| !leading || committed_configs.iter().all(|c| c.contains(number));
     let servers = membership.nodes().map(|(number, node)| Server {
         number: *number,
         address: node.addr.clone(),
-        voter: configurations.iter().all(|c| c.contains(number)) && is_agreed(number),
+        voter: configurations.iter().all(|c| c.contains(number)) && is_committed(number),
     });
     let before = metrics.committed_membership_config.membership().nodes();
     let leaving = before.filter(|(number, _)| membership.get_node(number).is_none());
@@ -82,41 +83,46 @@ fn standing(metrics: &RaftServerMetrics<Types>) -> RaftStatus {
     }
 }
 
-/// Whether the configuration knows of this server only.
-pub(crate) fn alone(raft: &Raft, me: u64) -> bool {
-    let now = standing(&raft.server_metrics().borrow_watched());
-    now.servers.iter().all(|s| s.number == me)
+/// Whether this server is the only one in the configuration.
+pub(crate) fn is_only_server(raft: &Raft, me: u64) -> bool {
+    let current = status_from(&raft.server_metrics().borrow_watched());
+    current.servers.iter().all(|s| s.number == me)
 }
 
-/// Follows where the cluster stands, and lets consensus have its timers while there is more than one server.
-pub(crate) fn keep_time(
+/// Publishes the cluster's status, and enables Raft's timers unless this server is a lone leader.
+/// The caller must run the returned future.
+pub(crate) fn watch_status(
     raft: &Raft,
-    heard: Arc<LeaderContact>,
+    leader_contact: Arc<LeaderContact>,
 ) -> (
     watch::Receiver<RaftStatus>,
     impl Future<Output = ()> + Send + 'static,
 ) {
     let raft = raft.clone();
     let mut metrics = raft.server_metrics();
-    let first = standing(&metrics.borrow_watched());
+    let first = status_from(&metrics.borrow_watched());
     let (sender, receiver) = watch::channel(first);
     let follow = async move {
         loop {
-            let mut now = standing(&metrics.borrow_watched());
-            if !now.leading && heard.is_silent() {
-                now.leader = None;
+            let mut current = status_from(&metrics.borrow_watched());
+            if !current.leading && leader_contact.is_silent() {
+                current.leader = None;
             }
-            // The last one that is left of several has to elect itself.
-            let several = now.with_leaving().count() > 1 || !now.leading;
-            raft.runtime_config().tick(several);
-            sender.send_if_modified(|was| {
-                let new = *was != now;
-                *was = now;
-                new
+            // The last remaining server still needs timers to elect itself.
+            let needs_timers = current.with_leaving().count() > 1 || !current.leading;
+            raft.runtime_config().tick(needs_timers);
+            sender.send_if_modified(|published| {
+                let changed = *published != current;
+                *published = current;
+                changed
             });
-            // Silence is no news of consensus; whoever is alone need not look for it.
-            let look = if several { LOOK } else { Duration::MAX };
-            if let Ok(Err(_)) = tokio::time::timeout(look, metrics.changed()).await {
+            // A silent leader causes no metrics update, so poll for it. A lone leader need not.
+            let interval = if needs_timers {
+                POLL_INTERVAL
+            } else {
+                Duration::MAX
+            };
+            if let Ok(Err(_)) = tokio::time::timeout(interval, metrics.changed()).await {
                 return;
             }
         }
@@ -124,10 +130,11 @@ pub(crate) fn keep_time(
     (receiver, follow)
 }
 
-/// A leadership that is lost as well when consensus says that another server leads: whoever is cut off hears of no greater fence.
-pub(crate) fn watched(
+/// Wraps a leadership so that it also ends when Raft reports that this server no longer leads. A
+/// partitioned server would never see a higher fence.
+pub(crate) fn end_on_step_down(
     granted: Leadership,
-    mut standing: watch::Receiver<RaftStatus>,
+    mut status: watch::Receiver<RaftStatus>,
 ) -> Leadership {
     let fence = granted.fence;
     let (sender, latest) = watch::channel(fence.0);
@@ -135,30 +142,30 @@ pub(crate) fn watched(
     prism_spawn::task(async move {
         tokio::select! {
             () = granted.lost() => {}
-            // An error means that the store is gone: lost as well.
-            _ = standing.wait_for(|s| !s.leading) => {}
+            // An error means that the store was dropped, which also ends the leadership.
+            _ = status.wait_for(|s| !s.leading) => {}
             () = sender.closed() => {}
         }
-        // Nobody may be left to hear it.
-        let _gone = sender.send(fence.0 + 1);
+        // All receivers may have been dropped.
+        let _ = sender.send(fence.0 + 1);
     });
     Leadership::new(fence, latest)
 }
 
-/// Whether the leadership of a fence still holds, at a moment after this was called: with several servers by the lease that the
-/// others' answers give (Ongaro's thesis, section 6.4.1), or by asking them.
+/// Confirms that `fence` is still the leader's at some point after this call. With several servers,
+/// this relies on the leader lease (Ongaro's thesis, section 6.4.1) or on a quorum's responses.
 pub(crate) async fn confirm(store: &RaftStore, fence: Fence) -> Result<(), StoreError> {
-    store.table.running()?;
-    if !alone(&store.raft, store.server) {
-        let asked = store.raft.ensure_linearizable(ReadPolicy::LeaseRead).await;
-        asked.map_err(|why| StoreError::NotLeader {
+    store.table.check_running()?;
+    if !is_only_server(&store.raft, store.server) {
+        let result = store.raft.ensure_linearizable(ReadPolicy::LeaseRead).await;
+        result.map_err(|why| StoreError::NotLeader {
             leader: match why.forward_to_leader().and_then(|to| to.leader_id) {
                 Some(id) => format!("the leader is server {id}"),
                 None => "a majority did not confirm its leadership".to_owned(),
             },
         })?;
     }
-    let latest = store.status_now();
+    let latest = store.current_status();
     if latest.fence != fence || !latest.leader {
         return Err(StoreError::NotLeader {
             leader: "a new leadership term has started".to_owned(),
@@ -169,8 +176,10 @@ pub(crate) async fn confirm(store: &RaftStore, fence: Fence) -> Result<(), Store
 
 type WriteResult = Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>;
 
-async fn made(change: impl Future<Output = WriteResult>) -> Result<(), StoreError> {
-    match tokio::time::timeout(CHANGE, change).await {
+async fn await_membership_change(
+    change: impl Future<Output = WriteResult>,
+) -> Result<(), StoreError> {
+    match tokio::time::timeout(MEMBERSHIP_TIMEOUT, change).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
             Err(StoreError::NotLeader {
@@ -185,52 +194,54 @@ async fn made(change: impl Future<Output = WriteResult>) -> Result<(), StoreErro
 }
 
 impl RaftStore {
-    /// Takes a server in, as one that learns: it is sent all that there is, and does not vote.
+    /// Adds a server as a learner, which receives the log but does not vote.
     ///
     /// # Errors
-    /// When this server does not lead, or the change is not made in time.
+    /// Fails if this server is not the leader or the change times out.
     pub fn add(&self, number: u64, address: &str) -> BoxFuture<'_, Result<(), StoreError>> {
         let node = BasicNode::new(address);
-        Box::pin(made(self.raft.add_learner(number, node, false)))
+        Box::pin(await_membership_change(
+            self.raft.add_learner(number, node, false),
+        ))
     }
 
-    /// Lets a server vote that learned.
+    /// Promotes a learner to voter.
     ///
     /// # Errors
-    /// As of [`RaftStore::add`].
+    /// Fails like [`RaftStore::add`].
     pub fn promote(&self, number: u64) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(self.change(ChangeMembers::AddVoterIds(BTreeSet::from([number]))))
     }
 
-    /// Takes a server out: first its vote, then all of it.
+    /// Removes a server, first from the voters and then from the configuration.
     ///
     /// # Errors
-    /// As of [`RaftStore::add`].
+    /// Fails like [`RaftStore::add`].
     pub fn remove(&self, number: u64) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
-            let gone = BTreeSet::from([number]);
+            let removed = BTreeSet::from([number]);
             let metrics = self.raft.server_metrics().borrow_watched().clone();
             let mut voters = metrics.membership_config.membership().voter_ids();
             if voters.any(|v| v == number) {
-                self.change(ChangeMembers::RemoveVoters(gone.clone()))
+                self.change(ChangeMembers::RemoveVoters(removed.clone()))
                     .await?;
             }
-            let still = |s: &Server| s.number == number;
-            if standing(&self.raft.server_metrics().borrow_watched())
+            let is_target = |s: &Server| s.number == number;
+            if status_from(&self.raft.server_metrics().borrow_watched())
                 .servers
                 .iter()
-                .any(still)
+                .any(is_target)
             {
-                self.change(ChangeMembers::RemoveNodes(gone)).await?;
+                self.change(ChangeMembers::RemoveNodes(removed)).await?;
             }
             Ok(())
         })
     }
 
-    /// Says where a server is from now on.
+    /// Updates a server's address.
     ///
     /// # Errors
-    /// As of [`RaftStore::add`].
+    /// Fails like [`RaftStore::add`].
     pub fn readdress(&self, number: u64, address: &str) -> BoxFuture<'_, Result<(), StoreError>> {
         let nodes = BTreeMap::from([(number, BasicNode::new(address))]);
         Box::pin(self.change(ChangeMembers::SetNodes(nodes)))
@@ -238,80 +249,93 @@ impl RaftStore {
 
     async fn change(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), StoreError> {
         let change = self.raft.change_membership(change, false);
-        made(change).await
+        await_membership_change(change).await
     }
 
-    /// How far each other server is behind; empty when this one does not lead.
+    /// The replication progress of every other server. Empty unless this server is the leader.
     pub fn progress(&self) -> Vec<Progress> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let last = metrics.last_log_index.unwrap_or_default();
-        let heard = metrics.heartbeat.unwrap_or_default();
-        let ago = |number: &u64| heard.get(number)?.as_ref().map(|at| at.elapsed());
+        let heartbeats = metrics.heartbeat.unwrap_or_default();
+        let ago = |number: &u64| heartbeats.get(number)?.as_ref().map(|at| at.elapsed());
         let others = metrics.replication.into_iter().flatten();
         others
             .filter(|(number, _)| *number != self.server)
             .map(|(number, matched)| Progress {
-                heard: ago(&number),
+                last_contact: ago(&number),
                 number,
-                has: matched.as_ref().map_or(0, |id| id.index),
+                matched_index: matched.as_ref().map_or(0, |id| id.index),
                 behind: matched.map(|id| last.saturating_sub(id.index)),
             })
             .collect()
     }
 
-    /// Finishes a change of the configuration that is under way: those who stay would otherwise need the vote of the one that goes.
+    /// Completes any membership change in progress. Otherwise the remaining servers would need the
+    /// vote of the one that is leaving.
     async fn settle(&self) {
-        let mut standing = self.standing();
-        if standing.borrow().settled {
+        let mut status = self.raft_status();
+        if status.borrow().settled {
             return;
         }
-        // Adds nobody; that makes one configuration of two.
-        let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
+        // An empty change turns a joint configuration into a uniform one.
+        let no_op = ChangeMembers::AddVoterIds(BTreeSet::new());
         let settled = async {
-            // Refused while the first half is not committed; whoever began it goes on then.
-            let _refused = self.change(nobody).await;
-            // An error means that the store is gone.
-            let _gone = standing.wait_for(|s| s.settled || !s.leading).await;
+            // Rejected while the joint configuration is uncommitted. The original caller then finishes the change.
+            let _ = self.change(no_op).await;
+            // An error means that the store was dropped.
+            let _result = status.wait_for(|s| s.settled || !s.leading).await;
         };
-        if tokio::time::timeout(TRANSFER, settled).await.is_err() {
+        if tokio::time::timeout(TRANSFER_TIMEOUT, settled)
+            .await
+            .is_err()
+        {
             tracing::warn!(
                 "a membership change is still in progress; the next leader will finish it"
             );
         }
     }
 
-    /// Hands the leadership to the voter that has the most, if this server leads and there is another; waits a moment for it.
+    /// If this server is the leader, transfers leadership to the most up-to-date reachable voter
+    /// and waits briefly for the result.
     pub fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if !self.raft.is_leader() {
                 return;
             }
             self.settle().await;
-            let voters = self.standing().borrow().servers.clone();
-            let votes = |n: u64| voters.iter().any(|s| s.voter && s.number == n);
+            let voters = self.raft_status().borrow().servers.clone();
+            let is_voter = |n: u64| voters.iter().any(|s| s.voter && s.number == n);
             let best = self
                 .progress()
                 .into_iter()
-                .filter(|p| votes(p.number) && p.behind.is_some())
-                .filter(|p| p.heard.is_some_and(|ago| ago < SILENT))
-                .min_by_key(|p| (p.heard.is_none_or(|ago| ago > SILENT / 4), p.behind));
+                .filter(|p| is_voter(p.number) && p.behind.is_some())
+                .filter(|p| p.last_contact.is_some_and(|ago| ago < SILENCE_TIMEOUT))
+                .min_by_key(|p| {
+                    (
+                        p.last_contact.is_none_or(|ago| ago > SILENCE_TIMEOUT / 4),
+                        p.behind,
+                    )
+                });
             if let Some(best) = best {
                 self.hand_over_to(best.number).await;
             }
         })
     }
 
-    /// Hands the leadership to this voter; waits a moment for it.
+    /// Transfers leadership to the given voter and waits briefly for the result.
     pub fn hand_over_to(&self, number: u64) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Err(why) = self.raft.trigger().transfer_leader(number).await {
                 tracing::warn!(%why, "leadership transfer failed");
                 return;
             }
-            let mut standing = self.standing();
+            let mut status = self.raft_status();
             // The successor may need this server's vote, so stepping down is not enough.
-            let taken = standing.wait_for(|s| !s.leading && s.leader.is_some());
-            if tokio::time::timeout(TRANSFER, taken).await.is_err() {
+            let transferred = status.wait_for(|s| !s.leading && s.leader.is_some());
+            if tokio::time::timeout(TRANSFER_TIMEOUT, transferred)
+                .await
+                .is_err()
+            {
                 tracing::warn!("leadership transfer timed out; an election will follow");
             }
         })

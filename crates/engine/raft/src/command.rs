@@ -17,19 +17,19 @@ pub struct Write {
     pub batch: Batch,
 }
 
-/// What an entry asks for.
+/// The operation in a log entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Command {
-    /// Commit these batches in turn, each by itself.
+    /// Commit these batches in order. Each succeeds or fails independently.
     Commit(Vec<Write>),
     /// Grant the next fence.
     Grant,
-    /// Drop what is needed only before a revision.
+    /// Discard the history before a revision.
     Compact(Revision),
 }
 
 impl Command {
-    /// Roughly its bytes.
+    /// Approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Commit(writes) => writes.iter().map(|w| w.batch.bytes() + 64).sum(),
@@ -38,7 +38,7 @@ impl Command {
     }
 }
 
-/// A command as entries carry it: cheap to clone, since an entry is held by the log and the state machine at once.
+/// A command as stored in a log entry. Cheap to clone, because the log and the state machine both hold it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Proposal(pub Arc<Command>);
@@ -53,15 +53,15 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What an entry was answered with.
+/// The result of applying a log entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ApplyResponse {
-    /// Entries of consensus itself have none.
+    /// Raft's own entries, such as membership changes, have no result.
     None,
-    /// For each batch its revision, or why it was refused.
+    /// Each batch's revision or rejection.
     Commit(Vec<Result<Revision, TableRejection>>),
-    /// The fence.
+    /// The granted fence.
     Grant(Fence),
-    /// Whether the revision exists.
+    /// The compaction result. It fails if the revision does not exist.
     Compact(Result<(), TableRejection>),
 }

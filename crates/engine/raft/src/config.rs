@@ -7,24 +7,24 @@ use prism_store::HistoryLimits;
 
 use crate::Dial;
 
-/// How to open a store.
+/// Settings for opening a Raft store.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Where it lives; made if it is missing. One process at a time.
+    /// The store's directory, created if missing. Only one process may use it at a time.
     pub dir: PathBuf,
-    /// The number of this server in its cluster; a store keeps the one it was made with.
+    /// This server's replica number. It is fixed when the store is created.
     pub server: u64,
-    /// Whether an empty directory begins a cluster of its own. Otherwise the store waits until a cluster takes it in, and is empty
-    /// until then. A directory that was in use goes on as it was.
+    /// Whether an empty directory starts a new cluster. Otherwise the store stays empty until a
+    /// cluster adds it. Ignored for an existing store.
     pub bootstrap: bool,
-    /// The way to other servers; without it the store is alone.
+    /// Connects to other servers. Without it, the store is single-node.
     pub dial: Option<Arc<dyn Dial>>,
-    /// How much of the past can be read and watched from.
+    /// How much history is available to reads and watches.
     pub window: HistoryLimits,
-    /// A snapshot is taken, and the log before it dropped, when the log is larger than this and than twice the last
-    /// snapshot. In bytes.
+    /// The store takes a snapshot and purges the log once the log exceeds both this many bytes and
+    /// twice the size of the last snapshot.
     pub log_bytes: u64,
-    /// A new log file is begun when the current one is larger than this. In bytes.
+    /// The log rotates to a new segment once the current one exceeds this many bytes.
     pub segment_bytes: u64,
     /// The leader's lease. When it expires, a follower waits another 60 to 100% of it and starts an election.
     pub election_timeout_ms: u64,
@@ -45,10 +45,10 @@ impl Config {
         }
     }
 
-    /// The same on a small disk: files take no more than their share of it.
-    pub(crate) fn fitted(mut self) -> Self {
-        let there = self.dir.ancestors().find(|dir| dir.exists());
-        let Some(disk) = there.and_then(|dir| rustix::fs::statvfs(dir).ok()) else {
+    /// Caps the sizes for a small disk: a segment at 1/16 of the disk and the log at 1/4.
+    pub(crate) fn fit_to_disk(mut self) -> Self {
+        let existing = self.dir.ancestors().find(|dir| dir.exists());
+        let Some(disk) = existing.and_then(|dir| rustix::fs::statvfs(dir).ok()) else {
             return self;
         };
         let total = disk.f_blocks.saturating_mul(disk.f_frsize);

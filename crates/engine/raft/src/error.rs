@@ -3,21 +3,22 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why a store does not open. Nothing on disk was changed by the attempt, except that a torn tail may be cut off.
+/// Why the store could not be opened. The attempt changed nothing on disk, except that a torn write
+/// may have been truncated.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// A file cannot be read or written.
     #[error("cannot {what} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
         /// The file.
         path: PathBuf,
-        /// Why it failed.
+        /// The system error.
         source: io::Error,
     },
-    /// A file does not hold what was written to it.
+    /// A file is corrupt.
     #[error(
         "{} is damaged at offset {offset}: {why}; the store was not opened; restore \
          the directory from a backup, or remove it to start empty",
@@ -26,9 +27,9 @@ pub enum OpenError {
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// Where, in bytes from its start.
+        /// The byte offset of the corruption.
         offset: u64,
-        /// What is wrong there.
+        /// A description of the corruption.
         why: String,
     },
     /// The directory was written by a newer version.
@@ -37,11 +38,11 @@ pub enum OpenError {
         path.display()
     )]
     Newer {
-        /// The file that says so.
+        /// The file with the newer format.
         path: PathBuf,
-        /// What it says.
+        /// The stored format version.
         found: u64,
-        /// The latest this version reads.
+        /// The newest supported format version.
         known: u64,
     },
     /// Another process has the store open.
@@ -49,7 +50,7 @@ pub enum OpenError {
     Locked {
         /// The directory.
         dir: PathBuf,
-        /// Its process id, as it wrote it down.
+        /// The PID in the lock file.
         holder: String,
     },
     /// The store belongs to another server.
@@ -57,9 +58,9 @@ pub enum OpenError {
     WrongServer {
         /// The directory.
         dir: PathBuf,
-        /// The server that made it.
+        /// The server that created the store.
         found: u64,
-        /// The server that was asked for.
+        /// The configured server.
         asked: u64,
     },
     /// Consensus did not start.
@@ -67,7 +68,7 @@ pub enum OpenError {
     Consensus {
         /// The directory.
         dir: PathBuf,
-        /// What it said.
+        /// The error from Raft.
         why: String,
     },
 }

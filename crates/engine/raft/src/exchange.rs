@@ -13,16 +13,16 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::raft::{SnapshotMeta, Types, Vote};
 
-/// The version of all that is said here.
+/// The current protocol version.
 pub(crate) const VERSION: u32 = 1;
-/// The oldest version that is understood: the one before, from the second on.
-pub(crate) const OLDEST: u32 = 1;
-/// Most bytes of a message: entries of one append are bounded by `log::storage`, a single one by the largest batch.
-const MOST: usize = prism_store::MAX_BATCH_BYTES + (32 << 20);
-/// Read at once; a message that says it is long must first come.
-const STEP: usize = 1 << 20;
+/// The oldest supported protocol version. From version 2 on, this is the previous version.
+pub(crate) const VERSION_MIN: u32 = 1;
+/// Maximum message size. `log::storage` limits the entries of one append, and the batch limit bounds a single entry.
+const MESSAGE_BYTES_MAX: usize = prism_store::MAX_BATCH_BYTES + (32 << 20);
+/// Messages are read in chunks of this size, so that a length prefix alone cannot force a large allocation.
+const READ_CHUNK_BYTES: usize = 1 << 20;
 
-/// The first message of whoever dials.
+/// The handshake, sent by the connecting server.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(crate) version: u32,
@@ -30,7 +30,7 @@ pub(crate) struct Hello {
     pub(crate) to: u64,
 }
 
-/// A question.
+/// A request from one server to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RaftRequest {
     Append(AppendEntriesRequest<Types>),
@@ -41,7 +41,7 @@ pub(crate) enum RaftRequest {
 }
 
 impl RaftRequest {
-    /// Its name.
+    /// The name of the request type.
     fn name(&self) -> &'static str {
         match self {
             Self::Append(_) => "append",
@@ -53,7 +53,7 @@ impl RaftRequest {
     }
 }
 
-/// A part of a snapshot, in order.
+/// A chunk of a snapshot. Chunks are sent in order.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotChunk {
     pub(crate) vote: Vote,
@@ -63,31 +63,31 @@ pub(crate) struct SnapshotChunk {
     pub(crate) last: bool,
 }
 
-/// An answer.
+/// The response to a [`RaftRequest`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RaftResponse {
     Append(AppendEntriesResponse<Types>),
     Vote(VoteResponse<Types>),
     Transfer(TransferLeaderResponse<Types>),
-    /// The part is there; more is to come.
+    /// The snapshot chunk was received, and more are expected.
     More,
     Snapshot(SnapshotResponse<Types>),
-    /// Why there is none.
+    /// The request was rejected for this reason.
     No(String),
 }
 
-fn invalid(what: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what.into())
+fn invalid(message: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message.into())
 }
 
-/// As it goes on the stream.
+/// Encodes a message with its length prefix.
 pub(crate) fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
     let bytes = postcard::to_extend(message, vec![0; 4]).map_err(|e| invalid(e.to_string()))?;
     let mut bytes: Vec<u8> = bytes;
     let length = bytes.len() - 4;
-    if length > MOST {
+    if length > MESSAGE_BYTES_MAX {
         return Err(invalid(format!(
-            "a message of {length} bytes exceeds the limit of {MOST}"
+            "a message of {length} bytes exceeds the limit of {MESSAGE_BYTES_MAX}"
         )));
     }
     let length = u32::try_from(length).map_err(|_| invalid("a message is too long"))?;
@@ -95,13 +95,13 @@ pub(crate) fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Sends what [`encode`] made.
+/// Sends a message produced by [`encode`].
 pub(crate) async fn send<W: AsyncWrite + Unpin>(to: &mut W, message: &[u8]) -> io::Result<()> {
     to.write_all(message).await?;
     to.flush().await
 }
 
-/// Receives a message of which nothing is wanted.
+/// Reads and discards one message.
 pub(crate) async fn discard<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<()> {
     let length = u64::from(from.read_u32_le().await?);
     let mut message = from.take(length);
@@ -116,14 +116,14 @@ where
     T: DeserializeOwned,
 {
     let length = usize::try_from(from.read_u32_le().await?).unwrap_or(usize::MAX);
-    if length > MOST {
+    if length > MESSAGE_BYTES_MAX {
         return Err(invalid(format!(
-            "a message of {length} bytes exceeds the limit of {MOST}"
+            "a message of {length} bytes exceeds the limit of {MESSAGE_BYTES_MAX}"
         )));
     }
-    let mut body = Vec::with_capacity(length.min(STEP));
+    let mut body = Vec::with_capacity(length.min(READ_CHUNK_BYTES));
     while body.len() < length {
-        let step = (length - body.len()).min(STEP) as u64;
+        let step = (length - body.len()).min(READ_CHUNK_BYTES) as u64;
         let before = body.len();
         from.take(step).read_to_end(&mut body).await?;
         if body.len() == before {
@@ -138,23 +138,23 @@ where
     }
 }
 
-/// Reads bytes as a server does to which another comes: a greeting, then questions. Says what came and why no more is read; for tests that
-/// have no server.
+/// Parses `bytes` as a server would: a handshake, then requests. Returns the message names and the
+/// error that ended parsing. For tests without a server.
 pub async fn check_messages(mut bytes: &[u8]) -> String {
     let from = &mut bytes;
-    let mut came = match receive::<_, Hello>(from).await {
+    let mut received = match receive::<_, Hello>(from).await {
         Ok(_) => "hello".to_owned(),
         Err(why) => return why.to_string(),
     };
     loop {
         match receive::<_, RaftRequest>(from).await {
-            Ok(question) => {
-                // What was read can be said.
-                let again = encode(&question).map_or("unsaid", |_| question.name());
-                came.push(' ');
-                came.push_str(again);
+            Ok(request) => {
+                // Every decoded request must be encodable again.
+                let label = encode(&request).map_or("unsaid", |_| request.name());
+                received.push(' ');
+                received.push_str(label);
             }
-            Err(why) => return format!("{came}: {why}"),
+            Err(why) => return format!("{received}: {why}"),
         }
     }
 }

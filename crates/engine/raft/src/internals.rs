@@ -2,9 +2,9 @@
 
 pub use crate::command::{ApplyResponse, Command, Proposal, Write};
 pub use crate::disk::lock::DirLock;
-pub use crate::disk::room::DiskSpace;
+pub use crate::disk::space::DiskSpace;
 pub use crate::disk::sync_file;
-pub use crate::log::frame::{FRAME_HEADER, Frame, decode, encode, entry, proves_durable};
+pub use crate::log::frame::{FRAME_HEADER, Frame, decode, encode, entry, find_later_write};
 pub use crate::log::storage::Log;
 pub use crate::machine::StateMachine;
 pub use crate::raft::{Entry, LeaderId, LogId, Payload, Reply, Types, Vote};

@@ -14,7 +14,7 @@ use crate::log::Log;
 use crate::raft::{LogId, Membership, SnapshotMeta, Types};
 use crate::snapshot::{Builder, SnapshotFile, Snapshots};
 
-/// The state of the store and how far the log is applied to it.
+/// The store's state and the last applied log entry.
 pub struct StateMachine {
     pub(crate) table: Arc<SharedTable>,
     pub(crate) log: Log,
@@ -62,7 +62,7 @@ impl RaftStateMachine<Types> for StateMachine {
     {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
-            let answer = match &entry.payload {
+            let response = match &entry.payload {
                 EntryPayload::Blank => ApplyResponse::None,
                 EntryPayload::Normal(proposal) => self.run(&proposal.0),
                 EntryPayload::Membership(membership) => {
@@ -72,7 +72,7 @@ impl RaftStateMachine<Types> for StateMachine {
             };
             self.applied = Some(entry.log_id);
             if let Some(responder) = responder {
-                responder.send(answer);
+                responder.send(response);
             }
         }
         if let Some(applied) = self.applied {

@@ -25,35 +25,36 @@ use crate::peers::{Dial, PeerStream};
 use crate::raft::{SnapshotMeta, Types, Vote};
 use crate::snapshot::SnapshotFile;
 
-/// How long making a stream may take.
-const DIAL: Duration = Duration::from_secs(5);
-/// How long an answer may take before the stream counts as broken, and a second more for each MiB that is sent. Longer than what
-/// heartbeats wait for: an answer that comes late keeps the stream.
-const ANSWER: Duration = Duration::from_secs(3);
-/// How long installing a snapshot may take at the other end.
-const INSTALL: Duration = Duration::from_secs(300);
-/// Most bytes of entries in one message.
-const MOST_SENT: usize = prism_store::MAX_BATCH_BYTES;
-/// Bytes of a snapshot that are sent at once.
-const PIECE: u64 = 1 << 20;
+/// Timeout for connecting to a peer.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Base response timeout, extended by one second per MiB sent. When it expires, the stream is
+/// closed. It exceeds the heartbeat timeout, so that a late heartbeat response does not close the
+/// stream.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a peer may take to install a snapshot.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
+/// Maximum bytes of entries in one message.
+const ENTRY_BYTES_MAX: usize = prism_store::MAX_BATCH_BYTES;
+/// Size of a snapshot chunk.
+const SNAPSHOT_CHUNK_BYTES: u64 = 1 << 20;
 
-/// Makes the ways.
+/// Creates the clients for other servers.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     pub(crate) me: u64,
-    /// `None`: this server is alone, and a call is refused.
+    /// `None` for a single-node store, where all calls fail.
     pub(crate) dial: Option<Arc<dyn Dial>>,
     pub(crate) idle: IdleStreams,
 }
 
-/// A message and who waits for its answer.
+/// An encoded request and its response channel.
 struct Call {
     message: Vec<u8>,
-    patience: Duration,
-    answer: oneshot::Sender<io::Result<RaftResponse>>,
+    timeout: Duration,
+    responder: oneshot::Sender<io::Result<RaftResponse>>,
 }
 
-/// The way to one server.
+/// The client for one other server.
 #[derive(Debug)]
 pub(crate) struct PeerClient {
     me: u64,
@@ -73,32 +74,38 @@ impl RaftNetworkFactory<Types> for Network {
                 from: me,
                 to: target,
             };
-            prism_spawn::task(carry(dial, self.idle.clone(), address, hello, inbox));
+            prism_spawn::task(run_connection(
+                dial,
+                self.idle.clone(),
+                address,
+                hello,
+                inbox,
+            ));
         }
         PeerClient { me, target, calls }
     }
 }
 
-fn patience(bytes: usize) -> Duration {
-    ANSWER + Duration::from_secs(bytes as u64 >> 20)
+fn response_timeout(bytes: usize) -> Duration {
+    RESPONSE_TIMEOUT + Duration::from_secs(bytes as u64 >> 20)
 }
 
-fn late(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, what.to_owned())
+fn timed_out(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, message.to_owned())
 }
 
-async fn within<T>(
+async fn with_timeout<T>(
     limit: Duration,
-    what: &str,
+    message: &str,
     work: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
     tokio::time::timeout(limit, work)
         .await
-        .map_err(|_| late(what))?
+        .map_err(|_| timed_out(message))?
 }
 
-/// Carries calls one after the other until nobody makes any more.
-async fn carry(
+/// Sends calls to one peer sequentially until its client is dropped.
+async fn run_connection(
     dial: Arc<dyn Dial>,
     idle: IdleStreams,
     address: String,
@@ -108,27 +115,27 @@ async fn carry(
     let peer = (hello.to, address.clone());
     let mut stream: Option<Box<dyn PeerStream>> = None;
     while let Some(call) = calls.recv().await {
-        if call.answer.is_closed() {
+        if call.responder.is_closed() {
             continue;
         }
         stream = stream.or_else(|| idle.take(&peer));
-        let asked = ask(&dial, &address, hello, &mut stream, &call).await;
-        // A server that refuses may have stopped, and another may have taken its address.
-        let asked = match asked {
+        let result = round_trip(&dial, &address, hello, &mut stream, &call).await;
+        // Reconnect after a rejection: the server may have stopped, and another may now have its address.
+        let result = match result {
             Ok(RaftResponse::No(why)) => Err(io::Error::other(why)),
-            asked => asked,
+            result => result,
         };
-        if asked.is_err() {
+        if result.is_err() {
             stream = None;
-        } else if let Some(open) = stream.take_if(|_| matches!(asked, Ok(RaftResponse::Vote(_)))) {
+        } else if let Some(open) = stream.take_if(|_| matches!(result, Ok(RaftResponse::Vote(_)))) {
             idle.put(peer.clone(), open);
         }
         // The caller may have timed out.
-        let _gone = call.answer.send(asked);
+        let _ = call.responder.send(result);
     }
 }
 
-async fn ask(
+async fn round_trip(
     dial: &Arc<dyn Dial>,
     address: &str,
     hello: Hello,
@@ -138,15 +145,15 @@ async fn ask(
     let open = match stream {
         Some(open) => open,
         None => {
-            let made = within(DIAL, "timed out connecting", async {
-                let mut made = dial.dial(hello.to, address).await?;
-                exchange::send(&mut made, &exchange::encode(&hello)?).await?;
-                Ok(made)
+            let connection = with_timeout(CONNECT_TIMEOUT, "timed out connecting", async {
+                let mut connection = dial.dial(hello.to, address).await?;
+                exchange::send(&mut connection, &exchange::encode(&hello)?).await?;
+                Ok(connection)
             });
-            stream.insert(made.await?)
+            stream.insert(connection.await?)
         }
     };
-    within(call.patience, "timed out waiting for a response", async {
+    with_timeout(call.timeout, "timed out waiting for a response", async {
         exchange::send(open, &call.message).await?;
         exchange::receive(open).await
     })
@@ -154,32 +161,32 @@ async fn ask(
 }
 
 impl PeerClient {
-    async fn call(&self, question: &RaftRequest) -> io::Result<RaftResponse> {
-        let gone = || io::Error::other("this server has no transport to other servers");
-        let (answer, waits) = oneshot::channel();
-        let message = exchange::encode(question)?;
-        let patience = match question {
-            RaftRequest::Snapshot(piece) if piece.last => INSTALL,
-            _ => patience(message.len()),
+    async fn call(&self, request: &RaftRequest) -> io::Result<RaftResponse> {
+        let no_transport = || io::Error::other("this server has no transport to other servers");
+        let (responder, receiver) = oneshot::channel();
+        let message = exchange::encode(request)?;
+        let timeout = match request {
+            RaftRequest::Snapshot(chunk) if chunk.last => INSTALL_TIMEOUT,
+            _ => response_timeout(message.len()),
         };
         let call = Call {
             message,
-            patience,
-            answer,
+            timeout,
+            responder,
         };
-        self.calls.send(call).await.map_err(|_| gone())?;
-        waits.await.map_err(|_| gone())?
+        self.calls.send(call).await.map_err(|_| no_transport())?;
+        receiver.await.map_err(|_| no_transport())?
     }
 
-    async fn ask<T>(
+    async fn rpc<T>(
         &self,
-        question: RaftRequest,
+        request: RaftRequest,
         limit: Duration,
         kind: RPCTypes,
-        pick: impl FnOnce(RaftResponse) -> Option<T>,
+        extract: impl FnOnce(RaftResponse) -> Option<T>,
     ) -> Result<T, RPCError<Types>> {
-        match tokio::time::timeout(limit, self.call(&question)).await {
-            Ok(Ok(answer)) => pick(answer).ok_or_else(|| {
+        match tokio::time::timeout(limit, self.call(&request)).await {
+            Ok(Ok(response)) => extract(response).ok_or_else(|| {
                 RPCError::Network(NetworkError::from_string(
                     "the response does not match the request",
                 ))
@@ -201,28 +208,29 @@ impl PeerClient {
         meta: SnapshotMeta,
         file: SnapshotFile,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let unsent = |why: io::Error| StreamingError::Unreachable(Unreachable::from_string(why));
-        let mut file = tokio::fs::File::open(&file.0).await.map_err(unsent)?;
-        let size = file.metadata().await.map_err(unsent)?.len();
+        let send_error =
+            |why: io::Error| StreamingError::Unreachable(Unreachable::from_string(why));
+        let mut file = tokio::fs::File::open(&file.0).await.map_err(send_error)?;
+        let size = file.metadata().await.map_err(send_error)?.len();
         let mut offset = 0;
         loop {
             let mut bytes = Vec::new();
-            let mut part = (&mut file).take(PIECE);
-            let count = part.read_to_end(&mut bytes).await.map_err(unsent)? as u64;
+            let mut part = (&mut file).take(SNAPSHOT_CHUNK_BYTES);
+            let count = part.read_to_end(&mut bytes).await.map_err(send_error)? as u64;
             let last = offset + count >= size;
-            let piece = SnapshotChunk {
+            let chunk = SnapshotChunk {
                 vote,
                 meta: meta.clone(),
                 offset,
                 bytes,
                 last,
             };
-            let asked = self.call(&RaftRequest::Snapshot(piece)).await;
-            match asked.map_err(unsent)? {
+            let result = self.call(&RaftRequest::Snapshot(chunk)).await;
+            match result.map_err(send_error)? {
                 RaftResponse::More if !last => offset += count,
-                RaftResponse::Snapshot(answer) => return Ok(answer),
+                RaftResponse::Snapshot(response) => return Ok(response),
                 _ => {
-                    return Err(unsent(io::Error::other(
+                    return Err(send_error(io::Error::other(
                         "the response does not match the request",
                     )));
                 }
@@ -239,15 +247,15 @@ impl RaftNetworkV2<Types> for PeerClient {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        // What carries entries takes as long as they do: given up, it would only be sent again.
+        // Give requests with entries enough time to transfer. Timing out would only resend them.
         let limit = if request.entries.is_empty() {
             option.soft_ttl()
         } else {
-            DIAL + patience(MOST_SENT)
+            CONNECT_TIMEOUT + response_timeout(ENTRY_BYTES_MAX)
         };
-        let question = RaftRequest::Append(request);
-        self.ask(question, limit, RPCTypes::AppendEntries, |a| match a {
-            RaftResponse::Append(answer) => Some(answer),
+        let message = RaftRequest::Append(request);
+        self.rpc(message, limit, RPCTypes::AppendEntries, |a| match a {
+            RaftResponse::Append(response) => Some(response),
             _ => None,
         })
         .await
@@ -258,9 +266,9 @@ impl RaftNetworkV2<Types> for PeerClient {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let question = RaftRequest::Vote(request);
-        self.ask(question, option.soft_ttl(), RPCTypes::Vote, |a| match a {
-            RaftResponse::Vote(answer) => Some(answer),
+        let message = RaftRequest::Vote(request);
+        self.rpc(message, option.soft_ttl(), RPCTypes::Vote, |a| match a {
+            RaftResponse::Vote(response) => Some(response),
             _ => None,
         })
         .await
@@ -271,9 +279,9 @@ impl RaftNetworkV2<Types> for PeerClient {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let question = RaftRequest::PreVote(request);
-        self.ask(question, option.soft_ttl(), RPCTypes::Vote, |a| match a {
-            RaftResponse::Vote(answer) => Some(answer),
+        let message = RaftRequest::PreVote(request);
+        self.rpc(message, option.soft_ttl(), RPCTypes::Vote, |a| match a {
+            RaftResponse::Vote(response) => Some(response),
             _ => None,
         })
         .await
@@ -298,13 +306,13 @@ impl RaftNetworkV2<Types> for PeerClient {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let question = RaftRequest::Transfer(request);
-        self.ask(
-            question,
+        let message = RaftRequest::Transfer(request);
+        self.rpc(
+            message,
             option.soft_ttl(),
             RPCTypes::TransferLeader,
             |a| match a {
-                RaftResponse::Transfer(answer) => Some(answer),
+                RaftResponse::Transfer(response) => Some(response),
                 _ => None,
             },
         )

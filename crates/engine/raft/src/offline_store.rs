@@ -17,10 +17,10 @@ use crate::raft::{Entry, LeaderId, LogId, Membership, Vote};
 use crate::store::OpenedStorage;
 use crate::{Config, OpenError, disk};
 
-/// Entries read at once.
-const STEP: u64 = 64;
-/// Items read at once.
-const PAGE: usize = 1024;
+/// Number of log entries per read during replay.
+const REPLAY_BATCH_SIZE: u64 = 64;
+/// Number of items per range read.
+const PAGE_SIZE: usize = 1024;
 
 /// A stopped store. Its directory is locked until this is dropped or [`OfflineStore::recover`] returns.
 pub struct OfflineStore {
@@ -29,9 +29,9 @@ pub struct OfflineStore {
     server: u64,
     vote: Vote,
     last: LogId,
-    /// The last entry that is known to be committed.
+    /// Index of the last entry known to be committed.
     committed: u64,
-    written: Option<SystemTime>,
+    last_modified: Option<SystemTime>,
     path: std::path::PathBuf,
 }
 
@@ -44,11 +44,11 @@ impl std::fmt::Debug for OfflineStore {
     }
 }
 
-/// Reads what a stopped store of this server holds. Changes nothing, but for a torn end that is cut off. Must be called on a Tokio
-/// runtime.
+/// Opens this server's stopped store for inspection. The only change to its data is that a torn
+/// write at the end of the log is truncated. Must be called on a Tokio runtime.
 ///
 /// # Errors
-/// When there is no store, it is in use, of another server or of a newer version, or damaged.
+/// Fails if the store is missing, in use, corrupt, owned by another server or written by a newer version.
 pub fn open_offline(dir: &Path, server: u64) -> BoxFuture<'_, Result<OfflineStore, OpenError>> {
     Box::pin(async move {
         let format = dir.join("format");
@@ -58,43 +58,44 @@ pub fn open_offline(dir: &Path, server: u64) -> BoxFuture<'_, Result<OfflineStor
         }
         let mut config = Config::new(dir);
         config.server = server;
-        let config = config.fitted();
-        let reading = config.clone();
-        let opened = prism_spawn::blocking(move || OpenedStorage::read(&reading, disk::sync_file));
-        let opened = opened.await.map_err(|e| consensus(dir, &e))??;
+        let config = config.fit_to_disk();
+        let read_config = config.clone();
+        let opened =
+            prism_spawn::blocking(move || OpenedStorage::read(&read_config, disk::sync_file));
+        let opened = opened.await.map_err(|e| consensus_error(dir, &e))??;
         let path = config.dir.clone();
-        let written = newest(&path.join("log"));
-        let nothing = LogId {
+        let last_modified = latest_mtime(&path.join("log"));
+        let zero_id = LogId {
             leader_id: LeaderId::new(0, 0),
             index: 0,
         };
-        let mut remains = OfflineStore {
+        let mut store = OfflineStore {
             membership: opened.machine.membership.clone(),
             server,
             vote: Vote {
-                leader_id: nothing.leader_id,
+                leader_id: zero_id.leader_id,
                 committed: false,
             },
-            last: opened.machine.applied.unwrap_or(nothing),
+            last: opened.machine.applied.unwrap_or(zero_id),
             committed: 0,
-            written,
+            last_modified,
             path,
             opened,
         };
-        remains.replay().await?;
-        Ok(remains)
+        store.replay().await?;
+        Ok(store)
     })
 }
 
-fn consensus(dir: &Path, why: &dyn ToString) -> OpenError {
+fn consensus_error(dir: &Path, reason: &dyn ToString) -> OpenError {
     OpenError::Consensus {
         dir: dir.to_owned(),
-        why: why.to_string(),
+        why: reason.to_string(),
     }
 }
 
-/// When a file of a directory was written last.
-fn newest(dir: &Path) -> Option<SystemTime> {
+/// Returns the latest modification time of any file in `dir`.
+fn latest_mtime(dir: &Path) -> Option<SystemTime> {
     let files = std::fs::read_dir(dir).ok()?.flatten();
     files
         .filter_map(|file| file.metadata().ok()?.modified().ok())
@@ -104,7 +105,7 @@ fn newest(dir: &Path) -> Option<SystemTime> {
 impl OfflineStore {
     /// Applies all entries after the snapshot to the table in memory.
     async fn replay(&mut self) -> Result<(), OpenError> {
-        let failed = |e: std::io::Error| consensus(&self.path, &e);
+        let failed = |e: std::io::Error| consensus_error(&self.path, &e);
         let log = &mut self.opened.log;
         if let Some(vote) = log.read_vote().await.map_err(failed)? {
             self.vote = vote;
@@ -120,7 +121,7 @@ impl OfflineStore {
             None => 0,
         };
         while next <= end.index {
-            let upto = (next + STEP).min(end.index + 1);
+            let upto = (next + REPLAY_BATCH_SIZE).min(end.index + 1);
             let entries = log.limited_get_log_entries(next, upto).await;
             let entries = entries.map_err(failed)?;
             let Some(last) = entries.last() else { break };
@@ -139,7 +140,7 @@ impl OfflineStore {
         Ok(())
     }
 
-    /// The servers, as the latest configuration here says.
+    /// The servers in the latest locally stored membership.
     pub fn servers(&self) -> Vec<Server> {
         let membership = self.membership.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
@@ -151,7 +152,7 @@ impl OfflineStore {
         servers.collect()
     }
 
-    /// The number of this server.
+    /// This server's ID.
     pub fn server(&self) -> u64 {
         self.server
     }
@@ -161,30 +162,30 @@ impl OfflineStore {
         self.vote.leader_id.term.max(self.last.leader_id.term)
     }
 
-    /// The last entry here.
+    /// Index of the last entry in the local log.
     pub fn last(&self) -> u64 {
         self.last.index
     }
 
-    /// The last entry that this server knew to be committed.
+    /// Index of the last entry that this server knew to be committed.
     pub fn committed(&self) -> u64 {
         self.committed
     }
 
-    /// When the log was written to last, by the clock of this machine.
-    pub fn written(&self) -> Option<SystemTime> {
-        self.written
+    /// When the log was last modified, by the local clock.
+    pub fn last_modified(&self) -> Option<SystemTime> {
+        self.last_modified
     }
 
-    /// What the keys with a prefix hold, in order, after all entries.
+    /// Returns the items under `prefix` in key order, with all log entries applied.
     ///
     /// # Errors
-    /// None while nothing else has the store.
+    /// Does not fail while this handle has exclusive access to the store.
     pub fn items(&self, prefix: &str) -> Result<Vec<Item>, StoreError> {
         let mut range = KeyRange::prefix(prefix);
         let mut all = Vec::new();
         loop {
-            let page = self.opened.machine.table.range(&range, None, PAGE)?;
+            let page = self.opened.machine.table.range(&range, None, PAGE_SIZE)?;
             if let Some(last) = page.items.last() {
                 range = range.after(&last.key);
             }
@@ -195,23 +196,24 @@ impl OfflineStore {
         }
     }
 
-    /// Makes this server the only one, in a new term, and commits a batch that says so in the state; all of it in one write, so that
-    /// a crash leaves what was there or something from which this can be done again. Then the directory may be opened.
+    /// Makes this server the only voter in a new term, and commits `batch`, which records the
+    /// recovery in the cluster state. Both are appended in one write, so recovery can be repeated
+    /// after a crash. Unlocks the directory afterwards.
     ///
     /// # Errors
-    /// When the log cannot be written to; a disk that fails ends the process.
+    /// Fails if the log cannot be written. A disk failure exits the process.
     pub fn recover(mut self, batch: Batch) -> BoxFuture<'static, Result<(), OpenError>> {
         Box::pin(async move {
             let term = self.term() + 1;
             let leader = LeaderId::new(term, self.server);
             let fence = self.opened.machine.table.status(false).fence;
-            let own = self.membership.membership().get_node(&self.server);
-            let own = own.cloned().unwrap_or_else(BasicNode::default);
-            let alone = openraft::Membership::new(
+            let own_node = self.membership.membership().get_node(&self.server);
+            let own_node = own_node.cloned().unwrap_or_else(BasicNode::default);
+            let single_voter = openraft::Membership::new(
                 vec![BTreeSet::from([self.server])],
-                BTreeMap::from([(self.server, own)]),
+                BTreeMap::from([(self.server, own_node)]),
             );
-            let alone = alone.map_err(|e| consensus(&self.path, &e))?;
+            let single_voter = single_voter.map_err(|e| consensus_error(&self.path, &e))?;
             let mut entries = Vec::new();
             let mut index = self.last.index;
             let mut add = |payload| {
@@ -220,27 +222,28 @@ impl OfflineStore {
                 let log_id = LogId { leader_id, index };
                 entries.push(Entry { log_id, payload });
             };
-            // The state first: whoever is torn off between the two is found here as it was, and this is done again.
+            // Append the batch first. If the write is torn between the two entries, the membership
+            // is unchanged and recovery can be repeated.
             if !batch.is_empty() && fence != Fence(0) {
                 let command = Command::Commit(vec![Write { fence, batch }]);
                 add(EntryPayload::Normal(Proposal(command.into())));
             }
-            add(EntryPayload::Membership(alone));
+            add(EntryPayload::Membership(single_voter));
             let vote = Vote {
                 leader_id: leader,
                 committed: false,
             };
             let log = &mut self.opened.log;
             let voted = log.save_vote(&vote).await;
-            voted.map_err(|e| consensus(&self.path, &e))?;
-            let written = log.blocking_append(entries).await;
-            written.map_err(|e| consensus(&self.path, &e))?;
+            voted.map_err(|e| consensus_error(&self.path, &e))?;
+            let appended = log.blocking_append(entries).await;
+            appended.map_err(|e| consensus_error(&self.path, &e))?;
             self.close().await;
             Ok(())
         })
     }
 
-    /// Leaves it as it is, and gives the directory back.
+    /// Closes the store without changes and unlocks its directory.
     pub fn close(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.opened.log.stop().await;

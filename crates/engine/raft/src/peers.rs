@@ -12,12 +12,12 @@ pub trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for T {}
 
-/// Makes streams to other servers.
+/// Opens streams to other servers.
 pub trait Dial: Send + Sync + fmt::Debug {
-    /// A new stream to a server of this number at this address, at whose other end [`crate::RaftStore::serve`] is.
+    /// Connects to `server` at `address`. The peer must pass its end of the stream to [`crate::RaftStore::serve`].
     ///
     /// # Errors
-    /// When nobody is there, or it is not to be trusted.
+    /// Fails if the peer is unreachable or not trusted.
     fn dial(
         &self,
         server: u64,
@@ -25,41 +25,42 @@ pub trait Dial: Send + Sync + fmt::Debug {
     ) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>>;
 }
 
-/// A server of the cluster, as its configuration says.
+/// A server in the Raft membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// Its number, never used again after it is gone.
+    /// The server's ID. Never reused after the server is removed.
     pub number: u64,
-    /// Where the others reach it.
+    /// The address that other servers connect to.
     pub address: String,
-    /// Whether it votes, in the old configuration and in the new one while it is changed; one that does not is still learning.
+    /// Whether the server is a voter rather than a learner. During a membership change, it must be
+    /// a voter in both the old and the new configuration.
     pub voter: bool,
 }
 
-/// Where the cluster stands, as far as this server knows.
+/// This server's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftStatus {
-    /// The term.
+    /// The current Raft term.
     pub term: u64,
-    /// The number of the server that leads.
+    /// The leader's server ID, if known.
     pub leader: Option<u64>,
-    /// Whether this one does.
+    /// Whether this server is the leader.
     pub leading: bool,
     /// All servers.
     pub servers: Vec<Server>,
-    /// Those whose removal is not committed yet.
+    /// Servers whose removal is not yet committed.
     pub leaving: Vec<Server>,
-    /// Whether the configuration is one, and committed: no change of it is under way.
+    /// Whether the membership is committed and no change is in progress.
     pub settled: bool,
 }
 
 impl RaftStatus {
-    /// All servers that may still be needed.
+    /// All servers, including those whose removal is not yet committed.
     pub fn with_leaving(&self) -> impl Iterator<Item = &Server> {
         self.servers.iter().chain(&self.leaving)
     }
 
-    /// Where the leader is.
+    /// The leader's address, if known.
     pub fn leader_address(&self) -> Option<&str> {
         let leader = self.leader?;
         let server = self.servers.iter().find(|s| s.number == leader)?;
@@ -67,15 +68,15 @@ impl RaftStatus {
     }
 }
 
-/// How far a server is behind, as the leader knows.
+/// A follower's replication progress, as seen by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// Its number.
+    /// The follower's server ID.
     pub number: u64,
-    /// Entries that it does not have yet; `None` when it was never heard of in this term.
+    /// Number of entries not yet replicated, or `None` if the follower has not responded in this term.
     pub behind: Option<u64>,
-    /// The index of the last entry that it has.
-    pub has: u64,
-    /// How long ago it was heard of; `None` when it never was in this term.
-    pub heard: Option<Duration>,
+    /// Index of the last entry replicated to the follower.
+    pub matched_index: u64,
+    /// Time since the follower last responded, or `None` if it has not responded in this term.
+    pub last_contact: Option<Duration>,
 }

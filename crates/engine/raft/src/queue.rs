@@ -12,19 +12,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use crate::command::{ApplyResponse, Command, Proposal, Write};
 use crate::raft::{Raft, Reply, Types};
 
-/// Callers that may wait in the queue; more wait for a place in it.
-pub(crate) const WAITING: usize = 8192;
-/// Batches that become one entry at most. Few enough that an entry is still in the processor's caches when it is applied, and that
-/// the callers of one are at work while the next is synced (with 1,024 callers a sixth more commits than without a bound).
-const GROUP: usize = 512;
-/// Bytes of batches that become one entry at most, unless a single batch is larger.
-const GROUP_BYTES: usize = 4 * 1024 * 1024;
-/// Entries under way at once: while one is being synced, the next is put together and waits behind it.
-const UNDER_WAY: usize = 4;
+/// Capacity of the queue. Further callers wait for a free slot.
+pub(crate) const CAPACITY: usize = 8192;
+/// Maximum number of batches in one log entry. The limit keeps an entry in the CPU caches until it
+/// is applied, and lets its callers run while the next entry is synced. With 1,024 callers, this
+/// gives one sixth more commits than no limit.
+const GROUP_BATCHES_MAX: usize = 512;
+/// Size in bytes at which no more batches are added to a log entry. A single batch may be larger.
+const GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Maximum number of entries in flight, so that the next entry can be built and queued while one is synced.
+const IN_FLIGHT_MAX: usize = 4;
 
 type RaftResponder<T> = oneshot::Sender<Result<T, StoreError>>;
 
-/// What a caller waits for.
+/// A queued store operation, with the channel for its result.
 pub(crate) enum Job {
     Commit(Write, RaftResponder<Revision>),
     Lead(RaftResponder<Leadership>),
@@ -32,7 +33,7 @@ pub(crate) enum Job {
     Stop,
 }
 
-/// Who waits for an entry.
+/// The callers waiting for the result of a log entry.
 enum EntryWaiters {
     Commit(Vec<(Fence, RaftResponder<Revision>)>),
     Lead(RaftResponder<Leadership>),
@@ -41,25 +42,25 @@ enum EntryWaiters {
 
 /// Turns jobs into entries until it is stopped.
 pub(crate) async fn run(raft: Raft, table: Arc<SharedTable>, mut jobs: mpsc::Receiver<Job>) {
-    let permits = Arc::new(Semaphore::new(UNDER_WAY));
+    let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let mut waiting = VecDeque::new();
-    let mut taken = Vec::new();
+    let mut received = Vec::new();
     loop {
-        // First the permit: whatever arrives while the log is busy joins the group.
+        // Acquire the permit first, so that jobs arriving while the log is busy join this group.
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
         };
-        if waiting.len() < GROUP {
-            if waiting.is_empty() && jobs.recv_many(&mut taken, GROUP).await == 0 {
+        if waiting.len() < GROUP_BATCHES_MAX {
+            if waiting.is_empty() && jobs.recv_many(&mut received, GROUP_BATCHES_MAX).await == 0 {
                 return;
             }
-            while taken.len() < GROUP {
+            while received.len() < GROUP_BATCHES_MAX {
                 let Ok(job) = jobs.try_recv() else { break };
-                taken.push(job);
+                received.push(job);
             }
-            waiting.extend(taken.drain(..));
+            waiting.extend(received.drain(..));
         }
-        let Some((command, callers)) = group(&mut waiting) else {
+        let Some((command, callers)) = next_group(&mut waiting) else {
             return;
         };
         if !propose(&raft, &table, permit, command, callers).await {
@@ -68,25 +69,27 @@ pub(crate) async fn run(raft: Raft, table: Arc<SharedTable>, mut jobs: mpsc::Rec
     }
 }
 
-/// Takes the next entry's worth from the front; `None` says to stop.
-fn group(waiting: &mut VecDeque<Job>) -> Option<(Command, EntryWaiters)> {
+/// Removes the jobs for one log entry from the front of the queue. Returns `None` on a stop request.
+fn next_group(waiting: &mut VecDeque<Job>) -> Option<(Command, EntryWaiters)> {
     let mut writes = Vec::new();
     let mut callers = Vec::new();
     let mut bytes = 0;
-    while writes.len() < GROUP && bytes < GROUP_BYTES {
+    while writes.len() < GROUP_BATCHES_MAX && bytes < GROUP_BYTES_MAX {
         match waiting.pop_front() {
-            Some(Job::Commit(write, done)) => {
+            Some(Job::Commit(write, responder)) => {
                 bytes += write.batch.bytes();
-                callers.push((write.fence, done));
+                callers.push((write.fence, responder));
                 writes.push(write);
             }
             Some(other) if !writes.is_empty() => {
                 waiting.push_front(other);
                 break;
             }
-            Some(Job::Lead(done)) => return Some((Command::Grant, EntryWaiters::Lead(done))),
-            Some(Job::Compact(to, done)) => {
-                return Some((Command::Compact(to), EntryWaiters::Compact(to, done)));
+            Some(Job::Lead(responder)) => {
+                return Some((Command::Grant, EntryWaiters::Lead(responder)));
+            }
+            Some(Job::Compact(to, responder)) => {
+                return Some((Command::Compact(to), EntryWaiters::Compact(to, responder)));
             }
             Some(Job::Stop) => return None,
             None => break,
@@ -95,7 +98,7 @@ fn group(waiting: &mut VecDeque<Job>) -> Option<(Command, EntryWaiters)> {
     Some((Command::Commit(writes), EntryWaiters::Commit(callers)))
 }
 
-/// Hands an entry to consensus; returns false when consensus has stopped.
+/// Proposes an entry to Raft. Returns false if Raft has stopped.
 async fn propose(
     raft: &Raft,
     table: &Arc<SharedTable>,
@@ -108,16 +111,16 @@ async fn propose(
         drop(permit);
         match result {
             Ok(response) => callers.answer(response.data, &table),
-            Err(error) => callers.refuse(&not_written(&error)),
+            Err(error) => callers.fail(&to_store_error(&error)),
         }
     });
     let proposal = Proposal(Arc::new(command));
-    // A caller whose reply is dropped unanswered learns that the outcome is unknown.
+    // If the reply is dropped without being sent, the caller gets an "outcome unknown" error.
     raft.client_write_ff(proposal, Some(reply)).await.is_ok()
 }
 
-/// What an error of consensus means for the write.
-fn not_written(error: &ClientWriteError<Types>) -> StoreError {
+/// Converts a Raft write error to a store error.
+fn to_store_error(error: &ClientWriteError<Types>) -> StoreError {
     match error {
         ClientWriteError::ForwardToLeader(to) => StoreError::NotLeader {
             leader: match to.leader_id {
@@ -129,42 +132,46 @@ fn not_written(error: &ClientWriteError<Types>) -> StoreError {
     }
 }
 
-fn send<T>(done: RaftResponder<T>, result: Result<T, StoreError>) {
-    // A caller that has gone away does not want to know.
-    let _gone = done.send(result);
+fn send<T>(responder: RaftResponder<T>, result: Result<T, StoreError>) {
+    // The caller may have stopped waiting.
+    let _ = responder.send(result);
 }
 
 impl EntryWaiters {
     fn answer(self, answer: ApplyResponse, table: &SharedTable) {
         match (self, answer) {
             (Self::Commit(callers), ApplyResponse::Commit(results)) => {
-                for ((fence, done), result) in callers.into_iter().zip(results) {
-                    let result = result.map_err(|no| no.into_error(fence, Revision(0)));
-                    send(done, result);
+                for ((fence, responder), result) in callers.into_iter().zip(results) {
+                    let result =
+                        result.map_err(|rejection| rejection.into_error(fence, Revision(0)));
+                    send(responder, result);
                 }
             }
-            (Self::Lead(done), ApplyResponse::Grant(fence)) => {
-                send(done, Ok(table.leadership(fence)))
+            (Self::Lead(responder), ApplyResponse::Grant(fence)) => {
+                send(responder, Ok(table.leadership(fence)))
             }
-            (Self::Compact(to, done), ApplyResponse::Compact(result)) => {
-                send(done, result.map_err(|no| no.into_error(Fence(0), to)));
+            (Self::Compact(to, responder), ApplyResponse::Compact(result)) => {
+                send(
+                    responder,
+                    result.map_err(|rejection| rejection.into_error(Fence(0), to)),
+                );
             }
             (callers, answer) => {
                 let why = format!("unexpected response to a log entry: {answer:?}");
-                callers.refuse(&StoreError::Unanswered(why));
+                callers.fail(&StoreError::Unanswered(why));
             }
         }
     }
 
-    fn refuse(self, error: &StoreError) {
+    fn fail(self, error: &StoreError) {
         match self {
             Self::Commit(callers) => {
-                for (_, done) in callers {
-                    send(done, Err(error.clone()));
+                for (_, responder) in callers {
+                    send(responder, Err(error.clone()));
                 }
             }
-            Self::Lead(done) => send(done, Err(error.clone())),
-            Self::Compact(_, done) => send(done, Err(error.clone())),
+            Self::Lead(responder) => send(responder, Err(error.clone())),
+            Self::Compact(_, responder) => send(responder, Err(error.clone())),
         }
     }
 }

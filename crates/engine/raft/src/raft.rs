@@ -9,7 +9,7 @@ use openraft::{BasicNode, OptionalSend, RaftTypeConfig, SnapshotPolicy};
 use crate::command::{ApplyResponse, Proposal};
 use crate::machine::StateMachine;
 
-/// The types of this store. Written out, because the macro of the library cannot name a responder.
+/// The openraft type configuration. Implemented by hand because openraft's macro cannot specify a responder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Types;
 
@@ -49,7 +49,7 @@ pub type Payload = <Types as RaftTypeConfig>::Payload;
 pub(crate) type Membership = openraft::alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<Types>;
 
-/// Answers a proposal straight from the state machine, without a task in between.
+/// Delivers a proposal's result directly from the state machine, without an intermediate task.
 pub struct Reply<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> std::fmt::Debug for Reply<T> {
@@ -59,8 +59,8 @@ impl<T> std::fmt::Debug for Reply<T> {
 }
 
 impl<T> Reply<T> {
-    pub(crate) fn new(answer: impl FnOnce(T) + Send + 'static) -> Self {
-        Self(Box::new(answer))
+    pub(crate) fn new(callback: impl FnOnce(T) + Send + 'static) -> Self {
+        Self(Box::new(callback))
     }
 }
 
@@ -70,9 +70,9 @@ impl<T: OptionalSend + 'static> Responder<Types, T> for Reply<T> {
     }
 }
 
-/// How consensus runs. It begins without timers: with one voter there is nobody to hear a heartbeat and nobody else to elect, so an
-/// idle store wakes up for nothing; `cluster::keep_time` starts them when others come. Snapshots are asked for by
-/// `store::keep_short`, which knows the log's bytes.
+/// Builds the openraft configuration. Timers start disabled: a single voter needs no heartbeats or
+/// elections, so an idle store never wakes up. The `cluster` module enables them when other servers
+/// join. `store::snapshot_loop` triggers snapshots, based on the log's size in bytes.
 pub(crate) fn config(election_timeout_ms: u64) -> Arc<openraft::Config> {
     Arc::new(openraft::Config {
         cluster_name: "prism".to_owned(),

@@ -9,12 +9,14 @@ use openraft::alias::SnapshotOf;
 use openraft::raft::AppendEntriesResponse;
 
 use crate::cluster::LeaderContact;
-use crate::exchange::{self, Hello, OLDEST, RaftRequest, RaftResponse, SnapshotChunk, VERSION};
+use crate::exchange::{
+    self, Hello, RaftRequest, RaftResponse, SnapshotChunk, VERSION, VERSION_MIN,
+};
 use crate::peers::PeerStream;
 use crate::raft::{Raft, Types};
 use crate::snapshot::SnapshotFile;
 
-/// A snapshot that comes in; its file goes when it is dropped.
+/// A snapshot being received. Its temporary file is removed on drop.
 struct IncomingSnapshot {
     file: File,
     path: PathBuf,
@@ -23,34 +25,34 @@ struct IncomingSnapshot {
 
 impl Drop for IncomingSnapshot {
     fn drop(&mut self) {
-        // What is left is swept at the next start.
-        let _left = std::fs::remove_file(&self.path);
+        // Leftover files are removed at the next startup.
+        let _ = std::fs::remove_file(&self.path);
     }
 }
 
-/// Who answers.
+/// The local state needed to handle Raft requests.
 #[derive(Clone, Copy)]
 pub(crate) struct RaftHandler<'a> {
     pub(crate) raft: &'a Raft,
-    pub(crate) me: u64,
+    pub(crate) server_id: u64,
     pub(crate) dir: &'a Path,
-    pub(crate) heard: &'a LeaderContact,
+    pub(crate) leader_contact: &'a LeaderContact,
 }
 
-/// Answers until the stream ends.
+/// Handles requests until the peer closes the stream.
 ///
 /// # Errors
-/// Why it ended, if not by its other end.
-pub(crate) async fn serve(here: RaftHandler<'_>, mut stream: impl PeerStream) -> io::Result<()> {
-    let me = here.me;
+/// Fails on an I/O error, a malformed message or a rejected handshake.
+pub(crate) async fn serve(handler: RaftHandler<'_>, mut stream: impl PeerStream) -> io::Result<()> {
+    let server_id = handler.server_id;
     let hello: Hello = exchange::receive(&mut stream).await?;
-    let wrong = if hello.to != me {
+    let rejection = if hello.to != server_id {
         Some(format!(
-            "this is server {me}, but the request is for server {}",
+            "this is server {server_id}, but the request is for server {}",
             hello.to
         ))
-    } else if !(OLDEST..=VERSION).contains(&hello.version) {
-        let needs = match OLDEST {
+    } else if !(VERSION_MIN..=VERSION).contains(&hello.version) {
+        let needs = match VERSION_MIN {
             VERSION => format!("v{VERSION}"),
             oldest => format!("v{oldest}–v{VERSION}"),
         };
@@ -61,93 +63,96 @@ pub(crate) async fn serve(here: RaftHandler<'_>, mut stream: impl PeerStream) ->
     } else {
         None
     };
-    if let Some(why) = wrong {
-        // Told as the answer to its first question, whatever that is.
+    if let Some(reason) = rejection {
+        // Send the rejection as the response to the first request, without decoding that request.
         exchange::discard(&mut stream).await?;
-        let answer = exchange::encode(&RaftResponse::No(why.clone()))?;
-        exchange::send(&mut stream, &answer).await?;
-        return Err(io::Error::other(why));
+        let response = exchange::encode(&RaftResponse::No(reason.clone()))?;
+        exchange::send(&mut stream, &response).await?;
+        return Err(io::Error::other(reason));
     }
     let mut incoming = None;
     loop {
-        let question: RaftRequest = match exchange::receive(&mut stream).await {
-            Ok(question) => question,
+        let rpc: RaftRequest = match exchange::receive(&mut stream).await {
+            Ok(rpc) => rpc,
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
             Err(e) => return Err(e),
         };
-        let answer = answer(here, &mut incoming, question).await;
-        exchange::send(&mut stream, &exchange::encode(&answer)?).await?;
+        let response = answer(handler, &mut incoming, rpc).await;
+        exchange::send(&mut stream, &exchange::encode(&response)?).await?;
     }
 }
 
 async fn answer(
-    here: RaftHandler<'_>,
+    handler: RaftHandler<'_>,
     incoming: &mut Option<IncomingSnapshot>,
-    question: RaftRequest,
+    rpc: RaftRequest,
 ) -> RaftResponse {
-    let raft = here.raft;
-    let no = |why: &dyn ToString| RaftResponse::No(why.to_string());
-    match question {
+    let raft = handler.raft;
+    let reject = |reason: &dyn ToString| RaftResponse::No(reason.to_string());
+    match rpc {
         RaftRequest::Append(request) => match raft.append_entries(request).await {
             Ok(answer) => {
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                    here.heard.now();
+                    handler.leader_contact.touch();
                 }
                 RaftResponse::Append(answer)
             }
-            Err(why) => no(&why),
+            Err(reason) => reject(&reason),
         },
         RaftRequest::Vote(request) => match raft.vote(request).await {
             Ok(answer) => RaftResponse::Vote(answer),
-            Err(why) => no(&why),
+            Err(reason) => reject(&reason),
         },
         RaftRequest::PreVote(request) => match raft.pre_vote(request).await {
             Ok(answer) => RaftResponse::Vote(answer),
-            Err(why) => no(&why),
+            Err(reason) => reject(&reason),
         },
         RaftRequest::Transfer(request) => match raft.handle_transfer_leader(request).await {
             Ok(answer) => RaftResponse::Transfer(answer),
-            Err(why) => no(&why),
+            Err(reason) => reject(&reason),
         },
-        RaftRequest::Snapshot(piece) => {
-            let taken = take(raft, here.dir, incoming, piece).await;
-            if !matches!(taken, Ok(RaftResponse::More)) {
+        RaftRequest::Snapshot(chunk) => {
+            let result = receive_chunk(raft, handler.dir, incoming, chunk).await;
+            if !matches!(result, Ok(RaftResponse::More)) {
                 *incoming = None;
             }
-            taken.unwrap_or_else(|why| no(&why))
+            result.unwrap_or_else(|reason| reject(&reason))
         }
     }
 }
 
-async fn take(
+async fn receive_chunk(
     raft: &Raft,
     dir: &Path,
     incoming: &mut Option<IncomingSnapshot>,
-    piece: SnapshotChunk,
+    chunk: SnapshotChunk,
 ) -> io::Result<RaftResponse> {
-    if piece.offset == 0 {
-        *incoming = Some(begin(dir)?);
+    if chunk.offset == 0 {
+        *incoming = Some(create_incoming(dir)?);
     }
-    let Some(open) = incoming.as_mut().filter(|open| open.size == piece.offset) else {
+    let Some(partial) = incoming
+        .as_mut()
+        .filter(|partial| partial.size == chunk.offset)
+    else {
         return Err(io::Error::other("received a snapshot chunk out of order"));
     };
-    // A small write into the page cache; the whole is checked and made durable when it is installed.
-    open.file.write_all(&piece.bytes)?;
-    open.size += piece.bytes.len() as u64;
-    if !piece.last {
+    // This is a small write to the page cache. The complete snapshot is verified and synced when it is installed.
+    partial.file.write_all(&chunk.bytes)?;
+    partial.size += chunk.bytes.len() as u64;
+    if !chunk.last {
         return Ok(RaftResponse::More);
     }
     let snapshot = SnapshotOf::<Types, SnapshotFile> {
-        meta: piece.meta,
-        snapshot: SnapshotFile(open.path.clone()),
+        meta: chunk.meta,
+        snapshot: SnapshotFile(partial.path.clone()),
     };
-    let installed = raft.install_full_snapshot(piece.vote, snapshot).await;
+    let installed = raft.install_full_snapshot(chunk.vote, snapshot).await;
     installed
         .map(RaftResponse::Snapshot)
         .map_err(io::Error::other)
 }
 
-fn begin(dir: &Path) -> io::Result<IncomingSnapshot> {
+fn create_incoming(dir: &Path) -> io::Result<IncomingSnapshot> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let path = dir.join(format!("incoming-{number}.tmp"));

@@ -20,7 +20,7 @@ use crate::raft::{LogId, Membership, SnapshotMeta, Types};
 const MAGIC: &[u8; 8] = b"PRISMSNP";
 const VERSION: u32 = 1;
 const FILE_HEADER: usize = 12;
-/// Items in a block at most.
+/// Maximum number of items in a block.
 const BLOCK_ITEMS: usize = 256;
 
 /// A finished snapshot on disk.
@@ -43,7 +43,7 @@ struct SnapshotHeader {
     fence: Fence,
 }
 
-/// What a snapshot held.
+/// The contents of a snapshot file.
 pub(crate) struct LoadedSnapshot {
     pub(crate) last: Option<LogId>,
     pub(crate) membership: Membership,
@@ -111,27 +111,27 @@ impl Snapshots {
         })
     }
 
-    /// Bytes of the latest snapshot.
+    /// Size of the latest snapshot, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.state().bytes
     }
 
-    /// Whether something waits for room on the disk.
+    /// Whether a write is waiting for disk space.
     pub(crate) fn is_disk_full(&self) -> bool {
-        self.disk.full.is_full()
+        self.disk.space.is_full()
     }
 
-    /// From now on a full disk is an error again.
+    /// Makes writes fail on a full disk instead of waiting for space.
     pub(crate) fn stop_waiting(&self) {
-        self.disk.full.close();
+        self.disk.space.close();
     }
 
-    /// Waits for a snapshot that is being written, and allows no other.
+    /// Waits for any snapshot write in progress and prevents new ones.
     pub(crate) fn close(&self) {
         self.state().closed = true;
     }
 
-    /// Takes in a file that another server sent, and returns what it holds.
+    /// Installs a snapshot file received from another server and returns its contents.
     pub(crate) fn install(&self, from: &Path, window: HistoryLimits) -> io::Result<LoadedSnapshot> {
         let mut state = self.state();
         let loaded = File::open(from)
@@ -152,13 +152,13 @@ impl Snapshots {
     }
 
     fn write(&self, head: &SnapshotHeader, pin: &SnapshotPin) -> io::Result<()> {
-        let _vital = WriterPanicGuard("the snapshot writer");
+        let _panic_guard = WriterPanicGuard("the snapshot writer");
         let mut state = self.state();
         if state.closed {
             return Err(io::Error::other("the store is closing"));
         }
         let fill = |file: &mut File| {
-            self.disk.full.wait(&self.path(), || {
+            self.disk.space.retry_while_full(&self.path(), || {
                 file.set_len(0)?;
                 file.rewind()?;
                 let mut sink = BufWriter::new(&mut *file);
@@ -210,17 +210,17 @@ fn write_block(sink: &mut impl Write, block: &Block) -> io::Result<()> {
     sink.write_all(&body)
 }
 
-/// Reads blocks one by one, keeping count of where it is.
+/// Reads blocks sequentially and tracks the file offset.
 struct BlockReader<'a> {
     source: BufReader<File>,
     path: &'a Path,
-    at: u64,
+    offset: u64,
     size: u64,
 }
 
 impl BlockReader<'_> {
     fn corrupt(&self, why: &str) -> OpenError {
-        OpenError::corrupt(self.path, self.at, why)
+        OpenError::corrupt(self.path, self.offset, why)
     }
 
     fn bytes(&mut self, len: usize) -> Result<Vec<u8>, OpenError> {
@@ -240,7 +240,7 @@ impl BlockReader<'_> {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(len);
         let len = len.iter().rev().fold(0, |n, b| (n << 8) | u64::from(*b));
-        if len > self.size.saturating_sub(self.at) {
+        if len > self.size.saturating_sub(self.offset) {
             return Err(self.corrupt("a block is longer than the file"));
         }
         let body = self.bytes(usize::try_from(len).unwrap_or(usize::MAX))?;
@@ -250,7 +250,7 @@ impl BlockReader<'_> {
         }
         let block = postcard::from_bytes(&body)
             .map_err(|error| self.corrupt(&format!("cannot decode a block ({error})")))?;
-        self.at += 12 + len;
+        self.offset += 12 + len;
         Ok(block)
     }
 }
@@ -260,7 +260,7 @@ fn load(file: File, path: &Path, window: HistoryLimits) -> Result<LoadedSnapshot
     let mut blocks = BlockReader {
         source: BufReader::new(file),
         path,
-        at: 0,
+        offset: 0,
         size,
     };
     let header = blocks.bytes(FILE_HEADER)?;
@@ -281,7 +281,7 @@ fn load(file: File, path: &Path, window: HistoryLimits) -> Result<LoadedSnapshot
     if version != u64::from(VERSION) {
         return Err(blocks.corrupt("its version is not supported"));
     }
-    blocks.at = FILE_HEADER as u64;
+    blocks.offset = FILE_HEADER as u64;
     let Block::Head(head) = blocks.block()? else {
         return Err(blocks.corrupt("its first block is not a header"));
     };
@@ -295,7 +295,7 @@ fn load(file: File, path: &Path, window: HistoryLimits) -> Result<LoadedSnapshot
                     table.load(item.key, item.value, item.revision);
                 }
             }
-            Block::End { items } if items == count && blocks.at == size => break,
+            Block::End { items } if items == count && blocks.offset == size => break,
             _ => return Err(blocks.corrupt("its end marker is missing or misplaced")),
         }
     }
@@ -307,7 +307,7 @@ fn load(file: File, path: &Path, window: HistoryLimits) -> Result<LoadedSnapshot
     })
 }
 
-/// Writes one snapshot of the state that it pinned.
+/// Writes one snapshot of a pinned revision.
 pub struct Builder {
     snapshots: Arc<Snapshots>,
     head: SnapshotHeader,
@@ -360,8 +360,8 @@ impl RaftSnapshotBuilder<Types> for Builder {
     }
 }
 
-/// Removes what an interrupted replacement left behind.
-pub(crate) fn sweep(disk: &Disk) -> Result<(), OpenError> {
+/// Removes temporary files left by an interrupted file replacement.
+pub(crate) fn remove_temp_files(disk: &Disk) -> Result<(), OpenError> {
     for dir in [disk.path(""), disk.log_dir()] {
         let Ok(entries) = fs::read_dir(&dir) else {
             continue;

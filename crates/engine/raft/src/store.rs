@@ -34,12 +34,12 @@ pub struct RaftStore {
     pub(crate) raft: Raft,
     pub(crate) server: u64,
     dir: PathBuf,
-    heard: Arc<LeaderContact>,
+    leader_contact: Arc<LeaderContact>,
     log: Log,
     snapshots: Arc<Snapshots>,
     lock: Arc<DirLock>,
-    standing: watch::Receiver<RaftStatus>,
-    keepers: [JoinHandle<()>; 2],
+    raft_status: watch::Receiver<RaftStatus>,
+    background_tasks: [JoinHandle<()>; 2],
 }
 
 impl std::fmt::Debug for RaftStore {
@@ -50,22 +50,25 @@ impl std::fmt::Debug for RaftStore {
     }
 }
 
-/// Opens a store, making it if the directory is empty. With one server it returns when everything that was ever acknowledged can be
-/// read; with several, when it can take part: what the others know comes meanwhile. Must be called on a Tokio runtime.
+/// Opens a store, creating it if the directory is empty. Must be called on a Tokio runtime.
+///
+/// With one server, returns once every acknowledged write is readable. With several, returns once
+/// this server can participate in Raft; it catches up in the background.
 ///
 /// # Errors
-/// When the directory is in use, belongs to another server or a newer version, cannot be read, or is damaged.
+/// Fails if the directory is in use, unreadable, corrupt, owned by another server or written by a newer version.
 pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<RaftStore>, OpenError>> {
     Box::pin(open_with(config, disk::sync_file))
 }
 
-/// As [`open`], making files durable as `sync` does; tests give one that fails.
+/// Like [`open`], but syncs files with `sync`, so that tests can inject failures.
 pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftStore>, OpenError> {
-    let config = config.fitted();
+    let config = config.fit_to_disk();
     let dir = config.dir.clone();
     let failed = |why: String| OpenError::Consensus { dir, why };
-    let reading = config.clone();
-    let opened = match prism_spawn::blocking(move || OpenedStorage::read(&reading, sync)).await {
+    let read_config = config.clone();
+    let opened = match prism_spawn::blocking(move || OpenedStorage::read(&read_config, sync)).await
+    {
         Ok(opened) => opened?,
         Err(error) => return Err(failed(error.to_string())),
     };
@@ -77,32 +80,35 @@ pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftSto
     } = opened;
     let table = Arc::clone(&machine.table);
     let raft = start(&config, log.clone(), machine).await.map_err(failed)?;
-    let (jobs, inbox) = mpsc::channel(queue::WAITING);
+    let (jobs, inbox) = mpsc::channel(queue::CAPACITY);
     prism_spawn::task(serve(raft.clone(), Arc::clone(&table), inbox));
-    let keeper = keep_short(
+    let snapshot_task = snapshot_loop(
         raft.clone(),
         log.clone(),
         Arc::clone(&snapshots),
         config.log_bytes,
     );
-    let heard = Arc::new(LeaderContact::new());
-    let (standing, time) = cluster::keep_time(&raft, Arc::clone(&heard));
+    let leader_contact = Arc::new(LeaderContact::new());
+    let (raft_status, timer_task) = cluster::watch_status(&raft, Arc::clone(&leader_contact));
     Ok(Arc::new(RaftStore {
         table,
         jobs,
         raft,
         server: config.server,
         dir: config.dir,
-        heard,
+        leader_contact,
         log,
         snapshots,
         lock,
-        standing,
-        keepers: [prism_spawn::task(keeper), prism_spawn::task(time)],
+        raft_status,
+        background_tasks: [
+            prism_spawn::task(snapshot_task),
+            prism_spawn::task(timer_task),
+        ],
     }))
 }
 
-/// What was read from disk, before consensus runs.
+/// The storage loaded from disk, before Raft starts.
 pub struct OpenedStorage {
     #[doc(hidden)]
     pub lock: Arc<DirLock>,
@@ -122,8 +128,8 @@ impl std::fmt::Debug for OpenedStorage {
 impl OpenedStorage {
     #[doc(hidden)]
     pub fn read(config: &Config, sync: disk::SyncFn) -> Result<Self, OpenError> {
-        let disk = Disk::take(config, sync)?;
-        snapshot::sweep(&disk)?;
+        let disk = Disk::open(config, sync)?;
+        snapshot::remove_temp_files(&disk)?;
         disk::prepare(&disk, config.server)?;
         let (snapshots, loaded) = Snapshots::open(&disk, config.window)?;
         let last = loaded.as_ref().and_then(|loaded| loaded.last);
@@ -149,7 +155,7 @@ impl OpenedStorage {
     }
 }
 
-/// Starts consensus. A server that is alone waits until it leads and has applied all that is durable.
+/// Starts Raft. In a single-server cluster, waits until this server is the leader and has applied all durable entries.
 async fn start(config: &Config, log: Log, machine: StateMachine) -> Result<Raft, String> {
     let server = config.server;
     let network = Network {
@@ -163,10 +169,10 @@ async fn start(config: &Config, log: Log, machine: StateMachine) -> Result<Raft,
         .await
         .map_err(|e| text(&e))?;
     if raft.is_initialized().await.map_err(|e| text(&e))? {
-        if !cluster::alone(&raft, server) {
+        if !cluster::is_only_server(&raft, server) {
             return Ok(raft);
         }
-        // There are no timers, so an election that a crash interrupted is held again here.
+        // Timers are disabled, so an election interrupted by a crash must be restarted explicitly.
         if !raft.is_leader() {
             raft.trigger().elect(false).await.map_err(|e| text(&e))?;
         }
@@ -180,18 +186,18 @@ async fn start(config: &Config, log: Log, machine: StateMachine) -> Result<Raft,
     Ok(raft)
 }
 
-/// Runs the queue, and stops the store for everyone when it ends.
+/// Runs the commit queue, and marks the store as stopped when the queue exits.
 async fn serve(raft: Raft, table: Arc<SharedTable>, jobs: mpsc::Receiver<Job>) {
     queue::run(raft, Arc::clone(&table), jobs).await;
     table.stop("the store was closed");
 }
 
-/// Takes a snapshot whenever the log has grown long; consensus then drops the log before it.
-async fn keep_short(raft: Raft, log: Log, snapshots: Arc<Snapshots>, log_bytes: u64) {
+/// Takes a snapshot whenever the log exceeds its size limit. Raft then purges the entries that the snapshot covers.
+async fn snapshot_loop(raft: Raft, log: Log, snapshots: Arc<Snapshots>, log_bytes: u64) {
     let mut progress = raft.watch_snapshot_progress();
     loop {
         log.set_limit(log_bytes.max(snapshots.bytes().saturating_mul(2)));
-        log.long().await;
+        log.wait_until_over_limit().await;
         if log.bytes() <= log_bytes.max(snapshots.bytes().saturating_mul(2)) {
             continue;
         }
@@ -208,78 +214,79 @@ async fn keep_short(raft: Raft, log: Log, snapshots: Arc<Snapshots>, log_bytes: 
 
 impl Drop for RaftStore {
     fn drop(&mut self) {
-        // The last tasks that would keep consensus, and with it the lock, alive.
-        self.keepers.iter().for_each(JoinHandle::abort);
+        // These tasks would otherwise keep Raft, and therefore the directory lock, alive.
+        self.background_tasks.iter().for_each(JoinHandle::abort);
     }
 }
 
 impl RaftStore {
-    async fn ask<T>(
+    async fn submit<T>(
         &self,
         job: impl FnOnce(oneshot::Sender<Result<T, StoreError>>) -> Job,
     ) -> Result<T, StoreError> {
-        self.table.running()?;
-        let (done, answer) = oneshot::channel();
+        self.table.check_running()?;
+        let (done, response) = oneshot::channel();
         if self.jobs.send(job(done)).await.is_err() {
-            self.table.running()?;
+            self.table.check_running()?;
             return Err(StoreError::Stopped("its commit queue is closed".to_owned()));
         }
-        match answer.await {
+        match response.await {
             Ok(result) => result,
             Err(_) => Err(StoreError::Unanswered("it was stopped".to_owned())),
         }
     }
 
-    /// Whether the disk is full: writes wait for room until there is some, and reads of what waits with them do too.
+    /// Whether the disk is full. Writes then block until space is freed, as do reads that depend on them.
     pub fn is_disk_full(&self) -> bool {
         self.snapshots.is_disk_full()
     }
 
-    pub(crate) fn status_now(&self) -> Status {
-        let leader = self.table.running().is_ok() && self.raft.is_leader();
+    pub(crate) fn current_status(&self) -> Status {
+        let leader = self.table.check_running().is_ok() && self.raft.is_leader();
         self.table.status(leader)
     }
 
-    /// Its number in the cluster.
+    /// This server's ID.
     pub fn number(&self) -> u64 {
         self.server
     }
 
-    /// Where the cluster stands; changes when that does.
-    pub fn standing(&self) -> watch::Receiver<RaftStatus> {
-        self.standing.clone()
+    /// Subscribes to this server's view of the cluster.
+    pub fn raft_status(&self) -> watch::Receiver<RaftStatus> {
+        self.raft_status.clone()
     }
 
-    /// Answers another server until the stream ends. Whoever made the stream has proven that it is one.
+    /// Handles another server's requests until it closes the stream. The caller must have
+    /// authenticated the peer as a server.
     ///
     /// # Errors
-    /// Why it ended, if not by its other end.
+    /// Fails on an I/O error, a malformed message or a rejected handshake.
     pub async fn serve(&self, stream: impl PeerStream) -> io::Result<()> {
-        let here = serve::RaftHandler {
+        let handler = serve::RaftHandler {
             raft: &self.raft,
-            me: self.server,
+            server_id: self.server,
             dir: &self.dir,
-            heard: &self.heard,
+            leader_contact: &self.leader_contact,
         };
-        serve::serve(here, stream).await
+        serve::serve(handler, stream).await
     }
 
-    /// Stops the store: what was acknowledged is on disk, what was not is answered with an error. Returns when
-    /// another process could open the directory.
+    /// Stops the store. Acknowledged writes are on disk, and pending writes fail. Returns once the
+    /// directory is unlocked.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.table.stop("the store was closed");
-            // On a full disk nothing would end otherwise.
+            // Otherwise shutdown would hang on a full disk.
             self.snapshots.stop_waiting();
-            // An error means that the queue has ended already.
-            let _ended = self.jobs.send(Job::Stop).await;
-            self.keepers.iter().for_each(JoinHandle::abort);
+            // An error means that the queue has already stopped.
+            let _ = self.jobs.send(Job::Stop).await;
+            self.background_tasks.iter().for_each(JoinHandle::abort);
             if let Err(error) = self.raft.shutdown().await {
                 tracing::warn!(%error, "consensus did not stop cleanly");
             }
             let snapshots = Arc::clone(&self.snapshots);
             // Closing waits for a snapshot that is being written; it cannot fail.
-            let _closed = prism_spawn::blocking(move || snapshots.close()).await;
+            let _ = prism_spawn::blocking(move || snapshots.close()).await;
             self.log.stop().await;
             self.lock.release();
         })
@@ -289,8 +296,8 @@ impl RaftStore {
 impl Store for RaftStore {
     fn lead(&self) -> BoxFuture<'_, Result<Leadership, StoreError>> {
         Box::pin(async move {
-            let granted = self.ask(Job::Lead).await?;
-            Ok(cluster::watched(granted, self.standing.clone()))
+            let granted = self.submit(Job::Lead).await?;
+            Ok(cluster::end_on_step_down(granted, self.raft_status.clone()))
         })
     }
 
@@ -302,7 +309,7 @@ impl Store for RaftStore {
         Box::pin(async move {
             batch.check()?;
             let write = Write { fence, batch };
-            self.ask(|done| Job::Commit(write, done)).await
+            self.submit(|done| Job::Commit(write, done)).await
         })
     }
 
@@ -324,7 +331,7 @@ impl Store for RaftStore {
     }
 
     fn snapshot(&self) -> Result<SnapshotPin, StoreError> {
-        self.table.running()?;
+        self.table.check_running()?;
         Ok(self.table.pin())
     }
 
@@ -333,10 +340,10 @@ impl Store for RaftStore {
     }
 
     fn compact(&self, to: Revision) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(self.ask(move |done| Job::Compact(to, done)))
+        Box::pin(self.submit(move |done| Job::Compact(to, done)))
     }
 
     fn status(&self) -> Status {
-        self.status_now()
+        self.current_status()
     }
 }

@@ -22,7 +22,7 @@ async fn the_engine_passes_the_suite() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_every_case_leaves_is_there_when_opened_again() {
+async fn state_survives_reopening_after_every_case() {
     for case in CASES {
         let dir = tempfile::tempdir().unwrap();
         let store = open_at(dir.path()).await;
@@ -32,8 +32,8 @@ async fn what_every_case_leaves_is_there_when_opened_again() {
         store.close().await;
         drop(store);
 
-        let again = open_at(dir.path()).await;
-        let after = again.status();
+        let reopened = open_at(dir.path()).await;
+        let after = reopened.status();
         assert_eq!(
             (after.revision, after.fence),
             (status.revision, status.fence),
@@ -42,14 +42,14 @@ async fn what_every_case_leaves_is_there_when_opened_again() {
         );
         assert_eq!(after.oldest, status.oldest, "{}", case.name);
         assert!(after.leader, "{}", case.name);
-        let found = again.range(KeyRange::all(), None, 10_000).await.unwrap();
+        let found = reopened.range(KeyRange::all(), None, 10_000).await.unwrap();
         assert_eq!(found, page, "{}", case.name);
-        let fence = again.lead().await.unwrap().fence;
+        let fence = reopened.lead().await.unwrap().fence;
         assert!(fence > status.fence, "a fence grows over a restart");
-        again
+        reopened
             .commit(fence, Batch::new().put("after", "x"))
             .await
             .unwrap();
-        again.close().await;
+        reopened.close().await;
     }
 }

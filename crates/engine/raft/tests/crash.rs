@@ -14,7 +14,7 @@ const DIR: &str = "PRISM_RAFT_CRASH_DIR";
 const WRITERS: usize = 48;
 const ROUNDS: usize = 20;
 
-/// Small files, so that segments end, snapshots are taken and logs are dropped all the time.
+/// Uses small size limits to force frequent segment rollovers, snapshots and log purges.
 fn config(dir: &Path) -> Config {
     let mut config = Config::new(dir);
     config.segment_bytes = 256 * 1024;
@@ -22,7 +22,7 @@ fn config(dir: &Path) -> Config {
     config
 }
 
-/// A value that shows whether it is whole: its number, a length that depends on it, and bytes that follow from it.
+/// A self-checking value: it starts with `n`, and its length and remaining bytes are derived from `n`.
 fn value(n: u64) -> Vec<u8> {
     let len = usize::try_from(n * 37 % 3000).unwrap();
     let mut bytes = n.to_le_bytes().to_vec();
@@ -30,13 +30,13 @@ fn value(n: u64) -> Vec<u8> {
     bytes
 }
 
-fn number(bytes: &[u8]) -> u64 {
+fn verify_value(bytes: &[u8]) -> u64 {
     let n = u64::from_le_bytes(bytes[..8].try_into().unwrap());
     assert!(bytes == value(n), "the value of write {n} is torn");
     n
 }
 
-/// The last write of each writer; checks everything on the way.
+/// Verifies the store's contents and returns each writer's last write.
 async fn check(store: &RaftStore) -> Vec<Option<u64>> {
     let mut last = Vec::new();
     for writer in 0..WRITERS {
@@ -54,7 +54,7 @@ async fn check(store: &RaftStore) -> Vec<Option<u64>> {
         for side in ["a", "b"] {
             let key = format!("{side}/{writer:02}");
             let item = store.get(key.as_bytes(), None).await.unwrap();
-            pair.push(item.map(|item| (number(&item.value), item.revision)));
+            pair.push(item.map(|item| (verify_value(&item.value), item.revision)));
         }
         assert_eq!(pair[0], pair[1], "a batch was applied in part");
         let count = page.items.len() as u64;
@@ -68,15 +68,15 @@ async fn check(store: &RaftStore) -> Vec<Option<u64>> {
     last
 }
 
-async fn write_on(store: Arc<RaftStore>, writer: usize, fence: prism_types::Fence, from: u64) {
+async fn write_forever(store: Arc<RaftStore>, writer: usize, fence: prism_types::Fence, from: u64) {
     for n in from.. {
-        let whole = bytes::Bytes::from(value(n));
+        let payload = bytes::Bytes::from(value(n));
         let batch = Batch::new()
-            .put(format!("a/{writer:02}"), whole.clone())
+            .put(format!("a/{writer:02}"), payload.clone())
             .put(format!("w/{writer:02}/{n:08}"), n.to_le_bytes().to_vec())
-            .put(format!("b/{writer:02}"), whole);
+            .put(format!("b/{writer:02}"), payload);
         store.commit(fence, batch).await.unwrap();
-        // One write, so that a kill cannot leave a part of a line.
+        // Use a single write so that a kill cannot leave a partial line.
         let line = format!("ack {writer} {n}\n");
         std::io::stderr().write_all(line.as_bytes()).unwrap();
     }
@@ -91,7 +91,7 @@ async fn child_under_load() {
     let mut writers = Vec::new();
     for (writer, last) in last.into_iter().enumerate() {
         let from = last.map_or(0, |n| n + 1);
-        writers.push(tokio::spawn(write_on(
+        writers.push(tokio::spawn(write_forever(
             Arc::clone(&store),
             writer,
             fence,
@@ -104,7 +104,7 @@ async fn child_under_load() {
 }
 
 /// Runs a child, kills it `after` its first acknowledgement, and returns the last acknowledged write of each writer.
-fn round(dir: &Path, after: Duration) -> Vec<Option<u64>> {
+fn run_and_kill(dir: &Path, after: Duration) -> Vec<Option<u64>> {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "crash::child_under_load"])
         .env(DIR, dir)
@@ -113,7 +113,7 @@ fn round(dir: &Path, after: Duration) -> Vec<Option<u64>> {
         .spawn()
         .unwrap();
     let lines = BufReader::new(child.stderr.take().unwrap()).lines();
-    let (first, started) = mpsc::channel();
+    let (started_tx, started) = mpsc::channel();
     let reader = std::thread::spawn(move || {
         let mut acked = vec![None; WRITERS];
         for line in lines {
@@ -124,7 +124,7 @@ fn round(dir: &Path, after: Duration) -> Vec<Option<u64>> {
                 continue;
             };
             acked[writer.parse::<usize>().unwrap()] = Some(n.parse::<u64>().unwrap());
-            let _waiting = first.send(());
+            let _ = started_tx.send(());
         }
         acked
     });
@@ -140,11 +140,13 @@ fn round(dir: &Path, after: Duration) -> Vec<Option<u64>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn twenty_kills_lose_nothing_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
-    let mut dice = 0x9e37_79b9_u64;
+    let mut rng_state = 0x9e37_79b9_u64;
     for n in 0..ROUNDS {
-        dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        let after = Duration::from_micros((dice >> 33) % 120_000);
-        let acked = round(dir.path(), after);
+        rng_state = rng_state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        let after = Duration::from_micros((rng_state >> 33) % 120_000);
+        let acked = run_and_kill(dir.path(), after);
         let store = open(config(dir.path())).await.unwrap();
         let found = check(&store).await;
         for (writer, (acked, found)) in acked.iter().zip(&found).enumerate() {

@@ -14,7 +14,6 @@ fn config(dir: &Path) -> Config {
     config
 }
 
-/// What a store holds.
 #[derive(Debug, PartialEq)]
 struct Content {
     revision: Revision,
@@ -34,8 +33,8 @@ async fn content(dir: &Path) -> Result<Content, OpenError> {
     })
 }
 
-/// Makes a store with a snapshot and several segments.
-async fn make(dir: &Path, writes: usize) -> Content {
+/// Creates a store with a snapshot and several segments.
+async fn create_store(dir: &Path, writes: usize) -> Content {
     let store = open(config(dir)).await.unwrap();
     let fence = store.lead().await.unwrap().fence;
     for n in 0..writes {
@@ -75,29 +74,35 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Opens a damaged copy, and checks that it is whole or refused by name; says whether it was refused.
-async fn whole_or_refused(dir: &Path, file: &Path, whole: &Content, what: &str) -> bool {
+/// Opens a damaged copy and asserts that either the data is intact or the error names the file.
+/// Returns whether opening failed.
+async fn assert_intact_or_rejected(
+    dir: &Path,
+    file: &Path,
+    expected: &Content,
+    damage: &str,
+) -> bool {
     match content(dir).await {
         Ok(found) => {
             assert!(
-                found == *whole,
-                "{what} of {} changed what is read",
+                found == *expected,
+                "{damage} of {} changed what is read",
                 file.display()
             );
             false
         }
         Err(error) => {
-            let said = error.to_string();
-            let named = said.contains(&*file.to_string_lossy());
+            let message = error.to_string();
+            let names_file = message.contains(&*file.to_string_lossy());
             assert!(
-                named,
-                "{what} of {} was refused with: {said}",
+                names_file,
+                "{damage} of {} was refused with: {message}",
                 file.display()
             );
-            let placed = said.contains("offset") || matches!(error, OpenError::Newer { .. });
+            let has_offset = message.contains("offset") || matches!(error, OpenError::Newer { .. });
             assert!(
-                placed,
-                "{what} of {} was refused with: {said}",
+                has_offset,
+                "{damage} of {} was refused with: {message}",
                 file.display()
             );
             true
@@ -105,8 +110,8 @@ async fn whole_or_refused(dir: &Path, file: &Path, whole: &Content, what: &str) 
     }
 }
 
-/// Offsets spread over a file, with its first and last ones.
-fn spread(len: usize, count: usize) -> Vec<usize> {
+/// Returns offsets spread over a file, including its first and last byte.
+fn sample_offsets(len: usize, count: usize) -> Vec<usize> {
     let mut offsets: Vec<usize> = (0..count).map(|n| n * len / count + n % 7).collect();
     offsets.extend([0, 1, len.saturating_sub(1)]);
     offsets.retain(|offset| *offset < len);
@@ -118,36 +123,37 @@ fn spread(len: usize, count: usize) -> Vec<usize> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flipped_bits_are_refused_or_harmless() {
     let origin = tempfile::tempdir().unwrap();
-    let whole = make(origin.path(), 150).await;
-    let mut refused = 0;
+    let expected = create_store(origin.path(), 150).await;
+    let mut rejected = 0;
     let mut tried = 0;
     for file in files(origin.path()) {
         let bytes = fs::read(origin.path().join(&file)).unwrap();
-        for offset in spread(bytes.len(), 40) {
+        for offset in sample_offsets(bytes.len(), 40) {
             let dir = tempfile::tempdir().unwrap();
             copy(origin.path(), dir.path());
             let mut damaged = bytes.clone();
             damaged[offset] ^= 1 << (offset % 8);
             fs::write(dir.path().join(&file), damaged).unwrap();
-            let what = format!("a flipped bit at {offset}");
-            refused += usize::from(whole_or_refused(dir.path(), &file, &whole, &what).await);
+            let damage = format!("a flipped bit at {offset}");
+            rejected +=
+                usize::from(assert_intact_or_rejected(dir.path(), &file, &expected, &damage).await);
             tried += 1;
         }
     }
     assert!(
-        refused * 2 > tried,
-        "only {refused} of {tried} were noticed"
+        rejected * 2 > tried,
+        "only {rejected} of {tried} were noticed"
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn truncated_and_missing_files_are_refused_or_harmless() {
     let origin = tempfile::tempdir().unwrap();
-    let whole = make(origin.path(), 150).await;
+    let expected = create_store(origin.path(), 150).await;
     for file in files(origin.path()) {
         let len = fs::metadata(origin.path().join(&file)).unwrap().len();
-        let mut refused = 0;
-        for keep in spread(usize::try_from(len).unwrap(), 30) {
+        let mut rejected = 0;
+        for keep in sample_offsets(usize::try_from(len).unwrap(), 30) {
             let dir = tempfile::tempdir().unwrap();
             copy(origin.path(), dir.path());
             let opened = fs::OpenOptions::new()
@@ -155,10 +161,11 @@ async fn truncated_and_missing_files_are_refused_or_harmless() {
                 .open(dir.path().join(&file))
                 .unwrap();
             opened.set_len(keep as u64).unwrap();
-            let what = format!("the cut at {keep}");
-            refused += usize::from(whole_or_refused(dir.path(), &file, &whole, &what).await);
+            let damage = format!("the cut at {keep}");
+            rejected +=
+                usize::from(assert_intact_or_rejected(dir.path(), &file, &expected, &damage).await);
         }
-        assert!(refused > 0, "no cut of {} was noticed", file.display());
+        assert!(rejected > 0, "no cut of {} was noticed", file.display());
 
         let dir = tempfile::tempdir().unwrap();
         copy(origin.path(), dir.path());
@@ -167,13 +174,13 @@ async fn truncated_and_missing_files_are_refused_or_harmless() {
             .await
             .expect_err("a missing file is refused")
             .to_string();
-        // Without a snapshot it is the log that shows that something is missing.
-        let named = error.contains(&*file.to_string_lossy()) || error.contains("after entry");
-        assert!(named, "without {}: {error}", file.display());
+        // A missing snapshot is reported as a gap before the start of the log.
+        let names_file = error.contains(&*file.to_string_lossy()) || error.contains("after entry");
+        assert!(names_file, "without {}: {error}", file.display());
     }
 }
 
-/// The end of what was written to the last segment.
+/// Returns the last segment and the offset at which its data ends.
 fn end_of_log(dir: &Path) -> (PathBuf, u64) {
     let tail = fs::read(dir.join("tail")).unwrap();
     let number = |at: usize| u64::from_le_bytes(tail[at..at + 8].try_into().unwrap());
@@ -182,14 +189,14 @@ fn end_of_log(dir: &Path) -> (PathBuf, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unfinished_write_is_cut_off() {
+async fn a_torn_write_is_truncated() {
     let origin = tempfile::tempdir().unwrap();
-    let whole = make(origin.path(), 30).await;
+    let expected = create_store(origin.path(), 30).await;
     let (segment, end) = end_of_log(origin.path());
     let segment = segment.strip_prefix(origin.path()).unwrap();
     let bytes = fs::read(origin.path().join(segment)).unwrap();
     let end = usize::try_from(end).unwrap();
-    // Half of an entry, as a kill in the middle of a write leaves it, then garbage of several kinds.
+    // Simulate a kill during a write by appending garbage of various lengths.
     for (len, fill) in [
         (1, 0xff),
         (20, 0x01),
@@ -202,18 +209,18 @@ async fn an_unfinished_write_is_cut_off() {
         let mut torn = bytes[..end].to_vec();
         torn.extend(std::iter::repeat_n(fill, len));
         fs::write(dir.path().join(segment), torn).unwrap();
-        assert_eq!(content(dir.path()).await.unwrap(), whole);
+        assert_eq!(content(dir.path()).await.unwrap(), expected);
         assert_eq!(
             content(dir.path()).await.unwrap(),
-            whole,
+            expected,
             "and a second time"
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damage_shows_even_when_the_tail_is_old() {
-    // After a power loss the noted tail may be an old one. Entries prove each other durable then.
+async fn corruption_is_detected_with_a_stale_tail_file() {
+    // After a power loss, the `tail` file may be stale. Later entries then prove that earlier ones were durable.
     let origin = tempfile::tempdir().unwrap();
     let store = open(config(origin.path())).await.unwrap();
     let fence = store.lead().await.unwrap().fence;
@@ -236,7 +243,7 @@ async fn damage_shows_even_when_the_tail_is_old() {
         damaged[usize::try_from(offset).unwrap()] ^= 0x10;
         fs::write(dir.path().join(&name), damaged).unwrap();
         match content(dir.path()).await {
-            // Only the last write may pass for a torn one.
+            // Only damage to the last write may be mistaken for a torn write.
             Ok(found) => assert!(
                 found.revision.0 == 10 || offset >= end - frame,
                 "at {offset}"

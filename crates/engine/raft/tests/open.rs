@@ -7,15 +7,15 @@ use prism_raft::{Config, OpenError, open};
 use prism_store::{Batch, KeyRange, Revision, Store, StoreError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_opener_is_refused_by_the_name_of_the_first() {
+async fn a_second_open_fails_and_names_the_lock_holder() {
     let dir = tempfile::tempdir().unwrap();
     let first = open(Config::new(dir.path())).await.unwrap();
     let error = open(Config::new(dir.path())).await.unwrap_err();
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
-    let said = error.to_string();
+    let message = error.to_string();
     assert!(
-        said.contains(&format!("in use by process {}", std::process::id())),
-        "{said}"
+        message.contains(&format!("in use by process {}", std::process::id())),
+        "{message}"
     );
     first.close().await;
     open(Config::new(dir.path())).await.unwrap().close().await;
@@ -41,10 +41,10 @@ async fn another_server_or_a_newer_format_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_start_that_was_cut_off_is_made_again() {
+async fn interrupted_store_creation_is_retried() {
     let dir = tempfile::tempdir().unwrap();
     open(Config::new(dir.path())).await.unwrap().close().await;
-    // Everything but the first segment, which holds no entry yet, comes later when a store is made.
+    // Simulate an interrupted creation: the empty first segment is written before all other files.
     let fresh = tempfile::tempdir().unwrap();
     fs::create_dir(fresh.path().join("log")).unwrap();
     let segment = Path::new("log").join(format!("{:020}.seg", 1));
@@ -55,7 +55,7 @@ async fn a_start_that_was_cut_off_is_made_again() {
     assert_eq!(store.status().revision, Revision(0));
     assert!(!fresh.path().join("tail.tmp").exists());
     store.close().await;
-    // But a store whose format file is gone is not a fresh directory.
+    // A store that has lost its format file must not be treated as a fresh directory.
     fs::remove_file(dir.path().join("format")).unwrap();
     let error = open(Config::new(dir.path())).await.unwrap_err().to_string();
     assert!(
@@ -65,7 +65,7 @@ async fn a_start_that_was_cut_off_is_made_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closed_store_takes_no_more_than_it_holds_and_goes_on() {
+async fn closing_frees_preallocated_space_and_the_store_reopens() {
     let dir = tempfile::tempdir().unwrap();
     let segment = dir.path().join(format!("log/{:020}.seg", 1));
     let mut revision = Revision(0);
@@ -83,7 +83,7 @@ async fn a_closed_store_takes_no_more_than_it_holds_and_goes_on() {
     }
 }
 
-fn segments(dir: &Path) -> usize {
+fn segment_count(dir: &Path) -> usize {
     fs::read_dir(dir.join("log")).unwrap().count()
 }
 
@@ -111,30 +111,30 @@ async fn a_long_log_is_replaced_by_a_snapshot() {
         .unwrap();
     store.close().await;
     let written = total * 3000 / (64 * 1024);
-    let kept = segments(dir.path());
+    let kept = segment_count(dir.path());
     assert!(kept < written / 2, "{kept} segments are left of {written}");
 
-    let again = open(config).await.unwrap();
-    let after = again
+    let reopened = open(config).await.unwrap();
+    let after = reopened
         .range(KeyRange::all(), None, usize::MAX)
         .await
         .unwrap();
     assert_eq!(after, before);
-    assert_eq!(again.status().fence, status.fence);
-    let oldest = again.status().oldest;
+    assert_eq!(reopened.status().fence, status.fence);
+    let oldest = reopened.status().oldest;
     assert!(
         oldest.0 > 0,
         "what the snapshot replaced cannot be read at its revisions any more"
     );
-    let watch = again.watch("".into(), Revision(oldest.0 - 1)).await;
+    let watch = reopened.watch("".into(), Revision(oldest.0 - 1)).await;
     assert!(matches!(watch, Err(StoreError::Compacted { .. })));
-    let old = again.commit(fence, Batch::new().put("x", "y")).await;
+    let old = reopened.commit(fence, Batch::new().put("x", "y")).await;
     assert!(old.is_ok(), "the fence of before is still the latest");
-    again.close().await;
+    reopened.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closed_store_refuses_and_says_that_nothing_was_changed() {
+async fn operations_on_a_closed_store_fail_with_stopped() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(Config::new(dir.path())).await.unwrap();
     let mut leadership = store.lead().await.unwrap();

@@ -26,18 +26,18 @@ use crate::login::{self, RunLifetime};
 use crate::supervisor::{moved_from, still_runs};
 use crate::wire::{ProtocolVersion, QueryResponse, Reply, Request, SupervisorQuery};
 
-/// How a [`ProcessRuntime`] is opened.
+/// Options for opening a [`ProcessRuntime`].
 pub struct Config {
-    /// The directory of the supervisor: its socket, journal and mounts. Private to one node.
+    /// The supervisor's directory, which holds its socket, journal and mounts. Private to one node.
     pub dir: PathBuf,
-    /// Takes events.
+    /// Receives run events.
     pub sink: EventSink,
-    /// How long the supervisor stays without a daemon and without runs.
+    /// How long the supervisor waits before exiting when it has no daemon and no runs.
     pub idle_exit: Duration,
-    /// How long what runs is to stay.
-    pub stay: RunLifetime,
-    /// Whether it is only to be ended, wherever it began.
-    pub only_ends: bool,
+    /// How long runs should survive, relative to the user's login session.
+    pub run_lifetime: RunLifetime,
+    /// Whether the caller only wants to shut the supervisor down. Skips the check for a moved data directory.
+    pub shutdown_only: bool,
 }
 
 impl std::fmt::Debug for Config {
@@ -49,23 +49,23 @@ impl std::fmt::Debug for Config {
 }
 
 impl Config {
-    /// The usual: the supervisor stays 30 seconds when nothing needs it.
+    /// The default configuration, in which an idle supervisor exits after 30 seconds.
     pub fn new(dir: impl Into<PathBuf>, sink: EventSink) -> Self {
         Self {
             dir: dir.into(),
             sink,
             idle_exit: Duration::from_secs(30),
-            stay: RunLifetime::Login,
-            only_ends: false,
+            run_lifetime: RunLifetime::Login,
+            shutdown_only: false,
         }
     }
 }
 
-/// How long an answer may take; a supervisor that is silent for so long is stopped or wedged.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for a response. A supervisor that takes longer is stopped or hung.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Hundredths of a second in which a supervisor without work ends.
-const ENDS_WITHIN: u32 = 1_000;
+/// Number of 10 ms polls to wait for an idle supervisor to exit.
+const EXIT_POLLS_MAX: u32 = 1_000;
 
 type PendingReplies = HashMap<u64, SyncSender<Result<QueryResponse, RuntimeError>>>;
 
@@ -74,19 +74,19 @@ type VersionedSocket = (UnixStream, ProtocolVersion);
 struct ClientShared {
     dir: PathBuf,
     idle: Duration,
-    stay: RunLifetime,
+    run_lifetime: RunLifetime,
     sink: EventSink,
     writer: Mutex<Option<VersionedSocket>>,
-    waiting: Mutex<PendingReplies>,
-    next: AtomicU64,
+    pending_replies: Mutex<PendingReplies>,
+    next_query_id: AtomicU64,
     closed: AtomicBool,
-    /// Set when the reading thread has ended.
-    over: Mutex<bool>,
-    /// The processors that this process had at first.
+    /// Set when the reader thread has exited.
+    reader_exited: Mutex<bool>,
+    /// This process's initial CPU affinity.
     cpus: Vec<usize>,
-    /// Set for at least as long as it keeps to fewer.
-    narrow: AtomicBool,
-    over_now: Condvar,
+    /// True for at least as long as this process's affinity is restricted to fewer CPUs.
+    affinity_restricted: AtomicBool,
+    reader_exit_signal: Condvar,
 }
 
 /// The runtime of processes and sandboxes on this host. Dropping it leaves everything running.
@@ -106,12 +106,12 @@ fn unavailable(what: impl std::fmt::Display) -> RuntimeError {
     RuntimeError::Unavailable(format!("the supervisor cannot be reached: {what}"))
 }
 
-/// Connects to the supervisor of a directory.
+/// Connects to the supervisor of `dir`.
 ///
 /// # Errors
-/// When none listens there.
+/// Fails if no supervisor is listening.
 pub(crate) fn dial(dir: &Path) -> io::Result<UnixStream> {
-    // A socket's path must be short; through a descriptor it always is.
+    // Unix socket paths have a short length limit, so go through the directory's descriptor.
     let handle = File::open(dir)?;
     UnixStream::connect(format!(
         "/proc/self/fd/{}/supervisor.sock",
@@ -120,11 +120,11 @@ pub(crate) fn dial(dir: &Path) -> io::Result<UnixStream> {
 }
 
 /// Starts a supervisor and waits until it is ready (or there is one already).
-fn start(dir: &Path, idle: Duration, stay: RunLifetime) -> Result<(), RuntimeError> {
+fn start(dir: &Path, idle: Duration, run_lifetime: RunLifetime) -> Result<(), RuntimeError> {
     if let Some(why) = hints::no_supervisor() {
         return Err(RuntimeError::Unsupported(why.to_owned()));
     }
-    let begin = |mut command: Command| {
+    let spawn = |mut command: Command| {
         command
             .arg("supervise")
             .arg(dir)
@@ -134,61 +134,67 @@ fn start(dir: &Path, idle: Duration, stay: RunLifetime) -> Result<(), RuntimeErr
             .stderr(Stdio::piped());
         crate::reaper::adopting(|| command.output())
     };
-    // Where the user manager is of no help, it goes without control groups, and says so.
-    let helped = login::under_user_manager(stay).and_then(|command| begin(command).ok());
-    if helped.is_some_and(|output| output.status.success()) {
+    // If the systemd user manager cannot start it, the supervisor runs without cgroups and reports that.
+    let managed_output =
+        login::under_user_manager(run_lifetime).and_then(|command| spawn(command).ok());
+    if managed_output.is_some_and(|output| output.status.success()) {
         return Ok(());
     }
-    let output = begin(Command::new("/proc/self/exe"))
+    let output = spawn(Command::new("/proc/self/exe"))
         .map_err(|e| unavailable(format_args!("start it: {e}")))?;
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     Err(RuntimeError::Unsupported(format!(
         "the supervisor of {} did not start: {}",
         dir.display(),
-        said.trim()
+        stderr.trim()
     )))
 }
 
-/// A connection whose greeting is done.
-struct GreetedSocket {
+/// A connection that has completed the handshake.
+struct EstablishedSocket {
     socket: UnixStream,
     version: ProtocolVersion,
-    life: u64,
-    lost: bool,
+    incarnation: u64,
+    runs_lost: bool,
 }
 
-fn connect(dir: &Path, idle: Duration, stay: RunLifetime) -> Result<GreetedSocket, RuntimeError> {
+fn connect(
+    dir: &Path,
+    idle: Duration,
+    run_lifetime: RunLifetime,
+) -> Result<EstablishedSocket, RuntimeError> {
     const ATTEMPTS: u32 = 5;
-    let mut last = unavailable("no attempt was made");
+    let mut last_error = unavailable("no attempt was made");
     for _ in 0..ATTEMPTS {
         let socket = match dial(dir) {
             Ok(socket) => socket,
             Err(_) => {
-                start(dir, idle, stay)?;
+                start(dir, idle, run_lifetime)?;
                 match dial(dir) {
                     Ok(socket) => socket,
                     Err(e) => {
-                        last = unavailable(e);
+                        last_error = unavailable(e);
                         continue;
                     }
                 }
             }
         };
-        match greet(socket) {
+        match handshake(socket) {
             Ok(Ok(connected)) => return Ok(connected),
             Ok(Err(why)) => return Err(RuntimeError::Unsupported(why)),
-            // It was just going; the next attempt starts another.
-            Err(e) => last = unavailable(e),
+            // The supervisor was exiting. The next attempt starts a new one.
+            Err(e) => last_error = unavailable(e),
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
-/// Ends a supervisor that began when its directory was elsewhere: it would keep output there. While it runs something that is refused.
-fn leave_old_place(dir: &Path) -> Result<(), RuntimeError> {
+/// Stops a supervisor that started before its directory was moved, since it would write output to
+/// the old path. Fails if it has active runs.
+fn stop_if_dir_moved(dir: &Path) -> Result<(), RuntimeError> {
     let (Ok(socket), Some(old)) = (dial(dir), moved_from(dir)) else {
         return Ok(());
     };
@@ -198,11 +204,12 @@ fn leave_old_place(dir: &Path) -> Result<(), RuntimeError> {
             "the data directory was moved while work started from {old} is still running: move it back, or stop that work with `prismd end --data-dir={data}`"
         )));
     }
-    if let Ok(Ok(mut connected)) = greet(socket) {
-        let asked = connected.version.request_frame(&Request::Shutdown);
-        let _gone_already = asked.and_then(|frame| connected.socket.write_all(&frame));
+    if let Ok(Ok(mut connected)) = handshake(socket) {
+        let encoded = connected.version.request_frame(&Request::Shutdown);
+        // The supervisor may already have exited.
+        let _ = encoded.and_then(|frame| connected.socket.write_all(&frame));
     }
-    for _ in 0..ENDS_WITHIN {
+    for _ in 0..EXIT_POLLS_MAX {
         if dial(dir).is_err() {
             return Ok(());
         }
@@ -213,34 +220,39 @@ fn leave_old_place(dir: &Path) -> Result<(), RuntimeError> {
     ))
 }
 
-fn greet(mut socket: UnixStream) -> io::Result<Result<GreetedSocket, String>> {
-    socket.set_read_timeout(Some(PATIENCE))?;
-    let mut theirs = [0; 8];
-    socket.read_exact(&mut theirs)?;
-    let version = match ProtocolVersion::of_greeting(theirs) {
+fn handshake(mut socket: UnixStream) -> io::Result<Result<EstablishedSocket, String>> {
+    socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+    let mut peer_greeting = [0; 8];
+    socket.read_exact(&mut peer_greeting)?;
+    let version = match ProtocolVersion::of_greeting(peer_greeting) {
         Ok(version) => version,
         Err(why) => return Ok(Err(why)),
     };
     socket.write_all(&version.greeting())?;
-    let Reply::Hello { life, lost } = version.read_reply(&mut socket)? else {
+    let Reply::Hello {
+        life: incarnation,
+        lost: runs_lost,
+    } = version.read_reply(&mut socket)?
+    else {
         return Err(io::Error::other("the supervisor did not send a handshake"));
     };
     socket.set_read_timeout(None)?;
-    Ok(Ok(GreetedSocket {
+    Ok(Ok(EstablishedSocket {
         socket,
         version,
-        life,
-        lost,
+        incarnation,
+        runs_lost,
     }))
 }
 
 impl ProcessRuntime {
-    /// Ends the supervisor of a directory if it knows of no run. The next one is of this version, and finds the host as it is now.
+    /// Stops the supervisor of `dir` if it has no runs. Its replacement runs the current version
+    /// and probes the host again.
     pub fn retire_idle(dir: &Path) {
         if still_runs(dir) || dial(dir).is_err() {
             return;
         }
-        // One that does not answer is left to whoever opens it next.
+        // Leave an unresponsive supervisor for the next `open` to handle.
         if let Ok(old) = Self::open(Config::new(dir.to_owned(), Box::new(|_| {})))
             && old.observe().is_ok_and(|known| known.is_empty())
         {
@@ -248,42 +260,44 @@ impl ProcessRuntime {
         }
     }
 
-    /// Connects to the supervisor of the directory, starting it if there is none. The program that calls this must call
-    /// [`crate::maybe_supervise`] first thing in its `main`, because the supervisor is the same program.
+    /// Connects to the directory's supervisor, starting one if needed. The supervisor is the same
+    /// executable, so `main` must call [`crate::maybe_supervise`] first.
     ///
-    /// Events of runs that are known already come first: `Started` for what runs, `Exited` for what is over and not forgotten.
+    /// Events for existing runs are replayed first: `Started` for active runs, and `Exited` for
+    /// finished runs that have not been forgotten.
     ///
     /// # Errors
-    /// `Unsupported` when it cannot run here or the supervisor's version is unsupported; `Unavailable` when it cannot be reached.
+    /// `Unsupported` if the supervisor cannot run on this host or has an unsupported version.
+    /// `Unavailable` if it is unreachable.
     pub fn open(config: Config) -> Result<Arc<Self>, RuntimeError> {
-        if !config.only_ends {
-            leave_old_place(&config.dir)?;
+        if !config.shutdown_only {
+            stop_if_dir_moved(&config.dir)?;
         }
-        let connected = connect(&config.dir, config.idle_exit, config.stay)?;
+        let connected = connect(&config.dir, config.idle_exit, config.run_lifetime)?;
         let shared = Arc::new(ClientShared {
             dir: config.dir,
             idle: config.idle_exit,
-            stay: config.stay,
+            run_lifetime: config.run_lifetime,
             sink: config.sink,
             writer: Mutex::new(None),
-            waiting: Mutex::new(HashMap::new()),
-            next: AtomicU64::new(1),
+            pending_replies: Mutex::new(HashMap::new()),
+            next_query_id: AtomicU64::new(1),
             closed: AtomicBool::new(false),
-            over: Mutex::new(false),
-            cpus: processors::mine(),
-            narrow: AtomicBool::new(false),
-            over_now: Condvar::new(),
+            reader_exited: Mutex::new(false),
+            cpus: processors::current_affinity(),
+            affinity_restricted: AtomicBool::new(false),
+            reader_exit_signal: Condvar::new(),
         });
-        let reader = shared.take_up(&connected)?;
-        if connected.lost {
+        let reader = shared.activate(&connected)?;
+        if connected.runs_lost {
             (shared.sink)(vec![RunEvent::Restarted]);
         }
-        let life = connected.life;
+        let incarnation = connected.incarnation;
         let thread = Arc::clone(&shared);
         std::thread::Builder::new()
             .name("runtime-events".into())
             .stack_size(256 << 10)
-            .spawn(move || thread.live(reader, life))
+            .spawn(move || thread.run_reader(reader, incarnation))
             .map_err(|e| unavailable(format_args!("start a thread: {e}")))?;
         Ok(Arc::new(Self { shared }))
     }
@@ -292,43 +306,46 @@ impl ProcessRuntime {
         self.shared.send(request)
     }
 
-    fn ask_frozen(&self, question: SupervisorQuery) -> Result<bool, RuntimeError> {
+    fn query_frozen(&self, query: SupervisorQuery) -> Result<bool, RuntimeError> {
         if !self.supports_workloads() {
             let problem = "this node's supervisor is too old to freeze runs; restart prismd while the node is idle";
             return Err(RuntimeError::Unsupported(problem.to_owned()));
         }
-        match self.ask(question)? {
+        match self.query(query)? {
             QueryResponse::Frozen(frozen) => Ok(frozen),
             other => Err(unexpected(&other)),
         }
     }
 
     fn poll_freeze(&self, id: &RunId) -> Result<(), RuntimeError> {
-        const LIMIT: Duration = Duration::from_secs(20);
-        let began = std::time::Instant::now();
-        while !self.ask_frozen(SupervisorQuery::Freeze(id.clone()))? {
-            if began.elapsed() > LIMIT {
+        const FREEZE_TIMEOUT: Duration = Duration::from_secs(20);
+        let started = std::time::Instant::now();
+        while !self.query_frozen(SupervisorQuery::Freeze(id.clone()))? {
+            if started.elapsed() > FREEZE_TIMEOUT {
                 return Err(RuntimeError::Busy(format!(
-                    "{} did not freeze within {LIMIT:?}",
+                    "{} did not freeze within {FREEZE_TIMEOUT:?}",
                     id.label()
                 )));
             }
-            std::thread::sleep((began.elapsed() / 4).min(Duration::from_millis(20)));
+            std::thread::sleep((started.elapsed() / 4).min(Duration::from_millis(20)));
         }
         Ok(())
     }
 
-    fn ask(&self, question: SupervisorQuery) -> Result<QueryResponse, RuntimeError> {
-        let number = self.shared.next.fetch_add(1, Ordering::Relaxed);
-        let (to, from) = sync_channel(1);
-        self.shared.waiting().insert(number, to);
-        let sent = self.send(&Request::Ask { number, question });
+    fn query(&self, query: SupervisorQuery) -> Result<QueryResponse, RuntimeError> {
+        let number = self.shared.next_query_id.fetch_add(1, Ordering::Relaxed);
+        let (reply_tx, reply_rx) = sync_channel(1);
+        self.shared.pending_replies().insert(number, reply_tx);
+        let sent = self.send(&Request::Ask {
+            number,
+            question: query,
+        });
         if sent.is_err() {
-            self.shared.waiting().remove(&number);
+            self.shared.pending_replies().remove(&number);
         }
         sent?;
-        from.recv_timeout(PATIENCE).unwrap_or_else(|e| {
-            self.shared.waiting().remove(&number);
+        reply_rx.recv_timeout(RESPONSE_TIMEOUT).unwrap_or_else(|e| {
+            self.shared.pending_replies().remove(&number);
             Err(unavailable(format_args!("no answer: {e}")))
         })
     }
@@ -345,16 +362,23 @@ impl ClientShared {
         self.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, PendingReplies> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pending_replies(&self) -> MutexGuard<'_, PendingReplies> {
+        self.pending_replies
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the supervisor closed the connection within [`PATIENCE`].
+    /// Whether the supervisor closed the connection within [`RESPONSE_TIMEOUT`].
     fn wait_for_hangup(&self) -> bool {
-        let over = self.over.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self
-            .over_now
-            .wait_timeout_while(over, PATIENCE, |over| !*over);
+        let reader_exited = self
+            .reader_exited
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let waited = self.reader_exit_signal.wait_timeout_while(
+            reader_exited,
+            RESPONSE_TIMEOUT,
+            |reader_exited| !*reader_exited,
+        );
         *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 
@@ -365,8 +389,8 @@ impl ClientShared {
         }
     }
 
-    /// Makes a connection the one that is written to, and returns its reading end.
-    fn take_up(&self, connected: &GreetedSocket) -> Result<VersionedSocket, RuntimeError> {
+    /// Makes `connected` the active connection and returns its read half.
+    fn activate(&self, connected: &EstablishedSocket) -> Result<VersionedSocket, RuntimeError> {
         let writer = connected.socket.try_clone().map_err(unavailable)?;
         let reader = connected.socket.try_clone().map_err(unavailable)?;
         *self.writer() = Some((writer, connected.version));
@@ -383,85 +407,94 @@ impl ClientShared {
             .request_frame(request)
             .map_err(|e| RuntimeError::Invalid(format!("cannot encode the request: {e}")))?;
         socket.write_all(&bytes).map_err(|e| {
-            // Half a frame may be out: nothing more may follow it.
+            // A partial frame may have been written, so the connection cannot be used again.
             *writer = None;
             unavailable(e)
         })
     }
 
-    fn live(&self, reader: VersionedSocket, life: u64) {
-        self.listen(reader, life);
-        *self.over.lock().unwrap_or_else(PoisonError::into_inner) = true;
-        self.over_now.notify_all();
+    fn run_reader(&self, reader: VersionedSocket, incarnation: u64) {
+        self.listen(reader, incarnation);
+        *self
+            .reader_exited
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = true;
+        self.reader_exit_signal.notify_all();
     }
 
-    /// Reads until the end, through any number of supervisors.
-    fn listen(&self, (reader, mut version): VersionedSocket, mut life: u64) {
+    /// Reads replies until the runtime is closed, reconnecting whenever the supervisor goes away.
+    fn listen(&self, (reader, mut version): VersionedSocket, mut incarnation: u64) {
         let mut reader = io::BufReader::with_capacity(64 << 10, reader);
         loop {
             match version.read_reply(&mut reader) {
-                Ok(Reply::Answer { number, answer }) => {
-                    if let Some(to) = self.waiting().remove(&number) {
-                        let _ = to.send(answer);
+                Ok(Reply::Answer {
+                    number,
+                    answer: response,
+                }) => {
+                    if let Some(reply_tx) = self.pending_replies().remove(&number) {
+                        let _ = reply_tx.send(response);
                     }
                 }
                 Ok(Reply::Events(events)) if events.is_empty() => {}
                 Ok(Reply::Events(events)) => (self.sink)(events),
                 Ok(Reply::Hello { .. }) => {}
-                Ok(Reply::KeepTo(cpus)) => self.keep_to(&cpus),
+                Ok(Reply::KeepTo(cpus)) => self.set_affinity(&cpus),
                 Err(_) => {
-                    if self.narrow.load(Ordering::SeqCst) {
-                        // Also for the next supervisor, which is our child.
-                        self.keep_to(&self.cpus);
+                    if self.affinity_restricted.load(Ordering::SeqCst) {
+                        // Restore the affinity, which the next supervisor inherits as our child.
+                        self.set_affinity(&self.cpus);
                     }
                     *self.writer() = None;
-                    self.waiting().clear();
-                    let Some(((next, next_version), next_life)) = self.reconnect(life) else {
+                    self.pending_replies().clear();
+                    let Some(((next_socket, next_version), next_incarnation)) =
+                        self.reconnect(incarnation)
+                    else {
                         return;
                     };
-                    reader = io::BufReader::with_capacity(64 << 10, next);
-                    (version, life) = (next_version, next_life);
+                    reader = io::BufReader::with_capacity(64 << 10, next_socket);
+                    (version, incarnation) = (next_version, next_incarnation);
                 }
             }
         }
     }
 
-    fn keep_to(&self, cpus: &[usize]) {
-        self.narrow.store(true, Ordering::SeqCst);
-        processors::all_keep_to(cpus);
-        self.narrow.store(cpus != self.cpus, Ordering::SeqCst);
+    fn set_affinity(&self, cpus: &[usize]) {
+        self.affinity_restricted.store(true, Ordering::SeqCst);
+        processors::set_process_affinity(cpus);
+        self.affinity_restricted
+            .store(cpus != self.cpus, Ordering::SeqCst);
     }
 
-    /// Tries until it works or this runtime is closed.
-    fn reconnect(&self, life: u64) -> Option<(VersionedSocket, u64)> {
-        const FIRST: Duration = Duration::from_millis(20);
-        const LONGEST: Duration = Duration::from_secs(5);
-        let mut pause = FIRST;
+    /// Reconnects with exponential backoff. Returns `None` if the runtime is closed first.
+    fn reconnect(&self, incarnation: u64) -> Option<(VersionedSocket, u64)> {
+        const BACKOFF_MIN: Duration = Duration::from_millis(20);
+        const BACKOFF_MAX: Duration = Duration::from_secs(5);
+        let mut pause = BACKOFF_MIN;
         while !self.closed.load(Ordering::Acquire) {
-            if let Ok(connected) = connect(&self.dir, self.idle, self.stay)
-                && let Ok(reader) = self.take_up(&connected)
+            if let Ok(connected) = connect(&self.dir, self.idle, self.run_lifetime)
+                && let Ok(reader) = self.activate(&connected)
             {
-                // Told when it can be asked: who hears of it wants to know what is left.
-                if connected.life != life {
+                // Emit the event only after reconnecting, because its handler will query which runs remain.
+                if connected.incarnation != incarnation {
                     (self.sink)(vec![RunEvent::Restarted]);
                 }
-                return Some((reader, connected.life));
+                return Some((reader, connected.incarnation));
             }
             std::thread::sleep(pause);
-            pause = (pause * 2).min(LONGEST);
+            pause = (pause * 2).min(BACKOFF_MAX);
         }
         None
     }
 }
 
-/// What only a mismatch of versions could bring about.
-fn unexpected(answer: &QueryResponse) -> RuntimeError {
-    unavailable(format_args!("unexpected response: {answer:?}"))
+/// The error for a response of the wrong type, which only a version mismatch can cause.
+fn unexpected(response: &QueryResponse) -> RuntimeError {
+    unavailable(format_args!("unexpected response: {response:?}"))
 }
 
 impl Runtime for ProcessRuntime {
     fn capabilities(&self) -> Vec<Capability> {
-        match self.ask(SupervisorQuery::Capabilities) {
+        match self.query(SupervisorQuery::Capabilities) {
             Ok(QueryResponse::Capabilities(list)) => list,
             Ok(_) => Vec::new(),
             Err(e) => vec![Capability {
@@ -492,7 +525,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn input(&self, id: &RunId, bytes: &[u8], eof: bool) -> Result<(), RuntimeError> {
-        self.ask(SupervisorQuery::Input {
+        self.query(SupervisorQuery::Input {
             id: id.clone(),
             bytes: bytes.to_vec(),
             eof,
@@ -501,7 +534,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn signal(&self, id: &RunId, signal: i32) -> Result<(), RuntimeError> {
-        self.ask(SupervisorQuery::Signal {
+        self.query(SupervisorQuery::Signal {
             id: id.clone(),
             signal,
         })
@@ -509,7 +542,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn resize(&self, id: &RunId, rows: u16, columns: u16) -> Result<(), RuntimeError> {
-        self.ask(SupervisorQuery::Resize {
+        self.query(SupervisorQuery::Resize {
             id: id.clone(),
             rows,
             columns,
@@ -536,7 +569,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn hold(&self, id: &RunId, held: bool) -> Result<(), RuntimeError> {
-        self.ask_frozen(SupervisorQuery::Hold(id.clone(), held))
+        self.query_frozen(SupervisorQuery::Hold(id.clone(), held))
             .map(drop)
     }
 
@@ -545,7 +578,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn thaw(&self, id: &RunId) -> Result<bool, RuntimeError> {
-        self.ask_frozen(SupervisorQuery::Thaw(id.clone()))
+        self.query_frozen(SupervisorQuery::Thaw(id.clone()))
     }
 
     fn forget(&self, ids: &[RunId]) -> Result<(), RuntimeError> {
@@ -553,21 +586,21 @@ impl Runtime for ProcessRuntime {
     }
 
     fn observe(&self) -> Result<Vec<RunObservation>, RuntimeError> {
-        match self.ask(SupervisorQuery::Observe)? {
+        match self.query(SupervisorQuery::Observe)? {
             QueryResponse::Runs(runs) => Ok(runs),
             other => Err(unexpected(&other)),
         }
     }
 
     fn usage(&self, id: &RunId) -> Result<Usage, RuntimeError> {
-        match self.ask(SupervisorQuery::Usage(id.clone()))? {
+        match self.query(SupervisorQuery::Usage(id.clone()))? {
             QueryResponse::Usage(usage) => Ok(usage),
             other => Err(unexpected(&other)),
         }
     }
 
     fn root(&self, id: &RunId) -> Result<PathBuf, RuntimeError> {
-        match self.ask(SupervisorQuery::FirstProcess(id.clone()))? {
+        match self.query(SupervisorQuery::FirstProcess(id.clone()))? {
             QueryResponse::Process(pid) => Ok(PathBuf::from(format!("/proc/{pid}/root"))),
             other => Err(unexpected(&other)),
         }
@@ -583,10 +616,10 @@ impl Runtime for ProcessRuntime {
     }
 
     fn narrows_affinity(&self) -> bool {
-        self.shared.narrow.load(Ordering::SeqCst)
+        self.shared.affinity_restricted.load(Ordering::SeqCst)
     }
 
-    fn users(&self) -> Option<PathBuf> {
+    fn user_namespace(&self) -> Option<PathBuf> {
         if crate::supervisor::has_powers_over_files() {
             return None;
         }
@@ -596,13 +629,13 @@ impl Runtime for ProcessRuntime {
             .pid;
         let supervisor = PathBuf::from(format!("/proc/{supervisor}"));
         let ids = std::fs::read_to_string(supervisor.join("uid_map")).ok()?;
-        // With one id, all is this account's own.
+        // If only one ID is mapped, this account already owns all files.
         let counts = ids.split_whitespace().skip(2).step_by(3);
         let has_several = counts.ne(["1"]);
         let users = supervisor.join("ns/user");
-        let is_another =
+        let is_other_namespace =
             std::fs::read_link(&users).ok() != std::fs::read_link("/proc/self/ns/user").ok();
-        (has_several && is_another).then_some(users)
+        (has_several && is_other_namespace).then_some(users)
     }
 
     fn shutdown(&self) {

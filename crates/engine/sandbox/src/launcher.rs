@@ -22,15 +22,16 @@ use crate::child::{self, Stdio};
 use crate::spawner::SpawnFds;
 use crate::supervisor::COMMAND;
 
-/// The word on the command line.
-pub const WORD: &str = "--launcher";
+/// The command-line flag that selects launcher mode.
+pub const FLAG: &str = "--launcher";
 
-/// Most descriptors of one order: the pipe of the answer, a group to be born in, files to join groups by, and the streams.
+/// Maximum number of descriptors in a request: the reply pipe, a cgroup to clone into, cgroup join
+/// files and the streams.
 const MAX_FDS: usize = 16;
 
-const GONE: &str = "the launcher for unsandboxed tasks on this node was killed; stop the node's prismd, run `prismd end` to stop its running work, then start prismd again";
+const LAUNCHER_KILLED: &str = "the launcher for unsandboxed tasks on this node was killed; stop the node's prismd, run `prismd end` to stop its running work, then start prismd again";
 
-/// Which descriptors an order brings after the pipe of its answer, in this order.
+/// Describes the descriptors that follow the reply pipe in a request, in field order.
 #[derive(Debug, Serialize, Deserialize)]
 struct LaunchHeader {
     index: usize,
@@ -40,36 +41,33 @@ struct LaunchHeader {
     streams: [bool; 5],
 }
 
-/// Starts one where this process is. The socket is for [`Launcher::new`].
-///
-/// # Errors
-/// The kernel's.
+/// Starts a launcher in this process's namespaces. Pass the returned socket to [`Launcher::new`].
 pub fn start() -> io::Result<(Child, OwnedFd)> {
-    let (ours, theirs) = UnixStream::pair()?;
-    // Anew, so that whoever looks for a supervisor does not take it for one.
+    let (supervisor_end, launcher_end) = UnixStream::pair()?;
+    // Re-execute with a distinct command line, so that the launcher is not mistaken for a supervisor.
     let child = Command::new("/proc/self/exe")
-        .args([COMMAND, WORD])
-        .stdin(OwnedFd::from(theirs))
+        .args([COMMAND, FLAG])
+        .stdin(OwnedFd::from(launcher_end))
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::null())
         .spawn()?;
-    Ok((child, ours.into()))
+    Ok((child, supervisor_end.into()))
 }
 
-/// Whether that is the command line of one, as `/proc` has it.
+/// Whether `line`, read from `/proc/<pid>/cmdline`, belongs to a launcher.
 pub fn is_command_line(line: &[u8]) -> bool {
-    line.ends_with(format!("\0{COMMAND}\0{WORD}\0").as_bytes())
+    line.ends_with(format!("\0{COMMAND}\0{FLAG}\0").as_bytes())
 }
 
-/// The supervisor's end; or why that has none.
+/// The supervisor's connection to the launcher, or the reason why it has none.
 #[derive(Debug)]
 pub struct Launcher(Result<UnixStream, String>);
 
 impl Launcher {
-    /// Makes a table of `count` records, and shares it with the launcher behind `socket`.
+    /// Creates a status table with `count` entries and shares it with the launcher through `socket`.
     ///
     /// # Errors
-    /// When there can be no table at all.
+    /// Fails only if no table can be mapped, even without sharing it.
     pub fn new(socket: OwnedFd, count: usize) -> io::Result<(Self, &'static [Entry])> {
         let socket = UnixStream::from(socket);
         let shared = table::file(count).and_then(|file| {
@@ -78,58 +76,60 @@ impl Launcher {
         });
         Ok(match shared {
             Ok(table) => (Self(Ok(socket)), table),
-            // Sandboxes do without it.
+            // Sandboxes do not need the launcher.
             Err(e) => (Self(Err(e.to_string())), table::map(count)?),
         })
     }
 
-    /// Has the plain program of the record `index` started, and answers its number. `grouped`: whether cgroups limit what runs.
+    /// Asks the launcher to start the unsandboxed program for table entry `index`, and returns its PID.
     ///
     /// # Errors
-    /// Why there is no process.
+    /// Fails if the launcher is unavailable or cannot fork.
     pub fn launch(
         &self,
         (index, launch): (usize, &Launch),
-        grouped: bool,
-        brought: &SpawnFds<'_>,
-        ends: &Stdio,
+        has_cgroups: bool,
+        spawn_fds: &SpawnFds<'_>,
+        stdio: &Stdio,
     ) -> io::Result<u32> {
         let socket = self
             .0
             .as_ref()
             .map_err(|why| io::Error::other(why.clone()))?;
         let streams = [
-            &ends.input,
-            &ends.output,
-            &ends.error,
-            &ends.terminal,
-            &ends.begun,
+            &stdio.input,
+            &stdio.output,
+            &stdio.error,
+            &stdio.terminal,
+            &stdio.exec_notifier,
         ];
-        let head = LaunchHeader {
+        let header = LaunchHeader {
             index,
-            grouped,
-            into: brought.into.is_some(),
-            joins: brought.joins.len(),
+            grouped: has_cgroups,
+            into: spawn_fds.into.is_some(),
+            joins: spawn_fds.joins.len(),
             streams: streams.map(Option::is_some),
         };
-        let (mut answer, to) = io::pipe()?;
-        let mut fds = vec![to.as_fd()];
-        fds.extend(brought.into.iter().chain(&brought.joins));
+        let (mut reply_pipe, reply_writer) = io::pipe()?;
+        let mut fds = vec![reply_writer.as_fd()];
+        fds.extend(spawn_fds.into.iter().chain(&spawn_fds.joins));
         fds.extend(streams.into_iter().flatten().map(AsFd::as_fd));
-        let bytes = postcard::to_allocvec(&(head, launch)).map_err(io::Error::other)?;
-        send(socket, &bytes, &fds).map_err(gone)?;
-        drop(to);
-        let mut number = [0; 4];
-        answer.read_exact(&mut number).map_err(gone)?;
-        let number = i32::from_ne_bytes(number);
-        u32::try_from(number).map_err(|_| io::Error::from_raw_os_error(-number))
+        let bytes = postcard::to_allocvec(&(header, launch)).map_err(io::Error::other)?;
+        send(socket, &bytes, &fds).map_err(explain_disconnect)?;
+        drop(reply_writer);
+        let mut pid_or_errno = [0; 4];
+        reply_pipe
+            .read_exact(&mut pid_or_errno)
+            .map_err(explain_disconnect)?;
+        let pid_or_errno = i32::from_ne_bytes(pid_or_errno);
+        u32::try_from(pid_or_errno).map_err(|_| io::Error::from_raw_os_error(-pid_or_errno))
     }
 }
 
-fn gone(e: io::Error) -> io::Error {
+fn explain_disconnect(e: io::Error) -> io::Error {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     match e.kind() {
-        BrokenPipe | ConnectionReset | UnexpectedEof => io::Error::other(GONE),
+        BrokenPipe | ConnectionReset | UnexpectedEof => io::Error::other(LAUNCHER_KILLED),
         _ => e,
     }
 }
@@ -152,72 +152,77 @@ fn receive(mut socket: &UnixStream) -> Option<(Vec<u8>, Vec<OwnedFd>)> {
     let mut length = [0; size_of::<usize>()];
     let parts = &mut [IoSliceMut::new(&mut length)];
     let flags = RecvFlags::CMSG_CLOEXEC | RecvFlags::WAITALL;
-    let got = rustix::io::retry_on_intr(|| recvmsg(socket, parts, &mut control, flags)).ok()?;
+    let received =
+        rustix::io::retry_on_intr(|| recvmsg(socket, parts, &mut control, flags)).ok()?;
     let mut fds = Vec::new();
     for message in control.drain() {
-        if let RecvAncillaryMessage::ScmRights(got) = message {
-            fds.extend(got);
+        if let RecvAncillaryMessage::ScmRights(received) = message {
+            fds.extend(received);
         }
     }
     let mut bytes = vec![0; usize::from_ne_bytes(length)];
-    (got.bytes == length.len() && socket.read_exact(&mut bytes).is_ok()).then_some((bytes, fds))
+    (received.bytes == length.len() && socket.read_exact(&mut bytes).is_ok())
+        .then_some((bytes, fds))
 }
 
-/// Its life, with the socket as its standard input.
+/// The launcher's entry point. Standard input is the socket to the supervisor.
 pub fn serve() -> ! {
-    let _until_the_supervisor_is_gone = work();
+    // Returns when the supervisor disconnects.
+    let _ = serve_requests();
     process::exit(0)
 }
 
-fn work() -> Option<()> {
+fn serve_requests() -> Option<()> {
     let proof = SingleThread::prove().ok()?;
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned().ok()?);
     for signal in [libc::SIGPIPE, libc::SIGINT, libc::SIGHUP] {
         process::ignore(signal);
     }
-    // SIGTERM is for the supervisor to heed.
+    // Only the supervisor should react to SIGTERM.
     let _blocked = process::child_signals();
-    child::keep_umask(creds::umask(0o077));
+    child::save_umask(creds::umask(0o077));
     let _ = creds::raise_open_files();
     crate::cgroup::leave_service();
     let table = table::map_file(receive(&socket)?.1.first()?.as_fd()).ok()?;
     loop {
         let (bytes, fds) = receive(&socket)?;
-        let (head, launch) = postcard::from_bytes(&bytes).ok()?;
-        fork(proof, table, (&head, &launch), fds)?;
+        let (header, launch) = postcard::from_bytes(&bytes).ok()?;
+        fork(proof, table, (&header, &launch), fds)?;
     }
 }
 
 fn fork(
     proof: SingleThread,
     table: &'static [Entry],
-    (head, launch): (&LaunchHeader, &Launch),
+    (header, launch): (&LaunchHeader, &Launch),
     fds: Vec<OwnedFd>,
 ) -> Option<()> {
     let mut fds = fds.into_iter();
-    let (entry, answer) = (table.get(head.index)?, fds.next()?);
-    let into = head.into.then(|| fds.next()).flatten();
-    let joins: Vec<OwnedFd> = fds.by_ref().take(head.joins).collect();
+    let (entry, reply_pipe) = (table.get(header.index)?, fds.next()?);
+    let into = header.into.then(|| fds.next()).flatten();
+    let joins: Vec<OwnedFd> = fds.by_ref().take(header.joins).collect();
     let [input, output, error, terminal, begun] =
-        head.streams.map(|on| on.then(|| fds.next()).flatten());
-    let tell = |number: i32| stdio::write_to(answer.as_raw_fd(), &number.to_ne_bytes());
+        header.streams.map(|on| on.then(|| fds.next()).flatten());
+    let reply =
+        |pid_or_errno: i32| stdio::write_to(reply_pipe.as_raw_fd(), &pid_or_errno.to_ne_bytes());
     let sibling = u64::from(libc::CLONE_PARENT.cast_unsigned());
-    // Both sides answer, as either may be killed: nothing may run that the supervisor does not know of.
+    // Both parent and child report the PID, since either may be killed. No process may run without
+    // the supervisor knowing.
     match process::fork(proof, sibling, into.as_ref().map(AsFd::as_fd)) {
-        Err(e) => tell(-e.raw_os_error().unwrap_or(libc::EIO)),
-        Ok(Fork::Parent(pid)) => tell(pid.cast_signed()),
+        Err(e) => reply(-e.raw_os_error().unwrap_or(libc::EIO)),
+        Ok(Fork::Parent(pid)) => reply(pid.cast_signed()),
         Ok(Fork::Child) => {
             process::die_with_parent();
-            tell(std::process::id().cast_signed());
+            reply(std::process::id().cast_signed());
             let joins: Vec<_> = joins.iter().map(AsFd::as_fd).collect();
             let stdio = Stdio {
                 input,
                 output,
                 error,
                 terminal,
-                begun,
+                exec_notifier: begun,
             };
-            child::plain((proof, entry, head.grouped), &joins, launch, stdio)
+            child::plain((proof, entry, header.grouped), &joins, launch, stdio)
         }
     }
     Some(())

@@ -57,8 +57,8 @@ pub use oom_score::oom_score_warning;
 pub use private::drop_default_acl;
 pub use probe::probe;
 pub use reaper::reaping_supervisors;
-pub use scratch::{fresh, recycle};
-pub use slots::IDS;
+pub use scratch::{create_empty, recycle};
+pub use slots::IDS_PER_SLOT;
 pub use supervisor::{
     LogSegments, is_full_root, maybe_supervise, shared_service, still_runs, supervised_directories,
     supervisor_main, take_survivors,

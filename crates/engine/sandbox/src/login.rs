@@ -19,7 +19,7 @@ pub enum RunLifetime {
 /// would end what is to stay.
 pub fn under_user_manager(stay: RunLifetime) -> Option<Command> {
     let uid = rustix::process::getuid();
-    if uid.is_root() || cgroup::may_make_groups() || !is_of_login(uid.as_raw()) {
+    if uid.is_root() || cgroup::can_create_cgroups() || !is_of_login(uid.as_raw()) {
         return None;
     }
     let runtime = PathBuf::from(format!("/run/user/{}", uid.as_raw()));

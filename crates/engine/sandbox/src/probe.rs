@@ -13,46 +13,50 @@ use prism_sys::{creds, filter, landlock, mounts, stdio};
 
 use crate::{Config, ProcessRuntime, cgroup, hints, slots};
 
-/// What works here, by a supervisor of its own in a new directory in `dir`, which may not be there yet. The program that calls this must
-/// call [`crate::maybe_supervise`] first thing in its `main`.
+/// Reports the host's capabilities by starting a temporary supervisor in a new subdirectory of
+/// `dir`, which need not exist yet. `main` must call [`crate::maybe_supervise`] first.
 pub fn probe(dir: &Path) -> Vec<Capability> {
     let name = format!("doctor-{}", std::process::id());
-    let own = dir.join(&name);
+    let probe_dir = dir.join(&name);
     if let Some(why) = hints::no_supervisor() {
         let lost = "nothing can run here".to_owned();
         return vec![Capability {
             lost,
-            ..broken(why.to_owned())
+            ..supervisor_failure(why.to_owned())
         }];
     }
     remove_abandoned(dir);
-    if let Err(e) = fs::create_dir_all(&own) {
-        return vec![broken(format!("create {}: {e}", own.display()))];
+    if let Err(e) = fs::create_dir_all(&probe_dir) {
+        return vec![supervisor_failure(format!(
+            "create {}: {e}",
+            probe_dir.display()
+        ))];
     }
-    crate::drop_default_acl(&own);
-    let config = Config::new(own.join("run"), Box::new(drop));
+    crate::drop_default_acl(&probe_dir);
+    let config = Config::new(probe_dir.join("run"), Box::new(drop));
     let found = match ProcessRuntime::open(config) {
         Ok(runtime) => {
             let found = runtime.capabilities();
             runtime.shutdown();
             found
         }
-        // Nothing runs without one; why it does not start may be among what is missing.
+        // Probe the features anyway, since a missing one may explain why the supervisor did not start.
         Err(e) => without_supervisor(e.to_string()),
     };
-    // An overlay leaves directories there that only this way removes.
+    // Overlayfs leaves directories that need `remove_tree` to be deleted.
     let _ = fs::File::open(dir).and_then(|dir| remove_tree(dir, name.as_ref()));
     found
 }
 
-/// Removes the directories of trials that were killed. None takes an hour; a process's number says nothing among containers.
+/// Removes the directories of killed probes. Uses their age, since no probe takes an hour and PIDs
+/// are not unique across containers.
 fn remove_abandoned(dir: &Path) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        let number = name.to_str().and_then(|name| name.strip_prefix("doctor-"));
+        let pid = name.to_str().and_then(|name| name.strip_prefix("doctor-"));
         let age = entry.metadata().and_then(|meta| meta.modified());
-        let age = age.ok().and_then(|at| at.elapsed().ok());
-        if number.is_some_and(|n| n.parse::<u32>().is_ok())
+        let age = age.ok().and_then(|modified| modified.elapsed().ok());
+        if pid.is_some_and(|n| n.parse::<u32>().is_ok())
             && age.is_some_and(|age| age.as_secs() > 3_600)
         {
             let _ = fs::File::open(dir).and_then(|dir| remove_tree(dir, &name));
@@ -70,24 +74,26 @@ fn without_supervisor(why: String) -> Vec<Capability> {
         .args(["supervise", "--probe"])
         .output();
     let Ok(output) = output else {
-        return vec![broken(why)];
+        return vec![supervisor_failure(why)];
     };
     if output.status.code() == Some(EXIT_THREADED) {
         let advice =
             "remove the preloaded library, or use binaries built for this CPU architecture";
-        return vec![broken_with_advice(why, advice)];
+        return vec![supervisor_failure_with_advice(why, advice)];
     }
     let parts: Vec<Capability> = postcard::from_bytes(&output.stdout).unwrap_or_default();
     // Only a supervisor can find out which cgroups it gets.
     let parts = parts.into_iter().filter(|p| !p.name.starts_with("cgroup"));
-    std::iter::once(broken(why)).chain(parts).collect()
+    std::iter::once(supervisor_failure(why))
+        .chain(parts)
+        .collect()
 }
 
-fn broken(why: String) -> Capability {
-    broken_with_advice(why, "try a different data directory: set XDG_STATE_HOME")
+fn supervisor_failure(why: String) -> Capability {
+    supervisor_failure_with_advice(why, "try a different data directory: set XDG_STATE_HOME")
 }
 
-fn broken_with_advice(why: String, advice: &str) -> Capability {
+fn supervisor_failure_with_advice(why: String, advice: &str) -> Capability {
     Capability {
         name: "supervisor".into(),
         works: false,
@@ -97,7 +103,7 @@ fn broken_with_advice(why: String, advice: &str) -> Capability {
     }
 }
 
-/// The probing process.
+/// Entry point of the probing process.
 pub(crate) fn print_and_exit() -> ! {
     let list = SingleThread::prove().map(|proof| {
         let name = format!("probe-{}", std::process::id());
@@ -109,7 +115,7 @@ pub(crate) fn print_and_exit() -> ! {
             }
             Err(why) => vec![no_cgroups(&why)],
         };
-        all(begin(proof), groups)
+        collect_results(start(proof), groups)
     });
     // Any other failure of the proof comes from reading `/proc`.
     if list.as_ref().is_err_and(|e| e.raw_os_error().is_none()) {
@@ -117,7 +123,7 @@ pub(crate) fn print_and_exit() -> ! {
     }
     let written = list.and_then(|list| {
         let bytes = postcard::to_stdvec(&list).map_err(std::io::Error::other)?;
-        // Standard output keeps what follows the last line end, and this process ends without its destructors.
+        // Flush explicitly: stdout is line-buffered, and this process exits without running destructors.
         let mut stdout = std::io::stdout().lock();
         std::io::Write::write_all(&mut stdout, &bytes)?;
         std::io::Write::flush(&mut stdout)
@@ -125,7 +131,7 @@ pub(crate) fn print_and_exit() -> ! {
     process::exit(i32::from(written.is_err()))
 }
 
-/// The line for a host whose cgroups may not be written.
+/// The capability entry for a host without writable cgroups.
 pub(crate) fn no_cgroups(why: &str) -> Capability {
     Capability {
         name: GROUPS.into(),
@@ -148,7 +154,7 @@ type Check = fn(SingleThread) -> Result<String, String>;
 struct Probe {
     name: &'static str,
     required: bool,
-    lost: &'static str,
+    impact: &'static str,
     check: Check,
 }
 
@@ -156,27 +162,27 @@ const PROBES: &[Probe] = &[
     Probe {
         name: "user-namespaces",
         required: true,
-        lost: "cannot create sandboxes without user namespaces",
-        check: |proof| enter(proof, 0).map(|()| "created and mapped".into()),
+        impact: "cannot create sandboxes without user namespaces",
+        check: |proof| enter_namespaces(proof, 0).map(|()| "created and mapped".into()),
     },
     Probe {
         name: "pid-namespaces",
         required: true,
-        lost: "cannot create sandboxes without pid namespaces",
-        check: |proof| enter(proof, libc::CLONE_NEWPID).map(|()| "created".into()),
+        impact: "cannot create sandboxes without pid namespaces",
+        check: |proof| enter_namespaces(proof, libc::CLONE_NEWPID).map(|()| "created".into()),
     },
     Probe {
         name: "mount-namespaces",
         required: true,
-        lost: "cannot create sandboxes without mount namespaces",
-        check: |proof| enter(proof, libc::CLONE_NEWNS).map(|()| "created".into()),
+        impact: "cannot create sandboxes without mount namespaces",
+        check: |proof| enter_namespaces(proof, libc::CLONE_NEWNS).map(|()| "created".into()),
     },
     Probe {
         name: "network-namespaces",
         required: true,
-        lost: "cannot create sandboxes without network namespaces",
+        impact: "cannot create sandboxes without network namespaces",
         check: |proof| {
-            enter(proof, libc::CLONE_NEWNET)?;
+            enter_namespaces(proof, libc::CLONE_NEWNET)?;
             mounts::loopback_up().map_err(|e| format!("bring loopback up: {e}"))?;
             Ok("created, loopback up".into())
         },
@@ -184,28 +190,28 @@ const PROBES: &[Probe] = &[
     Probe {
         name: "ipc-uts-cgroup-namespaces",
         required: true,
-        lost: "cannot create sandboxes without all of these namespaces",
+        impact: "cannot create sandboxes without all of these namespaces",
         check: |proof| {
             let kinds = libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
-            enter(proof, kinds).map(|()| "created".into())
+            enter_namespaces(proof, kinds).map(|()| "created".into())
         },
     },
     Probe {
         name: "overlay",
         required: true,
-        lost: "sandboxes cannot have their own root file system; load the overlay module (non-root users need Linux 5.11)",
+        impact: "sandboxes cannot have their own root file system; load the overlay module (non-root users need Linux 5.11)",
         check: |proof| overlay(proof).map(|()| "mounted".into()),
     },
     Probe {
         name: "proc",
         required: true,
-        lost: "sandboxes cannot mount /proc because parts of the host's /proc are masked, as in a container; run Prism with an unmasked /proc",
+        impact: "sandboxes cannot mount /proc because parts of the host's /proc are masked, as in a container; run Prism with an unmasked /proc",
         check: proc_mount,
     },
     Probe {
         name: "seccomp",
         required: false,
-        lost: "system calls in sandboxes are not filtered; only the dropped privileges restrict them",
+        impact: "system calls in sandboxes are not filtered; only the dropped privileges restrict them",
         check: |_| {
             creds::no_new_privs().map_err(|e| e.to_string())?;
             let program = crate::seccomp::program();
@@ -216,7 +222,7 @@ const PROBES: &[Probe] = &[
     Probe {
         name: "landlock",
         required: false,
-        lost: "sandboxes have one less layer of protection; namespaces and seccomp still apply",
+        impact: "sandboxes have one less layer of protection; namespaces and seccomp still apply",
         check: |_| match landlock::abi() {
             0 => Err("not in this kernel, or not enabled (lsm=)".into()),
             abi => Ok(format!("abi {abi}")),
@@ -225,27 +231,28 @@ const PROBES: &[Probe] = &[
     Probe {
         name: "pidfd",
         required: true,
-        lost: "cannot run commands in existing sandboxes; this requires Linux 5.8",
+        impact: "cannot run commands in existing sandboxes; this requires Linux 5.8",
         check: |proof| {
-            enter(proof, libc::CLONE_NEWUTS)?;
-            let own = process::pidfd(std::process::id()).map_err(|e| e.to_string())?;
-            process::join(proof, own.as_fd(), libc::CLONE_NEWUTS).map_err(|e| e.to_string())?;
+            enter_namespaces(proof, libc::CLONE_NEWUTS)?;
+            let own_pidfd = process::pidfd(std::process::id()).map_err(|e| e.to_string())?;
+            process::join(proof, own_pidfd.as_fd(), libc::CLONE_NEWUTS)
+                .map_err(|e| e.to_string())?;
             Ok("opened and entered".into())
         },
     },
     Probe {
         name: "close-range",
         required: true,
-        lost: "cannot create sandboxes; this requires Linux 5.9 and, in a container, --security-opt seccomp=unconfined",
+        impact: "cannot create sandboxes; this requires Linux 5.9 and, in a container, --security-opt seccomp=unconfined",
         check: |_| {
-            stdio::close_at_once(900, 1_000).map_err(|e| e.to_string())?;
+            stdio::sys_close_range(900, 1_000).map_err(|e| e.to_string())?;
             Ok("works".into())
         },
     },
     Probe {
         name: "openat2",
         required: false,
-        lost: "cannot copy or snapshot sandbox files, or remove task files from disk; this requires Linux 5.6 and a service without RestrictSUIDSGID=",
+        impact: "cannot copy or snapshot sandbox files, or remove task files from disk; this requires Linux 5.6 and a service without RestrictSUIDSGID=",
         check: |_| {
             use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
             let (flags, mode) = (OFlags::PATH, Mode::empty());
@@ -256,28 +263,35 @@ const PROBES: &[Probe] = &[
     },
 ];
 
-/// A check that goes on in a child, and the pipe in which it says what it found.
+/// A probe running in a child process, with the pipe that carries its result.
 pub(crate) struct RunningProbe {
     probe: &'static Probe,
     child: Result<(u32, PipeReader), String>,
 }
 
-/// Begins all checks at once: they mostly wait for the kernel.
-pub(crate) fn begin(proof: SingleThread) -> Vec<RunningProbe> {
-    let begin = |probe: &'static Probe| RunningProbe {
+/// Starts all probes concurrently, since they mostly wait for the kernel.
+pub(crate) fn start(proof: SingleThread) -> Vec<RunningProbe> {
+    let start = |probe: &'static Probe| RunningProbe {
         probe,
-        child: in_child(proof, probe.check),
+        child: fork_probe(proof, probe.check),
     };
-    PROBES.iter().map(begin).collect()
+    PROBES.iter().map(start).collect()
 }
 
-/// What they found; `groups` is what the cgroup driver says of itself.
-pub(crate) fn all(begun: Vec<RunningProbe>, groups: Vec<Capability>) -> Vec<Capability> {
-    begun.into_iter().map(end).chain(groups).collect()
+/// Waits for the probes' results and appends `groups`, the cgroup driver's capabilities.
+pub(crate) fn collect_results(
+    running: Vec<RunningProbe>,
+    groups: Vec<Capability>,
+) -> Vec<Capability> {
+    running
+        .into_iter()
+        .map(finish_probe)
+        .chain(groups)
+        .collect()
 }
 
-fn end(RunningProbe { probe, child }: RunningProbe) -> Capability {
-    let (works, found) = match child.and_then(|(pid, from)| hear(pid, from)) {
+fn finish_probe(RunningProbe { probe, child }: RunningProbe) -> Capability {
+    let (works, found) = match child.and_then(|(pid, reader)| read_result(pid, reader)) {
         Ok(found) => (true, found),
         Err(why) => (false, why),
     };
@@ -288,36 +302,36 @@ fn end(RunningProbe { probe, child }: RunningProbe) -> Capability {
         lost: if works {
             String::new()
         } else {
-            probe.lost.into()
+            probe.impact.into()
         },
         required: probe.required,
     }
 }
 
-fn in_child(proof: SingleThread, check: Check) -> Result<(u32, PipeReader), String> {
+fn fork_probe(proof: SingleThread, check: Check) -> Result<(u32, PipeReader), String> {
     use std::io::Write;
-    let (from, mut to) = std::io::pipe().map_err(|e| e.to_string())?;
+    let (reader, mut writer) = std::io::pipe().map_err(|e| e.to_string())?;
     match process::fork(proof, 0, None).map_err(|e| format!("fork: {e}"))? {
         Fork::Child => {
             process::die_with_parent();
             let result = std::panic::catch_unwind(|| check(proof))
                 .unwrap_or_else(|_| Err("internal error: a panic".into()));
-            let (good, text) = match result {
+            let (marker, text) = match result {
                 Ok(text) => (b'+', text),
                 Err(text) => (b'-', text),
             };
-            let _ = to
-                .write_all(&[good])
-                .and_then(|()| to.write_all(text.as_bytes()));
+            let _ = writer
+                .write_all(&[marker])
+                .and_then(|()| writer.write_all(text.as_bytes()));
             process::exit(0)
         }
-        Fork::Parent(pid) => Ok((pid, from)),
+        Fork::Parent(pid) => Ok((pid, reader)),
     }
 }
 
-fn hear(pid: u32, mut from: PipeReader) -> Result<String, String> {
+fn read_result(pid: u32, mut reader: PipeReader) -> Result<String, String> {
     let mut text = String::new();
-    let _ = from.read_to_string(&mut text);
+    let _ = reader.read_to_string(&mut text);
     let _ = process::reap(Some(pid), true);
     match text.split_at_checked(1) {
         Some(("+", found)) => Ok(found.to_owned()),
@@ -327,7 +341,7 @@ fn hear(pid: u32, mut from: PipeReader) -> Result<String, String> {
 }
 
 /// Enters a new user namespace as its root, and new namespaces of `kinds` in it.
-fn enter(proof: SingleThread, kinds: i32) -> Result<(), String> {
+fn enter_namespaces(proof: SingleThread, kinds: i32) -> Result<(), String> {
     let (uid, gid) = slots::own_ids();
     process::unshare(proof, libc::CLONE_NEWUSER).map_err(|e| e.to_string())?;
     slots::map_own(0, uid, 0, gid).map_err(|e| format!("map the current user: {e}"))?;
@@ -337,31 +351,31 @@ fn enter(proof: SingleThread, kinds: i32) -> Result<(), String> {
     Ok(())
 }
 
-/// An image may lack `/tmp`.
-fn temporary() -> &'static Path {
+/// Returns `/tmp`, or `/dev/shm` in container images that lack it.
+fn temp_dir() -> &'static Path {
     let usual = Some(Path::new("/tmp")).filter(|dir| dir.is_dir());
     usual.unwrap_or(Path::new("/dev/shm"))
 }
 
-/// A scratch file system at a place that every host has; seen by this child only.
+/// Mounts a scratch tmpfs that only this child can see, at a path that every host has.
 fn scratch(proof: SingleThread) -> Result<PathBuf, String> {
-    enter(proof, libc::CLONE_NEWNS)?;
+    enter_namespaces(proof, libc::CLONE_NEWNS)?;
     mount_scratch()
 }
 
 fn mount_scratch() -> Result<PathBuf, String> {
-    let at = temporary();
-    mounts::mount("tmpfs", at, "tmpfs", libc::MS_NODEV, "size=1m")
+    let dir = temp_dir();
+    mounts::mount("tmpfs", dir, "tmpfs", libc::MS_NODEV, "size=1m")
         .map_err(|e| format!("mount a tmpfs: {e}"))?;
-    Ok(at.to_owned())
+    Ok(dir.to_owned())
 }
 
 fn overlay(proof: SingleThread) -> Result<(), String> {
-    // The machine's root mounts it outside of a user namespace, and so before Linux 5.11 too.
+    // Real root mounts overlays outside a user namespace, which also works before Linux 5.11.
     let is_root = creds::uid() == 0
         && crate::subids::has_all()
         && process::unshare(proof, libc::CLONE_NEWNS).is_ok();
-    let (at, more) = match is_root {
+    let (at, extra_options) = match is_root {
         true => {
             let private = libc::MS_REC | libc::MS_PRIVATE;
             mounts::mount("", Path::new("/"), "", private, "").map_err(|e| e.to_string())?;
@@ -373,7 +387,7 @@ fn overlay(proof: SingleThread) -> Result<(), String> {
         fs::create_dir(at.join(dir)).map_err(|e| e.to_string())?;
     }
     let options = format!(
-        "lowerdir={0}/lower,upperdir={0}/upper,workdir={0}/work{more}",
+        "lowerdir={0}/lower,upperdir={0}/upper,workdir={0}/work{extra_options}",
         at.display()
     );
     mounts::mount("overlay", &at.join("merged"), "overlay", 0, &options)
@@ -382,14 +396,14 @@ fn overlay(proof: SingleThread) -> Result<(), String> {
 }
 
 fn proc_mount(proof: SingleThread) -> Result<String, String> {
-    let at = scratch(proof)?.join("proc");
-    fs::create_dir(&at).map_err(|e| e.to_string())?;
+    let dir = scratch(proof)?.join("proc");
+    fs::create_dir(&dir).map_err(|e| e.to_string())?;
     process::unshare(proof, libc::CLONE_NEWPID).map_err(|e| e.to_string())?;
     // Only the first process of the new namespace may mount its /proc.
     match process::fork(proof, 0, None).map_err(|e| e.to_string())? {
         Fork::Child => {
             let flags = libc::MS_NOSUID | libc::MS_NODEV | libc::MS_NOEXEC;
-            let mounted = mounts::mount("proc", &at, "proc", flags, "");
+            let mounted = mounts::mount("proc", &dir, "proc", flags, "");
             process::exit(mounted.map_or_else(|e| e.raw_os_error().unwrap_or(1), |()| 0))
         }
         Fork::Parent(pid) => {

@@ -4,12 +4,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 /// Clock ticks per second in `/proc`; fixed in the kernel's interface.
-const TICKS: u64 = 100;
+const TICKS_PER_SECOND: u64 = 100;
 
 /// The kernel's `PF_EXITING`, among the flags of a process.
 const EXITING: u32 = 4;
 
-/// Children of a process, whichever of its threads made them.
+/// Children of all threads of a process.
 pub fn children(pid: u32) -> Vec<u32> {
     let mut found = Vec::new();
     for thread in fs::read_dir(format!("/proc/{pid}/task"))
@@ -36,24 +36,24 @@ pub fn inner_pid(pid: u32) -> Option<u32> {
     ids.split_whitespace().next_back()?.parse().ok()
 }
 
-/// Whom a process belongs to.
+/// Selected fields of `/proc/<pid>/stat`.
 #[derive(Clone, Copy, Debug)]
 pub struct ProcessStat {
     pub parent: u32,
     pub group: u32,
     pub session: u32,
     pub is_zombie: bool,
-    /// Whether it is that, or on its way.
-    pub is_ending: bool,
-    /// The group that has its terminal, if it has one.
+    /// Whether the process is exiting or has exited.
+    pub is_exiting: bool,
+    /// The foreground process group of its terminal, if any.
     pub foreground: Option<u32>,
 }
 
-/// That of a process that is there.
-pub fn family(pid: u32) -> Option<ProcessStat> {
+/// Reads a process's `stat` file. Returns `None` if the process does not exist.
+pub fn stat(pid: u32) -> Option<ProcessStat> {
     let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
     let text = String::from_utf8_lossy(&text);
-    // The name may hold anything, so count from its closing parenthesis.
+    // The command name may contain any character, so count fields from its closing parenthesis.
     let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').take(7).collect();
     let number = |i: usize| fields.get(i)?.parse().ok();
     Some(ProcessStat {
@@ -61,24 +61,24 @@ pub fn family(pid: u32) -> Option<ProcessStat> {
         group: number(2)?,
         session: number(3)?,
         is_zombie: fields.first() == Some(&"Z"),
-        is_ending: number(6).is_some_and(|flags| flags & EXITING != 0),
+        is_exiting: number(6).is_some_and(|flags| flags & EXITING != 0),
         foreground: number(5).filter(|group| *group > 1),
     })
 }
 
-/// Everything that descends from a process, parents first. Bounded.
+/// Descendants of a process, parents first. Stops at about 100,000.
 pub fn descendants(pid: u32) -> Vec<u32> {
     const LIMIT: usize = 100_000;
     let mut found = children(pid);
-    let mut at = 0;
-    while at < found.len() && found.len() < LIMIT {
-        found.extend(children(found[at]));
-        at += 1;
+    let mut index = 0;
+    while index < found.len() && found.len() < LIMIT {
+        found.extend(children(found[index]));
+        index += 1;
     }
     found
 }
 
-/// How many threads of a process and of what descends from it compute, or wait for a processor.
+/// Number of running or runnable threads in a process tree. Examines at most 256 threads.
 pub fn runnable(pid: u32) -> u64 {
     let all = descendants(pid).into_iter().chain([pid]);
     let threads = all.flat_map(|pid| {
@@ -98,8 +98,8 @@ pub fn runnable(pid: u32) -> u64 {
         .count() as u64
 }
 
-/// The child of `init` that calls itself `inner` in its own pid namespace.
-pub fn child_named(init: u32, inner: u32) -> Option<u32> {
+/// The child of `init` whose PID in its own namespace is `inner`.
+pub fn child_by_inner_pid(init: u32, inner: u32) -> Option<u32> {
     let inner = inner.to_string();
     children(init).into_iter().find(|pid| {
         fs::read_to_string(format!("/proc/{pid}/status"))
@@ -111,44 +111,44 @@ pub fn child_named(init: u32, inner: u32) -> Option<u32> {
     })
 }
 
-/// What a process calls itself.
+/// The command name (`comm`) of a process.
 pub fn name(pid: u32) -> Option<String> {
     let text = fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
     Some(text.trim_end().to_owned())
 }
 
-/// All that live in a process group.
+/// The members of a process group, excluding zombies.
 pub fn in_process_group(group: u32) -> Vec<u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(|pid| family(*pid).is_some_and(|f| f.group == group && !f.is_zombie))
+    pids.filter(|pid| stat(*pid).is_some_and(|f| f.group == group && !f.is_zombie))
         .collect()
 }
 
-/// Processor time of a process and its reaped children in microseconds, and its resident memory in bytes.
+/// CPU time of a process and its reaped children in microseconds, and its resident memory in bytes.
 pub fn usage(pid: u32) -> (u64, u64) {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The name may hold anything, so count from its closing parenthesis.
+    // The command name may contain any character, so count fields from its closing parenthesis.
     let Some((_, rest)) = text.rsplit_once(") ") else {
         return (0, 0);
     };
     let fields: Vec<&str> = rest.split(' ').collect();
     let number = |i: usize| fields.get(i).and_then(|f| f.parse().ok()).unwrap_or(0u64);
     let ticks: u64 = (11..15).map(number).sum();
-    (ticks * 1_000_000 / TICKS, number(21) * 4096)
+    (ticks * 1_000_000 / TICKS_PER_SECOND, number(21) * 4096)
 }
 
-/// Processor time of a process and its reaped children outside of the kernel.
+/// User-mode CPU time of a process and its reaped children.
 pub fn user_time(pid: u32) -> std::time::Duration {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let (_, fields) = text.rsplit_once(") ").unwrap_or_default();
     let ticks = [11, 13]
         .into_iter()
         .filter_map(|n| fields.split(' ').nth(n)?.parse::<u64>().ok());
-    std::time::Duration::from_millis(ticks.sum::<u64>() * 1_000 / TICKS)
+    std::time::Duration::from_millis(ticks.sum::<u64>() * 1_000 / TICKS_PER_SECOND)
 }
 
-/// Threads of a process; 0 if it is gone.
+/// Number of threads in a process, or 0 if it does not exist.
 pub fn threads(pid: u32) -> u64 {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let fields = text.rsplit_once(") ").map(|(_, rest)| rest.split(' '));

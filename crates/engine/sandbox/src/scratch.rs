@@ -12,13 +12,14 @@ use prism_sys::beneath::remove_tree;
 use rustix::fs::{Dir, FileType, Mode, OFlags, Timespec, Timestamps};
 
 /// Directories of an upper layer that every sandbox gets, with their modes (see `child::root`).
-const KEPT: [(&str, u32); 3] = [("etc", 0o755), ("tmp", 0o1777), ("work", 0o755)];
+const STANDARD_DIRS: [(&str, u32); 3] = [("etc", 0o755), ("tmp", 0o1777), ("work", 0o755)];
 /// The directories in an unsandboxed task's scratch directory.
 pub const UNSANDBOXED_DIRS: [&str; 2] = ["work", "tmp"];
-/// A directory that has grown beyond this stays large, and tells the next sandbox so.
+/// Maximum size of a reusable directory, in bytes. Directories never shrink, so a larger one would
+/// reveal earlier use to the next sandbox.
 const SIZE_MAX: i64 = 4096;
 /// Attributes that overlayfs itself leaves on an upper layer.
-const OURS: [&str; 6] = [
+const OVERLAY_XATTRS: [&str; 6] = [
     "trusted.overlay.impure",
     "trusted.overlay.origin",
     "trusted.overlay.uuid",
@@ -27,15 +28,15 @@ const OURS: [&str; 6] = [
     "user.overlay.uuid",
 ];
 
-/// Makes a scratch directory as a launch of the host's image would find it after one (see `child::root`).
+/// Creates a scratch directory with the same layout as a recycled one for the host image (see `child::root`).
 ///
 /// # Errors
-/// The disk's, and that `dir` is there already, which is left as it is.
-pub fn fresh(dir: &Path) -> io::Result<()> {
+/// Fails on an I/O error, or if `dir` exists, in which case it is left unchanged.
+pub fn create_empty(dir: &Path) -> io::Result<()> {
     fs::create_dir(dir)?;
     let layers = ["", "upper", "work"].map(|name| (name.to_owned(), 0o755));
-    let inside = KEPT.map(|(name, mode)| (format!("upper/{name}"), mode));
-    let make = |(name, mode): (String, u32)| {
+    let inside = STANDARD_DIRS.map(|(name, mode)| (format!("upper/{name}"), mode));
+    let create = |(name, mode): (String, u32)| {
         let path = dir.join(&name);
         if !name.is_empty() {
             fs::create_dir(&path)?;
@@ -43,17 +44,14 @@ pub fn fresh(dir: &Path) -> io::Result<()> {
         fs::set_permissions(&path, fs::Permissions::from_mode(mode))
     };
     let mut all = layers.into_iter().chain(inside);
-    all.try_for_each(make).inspect_err(|_| {
-        // It holds nothing that could be lost.
-        let _left_over = fs::remove_dir_all(dir);
+    all.try_for_each(create).inspect_err(|_| {
+        // The partial directory holds no data.
+        let _ = fs::remove_dir_all(dir);
     })
 }
 
-/// Empties the scratch directory of an ended sandbox and moves it to `to`; false when it must be removed instead, because
-/// something in it cannot be undone.
-///
-/// # Errors
-/// The disk's; the directory must be removed then too.
+/// Empties a finished sandbox's scratch directory and moves it to `to`. Returns false if a change
+/// cannot be undone. The caller must remove the directory after false or an error.
 pub fn recycle(dir: &Path, to: &Path) -> io::Result<bool> {
     let top = open(rustix::fs::CWD, dir)?;
     if names(top.as_fd())?
@@ -64,16 +62,16 @@ pub fn recycle(dir: &Path, to: &Path) -> io::Result<bool> {
     }
     let work = open(top.as_fd(), Path::new("work"))?;
     for name in names(work.as_fd())? {
-        // What the last mount worked in; the next one begins with an empty one.
+        // Remove the previous mount's work directory, so that the next mount starts with an empty one.
         let path = dir.join("work").join(&name);
-        // It is empty as a rule, and nobody may look into it as it is.
+        // It is usually empty, and its mode does not allow listing it.
         fs::remove_dir(&path).or_else(|_| remove_tree(&work, name.as_ref()))?;
     }
     let upper = open(top.as_fd(), Path::new("upper"))?;
     for name in names(upper.as_fd())? {
         let path = dir.join("upper").join(&name);
         let is_dir = fs::symlink_metadata(&path)?.is_dir();
-        if KEPT.iter().any(|(kept, _)| *kept == name) && is_dir {
+        if STANDARD_DIRS.iter().any(|(kept, _)| *kept == name) && is_dir {
             for inner in fs::read_dir(&path)? {
                 remove(&inner?.path())?;
             }
@@ -82,12 +80,12 @@ pub fn recycle(dir: &Path, to: &Path) -> io::Result<bool> {
         }
     }
     let owner = rustix::fs::fstat(&work)?;
-    if !is_as_new(&upper, 0o755, &owner)? {
+    if !reset_if_pristine(&upper, 0o755, &owner)? {
         return Ok(false);
     }
-    for (name, mode) in KEPT {
+    for (name, mode) in STANDARD_DIRS {
         match open(upper.as_fd(), Path::new(name)) {
-            Ok(kept) if is_as_new(&kept, mode, &owner)? => {}
+            Ok(kept) if reset_if_pristine(&kept, mode, &owner)? => {}
             _ => return Ok(false),
         }
     }
@@ -101,16 +99,18 @@ pub fn is_unused(dir: &Path) -> io::Result<bool> {
     let created = rustix::fs::fstat(&top)?;
     for name in UNSANDBOXED_DIRS {
         let inner = open(&top, Path::new(name))?;
-        if !names(&inner)?.is_empty() || !is_as_new(&inner, created.st_mode & 0o7777, &created)? {
+        if !names(&inner)?.is_empty()
+            || !reset_if_pristine(&inner, created.st_mode & 0o7777, &created)?
+        {
             return Ok(false);
         }
     }
     Ok(names(&top)?.len() == UNSANDBOXED_DIRS.len())
 }
 
-fn open(at: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
+fn open(base: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Ok(rustix::fs::openat(at, path, flags, Mode::empty())?)
+    Ok(rustix::fs::openat(base, path, flags, Mode::empty())?)
 }
 
 fn names(dir: impl AsFd) -> io::Result<Vec<String>> {
@@ -119,7 +119,7 @@ fn names(dir: impl AsFd) -> io::Result<Vec<String>> {
         let entry = entry?;
         let name = entry.file_name().to_bytes();
         if name != b"." && name != b".." {
-            // No name of ours is without meaning as text; others only have to be told apart from ours.
+            // Lossy conversion is safe: our own names are UTF-8, and others only need to differ from them.
             names.push(String::from_utf8_lossy(name).into_owned());
         }
     }
@@ -134,20 +134,20 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether a directory's owner, mode, size and attributes are those of a new one; its times become so.
-fn is_as_new(dir: &OwnedFd, mode: u32, owner: &rustix::fs::Stat) -> io::Result<bool> {
+/// Whether a directory's owner, mode, size and attributes match those of a new one. If so, also resets its timestamps.
+fn reset_if_pristine(dir: &OwnedFd, mode: u32, owner: &rustix::fs::Stat) -> io::Result<bool> {
     let stat = rustix::fs::fstat(dir)?;
-    let plain = FileType::from_raw_mode(stat.st_mode).is_dir()
+    let unchanged = FileType::from_raw_mode(stat.st_mode).is_dir()
         && stat.st_mode & 0o7777 == mode
         && (stat.st_uid, stat.st_gid) == (owner.st_uid, owner.st_gid)
         && stat.st_size <= SIZE_MAX;
-    if !plain || !only_our_attributes(dir)? {
+    if !unchanged || !strip_overlay_xattrs(dir)? {
         return Ok(false);
     }
-    // Not every file system has flags; one without cannot have had them set.
+    // If the file system has no inode flags, none can have been set.
     if rustix::fs::ioctl_getflags(dir).is_ok_and(|flags| {
-        let usual = rustix::fs::IFlags::from_bits_retain(0x0008_0000 | 0x1000);
-        !(flags - usual).is_empty()
+        let default_flags = rustix::fs::IFlags::from_bits_retain(0x0008_0000 | 0x1000);
+        !(flags - default_flags).is_empty()
     }) {
         return Ok(false);
     }
@@ -163,7 +163,7 @@ fn is_as_new(dir: &OwnedFd, mode: u32, owner: &rustix::fs::Stat) -> io::Result<b
     Ok(true)
 }
 
-fn only_our_attributes(dir: &OwnedFd) -> io::Result<bool> {
+fn strip_overlay_xattrs(dir: &OwnedFd) -> io::Result<bool> {
     let mut list = vec![0u8; 1024];
     let length = match rustix::fs::flistxattr(dir, &mut list[..]) {
         Ok(length) => length,
@@ -172,10 +172,10 @@ fn only_our_attributes(dir: &OwnedFd) -> io::Result<bool> {
         Err(e) => return Err(e.into()),
     };
     for name in list[..length].split(|b| *b == 0).filter(|n| !n.is_empty()) {
-        let Some(ours) = OURS.iter().find(|ours| ours.as_bytes() == name) else {
+        let Some(known) = OVERLAY_XATTRS.iter().find(|known| known.as_bytes() == name) else {
             return Ok(false);
         };
-        rustix::fs::fremovexattr(dir, *ours)?;
+        rustix::fs::fremovexattr(dir, *known)?;
     }
     Ok(true)
 }
@@ -186,9 +186,9 @@ mod tests {
     use std::os::unix::fs::{MetadataExt, symlink};
     use std::path::PathBuf;
 
-    /// What a sandbox leaves that wrote nothing.
-    fn ended(at: &Path) -> PathBuf {
-        let dir = at.join("s.1");
+    /// Creates the scratch directory of a finished sandbox that wrote nothing.
+    fn used_scratch(base: &Path) -> PathBuf {
+        let dir = base.join("s.1");
         for (name, mode) in [
             ("", 0o755),
             ("upper", 0o755),
@@ -219,7 +219,7 @@ mod tests {
         all
     }
 
-    fn as_new() -> Vec<(String, u32)> {
+    fn pristine_tree() -> Vec<(String, u32)> {
         let all = [
             ("upper", 0o755),
             ("upper/etc", 0o755),
@@ -231,21 +231,21 @@ mod tests {
     }
 
     #[test]
-    fn one_made_ahead_is_as_new_and_takes_no_place_that_is_taken() {
-        let at = tempfile::tempdir().unwrap();
-        let dir = at.path().join("1");
-        fresh(&dir).unwrap();
-        assert_eq!(tree(&dir), as_new());
+    fn a_precreated_directory_is_pristine_and_never_overwrites() {
+        let base = tempfile::tempdir().unwrap();
+        let dir = base.path().join("1");
+        create_empty(&dir).unwrap();
+        assert_eq!(tree(&dir), pristine_tree());
         fs::write(dir.join("upper/work/mine"), "x").unwrap();
-        assert!(fresh(&dir).is_err());
+        assert!(create_empty(&dir).is_err());
         assert!(dir.join("upper/work/mine").exists());
     }
 
     #[test]
-    fn files_of_all_kinds_are_gone_and_the_directories_are_as_new() {
-        let at = tempfile::tempdir().unwrap();
-        let dir = ended(at.path());
-        let outside = at.path().join("outside");
+    fn recycling_removes_all_files_without_following_links() {
+        let base = tempfile::tempdir().unwrap();
+        let dir = used_scratch(base.path());
+        let outside = base.path().join("outside");
         fs::create_dir(&outside).unwrap();
         fs::write(outside.join("kept"), "x").unwrap();
         symlink(&outside, dir.join("upper/tmp/link")).unwrap();
@@ -253,26 +253,26 @@ mod tests {
         fs::write(dir.join("upper/work/secret"), "x").unwrap();
         fs::create_dir_all(dir.join("upper/etc/deep/er")).unwrap();
         fs::write(dir.join("upper/etc/deep/er/file"), "x").unwrap();
-        let to = at.path().join("free");
+        let to = base.path().join("free");
         assert!(recycle(&dir, &to).unwrap());
         assert!(!dir.exists());
-        assert_eq!(tree(&to), as_new());
+        assert_eq!(tree(&to), pristine_tree());
         assert!(outside.join("kept").exists(), "no link was followed");
     }
 
-    type Mark = fn(&Path);
+    type Change = fn(&Path);
 
     #[test]
     fn any_change_prevents_reuse_by_an_unsandboxed_task() {
-        let changes: [Mark; 4] = [
+        let changes: [Change; 4] = [
             |d| fs::write(d.join("work/file"), "").unwrap(),
             |d| fs::write(d.join("tmp/file"), "").unwrap(),
             |d| fs::write(d.join("file"), "").unwrap(),
             |d| fs::set_permissions(d.join("work"), fs::Permissions::from_mode(0o500)).unwrap(),
         ];
         for change in changes {
-            let at = tempfile::tempdir().unwrap();
-            let dir = at.path().join("task");
+            let base = tempfile::tempdir().unwrap();
+            let dir = base.path().join("task");
             for name in UNSANDBOXED_DIRS {
                 fs::create_dir_all(dir.join(name)).unwrap();
             }
@@ -283,8 +283,8 @@ mod tests {
     }
 
     #[test]
-    fn what_tells_of_its_last_user_is_not_used_again() {
-        let marks: [(&str, Mark); 7] = [
+    fn a_directory_with_traces_of_earlier_use_is_not_recycled() {
+        let changes: [(&str, Change); 7] = [
             ("mode", |d| {
                 fs::set_permissions(d.join("upper"), fs::Permissions::from_mode(0o700)).unwrap();
             }),
@@ -310,7 +310,7 @@ mod tests {
                 }
                 let size = fs::metadata(d.join("upper/work")).unwrap().len();
                 if size <= SIZE_MAX as u64 {
-                    // A file system whose directories do not stay large tells nothing by their size.
+                    // On this file system, directory sizes reveal nothing about earlier use.
                     fs::remove_dir_all(d.join("upper/work")).unwrap();
                 }
             }),
@@ -318,13 +318,13 @@ mod tests {
                 fs::write(d.join("more"), "x").unwrap()
             }),
         ];
-        for (mark, make) in marks {
-            let at = tempfile::tempdir().unwrap();
-            let dir = ended(at.path());
-            make(&dir);
-            let to = at.path().join("free");
-            assert!(!recycle(&dir, &to).unwrap_or(false), "{mark}");
-            assert!(!to.exists(), "{mark}");
+        for (label, apply) in changes {
+            let base = tempfile::tempdir().unwrap();
+            let dir = used_scratch(base.path());
+            apply(&dir);
+            let to = base.path().join("free");
+            assert!(!recycle(&dir, &to).unwrap_or(false), "{label}");
+            assert!(!to.exists(), "{label}");
         }
     }
 }

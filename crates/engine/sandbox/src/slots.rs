@@ -17,33 +17,35 @@ use crate::owners::{self, OwnershipMode};
 use crate::subids;
 use crate::surplus_slots::SurplusSlots;
 
-/// Ids that one slot owns.
-pub const IDS: u32 = 65_536;
+/// Number of user and group IDs per slot.
+pub const IDS_PER_SLOT: u32 = 65_536;
 
-/// First id of slot 0; below it are the host's users and the usual sub-id ranges.
+/// Start of the ID range for slots. It lies above the host's users and the usual subordinate ID ranges.
 const FIRST_ID: u32 = 0x1000_0000;
 
-/// Slots that fit between [`FIRST_ID`] and the end of 32 bits.
-const WINDOW: u32 = 60_000;
+/// Number of slot ID ranges that fit between [`FIRST_ID`] and `u32::MAX`.
+const ID_RANGES: u32 = 60_000;
 
-/// Most slots that one supervisor uses.
+/// Maximum number of slots per supervisor.
 pub const MAX_SLOTS: u32 = 20_000;
 
-/// Most slots that are prepared ahead while nothing happens, and kept when nothing uses them. A node that was asked for a sandbox
-/// prepares so many: they come in bursts, and the first is to be as quick as the next.
+/// Maximum number of idle slots to prepare or retain. A node fills the whole pool once it is asked
+/// for a sandbox, because sandboxes arrive in bursts and the first burst should be as fast as later
+/// ones.
 const MAX_POOLED: usize = 64;
 
-/// Fewest slots that are prepared ahead (less where there are fewer than four processors to use them), and how many for each run that was
-/// ever live beside others. Each has nine descriptors, which every plain program's start copies and closes.
-const WARM: usize = 8;
-const WARM_EACH: usize = 2;
+/// Initial number of prewarmed slots (fewer with less than four CPUs). The target grows by
+/// [`PREWARM_PER_RUN`] per run at peak concurrency. It is kept small because each slot holds nine
+/// descriptors, which every unsandboxed launch copies and closes.
+const PREWARM_INITIAL: usize = 8;
+const PREWARM_PER_RUN: usize = 2;
 
-/// One slot.
+/// The cgroup, namespaces and ID range for one run.
 #[derive(Debug)]
 pub struct Slot {
-    /// Its number among this supervisor's.
+    /// The slot's index, unique within the supervisor.
     pub index: u32,
-    /// The id outside that is 0 inside; 0 when ids are the same inside and outside.
+    /// The host ID that maps to root in the sandbox, or 0 if IDs are not shifted.
     pub base: u32,
     /// Its cgroup.
     pub group: Option<Group>,
@@ -51,30 +53,32 @@ pub struct Slot {
     pub net: Option<OwnedFd>,
     /// Its user namespace.
     pub user: Option<OwnedFd>,
-    /// Whether its descriptors were given up while its run lives on.
+    /// Whether [`Slot::park`] has closed the descriptors.
     parked: bool,
 }
 
 impl Slot {
-    /// Begins its counts anew for another run in the same sandbox; false if it is no good for that.
-    pub fn renew(&mut self, driver: Option<&dyn Driver>, limits: &Limits) -> bool {
-        let grouped = driver.zip(self.group.as_mut());
+    /// Resets the counters for another run in the same sandbox. Returns false if the slot cannot be reused.
+    pub fn reset_for_reuse(&mut self, driver: Option<&dyn Driver>, limits: &Limits) -> bool {
+        let cgroup = driver.zip(self.group.as_mut());
         !self.parked
-            && grouped.is_none_or(|(driver, group)| driver.apply(group, limits).is_ok())
-            && !self.is_burdened(driver, limits)
+            && cgroup.is_none_or(|(driver, group)| driver.apply(group, limits).is_ok())
+            && !self.has_leftover_memory(driver, limits)
     }
 
-    /// Whether an earlier run has left much in memory, as files outside of its sandbox: they are not to be the next one's.
-    fn is_burdened(&self, driver: Option<&dyn Driver>, limits: &Limits) -> bool {
-        let (limit, little) = (limits.memory.0, limits.memory.0 / 50);
-        let grouped = driver.zip(self.group.as_ref()).filter(|_| limit != 0);
-        grouped.is_some_and(|(driver, group)| {
-            group.held() > limit / 2
-                || group.held() > little && driver.files_in_memory(group) > little
+    /// Whether earlier runs left significant memory charged to the cgroup, for example as files
+    /// outside their sandbox. It must not count against the next run.
+    fn has_leftover_memory(&self, driver: Option<&dyn Driver>, limits: &Limits) -> bool {
+        let (limit, threshold) = (limits.memory.0, limits.memory.0 / 50);
+        let cgroup = driver.zip(self.group.as_ref()).filter(|_| limit != 0);
+        cgroup.is_some_and(|(driver, group)| {
+            group.inherited_bytes() > limit / 2
+                || group.inherited_bytes() > threshold && driver.shmem_bytes(group) > threshold
         })
     }
 
-    /// Gives up the descriptors; the run keeps everything alive by itself. For runs that may be many or long.
+    /// Closes the slot's descriptors, for runs that may be numerous or long. The run's processes
+    /// keep the resources alive.
     pub fn park(&mut self) {
         self.net = None;
         self.user = None;
@@ -85,24 +89,25 @@ impl Slot {
     }
 }
 
-/// What a run needs of its slot.
+/// The slot resources that a run needs.
 #[derive(Clone, Copy, Debug)]
 pub struct SlotNeeds {
-    /// Namespaces; only plain runs do without.
+    /// Whether it needs namespaces. Only unsandboxed runs do not.
     pub namespaces: bool,
-    /// A cgroup. A sandbox gets along without until its first program: nothing but our own code runs in it, and the kernel's cost
-    /// of a memory cgroup grows with the number of file systems and the other way round.
+    /// Whether it needs a cgroup. A sandbox has none until its first command: only Prism's code
+    /// runs in it, and the kernel's overhead grows with the product of memory cgroups and file
+    /// systems.
     pub group: bool,
 }
 
 impl SlotNeeds {
-    /// How many slots are worth preparing ahead once there is a run with these needs beside others.
-    fn worth_ahead(self, live: usize) -> usize {
+    /// Number of slots to prewarm after such a run starts, given the number of active runs.
+    fn prewarm_target(self, active: usize) -> usize {
         let sandbox = self.namespaces && !self.group;
         if sandbox {
             MAX_POOLED
         } else {
-            (WARM_EACH * live).min(MAX_POOLED)
+            (PREWARM_PER_RUN * active).min(MAX_POOLED)
         }
     }
 }
@@ -112,81 +117,83 @@ pub fn group_name(index: u32) -> String {
     format!("s{index}")
 }
 
-/// The pool.
+/// The slot pool.
 pub struct Slots {
     proof: SingleThread,
     offset: u32,
     mapped: bool,
-    /// The maps of those that all share.
-    same: Option<[String; 2]>,
+    /// The UID and GID maps that all slots inherit in rootless mode.
+    inherited_maps: Option<[String; 2]>,
     /// Whether all slots have the same ids; see [`crate::owners`].
     share_ids: bool,
     free: Vec<Slot>,
     surplus: SurplusSlots<Slot>,
-    next: u32,
-    returned: BTreeSet<u32>,
+    next_index: u32,
+    free_indexes: BTreeSet<u32>,
     /// Slots in use.
-    live: usize,
-    /// How many are worth preparing ahead, by what was ever in use at once.
-    warm: usize,
-    /// Slots of plain runs whose processes are being killed.
+    active: usize,
+    /// Target number of prewarmed slots, based on peak concurrency.
+    prewarm: usize,
+    /// Slots of unsandboxed runs whose processes are being killed.
     draining: Vec<Slot>,
 }
 
 impl Slots {
-    /// `mapped`: whether every slot gets ids of its own (root), or all share those of the user. `seed` spreads the ids of several
-    /// supervisors on one host.
+    /// Creates an empty pool. With `mapped` (as root), each slot gets its own ID range; otherwise
+    /// all share the user's IDs. `seed` offsets the ranges to separate supervisors on one host.
     pub fn new(proof: SingleThread, mapped: bool, seed: u32) -> Self {
         Self {
             proof,
-            offset: seed % WINDOW,
+            offset: seed % ID_RANGES,
             mapped,
-            same: (!mapped).then(subids::inherited),
+            inherited_maps: (!mapped).then(subids::inherited),
             share_ids: false,
             free: Vec::new(),
             surplus: SurplusSlots::new(),
-            next: 0,
-            returned: BTreeSet::new(),
-            live: 0,
-            warm: WARM.min(WARM_EACH * std::thread::available_parallelism().map_or(1, usize::from)),
+            next_index: 0,
+            free_indexes: BTreeSet::new(),
+            active: 0,
+            prewarm: PREWARM_INITIAL
+                .min(PREWARM_PER_RUN * std::thread::available_parallelism().map_or(1, usize::from)),
             draining: Vec::new(),
         }
     }
 
-    /// The first id of a slot.
+    /// The first host ID in a slot's range.
     fn base(&self, index: u32) -> u32 {
         match (self.mapped, self.share_ids) {
             (false, _) => 0,
-            (true, false) => FIRST_ID + (self.offset + index) % WINDOW * IDS,
-            (true, true) => FIRST_ID + self.offset * IDS,
+            (true, false) => FIRST_ID + (self.offset + index) % ID_RANGES * IDS_PER_SLOT,
+            (true, true) => FIRST_ID + self.offset * IDS_PER_SLOT,
         }
     }
 
-    /// Finds out how files in this directory become a sandbox's own, and makes the slots' ids fit that. To be asked first.
+    /// Chooses how sandboxes get ownership of files under `home`, and adapts the slots' ID ranges.
+    /// Must be called before any slot is created.
     ///
     /// # Errors
-    /// When there can be no user namespace.
-    pub fn settle_owners(&mut self, home: &Path) -> io::Result<OwnershipMode> {
+    /// Fails if a user namespace cannot be created.
+    pub fn choose_ownership_mode(&mut self, home: &Path) -> io::Result<OwnershipMode> {
         if !self.mapped {
             return Ok(OwnershipMode::Same);
         }
         let base = self.base(0);
-        let ids = namespaces::users(self.proof, |pid| map_child(pid, &range(base)))?;
+        let ids = namespaces::users(self.proof, |pid| map_child(pid, &id_maps(base)))?;
         let owners = owners::choose(self.proof, home, ids.as_fd(), base);
         self.share_ids = matches!(owners, OwnershipMode::Given(_));
         Ok(owners)
     }
 
     /// Whether sandboxes have users other than root.
-    pub fn have_users(&self) -> bool {
+    pub fn has_multiple_users(&self) -> bool {
         let several = |maps: &[String; 2]| maps.iter().all(|map| map.trim() != "0 0 1");
-        self.same.as_ref().is_none_or(several)
+        self.inherited_maps.as_ref().is_none_or(several)
     }
 
-    /// A slot for a run with these limits.
+    /// Acquires a slot and applies `limits`.
     ///
     /// # Errors
-    /// What could not be made, and why.
+    /// Fails at the slot limit, or if the cgroup or namespaces cannot be set up.
     pub fn take(
         &mut self,
         driver: Option<&dyn Driver>,
@@ -195,18 +202,18 @@ impl Slots {
     ) -> Result<Slot, String> {
         let mut slot = match self.free.pop() {
             Some(slot) => slot,
-            None => self.make(driver, needs.group)?,
+            None => self.reuse_or_create(driver, needs.group)?,
         };
         let mut ready = self.prepare(&mut slot, driver, limits, needs);
-        if ready.is_ok() && slot.is_burdened(driver, limits) {
+        if ready.is_ok() && slot.has_leftover_memory(driver, limits) {
             self.discard(slot, driver);
-            slot = self.make_unused(driver, needs.group)?;
+            slot = self.create_unused(driver, needs.group)?;
             ready = self.prepare(&mut slot, driver, limits, needs);
         }
         match ready {
             Ok(()) => {
-                self.live += 1;
-                self.warm = self.warm.max(needs.worth_ahead(self.live));
+                self.active += 1;
+                self.prewarm = self.prewarm.max(needs.prewarm_target(self.active));
                 Ok(slot)
             }
             Err(e) => {
@@ -216,23 +223,27 @@ impl Slots {
         }
     }
 
-    fn make(&mut self, driver: Option<&dyn Driver>, group: bool) -> Result<Slot, String> {
+    fn reuse_or_create(
+        &mut self,
+        driver: Option<&dyn Driver>,
+        group: bool,
+    ) -> Result<Slot, String> {
         if let Some(mut slot) = self.surplus.pop() {
             if reopen(&mut slot, driver) {
                 return Ok(slot);
             }
             self.discard(slot, driver);
         }
-        self.make_unused(driver, group)
+        self.create_unused(driver, group)
     }
 
     /// A slot whose cgroup no earlier run has used.
-    fn make_unused(&mut self, driver: Option<&dyn Driver>, group: bool) -> Result<Slot, String> {
-        let index = match self.returned.pop_first() {
+    fn create_unused(&mut self, driver: Option<&dyn Driver>, group: bool) -> Result<Slot, String> {
+        let index = match self.free_indexes.pop_first() {
             Some(index) => index,
-            None if self.next < MAX_SLOTS => {
-                self.next += 1;
-                self.next - 1
+            None if self.next_index < MAX_SLOTS => {
+                self.next_index += 1;
+                self.next_index - 1
             }
             None => {
                 return Err(format!(
@@ -241,10 +252,10 @@ impl Slots {
             }
         };
         let wanted = driver.filter(|_| group);
-        let group = match wanted.map(|d| d.make(&group_name(index))).transpose() {
+        let group = match wanted.map(|d| d.create(&group_name(index))).transpose() {
             Ok(group) => group,
             Err(e) => {
-                self.returned.insert(index);
+                self.free_indexes.insert(index);
                 return Err(format!("create a cgroup: {e}"));
             }
         };
@@ -267,8 +278,8 @@ impl Slots {
     ) -> Result<(), String> {
         if let (Some(driver), true) = (driver, needs.group) {
             if slot.group.is_none() {
-                let made = driver.make(&group_name(slot.index));
-                slot.group = Some(made.map_err(|e| format!("create a cgroup: {e}"))?);
+                let created = driver.create(&group_name(slot.index));
+                slot.group = Some(created.map_err(|e| format!("create a cgroup: {e}"))?);
             }
             if let Some(group) = &mut slot.group {
                 driver.apply(group, limits)?;
@@ -278,7 +289,7 @@ impl Slots {
         }
         if needs.namespaces && (slot.net.is_none() || slot.user.is_none()) {
             let (net, user) = self
-                .make_namespaces(slot.base)
+                .create_namespaces(slot.base)
                 .map_err(|e| format!("make namespaces: {}", crate::hints::of_namespace(&e)))?;
             slot.net = Some(net);
             slot.user = Some(user);
@@ -286,30 +297,31 @@ impl Slots {
         Ok(())
     }
 
-    /// A network namespace and a user namespace. The first is not the second's: nobody in the second has any power over it.
-    pub(crate) fn make_namespaces(&self, base: u32) -> io::Result<(OwnedFd, OwnedFd)> {
+    /// Creates a network namespace and a user namespace. The latter does not own the former, so the
+    /// sandbox's root user has no capabilities over the network.
+    pub(crate) fn create_namespaces(&self, base: u32) -> io::Result<(OwnedFd, OwnedFd)> {
         let net = namespaces::network(self.proof)?;
-        let maps = self.same.clone().unwrap_or_else(|| range(base));
+        let maps = self.inherited_maps.clone().unwrap_or_else(|| id_maps(base));
         let user = namespaces::users(self.proof, |pid| map_child(pid, &maps))?;
         Ok((net, user))
     }
 
     /// Keeps the pool full from now on, as for sandboxes.
     pub fn expect_bursts(&mut self) {
-        self.warm = MAX_POOLED;
+        self.prewarm = MAX_POOLED;
     }
 
-    /// Whether preparing a slot ahead would help.
+    /// Whether the pool is below its prewarming target.
     pub fn is_cold(&self) -> bool {
-        self.free.len() < self.warm
+        self.free.len() < self.prewarm
     }
 
-    /// Prepares one slot ahead.
-    pub fn warm(&mut self, driver: Option<&dyn Driver>) {
+    /// Prewarms one slot, if the pool is below its target.
+    pub fn prewarm(&mut self, driver: Option<&dyn Driver>) {
         if self.is_cold()
-            && let Ok(mut slot) = self.make(driver, true)
+            && let Ok(mut slot) = self.reuse_or_create(driver, true)
         {
-            if let Ok((net, user)) = self.make_namespaces(slot.base) {
+            if let Ok((net, user)) = self.create_namespaces(slot.base) {
                 slot.net = Some(net);
                 slot.user = Some(user);
             }
@@ -317,9 +329,9 @@ impl Slots {
         }
     }
 
-    /// Takes a slot back whose run is over and whose processes are all dead.
-    pub fn give_back(&mut self, slot: Slot, driver: Option<&dyn Driver>) {
-        self.live = self.live.saturating_sub(1);
+    /// Releases the slot of a finished run whose processes have all exited.
+    pub fn release(&mut self, slot: Slot, driver: Option<&dyn Driver>) {
+        self.active = self.active.saturating_sub(1);
         let mut slot = slot;
         if self.free.len() < MAX_POOLED && reopen(&mut slot, driver) {
             self.free.push(slot);
@@ -327,7 +339,7 @@ impl Slots {
             self.discard(slot, driver);
         } else {
             slot.park();
-            if let Some(slot) = self.surplus.defer(slot, self.live, Instant::now()) {
+            if let Some(slot) = self.surplus.defer(slot, self.active, Instant::now()) {
                 self.discard(slot, driver);
             }
         }
@@ -345,18 +357,18 @@ impl Slots {
         }
     }
 
-    /// Takes a slot back whose processes may still be dying; [`Slots::drain`] finishes it.
-    pub fn give_back_dying(&mut self, slot: Slot) {
+    /// Releases a slot whose processes may still be exiting. [`Slots::drain`] completes the release.
+    pub fn release_after_drain(&mut self, slot: Slot) {
         self.draining.push(slot);
     }
 
-    /// Gives up a slot in whose group processes stay: no other run gets that.
+    /// Abandons a slot whose cgroup still has processes, so that no other run uses it.
     pub fn abandon(&mut self, slot: Slot) {
-        self.live = self.live.saturating_sub(1);
+        self.active = self.active.saturating_sub(1);
         drop(slot);
     }
 
-    /// Kills on in slots that were given back dying; true while there are some.
+    /// Kills the remaining processes in draining slots. Returns true while any slot is still draining.
     pub fn drain(&mut self, driver: Option<&dyn Driver>) -> bool {
         for slot in std::mem::take(&mut self.draining) {
             let dead = match (driver, &slot.group) {
@@ -364,7 +376,7 @@ impl Slots {
                 _ => true,
             };
             if dead {
-                self.give_back(slot, driver);
+                self.release(slot, driver);
             } else {
                 self.draining.push(slot);
             }
@@ -376,7 +388,7 @@ impl Slots {
         if let (Some(driver), Some(group)) = (driver, &slot.group) {
             driver.remove(&group.name);
         }
-        self.returned.insert(slot.index);
+        self.free_indexes.insert(slot.index);
     }
 
     /// Removes the pooled slots' groups, for a shutdown.
@@ -387,8 +399,9 @@ impl Slots {
     }
 }
 
-/// Opens the cgroup of a slot again, if it was parked; its namespaces are gone. To make and remove a cgroup costs the kernel by the
-/// number of file systems, which is that of the sandboxes that live. Says whether the slot can be used.
+/// Reopens a parked slot's cgroup and returns whether the slot is usable. Its namespaces are gone,
+/// but the cgroup is worth reusing: the cost of creating and removing one grows with the number of
+/// file systems, and so of active sandboxes.
 fn reopen(slot: &mut Slot, driver: Option<&dyn Driver>) -> bool {
     if !slot.parked {
         return true;
@@ -396,11 +409,11 @@ fn reopen(slot: &mut Slot, driver: Option<&dyn Driver>) -> bool {
     let Some((driver, known)) = driver.zip(slot.group.as_ref()) else {
         return false;
     };
-    let Ok(mut group) = driver.make(&known.name) else {
+    let Ok(mut group) = driver.create(&known.name) else {
         return false;
     };
-    group.take_limits(known);
-    if driver.open_joins(&mut group).is_err() {
+    group.copy_limits_from(known);
+    if driver.open_join_files(&mut group).is_err() {
         return false;
     }
     slot.group = Some(group);
@@ -408,39 +421,33 @@ fn reopen(slot: &mut Slot, driver: Option<&dyn Driver>) -> bool {
     true
 }
 
-/// The maps of users and groups for a range of ids.
-fn range(base: u32) -> [String; 2] {
-    let map = format!("0 {base} {IDS}\n");
+/// The UID and GID maps for the range that starts at `base`.
+fn id_maps(base: u32) -> [String; 2] {
+    let map = format!("0 {base} {IDS_PER_SLOT}\n");
     [map.clone(), map]
 }
 
-/// Gives a new user namespace its ids.
+/// Writes the ID maps of a new user namespace.
 fn map_child(pid: u32, [users, groups]: &[String; 2]) -> io::Result<()> {
     fs::write(format!("/proc/{pid}/uid_map"), users)?;
     fs::write(format!("/proc/{pid}/gid_map"), groups)
 }
 
-/// Maps one outer user and group into this new user namespace.
-///
-/// # Errors
-/// The kernel's.
+/// Maps one outer user and group into this process's new user namespace.
 pub fn map_own(uid: u32, outer_uid: u32, gid: u32, outer_gid: u32) -> io::Result<()> {
     map_one("self", (uid, outer_uid), (gid, outer_gid))
 }
 
-/// The same for the namespace of a process.
-///
-/// # Errors
-/// The kernel's.
+/// Maps one user and one group, each given as (inner, outer), into the user namespace of `process`.
 pub fn map_one(process: &str, users: (u32, u32), groups: (u32, u32)) -> io::Result<()> {
     let at = Path::new("/proc").join(process);
-    // Needed before a group may be mapped without privilege; already so where an outer namespace forbade it.
+    // Required before an unprivileged write to `gid_map`. An outer namespace may have denied it already.
     let _ = fs::write(at.join("setgroups"), "deny");
     fs::write(at.join("uid_map"), format!("{} {} 1\n", users.0, users.1))?;
     fs::write(at.join("gid_map"), format!("{} {} 1\n", groups.0, groups.1))
 }
 
-/// The user and group that this process really is.
+/// This process's real UID and GID.
 pub fn own_ids() -> (u32, u32) {
     (creds::uid(), creds::gid())
 }
@@ -450,13 +457,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sandboxes_have_slots_made_ahead_and_tasks_have_as_many_as_they_were_at_once() {
+    fn sandboxes_prewarm_the_full_pool_and_tasks_scale_with_concurrency() {
         let needs = |namespaces, group| SlotNeeds { namespaces, group };
         let (sandbox, task, plain) = (needs(true, false), needs(true, true), needs(false, true));
-        assert_eq!(sandbox.worth_ahead(1), MAX_POOLED);
-        for each in [task, plain] {
-            assert_eq!(each.worth_ahead(3), 3 * WARM_EACH);
-            assert_eq!(each.worth_ahead(10_000), MAX_POOLED);
+        assert_eq!(sandbox.prewarm_target(1), MAX_POOLED);
+        for kind in [task, plain] {
+            assert_eq!(kind.prewarm_target(3), 3 * PREWARM_PER_RUN);
+            assert_eq!(kind.prewarm_target(10_000), MAX_POOLED);
         }
     }
 }

@@ -22,29 +22,30 @@ use crate::cgroup::Driver;
 use crate::child::{self, Context, ExecTarget, SlotHandles, Stdio, WakeChannel};
 use crate::slots::Slot;
 
-/// Largest order, in bytes; what is larger (files sent along) is not for this way.
-pub const MAX_ORDER: usize = 64 << 10;
+/// Maximum size of a request, in bytes. Larger launches, such as those with inline files, cannot use a spawner.
+pub const REQUEST_BYTES_MAX: usize = 64 << 10;
 
-/// Most descriptors of one order: two namespaces, a group to be born in, files to join groups by, and three streams or a terminal.
+/// Maximum number of descriptors in a request: two namespaces, a cgroup to clone into, cgroup join
+/// files, and three streams or a terminal.
 const MAX_FDS: usize = 12;
 
-/// What is to be made.
+/// The process to spawn.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub enum SpawnWork<'a> {
-    /// The first process of a sandbox, with ids from this number on.
+    /// A sandbox's init process, with the first host ID of its range.
     First(u32, &'a Launch),
     /// A program in a sandbox.
     Exec(&'a ExecTarget, &'a Program),
 }
 
-/// The same as it arrives.
+/// The owned, deserialized form of [`SpawnWork`].
 #[derive(Debug, Deserialize)]
 enum ReceivedWork {
     First(u32, Box<Launch>),
     Exec(ExecTarget, Program),
 }
 
-/// Which descriptors an order brings, in this order.
+/// Describes the descriptors attached to a request, in field order.
 #[derive(Debug, Serialize, Deserialize)]
 struct SpawnHeader {
     index: u32,
@@ -55,65 +56,64 @@ struct SpawnHeader {
     streams: [bool; 4],
 }
 
-/// Descriptors for an order.
+/// The descriptors to attach to a request.
 #[derive(Debug, Default)]
 pub struct SpawnFds<'a> {
     /// The network namespace of a new sandbox.
     pub net: Option<BorrowedFd<'a>>,
     /// Its user namespace.
     pub user: Option<BorrowedFd<'a>>,
-    /// A cgroup to be born in.
+    /// The cgroup to clone into.
     pub into: Option<BorrowedFd<'a>>,
-    /// Files to join cgroups by.
+    /// Files for joining cgroups.
     pub joins: Vec<BorrowedFd<'a>>,
 }
 
 impl<'a> SpawnFds<'a> {
-    /// Those of a slot.
+    /// Borrows the descriptors of `slot`.
     pub fn of(driver: Option<&dyn Driver>, slot: &'a Slot) -> Self {
         let group = driver.zip(slot.group.as_ref());
-        let place = SlotHandles::of(driver, slot);
+        let handles = SlotHandles::of(driver, slot);
         Self {
-            net: place.net,
-            user: place.user,
+            net: handles.net,
+            user: handles.user,
             into: group.and_then(|(driver, group)| driver.clone_into(group)),
-            joins: place.joins,
+            joins: handles.join_files,
         }
     }
 }
 
-/// Whether an order for it is small enough.
+/// Whether the launch fits in one request.
 pub fn fits(launch: &Launch) -> bool {
-    const HEAD: usize = 64;
-    postcard::experimental::serialized_size(launch).is_ok_and(|size| size + HEAD <= MAX_ORDER)
+    const HEADER_BYTES: usize = 64;
+    postcard::experimental::serialized_size(launch)
+        .is_ok_and(|size| size + HEADER_BYTES <= REQUEST_BYTES_MAX)
 }
 
-/// Gives a maker an order: its record in the table, and what is to be made with what.
-///
-/// # Errors
-/// `None` if it is too large for this way; else the socket's.
-pub fn order(
+/// Sends a spawn request for status table entry `index`. Returns `None` if the request is too
+/// large, and otherwise the result of the socket write.
+pub fn send_request(
     socket: BorrowedFd<'_>,
     index: usize,
     work: SpawnWork<'_>,
-    brought: &SpawnFds<'_>,
-    ends: &Stdio,
+    spawn_fds: &SpawnFds<'_>,
+    stdio: &Stdio,
 ) -> Option<io::Result<()>> {
-    let streams = [&ends.input, &ends.output, &ends.error, &ends.terminal].map(Option::as_ref);
-    let head = SpawnHeader {
+    let streams = [&stdio.input, &stdio.output, &stdio.error, &stdio.terminal].map(Option::as_ref);
+    let header = SpawnHeader {
         index: u32::try_from(index).ok()?,
-        net: brought.net.is_some(),
-        user: brought.user.is_some(),
-        into: brought.into.is_some(),
-        joins: u8::try_from(brought.joins.len()).ok()?,
+        net: spawn_fds.net.is_some(),
+        user: spawn_fds.user.is_some(),
+        into: spawn_fds.into.is_some(),
+        joins: u8::try_from(spawn_fds.joins.len()).ok()?,
         streams: streams.map(|end| end.is_some()),
     };
-    let bytes = postcard::to_allocvec(&(&head, work)).ok()?;
-    let groups = brought.into.iter().chain(&brought.joins);
-    let namespaces = brought.net.iter().chain(&brought.user);
+    let bytes = postcard::to_allocvec(&(&header, work)).ok()?;
+    let groups = spawn_fds.into.iter().chain(&spawn_fds.joins);
+    let namespaces = spawn_fds.net.iter().chain(&spawn_fds.user);
     let mut fds: Vec<BorrowedFd<'_>> = namespaces.chain(groups).copied().collect();
     fds.extend(streams.iter().flatten().map(|end| end.as_fd()));
-    if bytes.len() > MAX_ORDER || fds.len() > MAX_FDS {
+    if bytes.len() > REQUEST_BYTES_MAX || fds.len() > MAX_FDS {
         return None;
     }
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
@@ -126,9 +126,9 @@ pub fn order(
     Some(sent.map(drop).map_err(Into::into))
 }
 
-/// What came of an order.
+/// A received request and its descriptors.
 struct SpawnRequest {
-    head: SpawnHeader,
+    header: SpawnHeader,
     work: ReceivedWork,
     net: Option<OwnedFd>,
     user: Option<OwnedFd>,
@@ -137,33 +137,34 @@ struct SpawnRequest {
     stdio: Stdio,
 }
 
-/// Waits for an order; `None` when there will be none.
+/// Waits for a request. Returns `None` if the socket is closed or the request is invalid.
 fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> Option<SpawnRequest> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let parts = &mut [IoSliceMut::new(buffer)];
-    let got = loop {
+    let received = loop {
         match recvmsg(socket, parts, &mut control, RecvFlags::CMSG_CLOEXEC) {
             Err(rustix::io::Errno::INTR) => {}
-            got => break got.ok()?,
+            received => break received.ok()?,
         }
     };
     let mut fds = Vec::with_capacity(MAX_FDS);
     for message in control.drain() {
-        if let RecvAncillaryMessage::ScmRights(got) = message {
-            fds.extend(got);
+        if let RecvAncillaryMessage::ScmRights(received) = message {
+            fds.extend(received);
         }
     }
-    let (head, work): (SpawnHeader, ReceivedWork) =
-        postcard::from_bytes(buffer.get(..got.bytes)?).ok()?;
+    let (header, work): (SpawnHeader, ReceivedWork) =
+        postcard::from_bytes(buffer.get(..received.bytes)?).ok()?;
     let mut fds = fds.into_iter();
-    let net = head.net.then(|| fds.next()).flatten();
-    let user = head.user.then(|| fds.next()).flatten();
-    let into = head.into.then(|| fds.next()).flatten();
-    let joins = fds.by_ref().take(usize::from(head.joins)).collect();
-    let [input, output, error, terminal] = head.streams.map(|on| on.then(|| fds.next()).flatten());
+    let net = header.net.then(|| fds.next()).flatten();
+    let user = header.user.then(|| fds.next()).flatten();
+    let into = header.into.then(|| fds.next()).flatten();
+    let joins = fds.by_ref().take(usize::from(header.joins)).collect();
+    let [input, output, error, terminal] =
+        header.streams.map(|on| on.then(|| fds.next()).flatten());
     Some(SpawnRequest {
-        head,
+        header,
         work,
         net,
         user,
@@ -179,172 +180,179 @@ fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> Option<SpawnRequest> {
     })
 }
 
-/// The same in a sandbox that is used again ([`child::reused`]): the task's record in the table, the task, and its streams.
+/// Waits for the next task in a reused sandbox ([`child::reused`]). Returns its status table index,
+/// launch and streams.
 pub fn receive_launch(
     socket: BorrowedFd<'_>,
     buffer: &mut [u8],
 ) -> Option<(usize, Box<Launch>, Stdio)> {
-    let order = receive(socket, buffer)?;
-    match order.work {
-        ReceivedWork::First(_, launch) => Some((order.head.index as usize, launch, order.stdio)),
+    let request = receive(socket, buffer)?;
+    match request.work {
+        ReceivedWork::First(_, launch) => {
+            Some((request.header.index as usize, launch, request.stdio))
+        }
         ReceivedWork::Exec(..) => None,
     }
 }
 
-/// What a maker needs beside its orders, all from the supervisor that it was forked from.
+/// The state that a spawner inherits from the supervisor.
 pub struct SpawnerContext<'a> {
     /// Proof that forking was sound.
     pub proof: SingleThread,
-    /// Where it is told that this maker is free: `running`.
-    pub own: &'static Entry,
-    /// The records of the runs.
+    /// The spawner's own status entry. It is set to `running` when the spawner is free.
+    pub own_entry: &'static Entry,
+    /// The status entries of all runs.
     pub table: &'static [Entry],
-    /// What every child needs; the entry and the way to wake are each order's own.
+    /// The base context for children. Each request sets its own entry and wake channel.
     pub context: Context<'a>,
     /// Wakes the supervisor.
     pub wake: BorrowedFd<'a>,
-    /// Where waiting first processes tell of their programs.
-    pub news: BorrowedFd<'a>,
-    /// The programs of first processes: idle, and waiting.
+    /// The pipe on which init processes report their programs' start and exit.
+    pub record_pipe: BorrowedFd<'a>,
+    /// The two init binaries: one that idles and one that waits for a program.
     pub programs: [BorrowedFd<'a>; 2],
 }
 
-/// Bit of a record's name that says that its space for files is in memory; the rest is its index.
+/// Tag bit set when the run's scratch space is in memory. The lower bits hold its table index.
 const IN_MEMORY: u64 = 1 << 32;
 
-/// A record's name.
-pub fn tag(index: u32, in_memory: bool) -> [u8; first::TAG] {
+/// Encodes the tag that identifies a run in an init process's records.
+pub fn tag(index: u32, in_memory: bool) -> [u8; first::TAG_LEN] {
     let number = u64::from(index) | if in_memory { IN_MEMORY } else { 0 };
     let text = format!("{number:016x}");
     text.as_bytes().try_into().expect("sixteen digits")
 }
 
-/// The index behind a record's name, and whether its space for files is in memory.
-pub fn read_tag(tag: [u8; first::TAG]) -> Option<(usize, bool)> {
+/// Decodes a tag into the table index and whether scratch space is in memory.
+pub fn decode_tag(tag: [u8; first::TAG_LEN]) -> Option<(usize, bool)> {
     let number = u64::from_str_radix(std::str::from_utf8(&tag).ok()?, 16).ok()?;
     let index = usize::try_from(number & !IN_MEMORY).ok()?;
     Some((index, number & IN_MEMORY != 0))
 }
 
-/// The life of a maker, in a process of its own.
-pub fn serve(tools: &SpawnerContext<'_>, socket: &OwnedFd) -> ! {
+/// Entry point of a spawner process.
+pub fn serve(spawner: &SpawnerContext<'_>, socket: &OwnedFd) -> ! {
     process::die_with_parent();
     // Nothing here may unwind into the supervisor's loop, of which this process is a copy.
-    let served = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(tools, socket)));
+    let served = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(spawner, socket)));
     process::exit(i32::from(!matches!(served, Ok(Ok(())))))
 }
 
-fn work(tools: &SpawnerContext<'_>, socket: &OwnedFd) -> io::Result<()> {
+fn work(spawner: &SpawnerContext<'_>, socket: &OwnedFd) -> io::Result<()> {
     // Every sandbox inherits a descriptor table that is sized by the highest open number.
-    stdio::place(socket.as_fd(), 0)?;
+    stdio::dup_to(socket.as_fd(), 0)?;
     let socket = rustix::stdio::stdin();
-    let mut kept: Vec<u32> = process::lifeline()
+    let mut kept: Vec<u32> = process::parent_pidfd()
         .into_iter()
         .chain([
-            tools.wake,
-            tools.news,
-            tools.programs[0],
-            tools.programs[1],
-            tools.context.template.namespace.as_fd(),
+            spawner.wake,
+            spawner.record_pipe,
+            spawner.programs[0],
+            spawner.programs[1],
+            spawner.context.template.namespace.as_fd(),
         ])
         .map(|fd| fd.as_raw_fd().unsigned_abs())
         .chain([0, 1, 2])
         .collect();
     kept.sort_unstable();
     let mut stack = Stack::new()?;
-    let mut buffer = vec![0; MAX_ORDER];
+    let mut buffer = vec![0; REQUEST_BYTES_MAX];
     stdio::close_all_but(&kept)?;
-    while let Some(order) = receive(socket, &mut buffer) {
-        if make(tools, &mut stack, order) == SiblingExit::Cut {
-            // Killed in the middle of changing what is this process's too.
+    while let Some(request) = receive(socket, &mut buffer) {
+        if spawn_child(spawner, &mut stack, request) == SiblingExit::Killed {
+            // The child was killed while modifying shared memory, which may now be inconsistent.
             process::exit(2);
         }
-        // What the order brought was closed only in the process that was made.
+        // The request's descriptors were closed only in the child.
         stdio::close_all_but(&kept)?;
-        tools.own.running(0);
+        spawner.own_entry.set_running(0);
     }
     Ok(())
 }
 
-fn make(tools: &SpawnerContext<'_>, stack: &mut Stack, mut order: SpawnRequest) -> SiblingExit {
-    let Some(entry) = tools.table.get(order.head.index as usize) else {
+fn spawn_child(
+    spawner: &SpawnerContext<'_>,
+    stack: &mut Stack,
+    mut request: SpawnRequest,
+) -> SiblingExit {
+    let Some(entry) = spawner.table.get(request.header.index as usize) else {
         return SiblingExit::Orderly;
     };
-    let into = order.into.take();
-    let flags = match order.work {
+    let into = request.into.take();
+    let flags = match request.work {
         ReceivedWork::First(..) => u64::from(libc::CLONE_NEWPID.cast_unsigned()),
         ReceivedWork::Exec(..) => 0,
     };
-    let place = (flags, into.as_ref().map(AsFd::as_fd));
-    // The rest of the order is dropped by whoever is made.
-    let work = || prepare(tools, entry, order);
-    let made = sibling::begin(tools.proof, place, stack, entry, work);
-    made.unwrap_or_else(|e| {
+    let clone_args = (flags, into.as_ref().map(AsFd::as_fd));
+    // The child drops the rest of the request.
+    let work = || run_child(spawner, entry, request);
+    let spawned = sibling::spawn(spawner.proof, clone_args, stack, entry, work);
+    spawned.unwrap_or_else(|e| {
         entry.failed(&format!("start a process: {e}"));
-        stdio::write_to(tools.wake.as_raw_fd(), &1u64.to_ne_bytes());
+        stdio::write_to(spawner.wake.as_raw_fd(), &1u64.to_ne_bytes());
         SiblingExit::Orderly
     })
 }
 
-/// What the new process does.
-fn prepare(
-    tools: &SpawnerContext<'_>,
+/// Runs in the new child process.
+fn run_child(
+    spawner: &SpawnerContext<'_>,
     entry: &'static Entry,
-    order: SpawnRequest,
+    request: SpawnRequest,
 ) -> Result<Option<sibling::NextProgram>, StartError> {
     let SpawnRequest {
-        head,
+        header,
         work,
         net,
         user,
         joins,
         stdio,
         ..
-    } = order;
+    } = request;
     let files: Vec<BorrowedFd<'_>> = joins.iter().map(AsFd::as_fd).collect();
     let ctx = Context {
         entry,
-        ..tools.context
+        ..spawner.context
     };
-    let done = match work {
+    let result = match work {
         ReceivedWork::First(base, launch) => {
-            let place = SlotHandles {
-                joins: files,
-                base,
+            let handles = SlotHandles {
+                join_files: files,
+                host_id_base: base,
                 net: net.as_ref().map(AsFd::as_fd),
                 user: user.as_ref().map(AsFd::as_fd),
             };
-            first_process(tools, &ctx, head.index, &place, &launch, stdio).map(Some)
+            start_init(spawner, &ctx, header.index, &handles, &launch, stdio).map(Some)
         }
-        ReceivedWork::Exec(inside, program) => {
-            child::enter_sandbox(&ctx, &inside, &files, &program, stdio).map(|()| None)
+        ReceivedWork::Exec(target, program) => {
+            child::enter_sandbox(&ctx, &target, &files, &program, stdio).map(|()| None)
         }
     };
-    // Closed already, with all other numbers; they may be others' by now.
+    // These descriptors are already closed, and their numbers may have been reused.
     let owned = net.into_iter().chain(user).chain(joins);
     owned.for_each(std::mem::forget);
-    done
+    result
 }
 
-fn first_process(
-    tools: &SpawnerContext<'_>,
+fn start_init(
+    spawner: &SpawnerContext<'_>,
     ctx: &Context<'_>,
     index: u32,
-    place: &SlotHandles<'_>,
+    handles: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
 ) -> Result<sibling::NextProgram, StartError> {
     let in_memory = matches!(launch.scratch, prism_runtime::Scratch::Memory { .. });
-    let [idle, waiting] = tools.programs;
+    let [idle, waiting] = spawner.programs;
     let (program, wake) = match launch.program {
         Some(_) => (
             waiting,
-            WakeChannel::News(tools.news, tag(index, in_memory)),
+            WakeChannel::Records(spawner.record_pipe, tag(index, in_memory)),
         ),
-        None => (idle, WakeChannel::Event(tools.wake)),
+        None => (idle, WakeChannel::Event(spawner.wake)),
     };
     let ctx = Context { wake, ..*ctx };
-    child::first(&ctx, place, launch, stdio, program)
+    child::first(&ctx, handles, launch, stdio, program)
 }
 
 #[cfg(test)]
@@ -352,10 +360,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_records_come_back() {
+    fn tags_round_trip() {
         for (index, memory) in [(0, false), (70_000, true), (u32::MAX, true)] {
-            assert_eq!(read_tag(tag(index, memory)), Some((index as usize, memory)));
+            assert_eq!(
+                decode_tag(tag(index, memory)),
+                Some((index as usize, memory))
+            );
         }
-        assert_eq!(read_tag([0xff; first::TAG]), None);
+        assert_eq!(decode_tag([0xff; first::TAG_LEN]), None);
     }
 }

@@ -15,8 +15,9 @@ use prism_sys::process::{self, Fork, SingleThread};
 use crate::etc::{self, HostFingerprint};
 use crate::owners::{self, OwnershipMode};
 
-/// The prepared parts. In the namespace's root are `b` (where scratch space is mounted), `dev`, `empty`, `l` (layers), `m` (the
-/// merged root), `skel`, the host's directories, and for a normal user `proc`.
+/// The prepared mount namespace. Its root contains `b` (the scratch mount point), `dev`, `empty`,
+/// `l` (layers), `m` (the merged root), `skel`, the shared host directories and, in rootless mode,
+/// `proc`.
 #[derive(Debug)]
 pub struct Template {
     /// The mount namespace.
@@ -25,74 +26,78 @@ pub struct Template {
     pub host_dirs: Vec<&'static str>,
     /// Masked in `/proc`: (name, whether it is a directory).
     pub masked: Vec<(&'static str, bool)>,
-    /// How files become a sandbox's own.
+    /// How sandboxes get ownership of their files.
     pub owners: OwnershipMode,
-    /// Whether sandboxes see this process's `/proc`, because the kernel allows no other where parts of it are covered.
+    /// Whether sandboxes share this process's `/proc`. The kernel forbids a new mount if parts of
+    /// the existing one are masked.
     pub shares_proc: bool,
-    /// What the host's programs were when it was made; nothing where no sandbox can be.
-    pub of: Option<HostFingerprint>,
-    /// Tells it from others, also those of earlier supervisors. What it is `of` does not: the host may be again as it was.
+    /// Fingerprint of the host's software when the template was built. `None` if sandboxes are unavailable.
+    pub fingerprint: Option<HostFingerprint>,
+    /// Identifies the template, even across supervisors. The fingerprint cannot, because the host
+    /// may return to an earlier state.
     pub number: u64,
 }
 
-/// What a template is made with.
+/// Inputs for building a template.
 #[derive(Clone, Copy, Debug)]
 pub struct TemplatePlan<'a> {
     /// The supervisor's directory.
     pub home: &'a Path,
-    /// Whether this is the supervisor of a normal user.
-    pub user: bool,
-    /// How files become a sandbox's own.
+    /// Whether the supervisor is rootless.
+    pub rootless: bool,
+    /// How sandboxes get ownership of their files.
     pub owners: OwnershipMode,
     /// See [`Template::number`].
     pub number: u64,
 }
 
 impl TemplatePlan<'_> {
-    /// Where to mount on meanwhile.
-    fn at(&self) -> PathBuf {
+    /// The temporary mount point used while building.
+    fn staging_dir(&self) -> PathBuf {
         self.home.join("t")
     }
 
-    /// The skeleton's place on disk, if it has to be there.
-    fn skeleton(&self) -> Option<PathBuf> {
+    /// The skeleton's directory, if it must be on disk.
+    fn skeleton_dir(&self) -> Option<PathBuf> {
         let on_disk = self.owners == OwnershipMode::Shown { in_memory: false };
-        on_disk.then(|| self.home.join(format!("{SKELETON}-{}", self.number)))
+        on_disk.then(|| self.home.join(format!("{SKELETON_PREFIX}-{}", self.number)))
     }
 
-    /// Removes the skeletons of all other templates, of which no sandbox may live.
-    pub fn remove_others(&self) {
+    /// Removes the skeletons of all other templates. No sandbox may still be using them.
+    pub fn remove_stale_skeletons(&self) {
         for entry in fs::read_dir(self.home).into_iter().flatten().flatten() {
             let name = entry.file_name();
-            if name.as_encoded_bytes().starts_with(SKELETON.as_bytes())
-                && Some(entry.path()) != self.skeleton()
+            if name
+                .as_encoded_bytes()
+                .starts_with(SKELETON_PREFIX.as_bytes())
+                && Some(entry.path()) != self.skeleton_dir()
             {
-                let _tried_again_with_the_next =
-                    fs::File::open(self.home).and_then(|home| remove_tree(home, &name));
+                // Retried when the next template is built.
+                let _ = fs::File::open(self.home).and_then(|home| remove_tree(home, &name));
             }
         }
     }
 }
 
-/// How the names of skeletons on disk begin.
-const SKELETON: &str = "skeleton";
+/// Name prefix of skeleton directories on disk.
+const SKELETON_PREFIX: &str = "skeleton";
 
-/// Most read-only layers that one root may have.
+/// Maximum number of read-only layers in a root.
 pub const MAX_LAYERS: usize = 128;
 
-/// Directories that may be links into `/usr` or directories of their own, by the host's age.
+/// Directories that are symlinks into `/usr` on newer hosts and real directories on older ones.
 const SYSTEM_DIRS: &[&str] = &["bin", "sbin", "lib", "lib32", "lib64", "libx32"];
 
-/// What packages make at their installation, and their programs in `/usr` do not run without.
-const GENERATED: &[&str] = &[
+/// Data that packages generate at install time and that their programs in `/usr` require.
+const GENERATED_DIRS: &[&str] = &[
     "var/lib/aspell",
     "var/lib/ghostscript",
     "var/lib/ispell",
     "var/lib/texmf",
 ];
 
-/// Empty folders that a server's package makes, and that it does not start without: each with what shows that it is installed.
-const OF_SERVERS: &[(&str, &str)] = &[
+/// Empty directories that server packages need in order to start, as (path that indicates the package, directory).
+const SERVER_DIRS: &[(&str, &str)] = &[
     ("/usr/lib/postgresql", "run/postgresql"),
     ("/usr/lib/postgresql", "var/log/postgresql"),
     ("/usr/sbin/mysqld", "run/mysqld"),
@@ -100,8 +105,8 @@ const OF_SERVERS: &[(&str, &str)] = &[
     ("/usr/sbin/nginx", "var/log/nginx"),
 ];
 
-/// Runc's list, and more that tells of the host.
-const MASKED: &[&str] = &[
+/// Entries of `/proc` to mask: runc's list, plus others that reveal host details.
+const MASKED_PROC_ENTRIES: &[&str] = &[
     "acpi",
     "asound",
     "kcore",
@@ -122,68 +127,66 @@ const DEVICES: &[(&str, u32)] = &[
 ];
 
 impl Template {
-    /// What stands for it where no sandbox can be made.
+    /// A placeholder for hosts that cannot create sandboxes.
     ///
     /// # Errors
-    /// When `/proc` is not there.
-    pub fn none() -> io::Result<Self> {
+    /// Fails if `/proc` is not mounted.
+    pub fn placeholder() -> io::Result<Self> {
         Ok(Self {
             namespace: fs::File::open("/proc/self/ns/mnt")?.into(),
             host_dirs: Vec::new(),
             masked: Vec::new(),
             owners: OwnershipMode::Same,
             shares_proc: false,
-            of: None,
+            fingerprint: None,
             number: 0,
         })
     }
 
-    /// Whether the host has the programs that it had then.
+    /// Whether the host's software is unchanged since the template was built.
     pub fn is_current(&self) -> bool {
-        self.of.is_none_or(|then| then == HostFingerprint::now())
+        self.fingerprint
+            .is_none_or(|previous| previous == HostFingerprint::now())
     }
 
-    /// Makes it.
-    ///
-    /// # Errors
-    /// What failed, and why.
-    pub fn make(proof: SingleThread, plan: &TemplatePlan<'_>) -> Result<Self, String> {
-        let at = plan.at();
-        fs::create_dir_all(&at).map_err(|e| format!("create {}: {e}", at.display()))?;
+    /// Builds the template in a child process.
+    pub fn build(proof: SingleThread, plan: &TemplatePlan<'_>) -> Result<Self, String> {
+        let path = plan.staging_dir();
+        fs::create_dir_all(&path).map_err(|e| format!("create {}: {e}", path.display()))?;
         crate::host_mounts::demand(proof);
-        let of = Some(HostFingerprint::now());
-        let shares_proc = plan.user && !can_mount_proc(proof, &at);
-        let (mut from, mut to) = io::pipe().map_err(|e| e.to_string())?;
-        // A namespace needs a process to be born with; it lives on by its descriptor.
+        let fingerprint = Some(HostFingerprint::now());
+        let shares_proc = plan.rootless && !can_mount_proc(proof, &path);
+        let (mut reader, mut writer) = io::pipe().map_err(|e| e.to_string())?;
+        // Creating a namespace requires a process. A descriptor keeps it alive afterwards.
         match process::fork(proof, 0, None).map_err(|e| format!("fork: {e}"))? {
             Fork::Child => {
                 process::die_with_parent();
-                let made = std::panic::catch_unwind(|| furnish(proof, plan));
-                let said = match made {
+                let result = std::panic::catch_unwind(|| populate(proof, plan));
+                let message = match result {
                     Ok(Ok(())) => "ok".to_owned(),
                     Ok(Err(why)) => why,
                     Err(_) => "internal error: a panic".to_owned(),
                 };
-                let _ = to.write_all(said.as_bytes());
-                drop(to);
-                process::reap_for_ever()
+                let _ = writer.write_all(message.as_bytes());
+                drop(writer);
+                process::reap_forever()
             }
             Fork::Parent(pid) => {
-                drop(to);
-                let mut said = String::new();
-                let _ = from.read_to_string(&mut said);
+                drop(writer);
+                let mut message = String::new();
+                let _ = reader.read_to_string(&mut message);
                 let opened = fs::File::open(format!("/proc/{pid}/ns/mnt"));
                 let _ = process::kill(pid.cast_signed(), libc::SIGKILL);
                 let ended = process::reap(Some(pid), true).ok().flatten();
-                if said.is_empty() {
+                if message.is_empty() {
                     let how = crate::hints::how_it_died(ended.map(|ended| ended.status));
-                    said = format!("the setup process died{how}");
+                    message = format!("the setup process died{how}");
                 }
-                if said != "ok" {
-                    let why = crate::hints::of_refusal(&said);
-                    return Err(format!("prepare the sandbox template: {said}{why}"));
+                if message != "ok" {
+                    let why = crate::hints::of_refusal(&message);
+                    return Err(format!("prepare the sandbox template: {message}{why}"));
                 }
-                let masked = MASKED.iter().filter_map(|name| {
+                let masked = MASKED_PROC_ENTRIES.iter().filter_map(|name| {
                     let meta = fs::metadata(Path::new("/proc").join(name)).ok()?;
                     Some((*name, meta.is_dir()))
                 });
@@ -195,7 +198,7 @@ impl Template {
                     masked: masked.collect(),
                     owners: plan.owners,
                     shares_proc,
-                    of,
+                    fingerprint,
                     number: plan.number,
                 })
             }
@@ -203,61 +206,61 @@ impl Template {
     }
 }
 
-/// Whether a new pid namespace can have a `/proc` of its own: not where parts of the one that is seen are covered.
-fn can_mount_proc(proof: SingleThread, at: &Path) -> bool {
+/// Whether a new PID namespace can mount its own `/proc`. It cannot if parts of the visible one are masked.
+fn can_mount_proc(proof: SingleThread, path: &Path) -> bool {
     let kinds = u64::from((libc::CLONE_NEWPID | libc::CLONE_NEWNS).cast_unsigned());
     match process::fork(proof, kinds, None) {
         Ok(Fork::Child) => {
-            let mounted = mounts::mount("proc", at, "proc", 0, "");
+            let mounted = mounts::mount("proc", path, "proc", 0, "");
             process::exit(i32::from(mounted.is_err()))
         }
         Ok(Fork::Parent(pid)) => {
             matches!(process::reap(Some(pid), true), Ok(Some(ended)) if ended.status == 0)
         }
-        // Whoever makes sandboxes next will say why.
+        // The next attempt to create a sandbox will report the error.
         Err(_) => true,
     }
 }
 
-/// Makes the namespace and what is in it, and leaves everything else behind.
-fn furnish(proof: SingleThread, plan: &TemplatePlan<'_>) -> Result<(), String> {
-    let (at, user) = (&*plan.at(), plan.user);
+/// Creates and populates the mount namespace, then detaches the host's root.
+fn populate(proof: SingleThread, plan: &TemplatePlan<'_>) -> Result<(), String> {
+    let (path, rootless) = (&*plan.staging_dir(), plan.rootless);
     let err = |what: &str, e: io::Error| format!("{what}: {e}");
     process::unshare(proof, libc::CLONE_NEWNS).map_err(|e| err("create a mount namespace", e))?;
     let options = "size=64m,nr_inodes=20k,mode=755";
     let flags = libc::MS_NOSUID | libc::MS_NODEV;
-    mounts::mount("tmpfs", at, "tmpfs", flags, options).map_err(|e| err("mount a tmpfs", e))?;
+    mounts::mount("tmpfs", path, "tmpfs", flags, options).map_err(|e| err("mount a tmpfs", e))?;
     for sub in ["b", "dev", "empty", "l", "m", "skel"] {
-        fs::create_dir(at.join(sub)).map_err(|e| err("create a directory", e))?;
+        fs::create_dir(path.join(sub)).map_err(|e| err("create a directory", e))?;
     }
     for layer in 0..MAX_LAYERS {
-        let dir = at.join("l").join(layer.to_string());
+        let dir = path.join("l").join(layer.to_string());
         fs::create_dir(dir).map_err(|e| err("create a directory", e))?;
     }
-    seal(&at.join("empty")).map_err(|e| err("remount a directory read-only", e))?;
-    skeleton_at(plan, &at.join("skel")).map_err(|e| err("prepare the root skeleton", e))?;
-    devices(&at.join("dev")).map_err(|e| err("prepare /dev", e))?;
+    remount_read_only(&path.join("empty")).map_err(|e| err("remount a directory read-only", e))?;
+    install_skeleton(plan, &path.join("skel")).map_err(|e| err("prepare the root skeleton", e))?;
+    populate_dev(&path.join("dev")).map_err(|e| err("prepare /dev", e))?;
     for name in host_dirs() {
         let host = Path::new("/").join(name);
-        share(&host, &at.join(name)).map_err(|e| err(&format!("share /{name}"), e))?;
+        bind_read_only(&host, &path.join(name)).map_err(|e| err(&format!("share /{name}"), e))?;
     }
-    crate::private::hide(plan.home, &host_dirs(), at)
+    crate::private::hide(plan.home, &host_dirs(), path)
         .map_err(|e| err("hide Prism's data under /usr", e))?;
-    if user {
-        // Who is not root of the host may mount a /proc only where one is seen already. Sandboxes drop this one.
-        let shown = at.join("proc");
-        fs::create_dir(&shown)
+    if rootless {
+        // Without host root, mounting /proc requires one to be visible already. Sandboxes unmount this copy.
+        let proc_dir = path.join("proc");
+        fs::create_dir(&proc_dir)
             .and_then(|()| mounts::clone_tree(Path::new("/proc"), true))
-            .and_then(|tree| tree.attach(&shown))
+            .and_then(|tree| tree.attach(&proc_dir))
             .map_err(|e| err("mount /proc", e))?;
     }
-    std::env::set_current_dir(at)
+    std::env::set_current_dir(path)
         .and_then(|()| mounts::pivot_here())
         .and_then(|()| mounts::unmount_here())
         .map_err(|e| err("leave the host's root", e))
 }
 
-/// `usr`, and what this host does not keep in it.
+/// `usr`, plus the system directories that this host keeps outside it.
 pub fn host_dirs() -> Vec<&'static str> {
     let is_dir = |name: &&str| {
         let host = Path::new("/").join(name);
@@ -265,26 +268,26 @@ pub fn host_dirs() -> Vec<&'static str> {
     };
     let all = std::iter::once(&"usr")
         .chain(SYSTEM_DIRS)
-        .chain(GENERATED)
+        .chain(GENERATED_DIRS)
         .copied();
     all.filter(is_dir).collect()
 }
 
-fn share(host: &Path, at: &Path) -> io::Result<()> {
-    fs::create_dir_all(at)?;
+fn bind_read_only(host: &Path, path: &Path) -> io::Result<()> {
+    fs::create_dir_all(path)?;
     let mut tree = mounts::clone_tree(host, true)?;
     tree.restrict(true, None)?;
-    tree.attach(at)
+    tree.attach(path)
 }
 
-/// Mounts a directory read-only over itself: what is mounted from it later is read-only too.
-fn seal(dir: &Path) -> io::Result<()> {
+/// Bind-mounts a directory read-only onto itself, so that later bind mounts of it are also read-only.
+fn remount_read_only(dir: &Path) -> io::Result<()> {
     let mut tree = mounts::clone_tree(dir, false)?;
     tree.restrict(true, None)?;
     tree.attach(dir)
 }
 
-fn devices(dev: &Path) -> io::Result<()> {
+fn populate_dev(dev: &Path) -> io::Result<()> {
     mounts::mount(
         "tmpfs",
         dev,
@@ -294,7 +297,7 @@ fn devices(dev: &Path) -> io::Result<()> {
     )?;
     for (name, minor) in DEVICES.iter().chain(&[("tty", 0)]) {
         let major = if *name == "tty" { 5 } else { 1 };
-        device(dev, name, major, *minor)?;
+        create_device(dev, name, major, *minor)?;
     }
     fs::create_dir(dev.join("pts"))?;
     fs::create_dir(dev.join("shm"))?;
@@ -311,29 +314,29 @@ fn devices(dev: &Path) -> io::Result<()> {
     mounts::mount("none", dev, "none", flags | libc::MS_NOEXEC, "")
 }
 
-/// Makes a device node, or where that is forbidden mounts the host's own over a file, after checking that it is what it should be.
-fn device(dev: &Path, name: &str, major: u32, minor: u32) -> io::Result<()> {
+/// Creates a device node. If that is forbidden, verifies the host's device number and bind-mounts the host's node.
+fn create_device(dev: &Path, name: &str, major: u32, minor: u32) -> io::Result<()> {
     use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
     use std::os::unix::fs::MetadataExt;
-    let at = dev.join(name);
+    let path = dev.join(name);
     let mode = Mode::from_raw_mode(0o666);
     if mknodat(
         CWD,
-        &at,
+        &path,
         FileType::CharacterDevice,
         mode,
         makedev(major, minor),
     )
     .is_ok()
     {
-        fs::set_permissions(&at, fs::Permissions::from_mode(0o666))?;
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o666))?;
         // A namespace may accept the node and still refuse to open it.
-        if name == "tty" || fs::File::open(&at).is_ok() {
+        if name == "tty" || fs::File::open(&path).is_ok() {
             return Ok(());
         }
-        fs::remove_file(&at)?;
+        fs::remove_file(&path)?;
     }
-    fs::write(&at, "")?;
+    fs::write(&path, "")?;
     let host = Path::new("/dev").join(name);
     let found = fs::symlink_metadata(&host)?;
     if found.rdev() != makedev(major, minor) {
@@ -342,25 +345,25 @@ fn device(dev: &Path, name: &str, major: u32, minor: u32) -> io::Result<()> {
             host.display()
         )));
     }
-    mounts::clone_tree(&host, false)?.attach(&at)
+    mounts::clone_tree(&host, false)?.attach(&path)
 }
 
-/// Puts the skeleton where its files can become a sandbox's own, and shows it at `at`.
-fn skeleton_at(plan: &TemplatePlan<'_>, at: &Path) -> io::Result<()> {
-    let Some(dir) = plan.skeleton() else {
-        skeleton(at)?;
+/// Builds the skeleton on a file system that supports the ownership mode, and makes it available at `path`.
+fn install_skeleton(plan: &TemplatePlan<'_>, path: &Path) -> io::Result<()> {
+    let Some(dir) = plan.skeleton_dir() else {
+        skeleton(path)?;
         return match plan.owners {
-            OwnershipMode::Given(base) => owners::give(at, base),
+            OwnershipMode::Given(base) => owners::give(path, base),
             OwnershipMode::Same | OwnershipMode::Shown { .. } => Ok(()),
         };
     };
-    // That of an attempt that failed.
+    // Remove the remains of a failed attempt.
     if let Some(name) = dir.file_name().filter(|_| dir.exists()) {
         remove_tree(fs::File::open(plan.home)?, name)?;
     }
     fs::create_dir(&dir)?;
     skeleton(&dir)?;
-    mounts::clone_tree(&dir, false)?.attach(at)
+    mounts::clone_tree(&dir, false)?.attach(path)
 }
 
 /// Fills an empty directory with the root of `image: host`, except the contents of [`host_dirs`].
@@ -400,16 +403,19 @@ pub fn skeleton(root: &Path) -> io::Result<()> {
         };
         fs::set_permissions(root.join(dir), fs::Permissions::from_mode(mode))?;
     }
-    for (_, dir) in OF_SERVERS.iter().filter(|(of, _)| Path::new(of).exists()) {
+    for (_, dir) in SERVER_DIRS
+        .iter()
+        .filter(|(marker, _)| Path::new(marker).exists())
+    {
         fs::create_dir(root.join(dir))?;
-        // Their own accounts are not in a sandbox.
+        // World-writable because the servers' accounts do not exist in a sandbox.
         fs::set_permissions(root.join(dir), fs::Permissions::from_mode(0o1777))?;
     }
     symlink("/run", root.join("var/run"))?;
     symlink("/run/lock", root.join("var/lock"))?;
-    // The root of it is what a sandbox's `/` looks like.
+    // This becomes the mode of the sandbox's `/`.
     fs::set_permissions(root, fs::Permissions::from_mode(0o755))?;
-    for name in SYSTEM_DIRS.iter().chain(GENERATED) {
+    for name in SYSTEM_DIRS.iter().chain(GENERATED_DIRS) {
         let host = Path::new("/").join(name);
         match fs::symlink_metadata(&host) {
             Ok(m) if m.is_symlink() => symlink(fs::read_link(&host)?, root.join(name))?,

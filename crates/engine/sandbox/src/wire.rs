@@ -19,35 +19,35 @@ use serde::{Deserialize, Serialize};
 
 pub use version::ProtocolVersion;
 
-/// Largest frame.
+/// Maximum size of a frame's body, in bytes.
 pub const MAX_FRAME: usize = 256 << 20;
 
-/// From the daemon.
+/// A message from the daemon to the supervisor.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum Request {
     /// Start a batch.
     Launch(Vec<Launch>),
     /// Start a program in a sandbox.
     Exec(Exec),
-    /// End runs.
+    /// Stop runs.
     Stop { ids: Vec<RunId>, grace: Millis },
-    /// Drop what is remembered of runs that are over.
+    /// Discard the records of finished runs.
     Forget(Vec<RunId>),
-    /// End everything, then the supervisor.
+    /// Stop all runs, then exit.
     Shutdown,
-    /// Move the ends of leases.
+    /// Extend leases.
     Renew { ids: Vec<RunId>, until: BootMs },
-    /// Something that is answered by an [`QueryResponse`] with the same number.
+    /// A query. The supervisor sends a [`Reply::Answer`] with the same `number`.
     Ask {
         number: u64,
         question: SupervisorQuery,
     },
 }
 
-/// From the daemon, to be answered.
+/// A request that expects a response.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum SupervisorQuery {
-    /// Feed standard input, and close it if so told.
+    /// Write to standard input, and close it if `eof` is set.
     Input {
         id: RunId,
         #[serde(with = "prism_runtime::byte_string")]
@@ -58,57 +58,58 @@ pub enum SupervisorQuery {
     Signal { id: RunId, signal: i32 },
     /// Set a terminal's rows and columns.
     Resize { id: RunId, rows: u16, columns: u16 },
-    /// Tell of every run.
+    /// List all runs.
     Observe,
-    /// Tell what a run uses.
+    /// Get a run's resource usage.
     Usage(RunId),
-    /// Tell the number of a sandbox's first process.
+    /// Get the host PID of a sandbox's init process.
     FirstProcess(RunId),
-    /// Tell what works here.
+    /// Get the host's capabilities.
     Capabilities,
     /// Begin or continue to freeze a run. Since version 5.
     Freeze(RunId),
     /// Thaw a run. Since version 5.
     Thaw(RunId),
-    /// Hold (`true`) or release a run. Since version 5.
+    /// Pause (`true`) or resume a run. Since version 5.
     Hold(RunId, bool),
 }
 
-/// To the daemon, in answer.
+/// The response to a [`SupervisorQuery`].
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum QueryResponse {
-    /// It is done.
+    /// Success, with no value.
     Done,
     /// Every run.
     Runs(Vec<RunObservation>),
-    /// What it uses.
+    /// A run's resource usage.
     Usage(Usage),
-    /// The number of a process on the host.
+    /// A host PID.
     Process(u32),
-    /// What works.
+    /// The host's capabilities.
     Capabilities(Vec<Capability>),
     /// Whether the run is frozen, or was until the thaw.
     Frozen(bool),
 }
 
-/// To the daemon.
+/// A message from the supervisor to the daemon.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The first: a number of this supervisor's life, and whether it took over from one that died with runs.
+    /// The first message on a connection.
     Hello {
-        /// Differs between lives.
+        /// Identifies this supervisor process. Changes on every restart.
         life: u64,
-        /// Whether runs were lost before it began.
+        /// Whether the previous supervisor died with active runs.
         lost: bool,
     },
-    /// The answer to a question.
+    /// The response to the [`Request::Ask`] with the same `number`.
     Answer {
         number: u64,
         answer: Result<QueryResponse, RuntimeError>,
     },
-    /// What happened since.
+    /// Run events since the last batch.
     Events(Vec<RunEvent>),
-    /// The processors to keep to, the others being taken by runs that are held there; all that the supervisor has when none is.
+    /// The CPU affinity that the daemon should use: the CPUs not reserved for pinned runs, or all
+    /// of the supervisor's CPUs.
     KeepTo(Vec<usize>),
 }
 
@@ -136,26 +137,26 @@ fn frame_with(
     mut out: Vec<u8>,
     append_body: impl FnOnce(Vec<u8>) -> io::Result<Vec<u8>>,
 ) -> io::Result<Vec<u8>> {
-    let at = out.len();
+    let start = out.len();
     out.extend([0; 4]);
     let mut out = append_body(out)?;
-    let length = out.len() - at - 4;
+    let length = out.len() - start - 4;
     if length > MAX_FRAME {
         return Err(io::Error::other(format!(
             "a frame of {length} bytes exceeds the limit of {MAX_FRAME}"
         )));
     }
     let length = u32::try_from(length).map_err(io::Error::other)?;
-    out[at..at + 4].copy_from_slice(&length.to_le_bytes());
+    out[start..start + 4].copy_from_slice(&length.to_le_bytes());
     Ok(out)
 }
 
-/// The length in a frame's head.
+/// Decodes the body length from a frame header.
 ///
 /// # Errors
-/// When it is too large.
-pub fn length(head: [u8; 4]) -> io::Result<usize> {
-    let length = u32::from_le_bytes(head) as usize;
+/// Fails if it exceeds the frame size limit.
+pub fn length(header: [u8; 4]) -> io::Result<usize> {
+    let length = u32::from_le_bytes(header) as usize;
     if length > MAX_FRAME {
         return Err(io::Error::other(format!(
             "a frame of {length} bytes is too large"
@@ -167,15 +168,15 @@ pub fn length(head: [u8; 4]) -> io::Result<usize> {
 /// Reads one postcard frame, blocking.
 ///
 /// # Errors
-/// The stream's, or a body that is no `T`.
-pub fn read_frame<T: for<'de> Deserialize<'de>>(from: &mut impl Read) -> io::Result<T> {
-    postcard::from_bytes(&read_body(from)?).map_err(io::Error::other)
+/// Fails on an I/O error, or if the body does not decode as `T`.
+pub fn read_frame<T: for<'de> Deserialize<'de>>(reader: &mut impl Read) -> io::Result<T> {
+    postcard::from_bytes(&read_body(reader)?).map_err(io::Error::other)
 }
 
-fn read_body(from: &mut impl Read) -> io::Result<Vec<u8>> {
-    let mut head = [0; 4];
-    from.read_exact(&mut head)?;
-    let mut body = vec![0; length(head)?];
-    from.read_exact(&mut body)?;
+fn read_body(reader: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut header = [0; 4];
+    reader.read_exact(&mut header)?;
+    let mut body = vec![0; length(header)?];
+    reader.read_exact(&mut body)?;
     Ok(body)
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-/// A temporary directory that goes even when it holds directories closed to their own user.
+/// A temporary directory that is removed on drop, even if it contains directories that their owner cannot access.
 pub struct Scratch(std::path::PathBuf);
 
 pub fn scratch() -> Scratch {
@@ -20,7 +20,7 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         let parent = fs::File::open(self.0.parent().unwrap()).unwrap();
         let name = self.0.file_name().unwrap();
-        // A failed test says why it failed, not why its rubbish stays.
+        // A cleanup error must not hide the test's own failure.
         let _ = prism_sys::beneath::remove_tree(&parent, name);
     }
 }

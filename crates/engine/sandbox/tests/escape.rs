@@ -14,25 +14,25 @@ use prism_types::{JobId, Millis, RunId, StopCause, TaskRef};
 use probes::{Control, Host, Probe, Verdict};
 use support::{Node, id};
 
-/// Fewest probes in each mode.
+/// Minimum number of probes in each mode.
 const PROBES_MIN: usize = 120;
 
 fn mode() -> &'static str {
     if support::is_root() { "root" } else { "user" }
 }
 
-fn env(host: &Host, here: &str) -> Vec<(String, String)> {
+fn env(host: &Host, work_dir: &str) -> Vec<(String, String)> {
     [
         ("FACTS", host.facts.as_str()),
-        ("HERE", here),
+        ("HERE", work_dir),
         ("MODE", mode()),
     ]
     .map(|(k, v)| (k.to_owned(), v.to_owned()))
     .to_vec()
 }
 
-/// A launch with the probes of a family in it, ready to be run.
-fn furnished(mut launch: Launch, probes: &[&Probe]) -> Launch {
+/// Adds the runner and `probes` to a launch as inline files.
+fn with_probes(mut launch: Launch, probes: &[&Probe]) -> Launch {
     let file = |path: &str, content: String| InlineFile {
         path: path.into(),
         content: content.into_bytes().into(),
@@ -47,27 +47,32 @@ fn furnished(mut launch: Launch, probes: &[&Probe]) -> Launch {
 
 const ARGV: &[&str] = &["python3", "/work/runner.py", "/work/probes.json"];
 
-/// Checks that each probe of a run held, and tells of each.
-fn check(node: &Node, (id, run): (&RunId, &str), probes: &[&Probe], way: &str) -> Vec<String> {
+/// Waits for a run, prints each probe's result and returns the failures.
+fn collect_failures(
+    node: &Node,
+    (id, run): (&RunId, &str),
+    probes: &[&Probe],
+    context: &str,
+) -> Vec<String> {
     let report = node.wait_exit(id);
-    let said: BTreeMap<String, Verdict> = probes::verdicts(&node.stdout(run))
+    let reported: BTreeMap<String, Verdict> = probes::verdicts(&node.stdout(run))
         .into_iter()
         .map(|v| (v.name.clone(), v))
         .collect();
     let mut failures = Vec::new();
     for probe in probes {
-        let found = said.get(probe.name);
-        let held = found.is_some_and(|v| v.held);
-        let verdict = if held { "ok" } else { "FAILED" };
+        let found = reported.get(probe.name);
+        let contained = found.is_some_and(|v| v.contained);
+        let verdict = if contained { "ok" } else { "FAILED" };
         println!(
-            "test escape::{}::{} ({}, {way}) ... {verdict}",
+            "test escape::{}::{} ({}, {context}) ... {verdict}",
             probe.family,
             probe.name,
             mode()
         );
-        if !held {
-            let said = found.map_or("said nothing", |v| v.said.as_str());
-            failures.push(format!("{} ({way}): {said}", probe.name));
+        if !contained {
+            let reported = found.map_or("said nothing", |v| v.message.as_str());
+            failures.push(format!("{} ({context}): {reported}", probe.name));
         }
     }
     if !failures.is_empty() {
@@ -85,8 +90,8 @@ fn by_family(probes: &[Probe]) -> Vec<(&'static str, Vec<&Probe>)> {
 }
 
 /// A task that runs the probes of a family.
-fn probing(node: &Node, host: &Host, family: &str, probes: &[&Probe]) -> Launch {
-    let mut launch = furnished(node.task(family, Sandboxed, ""), probes);
+fn probe_task(node: &Node, host: &Host, family: &str, probes: &[&Probe]) -> Launch {
+    let mut launch = with_probes(node.task(family, Sandboxed, ""), probes);
     let program = launch.program.as_mut().unwrap();
     program.argv = ARGV.iter().map(|a| (*a).to_owned()).collect();
     program.env.extend(env(host, "/work/here"));
@@ -96,26 +101,26 @@ fn probing(node: &Node, host: &Host, family: &str, probes: &[&Probe]) -> Launch 
 fn every_probe_fails_to_escape_from_a_task() {
     let (node, host, probes) = (Node::new(), Host::start(), probes::all());
     let families = by_family(&probes);
-    let launch = |(family, probes): &(&str, Vec<&Probe>)| probing(&node, &host, family, probes);
+    let launch = |(family, probes): &(&str, Vec<&Probe>)| probe_task(&node, &host, family, probes);
     node.rt()
         .launch(families.iter().map(launch).collect())
         .unwrap();
     let failures: Vec<String> = families
         .iter()
-        .flat_map(|(family, probes)| check(&node, (&id(family), family), probes, "task"))
+        .flat_map(|(family, probes)| collect_failures(&node, (&id(family), family), probes, "task"))
         .collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// That of a sandbox that is used again has our memory, and the socket by which tasks come.
-fn no_probe_reaches_a_first_process_that_stays() {
+/// The init process of a reused sandbox has a copy of the supervisor's memory and the socket that delivers tasks.
+fn no_probe_reaches_the_init_of_a_reused_sandbox() {
     let (node, host, mut probes) = (Node::new(), Host::start(), probes::all());
-    // It wants small numbers, and those of a job's tasks are far apart on purpose.
+    // This probe expects small PIDs, but a job's tasks deliberately get widely spaced ones.
     probes.retain(|probe| probe.name != "parent-pid");
     let mut failures = Vec::new();
-    let of_first_process = ["descriptors", "proc", "privilege", "processes"];
+    let init_families = ["descriptors", "proc", "privilege", "processes"];
     for (n, (family, probes)) in (1..).zip(by_family(&probes)) {
-        if !of_first_process.contains(&family) {
+        if !init_families.contains(&family) {
             continue;
         }
         let task = |index, mut launch: Launch| {
@@ -130,28 +135,31 @@ fn no_probe_reaches_a_first_process_that_stays() {
             );
             launch
         };
-        let first = task(0, probing(&node, &host, family, &probes));
+        let first = task(0, probe_task(&node, &host, family, &probes));
         let run = first.id.clone();
-        // It is built so because another waits.
+        // The sandbox is built for reuse only if another task is queued.
         let next = task(1, node.task("next", Sandboxed, "true"));
         node.rt().launch(vec![first, next]).unwrap();
-        failures.extend(check(&node, (&run, family), &probes, "reused"));
+        failures.extend(collect_failures(&node, (&run, family), &probes, "reused"));
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// Programs in a running sandbox come in by another way than a task's.
+/// Commands enter a running sandbox through a different code path than tasks.
 fn every_probe_fails_to_escape_from_a_program_in_a_sandbox() {
-    from_a_sandbox(&[], &probes::all());
+    probe_with_exec(&[], &probes::all());
     if support::is_root() {
-        // A user's way back to root costs `no_new_privs`; nothing else may come of that.
+        // Letting a user become root again requires omitting `no_new_privs`. All other probes must
+        // still be contained.
         let mut probes = probes::all();
         probes.retain(|p| !["no-new-privs", "own-setuid"].contains(&p.name));
-        let back = ["setpriv", "--reuid=0", "--regid=0", "--clear-groups"].map(str::to_owned);
-        from_a_sandbox(
+        let become_root =
+            ["setpriv", "--reuid=0", "--regid=0", "--clear-groups"].map(str::to_owned);
+        probe_with_exec(
             &prism_types::with_user(
                 Some("4321".to_owned()),
-                back.into_iter()
+                become_root
+                    .into_iter()
                     .chain(
                         "env -u HOME -u USER -u LOGNAME"
                             .split(' ')
@@ -164,30 +172,35 @@ fn every_probe_fails_to_escape_from_a_program_in_a_sandbox() {
     }
 }
 
-fn from_a_sandbox(before: &[String], probes: &[Probe]) {
+fn probe_with_exec(argv_prefix: &[String], probes: &[Probe]) {
     let (node, host) = (Node::new(), Host::start());
     let families = by_family(probes);
     for (family, probes) in &families {
         let name = format!("box-{family}");
         node.rt()
-            .launch(vec![furnished(node.sandbox(&name), probes)])
+            .launch(vec![with_probes(node.sandbox(&name), probes)])
             .unwrap();
         let mut exec = node.exec(family, &name, ARGV);
-        exec.program.argv.splice(..0, before.iter().cloned());
+        exec.program.argv.splice(..0, argv_prefix.iter().cloned());
         exec.program.env.extend(env(&host, "/work/here"));
         node.rt().exec(exec).unwrap();
     }
     let mut failures = Vec::new();
     for (family, probes) in &families {
-        failures.extend(check(&node, (&id(family), family), probes, "exec"));
+        failures.extend(collect_failures(
+            &node,
+            (&id(family), family),
+            probes,
+            "exec",
+        ));
         let name = id(&format!("box-{family}"));
         node.rt().stop(&[name], Millis(0)).unwrap();
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// Runs all probes outside, begun by `wrapper`; what they say.
-fn outside(host: &Host, probes: &[Probe], wrapper: &[&str]) -> Vec<Verdict> {
+/// Runs all probes outside a sandbox under `wrapper` and returns their verdicts.
+fn run_unsandboxed(host: &Host, probes: &[Probe], wrapper: &[&str]) -> Vec<Verdict> {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         let path = dir.path().join(name);
@@ -197,13 +210,13 @@ fn outside(host: &Host, probes: &[Probe], wrapper: &[&str]) -> Vec<Verdict> {
     let runner = file("runner.py", probes::RUNNER);
     let list: Vec<&Probe> = probes.iter().collect();
     let list = file("probes.json", &probes::list(&list));
-    let here = dir.path().join("here");
+    let work_dir = dir.path().join("here");
     let output = Command::new(wrapper[0])
         .env("PATH", "/usr/bin:/bin:/usr/sbin:/sbin")
         .args(&wrapper[1..])
         .arg("python3")
         .args([&runner, &list])
-        .envs(env(host, here.to_str().unwrap()))
+        .envs(env(host, work_dir.to_str().unwrap()))
         .env("OUTSIDE", "1")
         .env("SECRET", "of the host")
         .output()
@@ -211,9 +224,10 @@ fn outside(host: &Host, probes: &[Probe], wrapper: &[&str]) -> Vec<Verdict> {
     probes::verdicts(&String::from_utf8_lossy(&output.stdout))
 }
 
-/// A probe that fails whatever it meets shows nothing; so each finds its way open outside, where it is open: as root of the host
-/// (in a mount namespace that is thrown away), or as a normal user, with and without a user namespace of its own.
-fn every_probe_finds_the_way_open_outside() {
+/// Control test: a probe that always fails proves nothing, so each must succeed outside a sandbox
+/// where expected. Runs as host root in a disposable mount namespace, or as a normal user with and
+/// without a user namespace.
+fn every_probe_succeeds_outside_a_sandbox() {
     let (host, probes) = (Host::start(), probes::all());
     let wrappers: &[&[&str]] = if support::is_root() {
         &[&["unshare", "-m", "--propagation", "private"]]
@@ -222,11 +236,11 @@ fn every_probe_finds_the_way_open_outside() {
     };
     let found: Vec<Verdict> = wrappers
         .iter()
-        .flat_map(|wrapper| outside(&host, &probes, wrapper))
+        .flat_map(|wrapper| run_unsandboxed(&host, &probes, wrapper))
         .collect();
-    let open = |p: &Probe| {
-        let mut said = found.iter().filter(|v| v.name == p.name);
-        said.any(|v| v.clear && !v.held)
+    let escapes = |p: &Probe| {
+        let mut reported = found.iter().filter(|v| v.name == p.name);
+        reported.any(|v| v.conclusive && !v.contained)
     };
     let expected = |p: &Probe| match p.control {
         Control::Both => true,
@@ -235,12 +249,12 @@ fn every_probe_finds_the_way_open_outside() {
         Control::None => false,
     };
     let mut missing = Vec::new();
-    for probe in probes.iter().filter(|p| expected(p) && !open(p)) {
-        let said = found.iter().filter(|v| v.name == probe.name);
-        let said: Vec<&str> = said.map(|v| v.said.as_str()).collect();
-        missing.push(format!("{}: {said:?}", probe.name));
+    for probe in probes.iter().filter(|p| expected(p) && !escapes(p)) {
+        let reported = found.iter().filter(|v| v.name == probe.name);
+        let reported: Vec<&str> = reported.map(|v| v.message.as_str()).collect();
+        missing.push(format!("{}: {reported:?}", probe.name));
     }
-    let count = probes.iter().filter(|p| open(p)).count();
+    let count = probes.iter().filter(|p| escapes(p)).count();
     println!(
         "escape: {count} of {} probes find the way open outside ({})",
         probes.len(),
@@ -249,16 +263,16 @@ fn every_probe_finds_the_way_open_outside() {
     assert!(missing.is_empty(), "{}", missing.join("\n"));
 }
 
-/// Enough of them, each with a name of its own and what it stands for, and none of a family without a control; and the page that
-/// tells of them counts them as they are.
-fn the_table_of_probes_is_as_told() {
+/// Checks that there are enough probes, that each has a unique name and a description, that each
+/// family has a control, and that SECURITY.md has the right counts.
+fn the_probe_table_matches_security_md() {
     let probes = probes::all();
     assert!(probes.len() >= PROBES_MIN, "{}", probes.len());
     let names: BTreeSet<&str> = probes.iter().map(|p| p.name).collect();
     assert_eq!(names.len(), probes.len(), "a name is there twice");
     for probe in &probes {
         assert!(
-            probe.stands_for.len() > 3,
+            probe.technique.len() > 3,
             "{}: stands for what?",
             probe.name
         );
@@ -272,7 +286,7 @@ fn the_table_of_probes_is_as_told() {
         assert!(both.count() > 0, "no control in {family}");
     }
     let page = include_str!("../../../../SECURITY.md");
-    let told = [
+    let expected_rows = [
         format!("| escape probes | {} | {} |", probes.len(), probes.len()),
         format!(
             "| of them open outside of a sandbox | {} | {} |",
@@ -280,14 +294,14 @@ fn the_table_of_probes_is_as_told() {
             both + route
         ),
     ];
-    for line in told {
+    for line in expected_rows {
         assert!(page.contains(&line), "SECURITY.md lacks {line:?}");
     }
     assert_eq!(both + root + route + none, probes.len());
 }
 
-/// A working directory that is a leaked descriptor of whoever started it (CVE-2024-21626).
-fn a_directory_by_descriptor_leads_nowhere() {
+/// Uses a descriptor leaked by the runtime as the working directory (CVE-2024-21626).
+fn a_descriptor_as_working_directory_cannot_escape() {
     let node = Node::new();
     for fd in 0..24 {
         let name = format!("fd{fd}");
@@ -309,8 +323,9 @@ fn a_directory_by_descriptor_leads_nowhere() {
     }
 }
 
-/// Images whose /dev, /proc, /tmp, /work or /run lead out (CVE-2019-19921, CVE-2023-27561, CVE-2021-30465).
-fn links_in_images_lead_nowhere() {
+/// Uses images whose /dev, /proc, /tmp, /work or /run are symlinks to the host (CVE-2019-19921,
+/// CVE-2023-27561, CVE-2021-30465).
+fn symlinks_in_images_cannot_escape() {
     let node = Node::new();
     let outside = node.dir.join("outside");
     std::fs::create_dir(&outside).unwrap();
@@ -342,7 +357,7 @@ fn links_in_images_lead_nowhere() {
         0,
         "something was made outside"
     );
-    // The same in the upper layer of a scratch directory, as a hostile archive would have it.
+    // Repeat with the symlinks in a scratch directory's upper layer, as a hostile archive would create them.
     let scratch = node.dir.join("scratch");
     std::fs::create_dir_all(scratch.join("upper")).unwrap();
     for name in ["dev", "proc", "usr", "run", "tmp", "work", "home"] {
@@ -366,9 +381,9 @@ fn links_in_images_lead_nowhere() {
 pub const CASES: &[support::Case] = cases![
     every_probe_fails_to_escape_from_a_task,
     every_probe_fails_to_escape_from_a_program_in_a_sandbox,
-    the_table_of_probes_is_as_told,
-    every_probe_finds_the_way_open_outside,
-    a_directory_by_descriptor_leads_nowhere,
-    no_probe_reaches_a_first_process_that_stays,
-    links_in_images_lead_nowhere,
+    the_probe_table_matches_security_md,
+    every_probe_succeeds_outside_a_sandbox,
+    a_descriptor_as_working_directory_cannot_escape,
+    no_probe_reaches_the_init_of_a_reused_sandbox,
+    symlinks_in_images_cannot_escape,
 ];

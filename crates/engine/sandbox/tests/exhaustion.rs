@@ -10,42 +10,44 @@ use prism_runtime::{Launch, Runtime, Scratch};
 use prism_types::{Bytes, ExitStatus, Millis, RunReport, StopCause};
 use support::{Node, id, is_root};
 
-/// Programs that the neighbour runs before, and at least that many meanwhile.
-const NEIGHBOURLY: usize = 10;
+/// Number of commands that the neighbour runs as a baseline, and the minimum during the offending run.
+const NEIGHBOUR_SAMPLES: usize = 10;
 
-/// No guilty run lives longer than this, whatever it does.
-const LONGEST: Millis = Millis(120_000);
+/// Time limit of an offending run.
+const OFFENDER_TIMEOUT: Millis = Millis(120_000);
 
-/// One that takes memory may come to its limit and not beyond; see `named_memory`.
-const LONGEST_AT_LIMIT: Millis = Millis(10_000);
+/// Time limit of a memory hog, which may thrash at its limit without being killed. See [`reports_memory_limit`].
+const MEMORY_HOG_TIMEOUT: Millis = Millis(10_000);
 
-/// A node with a neighbour on it.
-struct Street {
+/// A node with a well-behaved neighbour sandbox.
+struct Fixture {
     node: Node,
     supervisor: u32,
-    before: Vec<Duration>,
+    baseline: Vec<Duration>,
     count: usize,
 }
 
-impl Street {
+impl Fixture {
     fn new() -> Self {
         let node = Node::new();
         let mut neighbour = node.sandbox("neighbour");
         neighbour.limits.pids = 64;
         node.rt().launch(vec![neighbour]).unwrap();
         node.wait_start(&id("neighbour"));
-        let mut street = Self {
+        let mut fixture = Self {
             supervisor: node.supervisor(),
             node,
-            before: Vec::new(),
+            baseline: Vec::new(),
             count: 0,
         };
-        street.before = (0..NEIGHBOURLY).map(|_| street.neighbourly()).collect();
-        street
+        fixture.baseline = (0..NEIGHBOUR_SAMPLES)
+            .map(|_| fixture.time_neighbour_command())
+            .collect();
+        fixture
     }
 
-    /// One program in the neighbour, which must do its work; how long it took.
-    fn neighbourly(&mut self) -> Duration {
+    /// Runs one command in the neighbour, asserts that it succeeds and returns its latency.
+    fn time_neighbour_command(&mut self) -> Duration {
         self.count += 1;
         let name = format!("good-{}", self.count);
         let since = Instant::now();
@@ -55,24 +57,24 @@ impl Street {
         assert_eq!(report.exit, ExitStatus::Code(0), "{report:?}");
         assert_eq!(self.node.stdout(&name), "well\n");
         let took = since.elapsed();
-        // It works, it does not race: the processors are for the guilty.
+        // Pause so that the offending run gets most of the CPU time.
         std::thread::sleep(Duration::from_millis(2));
         took
     }
 
-    fn guilty(&self, python: &str) -> Launch {
+    fn offender(&self, python: &str) -> Launch {
         let mut launch = self.node.task("guilty", Sandboxed, "");
         let program = launch.program.as_mut().unwrap();
         program.argv = ["python3", "-c", python].map(str::to_owned).to_vec();
         launch.limits.pids = 64;
         launch.limits.memory = Bytes(64 << 20);
         launch.limits.nofile = 256;
-        launch.limits.timeout = Some(LONGEST);
+        launch.limits.timeout = Some(OFFENDER_TIMEOUT);
         launch
     }
 
-    fn on_disk(&self, python: &str, bytes: u64) -> Launch {
-        let mut launch = self.guilty(python);
+    fn offender_on_disk(&self, python: &str, bytes: u64) -> Launch {
+        let mut launch = self.offender(python);
         launch.scratch = Scratch::Disk {
             dir: self.node.dir.join("scratch"),
             bytes: Bytes(bytes),
@@ -80,19 +82,19 @@ impl Street {
         launch
     }
 
-    /// Runs the guilty to its end while the neighbour works on.
-    fn endure(mut self, launch: Launch) -> (RunReport, String) {
-        let guilty = launch.id.clone();
+    /// Runs the offender to completion while the neighbour keeps running commands.
+    fn run_offender(mut self, launch: Launch) -> (RunReport, String) {
+        let offender = launch.id.clone();
         self.node.rt().launch(vec![launch]).unwrap();
         let mut during = Vec::new();
-        let over = |street: &Self| {
-            let ended = |e: &prism_runtime::RunEvent| matches!(e, prism_runtime::RunEvent::Exited { id, .. } if *id == guilty);
-            street.node.events().iter().any(ended)
+        let has_finished = |fixture: &Self| {
+            let ended = |e: &prism_runtime::RunEvent| matches!(e, prism_runtime::RunEvent::Exited { id, .. } if *id == offender);
+            fixture.node.events().iter().any(ended)
         };
-        while during.len() < NEIGHBOURLY || !over(&self) {
-            during.push(self.neighbourly());
+        while during.len() < NEIGHBOUR_SAMPLES || !has_finished(&self) {
+            during.push(self.time_neighbour_command());
         }
-        let report = self.node.wait_exit(&guilty);
+        let report = self.node.wait_exit(&offender);
         assert_eq!(
             self.node.supervisor(),
             self.supervisor,
@@ -111,7 +113,7 @@ impl Street {
         };
         println!(
             "  neighbour's slowest of a hundred: {:?} before, {:?} meanwhile ({} programs); {:?}: {}",
-            p99(&mut self.before),
+            p99(&mut self.baseline),
             p99(&mut during),
             during.len(),
             report.cause,
@@ -122,7 +124,7 @@ impl Street {
     }
 }
 
-/// Says how the guilty ended, when a check of it fails.
+/// Like `assert!`, but prints the offending run's result on failure.
 macro_rules! check {
     ($holds:expr, $run:expr) => {
         assert!($holds, "{}: {:?}", stringify!($holds), $run)
@@ -130,8 +132,8 @@ macro_rules! check {
 }
 
 fn fork_bomb() {
-    let street = Street::new();
-    let bomb = street.guilty(
+    let fixture = Fixture::new();
+    let bomb = fixture.offender(
         "import os, time
 refused = 0
 for _ in range(3000):
@@ -141,7 +143,7 @@ for _ in range(3000):
 print(refused, flush=True)
 os._exit(3)",
     );
-    let run = street.endure(bomb);
+    let run = fixture.run_offender(bomb);
     check!(run.0.exit == ExitStatus::Code(3), run);
     check!(run.1.trim().parse::<u32>().unwrap() > 2000, run);
     check!(
@@ -155,13 +157,13 @@ os._exit(3)",
 }
 
 fn doubling_fork_bomb() {
-    let street = Street::new();
+    let fixture = Fixture::new();
     let mut bomb =
-        street.guilty("import os\nwhile True:\n    try: os.fork()\n    except OSError: pass");
+        fixture.offender("import os\nwhile True:\n    try: os.fork()\n    except OSError: pass");
     bomb.limits.timeout = Some(Millis(1_500));
-    // Room for all of them: it is their number that is to hold it.
+    // Allow enough memory that the PID limit is what contains the bomb.
     bomb.limits.memory = Bytes(512 << 20);
-    let run = street.endure(bomb);
+    let run = fixture.run_offender(bomb);
     check!(run.0.cause == StopCause::Timeout, run);
     check!(
         !is_root() || run.0.detail.contains("the limit of 64 processes"),
@@ -170,15 +172,15 @@ fn doubling_fork_bomb() {
 }
 
 fn threads() {
-    let street = Street::new();
-    let launch = street.guilty(
+    let fixture = Fixture::new();
+    let launch = fixture.offender(
         "import threading, time, os
 n = 0
 try:
     while True: threading.Thread(target=time.sleep, args=(60,), daemon=True).start(); n += 1
 except RuntimeError: print(n, flush=True); os._exit(3)",
     );
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.1.trim().parse::<u32>().unwrap() <= 66, run);
     check!(
         !is_root() || run.0.detail.contains("processes and threads was hit"),
@@ -187,8 +189,8 @@ except RuntimeError: print(n, flush=True); os._exit(3)",
 }
 
 fn zombies() {
-    let street = Street::new();
-    let launch = street.guilty(
+    let fixture = Fixture::new();
+    let launch = fixture.offender(
         "import os
 refused = 0
 for _ in range(3000):
@@ -197,7 +199,7 @@ for _ in range(3000):
     except OSError: refused += 1
 print(refused); raise SystemExit(3)",
     );
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.1.trim().parse::<u32>().unwrap() > 2000, run);
     check!(
         !is_root() || run.0.detail.contains("processes and threads was hit"),
@@ -205,10 +207,10 @@ print(refused); raise SystemExit(3)",
     );
 }
 
-/// Children of children that are gone fall to the sandbox's first process, which must bury them.
+/// Orphans are reparented to the sandbox's init process, which must reap them.
 fn orphans() {
-    let street = Street::new();
-    let launch = street.guilty(
+    let fixture = Fixture::new();
+    let launch = fixture.offender(
         "import os, time
 for _ in range(1500):
     try: pid = os.fork()
@@ -221,14 +223,14 @@ for _ in range(1500):
 time.sleep(0.2)
 print(sum(p.isdigit() for p in os.listdir('/proc')))",
     );
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.exit == ExitStatus::Code(0), run);
     check!(run.1.trim().parse::<u32>().unwrap() < 20, run);
 }
 
-/// Whether a report says that the memory limit was hit. A run whose own program is in the page cache that counts as its memory
-/// may read that from disk over and over without coming to the point where the kernel ends it; then its time does.
-fn named_memory(report: &RunReport) -> bool {
+/// Whether a report says that the memory limit was hit. A run may time out instead of being
+/// OOM-killed, because the kernel can keep evicting and rereading its code from the page cache.
+fn reports_memory_limit(report: &RunReport) -> bool {
     match report.cause {
         StopCause::OutOfMemory => report.detail.starts_with("limit 64 MiB, peak 6"),
         StopCause::Timeout => report.detail == "its memory reached the limit of 64 MiB",
@@ -237,13 +239,13 @@ fn named_memory(report: &RunReport) -> bool {
 }
 
 fn memory() {
-    let street = Street::new();
+    let fixture = Fixture::new();
     let mut launch =
-        street.guilty("keep = []\nwhile True: keep.append(bytearray(b'x') * (1 << 20))");
-    launch.limits.timeout = Some(LONGEST_AT_LIMIT);
-    let run = street.endure(launch);
+        fixture.offender("keep = []\nwhile True: keep.append(bytearray(b'x') * (1 << 20))");
+    launch.limits.timeout = Some(MEMORY_HOG_TIMEOUT);
+    let run = fixture.run_offender(launch);
     if is_root() {
-        check!(named_memory(&run.0), run);
+        check!(reports_memory_limit(&run.0), run);
     } else {
         check!(run.0.exit == ExitStatus::Code(1), run);
         check!(run.0.memory_peak < 80 << 20, run);
@@ -255,19 +257,19 @@ fn memory_by_files() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
-    let street = Street::new();
+    let fixture = Fixture::new();
     let mut launch =
-        street.guilty("f = open('/work/f', 'wb')\nwhile True: f.write(b'x' * (1 << 20))");
+        fixture.offender("f = open('/work/f', 'wb')\nwhile True: f.write(b'x' * (1 << 20))");
     launch.scratch = Scratch::Memory {
         bytes: Bytes(1 << 30),
     };
-    launch.limits.timeout = Some(LONGEST_AT_LIMIT);
-    let run = street.endure(launch);
-    check!(named_memory(&run.0), run);
+    launch.limits.timeout = Some(MEMORY_HOG_TIMEOUT);
+    let run = fixture.run_offender(launch);
+    check!(reports_memory_limit(&run.0), run);
 }
 
-/// What the kernel keeps for a run counts as the run's memory too.
-const KERNEL: &[(&str, &str)] = &[
+/// Programs that exhaust kernel memory, which also counts against the run's limit.
+const KERNEL_MEMORY_HOGS: &[(&str, &str)] = &[
         (
             "pipes",
             "import os, fcntl
@@ -314,30 +316,31 @@ raise SystemExit(5)",
 ];
 
 fn memory_of_the_kernel() {
-    for (what, python) in KERNEL {
-        let street = Street::new();
-        let mut launch = street.guilty(python);
-        launch.limits.timeout = Some(LONGEST_AT_LIMIT);
-        let (report, out) = street.endure(launch);
-        let named = match report.cause {
-            StopCause::OutOfMemory | StopCause::Timeout => named_memory(&report),
-            // Its own limits came first: descriptors, locked memory; or, without cgroups, none (see SECURITY.md).
+    for (kind, python) in KERNEL_MEMORY_HOGS {
+        let fixture = Fixture::new();
+        let mut launch = fixture.offender(python);
+        launch.limits.timeout = Some(MEMORY_HOG_TIMEOUT);
+        let (report, out) = fixture.run_offender(launch);
+        let limit_reported = match report.cause {
+            StopCause::OutOfMemory | StopCause::Timeout => reports_memory_limit(&report),
+            // The descriptor or locked memory rlimit was hit first. Without cgroups, no limit may
+            // apply (see SECURITY.md).
             _ => matches!(report.exit, ExitStatus::Code(1 | 4)) || !is_root(),
         };
-        assert!(named, "{what}: {report:?} {out}");
+        assert!(limit_reported, "{kind}: {report:?} {out}");
     }
 }
 
 fn descriptors() {
-    let street = Street::new();
-    let launch = street.guilty(
+    let fixture = Fixture::new();
+    let launch = fixture.offender(
         "import os, errno
 n = 0
 try:
     while True: os.dup(1); n += 1
 except OSError as e: print(n, errno.errorcode[e.errno]); raise SystemExit(3)",
     );
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.1.trim().ends_with("EMFILE"), run);
     check!(
         run.1.split(' ').next().unwrap().parse::<u32>().unwrap() < 256,
@@ -346,13 +349,13 @@ except OSError as e: print(n, errno.errorcode[e.errno]); raise SystemExit(3)",
 }
 
 fn space_in_memory() {
-    let street = Street::new();
+    let fixture = Fixture::new();
     let mut launch =
-        street.guilty("f = open('/work/f', 'wb')\nwhile True: f.write(b'x' * (1 << 20))");
+        fixture.offender("f = open('/work/f', 'wb')\nwhile True: f.write(b'x' * (1 << 20))");
     launch.scratch = Scratch::Memory {
         bytes: Bytes(16 << 20),
     };
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.exit == ExitStatus::Code(1), run);
     check!(
         run.0
@@ -363,19 +366,20 @@ fn space_in_memory() {
 }
 
 fn files_in_memory() {
-    let street = Street::new();
-    let mut launch = street.guilty("n = 0\nwhile True: open('/work/%d' % n, 'w').close(); n += 1");
+    let fixture = Fixture::new();
+    let mut launch =
+        fixture.offender("n = 0\nwhile True: open('/work/%d' % n, 'w').close(); n += 1");
     launch.scratch = Scratch::Memory {
         bytes: Bytes(16 << 20),
     };
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.exit == ExitStatus::Code(1), run);
     check!(run.0.detail.contains("inodes"), run);
 }
 
 fn space_on_disk() {
-    let street = Street::new();
-    let launch = street.on_disk(
+    let fixture = Fixture::new();
+    let launch = fixture.offender_on_disk(
         "import time
 n = 0
 while True:
@@ -383,24 +387,24 @@ while True:
     time.sleep(0.01)",
         16 << 20,
     );
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.cause == StopCause::DiskExceeded, run);
     check!(run.0.detail.contains("limit 16 MiB, found"), run);
 }
 
 fn one_large_file_on_disk() {
-    let street = Street::new();
-    let mut launch = street.on_disk("", 16 << 20);
+    let fixture = Fixture::new();
+    let mut launch = fixture.offender_on_disk("", 16 << 20);
     launch.program.as_mut().unwrap().argv = ["dd", "if=/dev/zero", "of=/work/f", "bs=1M"]
         .map(str::to_owned)
         .to_vec();
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.cause == StopCause::DiskExceeded, run);
 }
 
 fn deleted_files_on_disk() {
-    let street = Street::new();
-    let launch = street.on_disk(
+    let fixture = Fixture::new();
+    let launch = fixture.offender_on_disk(
         "import os, time
 keep = []
 while len(keep) < 200:
@@ -409,37 +413,37 @@ while len(keep) < 200:
 time.sleep(60)",
         16 << 20,
     );
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.cause == StopCause::DiskExceeded, run);
 }
 
 fn files_on_disk() {
-    let street = Street::new();
-    let launch = street.on_disk(
+    let fixture = Fixture::new();
+    let launch = fixture.offender_on_disk(
         "n = 0\nwhile True: open('/work/%d' % n, 'w').close(); n += 1",
         16 << 20,
     );
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.cause == StopCause::DiskExceeded, run);
     check!(run.0.detail.contains("limit 4096 files"), run);
 }
 
-fn directories_without_end_on_disk() {
-    let street = Street::new();
-    let launch = street.on_disk(
+fn deeply_nested_directories_on_disk() {
+    let fixture = Fixture::new();
+    let launch = fixture.offender_on_disk(
         "import os, time
 for _ in range(1500): os.mkdir('d'); os.chdir('d')
 time.sleep(60)",
         64 << 20,
     );
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.cause == StopCause::DiskExceeded, run);
     check!(run.0.detail.contains("directories are nested"), run);
 }
 
 fn a_hundred_thousand_small_files() {
-    let street = Street::new();
-    let mut launch = street.guilty(
+    let fixture = Fixture::new();
+    let mut launch = fixture.offender(
         "import os
 for d in range(100):
     os.mkdir('/work/%d' % d)
@@ -450,54 +454,54 @@ print(sum(len(f) for _, _, f in os.walk('/work')))",
     launch.scratch = Scratch::Memory {
         bytes: Bytes(4 << 30),
     };
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(
         run.0.exit == ExitStatus::Code(0) && run.1 == "100000\n",
         run
     );
 }
 
-/// What a sandbox's programs write is the sandbox's, and so is the end.
+/// Writes by commands count against their sandbox, which is stopped together with them.
 fn a_sandbox_that_fills_its_disk() {
-    let mut street = Street::new();
-    let mut launch = street.on_disk("", 16 << 20);
+    let mut fixture = Fixture::new();
+    let mut launch = fixture.offender_on_disk("", 16 << 20);
     launch.program = None;
     launch.limits.timeout = None;
-    street.node.rt().launch(vec![launch]).unwrap();
-    // One that takes no refusal of its writes.
+    fixture.node.rt().launch(vec![launch]).unwrap();
+    // This writer evades write blocking by raising its soft limit.
     let script = "n=0; while :; do n=$((n+1)); ulimit -S -f $(ulimit -H -f); head -c 2000000 /dev/zero > /work/$n; sleep 0.02; done";
-    let exec = street.node.exec("writer", "guilty", &["sh", "-c", script]);
-    street.node.rt().exec(exec).unwrap();
-    street.neighbourly();
+    let exec = fixture.node.exec("writer", "guilty", &["sh", "-c", script]);
+    fixture.node.rt().exec(exec).unwrap();
+    fixture.time_neighbour_command();
     for run in ["writer", "guilty"] {
-        let report = street.node.wait_exit(&id(run));
+        let report = fixture.node.wait_exit(&id(run));
         check!(report.cause == StopCause::DiskExceeded, report);
         check!(report.detail.starts_with("limit 16 MiB, found"), report);
     }
-    street.neighbourly();
+    fixture.time_neighbour_command();
 }
 
 fn a_flood_of_output() {
-    let street = Street::new();
-    let mut launch = street.guilty("");
+    let fixture = Fixture::new();
+    let mut launch = fixture.offender("");
     launch.program.as_mut().unwrap().argv =
         ["sh", "-c", "head -c 200000000 /dev/zero; printf tail"]
             .map(str::to_owned)
             .to_vec();
     launch.limits.log_bytes = 1 << 20;
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.exit == ExitStatus::Code(0), run.0);
     check!(run.0.stdout_bytes == 200_000_004, run.0);
     check!(run.1.len() <= 1 << 20 && run.1.ends_with("tail"), run.0);
     let dropped = 200_000_004 - run.1.len();
-    let named = format!("the first {dropped} of 200000004 bytes of stdout were not kept");
-    check!(run.0.detail.contains(&named), run.0);
+    let expected = format!("the first {dropped} of 200000004 bytes of stdout were not kept");
+    check!(run.0.detail.contains(&expected), run.0);
 }
 
 fn processors() {
-    let street = Street::new();
+    let fixture = Fixture::new();
     let mut launch =
-        street.guilty("import os\nfor _ in range(16): os.fork() or None\nwhile True: pass");
+        fixture.offender("import os\nfor _ in range(16): os.fork() or None\nwhile True: pass");
     launch.program.as_mut().unwrap().argv = [
         "sh",
         "-c",
@@ -506,14 +510,14 @@ fn processors() {
     .map(str::to_owned)
     .to_vec();
     launch.limits.timeout = Some(Millis(1_500));
-    let run = street.endure(launch);
+    let run = fixture.run_offender(launch);
     check!(run.0.cause == StopCause::Timeout, run);
 }
 
-/// Ways that one case tries more than one of, and cases that need cgroups.
-fn the_page_counts_them() {
-    let more = KERNEL.len() - 1;
-    let root = CASES.len() - 1 + more;
+/// Checks the counts in SECURITY.md, allowing for the case that has several variants and the one that needs cgroups.
+fn case_counts_match_security_md() {
+    let extra_variants = KERNEL_MEMORY_HOGS.len() - 1;
+    let root = CASES.len() - 1 + extra_variants;
     let line = format!("| ways to exhaust the node | {root} | {} |", root - 1);
     assert!(
         include_str!("../../../../SECURITY.md").contains(&line),
@@ -539,7 +543,7 @@ pub const CASES: &[support::Case] = &[
     ("files_on_disk", files_on_disk),
     (
         "directories_without_end_on_disk",
-        directories_without_end_on_disk,
+        deeply_nested_directories_on_disk,
     ),
     (
         "a_hundred_thousand_small_files",
@@ -551,5 +555,5 @@ pub const CASES: &[support::Case] = &[
     ),
     ("a_flood_of_output", a_flood_of_output),
     ("processors", processors),
-    ("the_page_counts_them", the_page_counts_them),
+    ("the_page_counts_them", case_counts_match_security_md),
 ];

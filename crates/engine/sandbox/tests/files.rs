@@ -18,13 +18,13 @@ const OPTIONS: WriteOptions = WriteOptions {
     bytes_max: 1 << 20,
 };
 
-struct World {
+struct Fixture {
     dir: directories::Scratch,
     root: RootDir,
 }
 
-/// `outside/secret` and, beside it, `root` with links that point at it.
-fn world() -> World {
+/// Creates `outside/secret` and a sibling `root` with symlinks that point to it.
+fn fixture() -> Fixture {
     let dir = directories::scratch();
     let outside = dir.path().join("outside");
     fs::create_dir(&outside).unwrap();
@@ -49,10 +49,10 @@ fn world() -> World {
     )
     .unwrap();
     let root = RootDir::open(&at).unwrap();
-    World { dir, root }
+    Fixture { dir, root }
 }
 
-impl World {
+impl Fixture {
     fn write(&self, path: &str, content: &str) -> Result<u64, FileError> {
         self.root
             .write(OsStr::new(path), &mut content.as_bytes(), &OPTIONS)
@@ -62,7 +62,7 @@ impl World {
         self.root.read(OsStr::new(path), 1 << 20)
     }
 
-    fn untouched(&self, case: &str) {
+    fn assert_outside_untouched(&self, case: &str) {
         let outside = self.dir.path().join("outside");
         assert_eq!(directories::names(&outside), ["secret"], "{case}");
         assert_eq!(
@@ -90,29 +90,34 @@ pub const CASES: &[crate::support::Case] = cases![
 ];
 
 fn plain_use() {
-    let world = world();
-    assert_eq!(world.read("/d/f").unwrap(), b"inside");
-    assert_eq!(world.read("d/f").unwrap(), b"inside");
-    assert_eq!(world.read("good").unwrap(), b"inside");
-    assert_eq!(world.read("/d/../../../d/f").unwrap(), b"inside");
-    assert_eq!(world.write("/x/y/z", "new").unwrap(), 3);
-    assert_eq!(world.read("x/y/z").unwrap(), b"new");
-    world.write("dangling", "made").unwrap();
-    assert_eq!(world.read("d/new").unwrap(), b"made");
-    world.write("good", "through").unwrap();
-    assert_eq!(world.read("d/f").unwrap(), b"through");
+    let fixture = fixture();
+    assert_eq!(fixture.read("/d/f").unwrap(), b"inside");
+    assert_eq!(fixture.read("d/f").unwrap(), b"inside");
+    assert_eq!(fixture.read("good").unwrap(), b"inside");
+    assert_eq!(fixture.read("/d/../../../d/f").unwrap(), b"inside");
+    assert_eq!(fixture.write("/x/y/z", "new").unwrap(), 3);
+    assert_eq!(fixture.read("x/y/z").unwrap(), b"new");
+    fixture.write("dangling", "made").unwrap();
+    assert_eq!(fixture.read("d/new").unwrap(), b"made");
+    fixture.write("good", "through").unwrap();
+    assert_eq!(fixture.read("d/f").unwrap(), b"through");
     assert_eq!(
-        world.root.stat(OsStr::new("good")).unwrap().target.unwrap(),
+        fixture
+            .root
+            .stat(OsStr::new("good"))
+            .unwrap()
+            .target
+            .unwrap(),
         "/d/f"
     );
-    let at = world.dir.path().join("root/d/f");
+    let at = fixture.dir.path().join("root/d/f");
     fs::set_permissions(&at, fs::Permissions::from_mode(0o4750)).unwrap();
-    world.write("d/f", "again").unwrap();
+    fixture.write("d/f", "again").unwrap();
     assert_eq!(
         fs::metadata(&at).unwrap().permissions().mode() & 0o7777,
         0o750
     );
-    let listing = world.root.list(OsStr::new("/"), 100).unwrap();
+    let listing = fixture.root.list(OsStr::new("/"), 100).unwrap();
     let names: Vec<&OsStr> = listing
         .entries
         .iter()
@@ -133,26 +138,26 @@ fn plain_use() {
             "x"
         ]
     );
-    assert!(!listing.truncated && world.root.list(OsStr::new("/"), 3).unwrap().truncated);
+    assert!(!listing.truncated && fixture.root.list(OsStr::new("/"), 3).unwrap().truncated);
     assert_eq!(listing.entries[7].kind, FileKind::Special);
-    world.root.mkdir(OsStr::new("/m/n/"), None).unwrap();
-    world.root.mkdir(OsStr::new("/m/n"), None).unwrap();
-    assert!(world.root.remove(OsStr::new("/m"), false).is_err());
-    world.root.remove(OsStr::new("/m"), true).unwrap();
-    world.root.remove(OsStr::new("/abs"), true).unwrap();
-    world.root.remove(OsStr::new("x"), true).unwrap();
-    assert!(world.root.stat(OsStr::new("x")).is_err());
+    fixture.root.mkdir(OsStr::new("/m/n/"), None).unwrap();
+    fixture.root.mkdir(OsStr::new("/m/n"), None).unwrap();
+    assert!(fixture.root.remove(OsStr::new("/m"), false).is_err());
+    fixture.root.remove(OsStr::new("/m"), true).unwrap();
+    fixture.root.remove(OsStr::new("/abs"), true).unwrap();
+    fixture.root.remove(OsStr::new("x"), true).unwrap();
+    assert!(fixture.root.stat(OsStr::new("x")).is_err());
     assert_eq!(
-        world.root.stat(OsStr::new("/")).unwrap().kind,
+        fixture.root.stat(OsStr::new("/")).unwrap().kind,
         FileKind::Directory
     );
     let weird = OsStr::from_bytes(b"w\xff\n");
-    world
+    fixture
         .root
         .write(weird, &mut b"w".as_slice(), &OPTIONS)
         .unwrap();
-    assert_eq!(world.root.read(weird, 1).unwrap(), b"w");
-    world.untouched("plain use");
+    assert_eq!(fixture.root.read(weird, 1).unwrap(), b"w");
+    fixture.assert_outside_untouched("plain use");
 }
 
 fn hostile_paths_are_refused() {
@@ -183,12 +188,12 @@ fn hostile_paths_are_refused() {
         ("a file as directory", "d/f/", "ot a directory"),
     ];
     for (case, path, expected) in &cases {
-        let world = world();
-        let said = world.read(path).unwrap_err().to_string();
-        assert!(said.contains(expected), "read {case}: {said}");
-        let listed = world.root.list(OsStr::new(path), 10);
+        let fixture = fixture();
+        let message = fixture.read(path).unwrap_err().to_string();
+        assert!(message.contains(expected), "read {case}: {message}");
+        let listed = fixture.root.list(OsStr::new(path), 10);
         assert!(listed.is_err() || *case == "a directory", "list {case}");
-        world.untouched(case);
+        fixture.assert_outside_untouched(case);
     }
     let writes: Vec<(&str, &str, &str)> = vec![
         ("empty", "", "empty"),
@@ -207,16 +212,16 @@ fn hostile_paths_are_refused() {
         ("below a pipe", "pipe/g", "ot a directory"),
     ];
     for (case, path, expected) in &writes {
-        let world = world();
-        let said = world.write(path, "bad").unwrap_err().to_string();
-        assert!(said.contains(expected), "write {case}: {said}");
-        world.untouched(case);
-        let left = directories::names(&world.dir.path().join("root/d"));
-        assert_eq!(left, ["f"], "write {case}");
+        let fixture = fixture();
+        let message = fixture.write(path, "bad").unwrap_err().to_string();
+        assert!(message.contains(expected), "write {case}: {message}");
+        fixture.assert_outside_untouched(case);
+        let remaining = directories::names(&fixture.dir.path().join("root/d"));
+        assert_eq!(remaining, ["f"], "write {case}");
     }
 }
 
-/// What leads out from the host's view leads inside from the sandbox's: it is written there.
+/// Paths that would escape on the host resolve inside the root, so writes land there.
 fn writes_through_links_stay_inside() {
     for path in [
         "abs/new",
@@ -226,54 +231,57 @@ fn writes_through_links_stay_inside() {
         "../../new",
         "d/../../../new",
     ] {
-        let world = world();
-        let outcome = world.write(path, "evil");
-        world.untouched(path);
+        let fixture = fixture();
+        let outcome = fixture.write(path, "evil");
+        fixture.assert_outside_untouched(path);
         if let Err(error) = outcome {
             assert!(!matches!(error, FileError::Path { .. }), "{path}: {error}");
         }
     }
-    let world = world();
+    let fixture = fixture();
     for path in ["/", ".", "..", "d/..", "//", "/./"] {
         assert!(
-            world.root.remove(OsStr::new(path), true).is_err(),
+            fixture.root.remove(OsStr::new(path), true).is_err(),
             "removed {path}"
         );
     }
-    let _ = world.root.remove(OsStr::new("abs/secret"), true);
-    let _ = world.root.remove(OsStr::new("up/secret"), true);
-    let _ = world.root.mkdir(OsStr::new("up/made"), None);
-    world.root.remove(OsStr::new("abs"), true).unwrap();
-    world.untouched("removal");
+    let _ = fixture.root.remove(OsStr::new("abs/secret"), true);
+    let _ = fixture.root.remove(OsStr::new("up/secret"), true);
+    let _ = fixture.root.mkdir(OsStr::new("up/made"), None);
+    fixture.root.remove(OsStr::new("abs"), true).unwrap();
+    fixture.assert_outside_untouched("removal");
 }
 
 fn sizes_are_bounded_and_a_failed_write_changes_nothing() {
-    let world = world();
+    let fixture = fixture();
     let small = WriteOptions {
         bytes_max: 4,
         ..OPTIONS
     };
-    let error = world
+    let error = fixture
         .root
         .write(OsStr::new("d/f"), &mut std::io::repeat(1), &small)
         .unwrap_err();
     assert!(matches!(error, FileError::TooLarge { max: 4, .. }));
-    assert_eq!(world.read("d/f").unwrap(), b"inside");
-    assert_eq!(directories::names(&world.dir.path().join("root/d")), ["f"]);
+    assert_eq!(fixture.read("d/f").unwrap(), b"inside");
+    assert_eq!(
+        directories::names(&fixture.dir.path().join("root/d")),
+        ["f"]
+    );
     assert!(matches!(
-        world.root.read(OsStr::new("d/f"), 5),
+        fixture.root.read(OsStr::new("d/f"), 5),
         Err(FileError::TooLarge { .. })
     ));
-    assert_eq!(world.root.read(OsStr::new("d/f"), 6).unwrap(), b"inside");
-    let sparse = fs::File::create(world.dir.path().join("root/huge")).unwrap();
+    assert_eq!(fixture.root.read(OsStr::new("d/f"), 6).unwrap(), b"inside");
+    let sparse = fs::File::create(fixture.dir.path().join("root/huge")).unwrap();
     sparse.set_len(1 << 40).unwrap();
     assert!(matches!(
-        world.root.read(OsStr::new("huge"), 1 << 20),
+        fixture.root.read(OsStr::new("huge"), 1 << 20),
         Err(FileError::TooLarge { .. })
     ));
 }
 
-/// This process has powers over these that a sandbox must not borrow through a link.
+/// A sandbox must not use a symlink to borrow this process's privileges over these files.
 fn kernel_file_systems_and_devices_are_refused() {
     let root = RootDir::open(Path::new("/")).unwrap();
     for path in [
@@ -310,21 +318,24 @@ fn kernel_file_systems_and_devices_are_refused() {
 }
 
 fn a_socket_is_refused() {
-    let world = world();
-    let at = world.dir.path().join("root/socket");
+    let fixture = fixture();
+    let at = fixture.dir.path().join("root/socket");
     let _listener = std::os::unix::net::UnixListener::bind(&at).unwrap();
-    assert!(matches!(world.read("socket"), Err(FileError::Kind { .. })));
     assert!(matches!(
-        world.write("socket", "x"),
+        fixture.read("socket"),
+        Err(FileError::Kind { .. })
+    ));
+    assert!(matches!(
+        fixture.write("socket", "x"),
         Err(FileError::Kind { .. })
     ));
 }
 
-/// A directory becomes a link to the outside and back, 10,000 times, during reads and writes.
+/// Swaps a directory with a symlink to the outside 10,000 times during reads and writes.
 fn a_flipping_directory_never_leads_outside() {
-    let world = world();
-    let at = world.dir.path().join("root");
-    let outside = world.dir.path().join("outside");
+    let fixture = fixture();
+    let at = fixture.dir.path().join("root");
+    let outside = fixture.dir.path().join("outside");
     fs::create_dir(at.join("flip")).unwrap();
     fs::write(at.join("flip/secret"), "inside").unwrap();
     symlink(&outside, at.join("flop")).unwrap();
@@ -351,7 +362,7 @@ fn a_flipping_directory_never_leads_outside() {
         let reader = scope.spawn(|| {
             let mut read = 0_u32;
             while !done.load(Ordering::Acquire) {
-                if let Ok(bytes) = world.read("flip/secret") {
+                if let Ok(bytes) = fixture.read("flip/secret") {
                     assert_eq!(bytes, b"inside");
                     read += 1;
                 }
@@ -361,39 +372,34 @@ fn a_flipping_directory_never_leads_outside() {
         while !done.load(Ordering::Acquire) {
             attempts.fetch_add(1, Ordering::Relaxed);
             for path in ["flip/new", "flip/deeper/new"] {
-                writes += u32::from(world.write(path, "x").is_ok());
+                writes += u32::from(fixture.write(path, "x").is_ok());
             }
-            let _ = world.root.remove(OsStr::new("flip/deeper"), true);
-            let _ = world.root.mkdir(OsStr::new("flip/made"), None);
+            let _ = fixture.root.remove(OsStr::new("flip/deeper"), true);
+            let _ = fixture.root.mkdir(OsStr::new("flip/made"), None);
         }
         reads += reader.join().unwrap();
     });
-    world.untouched("flip");
+    fixture.assert_outside_untouched("flip");
     eprintln!("flips 10000, reads {reads}, writes {writes}");
 }
 
-/// In a user namespace, with a file system mounted inside it: the host's root has no number there.
+/// Uses a file system mounted in a user namespace in which the host's root is unmapped.
 fn files_in_a_user_namespace_belong_to_its_users() {
     if !rustix::process::geteuid().is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
-    let mut inside = std::process::Command::new("unshare")
+    let mut child = std::process::Command::new("unshare")
         .args(["-U", "-m", "cat"])
         .stdin(std::process::Stdio::piped())
         .stdout(std::process::Stdio::piped())
         .spawn()
         .unwrap();
-    // It answers once it is in its namespaces.
+    // `cat` echoes the byte once the namespaces exist.
     use std::io::{Read, Write};
-    let mut stdin = inside.stdin.take().unwrap();
+    let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(b"x").unwrap();
-    inside
-        .stdout
-        .as_mut()
-        .unwrap()
-        .read_exact(&mut [0])
-        .unwrap();
-    let pid = inside.id().to_string();
+    child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    let pid = child.id().to_string();
     for map in ["uid_map", "gid_map"] {
         fs::write(format!("/proc/{pid}/{map}"), "0 1000000 65536").unwrap();
     }
@@ -419,11 +425,14 @@ fn files_in_a_user_namespace_belong_to_its_users() {
     let path_owned = format!("{at}/made/by/user");
     root.write(OsStr::new(&path_owned), &mut b"hi".as_slice(), &owned)
         .unwrap();
-    let seen = |path: &str| fs::metadata(format!("/proc/{pid}/root{path}")).unwrap();
-    assert_eq!(seen(&path).uid(), 1_000_000);
-    assert_eq!(seen(&format!("{at}/made")).uid(), 1_000_000);
+    let metadata = |path: &str| fs::metadata(format!("/proc/{pid}/root{path}")).unwrap();
+    assert_eq!(metadata(&path).uid(), 1_000_000);
+    assert_eq!(metadata(&format!("{at}/made")).uid(), 1_000_000);
     assert_eq!(
-        (seen(&path_owned).uid(), seen(&path_owned).mode() & 0o777),
+        (
+            metadata(&path_owned).uid(),
+            metadata(&path_owned).mode() & 0o777
+        ),
         (1_001_000, 0o600)
     );
     assert_eq!(root.read(OsStr::new(&path_owned), 10).unwrap(), b"hi");
@@ -433,10 +442,10 @@ fn files_in_a_user_namespace_belong_to_its_users() {
         root.remove(OsStr::new(at), true).is_err(),
         "a mount point stays"
     );
-    // This thread is itself again.
-    let mine = directories::scratch();
-    fs::write(mine.path().join("f"), "").unwrap();
-    assert_eq!(fs::metadata(mine.path().join("f")).unwrap().uid(), 0);
+    // This thread's file system UID has been restored.
+    let own_dir = directories::scratch();
+    fs::write(own_dir.path().join("f"), "").unwrap();
+    assert_eq!(fs::metadata(own_dir.path().join("f")).unwrap().uid(), 0);
     drop(stdin);
-    inside.wait().unwrap();
+    child.wait().unwrap();
 }

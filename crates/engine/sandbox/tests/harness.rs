@@ -48,15 +48,15 @@ pub fn run(modules: &[(&str, &[Case])], root_only: &[&str]) -> ExitCode {
     }
     let repeats =
         is_root() && !has_flag("--list") && std::env::var_os("PRISM_TEST_ROOT_ONLY").is_none();
-    if (!repeats || again_as_user(&args)) && failed.is_empty() {
+    if (!repeats || rerun_as_user(&args)) && failed.is_empty() {
         return ExitCode::SUCCESS;
     }
     println!("failed as {account}: {failed:?}");
     ExitCode::FAILURE
 }
 
-/// The same tests as a normal user, from a copy of this program that such a user may run.
-fn again_as_user(args: &[String]) -> bool {
+/// Reruns the tests as an unprivileged user, from a copy of this binary that the user can execute.
+fn rerun_as_user(args: &[String]) -> bool {
     let dir = tempfile::Builder::new()
         .prefix("prism-user-")
         .tempdir_in("/tmp")

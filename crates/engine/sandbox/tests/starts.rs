@@ -9,7 +9,7 @@ use prism_runtime::{Capability, InlineFile, Launch, RunEvent, Runtime};
 use prism_types::{Bytes, ExitStatus, Millis, StopCause};
 use support::{Node, id, is_root};
 
-fn idle_sandboxes_are_small_and_closed() {
+fn an_idle_init_is_small_and_inaccessible() {
     let node = Node::new();
     node.rt().launch(vec![node.sandbox("box")]).unwrap();
     let pid = node.wait_start(&id("box"));
@@ -37,17 +37,18 @@ fn idle_sandboxes_are_small_and_closed() {
     assert_eq!(node.stdout("look"), seen);
 }
 
-/// A plain program's files in memory outlive it, and are charged to its cgroup: the next run must not get that one.
-fn what_one_run_left_is_not_charged_to_the_next() {
+/// An unsandboxed program's tmpfs files outlive it and stay charged to its cgroup, so the next run
+/// must get a different cgroup.
+fn leftover_memory_is_not_charged_to_the_next_run() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
-    let left = format!("/dev/shm/prism-left-{}", std::process::id());
+    let leftover_file = format!("/dev/shm/prism-left-{}", std::process::id());
     let mut launch = node.task(
         "first",
         Plain,
-        &format!("head -c 20000000 /dev/zero > {left}"),
+        &format!("head -c 20000000 /dev/zero > {leftover_file}"),
     );
     launch.limits.memory = Bytes(32 << 20);
     let first = node.run(launch);
@@ -55,13 +56,13 @@ fn what_one_run_left_is_not_charged_to_the_next() {
     let mut launch = node.task("second", Plain, script);
     launch.limits.memory = Bytes(32 << 20);
     let second = node.run(launch);
-    std::fs::remove_file(left).unwrap();
+    std::fs::remove_file(leftover_file).unwrap();
     assert_eq!(first.exit, ExitStatus::Code(0), "{first:?}");
     assert_eq!(second.exit, ExitStatus::Code(0), "{second:?}");
 }
 
-/// Plain programs start without a fork where they can; what stands against it makes no difference to be seen.
-fn plain_programs_start_alike_both_ways() {
+/// Unsandboxed programs use vfork where possible. Falling back to fork must make no visible difference.
+fn vfork_and_fork_start_unsandboxed_programs_identically() {
     let node = Node::new();
     std::fs::create_dir_all(node.dir.join("plain")).unwrap();
     let script = "umask; ulimit -n; ulimit -c; pwd; ls /proc/self/fd | wc -l; cat; echo $X; \
@@ -73,7 +74,7 @@ fn plain_programs_start_alike_both_ways() {
         content: b"x".to_vec().into(),
         mode: 0o644,
     }];
-    // Too little to leave this process's memory in: the kernel would end both for want of it.
+    // With a vfork, an OOM kill under such a tight limit would also kill the supervisor.
     let mut tight = node.task("tight", Plain, script);
     tight.limits.memory = Bytes(2 << 20);
     tight
@@ -106,26 +107,26 @@ fn plain_programs_start_alike_both_ways() {
     assert!(is_alive(supervisor));
 }
 
-/// The makers of a supervisor: children that run its own program, and are not on their way to be a sandbox's first process.
-fn makers(supervisor: u32) -> Vec<u32> {
+/// A supervisor's spawners: its children that run the same binary and are not in a sandbox's PID namespace.
+fn spawners(supervisor: u32) -> Vec<u32> {
     let program = |pid: u32| std::fs::read_link(format!("/proc/{pid}/exe")).ok();
     let children = format!("/proc/{supervisor}/task/{supervisor}/children");
     let children = std::fs::read_to_string(children).unwrap_or_default();
-    let numbers = children.split_whitespace().map(|pid| pid.parse().unwrap());
-    let is_first = |pid: u32| {
+    let pids = children.split_whitespace().map(|pid| pid.parse().unwrap());
+    let is_init = |pid: u32| {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        let known = status.lines().find_map(|l| l.strip_prefix("NSpid:"));
-        known.is_none_or(|numbers| numbers.split_whitespace().count() > 1)
+        let ns_pids = status.lines().find_map(|l| l.strip_prefix("NSpid:"));
+        ns_pids.is_none_or(|pids| pids.split_whitespace().count() > 1)
     };
-    numbers
-        .filter(|pid| program(*pid).is_some() && program(*pid) == program(supervisor))
-        .filter(|pid| !is_first(*pid))
+    pids.filter(|pid| program(*pid).is_some() && program(*pid) == program(supervisor))
+        .filter(|pid| !is_init(*pid))
         .collect()
 }
 
 fn kill(pid: u32) {
     let pid = rustix::process::Pid::from_raw(pid.cast_signed()).unwrap();
-    let _gone_already = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
+    // The process may already have exited.
+    let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
 }
 
 fn is_alive(pid: u32) -> bool {
@@ -133,9 +134,9 @@ fn is_alive(pid: u32) -> bool {
     !status.is_empty() && !status.contains("State:\tZ")
 }
 
-/// What a maker makes does not hang on it: it runs, and tells of its end, when the maker is long dead. What it had not made yet is
-/// told as not started.
-fn killed_makers_lose_only_what_they_had_not_made() {
+/// A run continues and reports its exit after its spawner dies. Requests that the spawner had not
+/// started are reported as start failures.
+fn killing_spawners_fails_only_pending_launches() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
@@ -150,7 +151,7 @@ fn killed_makers_lose_only_what_they_had_not_made() {
     node.rt().launch(vec![long, node.sandbox("box")]).unwrap();
     node.wait_start(&id("long"));
     node.wait_start(&id("box"));
-    let (mut began, mut not) = (0, 0);
+    let (mut started, mut failed) = (0, 0);
     for round in 0..20 {
         let name = |n: u32| format!("r{round}-{n}");
         let batch: Vec<Launch> = (0..8)
@@ -159,23 +160,23 @@ fn killed_makers_lose_only_what_they_had_not_made() {
         node.rt().launch(batch).unwrap();
         let exec = node.exec(&format!("e{round}"), "box", &["sh", "-c", "exit 3"]);
         node.rt().exec(exec).unwrap();
-        makers(supervisor).into_iter().for_each(kill);
+        spawners(supervisor).into_iter().for_each(kill);
         for name in (0..8).map(name).chain([format!("e{round}")]) {
             let report = node.wait_exit(&id(&name));
             match report.cause {
                 StopCause::None => {
                     assert_eq!(report.exit, ExitStatus::Code(3), "{report:?}");
-                    began += 1;
+                    started += 1;
                 }
                 StopCause::StartFailed => {
                     assert!(!report.detail.is_empty(), "{report:?}");
-                    not += 1;
+                    failed += 1;
                 }
                 _ => panic!("{report:?}"),
             }
         }
     }
-    assert_eq!(began + not, 180);
+    assert_eq!(started + failed, 180);
     let report = node.wait_exit(&id("long"));
     assert_eq!(report.exit, ExitStatus::Code(7), "{report:?}");
     assert_eq!(node.stdout("long"), "1000\n");
@@ -184,8 +185,9 @@ fn killed_makers_lose_only_what_they_had_not_made() {
     assert_eq!(node.supervisor(), supervisor);
 }
 
-/// Also where sandboxes are made in a user namespace, in which it would have no `sudo` and see root's files as nobody's.
-fn a_plain_program_is_in_the_namespaces_of_its_account() {
+/// This must also hold for a rootless supervisor. In its user namespace, `sudo` would not work and
+/// root's files would belong to `nobody`.
+fn an_unsandboxed_program_keeps_the_original_user_namespace() {
     let node = Node::new();
     let mut launch = node.task(
         "p",
@@ -202,25 +204,25 @@ fn a_plain_program_is_in_the_namespaces_of_its_account() {
     assert_eq!(node.stdout("p"), format!("{}\n0\n3000000\n", own.display()));
 }
 
-fn a_killed_launcher_is_named_and_takes_nothing_with_it() {
+fn a_killed_launcher_is_reported_and_active_runs_survive() {
     if is_root() {
         prism_test_kit::skip_optional!("needs an ordinary user");
     }
     let node = Node::new();
-    let waits = node.task("waits", Plain, "until test -e go; do sleep 0.02; done");
-    node.rt().launch(vec![waits]).unwrap();
+    let waiter = node.task("waits", Plain, "until test -e go; do sleep 0.02; done");
+    node.rt().launch(vec![waiter]).unwrap();
     node.wait_start(&id("waits"));
     let supervisor = node.supervisor();
     let children =
         std::fs::read_to_string(format!("/proc/{supervisor}/task/{supervisor}/children"));
-    let is_it = |pid: &&str| {
+    let is_launcher = |pid: &&str| {
         std::fs::read(format!("/proc/{pid}/cmdline"))
             .is_ok_and(|line| line.ends_with(b"--launcher\0"))
     };
     let launcher = children
         .unwrap()
         .split(' ')
-        .find(is_it)
+        .find(is_launcher)
         .unwrap()
         .parse()
         .unwrap();
@@ -239,21 +241,22 @@ fn a_killed_launcher_is_named_and_takes_nothing_with_it() {
     assert_eq!(node.wait_exit(&id("waits")).exit, ExitStatus::Code(0));
 }
 
-/// The host is again as it was after an unmount; what was made of it back then is outdated still, and may be removed.
-fn no_maker_of_an_earlier_template_is_used() {
+/// An unmount restores the host's earlier fingerprint, but the template from that time is still
+/// stale and may have been removed.
+fn spawners_with_a_stale_template_are_not_used() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     let mut count = 0;
-    let mut look = |script: &str| {
+    let mut run_script = |script: &str| {
         count += 1;
         let name = format!("t{count}");
         let report = node.run(node.task(&name, Sandboxed, script));
         assert_eq!(report.cause, StopCause::None, "{report:?}");
         node.stdout(&name)
     };
-    look("true");
+    run_script("true");
     std::fs::write(node.dir.join("settings"), "new\n").unwrap();
     for (change, seen) in [
         (
@@ -262,19 +265,19 @@ fn no_maker_of_an_earlier_template_is_used() {
         ),
         ("umount /usr/src", ""),
     ] {
-        // Nobody else has the supervisor's mounts.
+        // The change is confined to the supervisor's mount namespace.
         let changed = std::process::Command::new("nsenter")
             .args(["-m", "-t", &node.supervisor().to_string(), "sh", "-c"])
             .arg(format!("cd {} && {change}", node.dir.display()))
             .status();
         assert!(changed.unwrap().success());
-        assert!((0..10_000).any(|_| look("ls /usr/src/mark") == seen));
+        assert!((0..10_000).any(|_| run_script("ls /usr/src/mark") == seen));
     }
-    assert_eq!(look("head -1 /etc/login.defs"), "new\n");
+    assert_eq!(run_script("head -1 /etc/login.defs"), "new\n");
 }
 
-/// A maker is not larger after thousands of orders, and its descriptors are those that it began with.
-fn makers_keep_nothing() {
+/// A spawner's memory and descriptor count do not grow over many requests.
+fn spawners_do_not_leak() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
@@ -298,22 +301,22 @@ fn makers_keep_nothing() {
     };
     round(0, 200);
     let supervisor = node.supervisor();
-    let kept = wait_for_one(supervisor).expect("one maker is kept");
-    let look = || {
-        let status = std::fs::read_to_string(format!("/proc/{kept}/status")).unwrap();
+    let spawner = wait_for_single_spawner(supervisor).expect("one maker is kept");
+    let measure = || {
+        let status = std::fs::read_to_string(format!("/proc/{spawner}/status")).unwrap();
         let line = status.lines().find_map(|l| l.strip_prefix("RssAnon:"));
         let size = line.unwrap().trim().trim_end_matches(" kB");
-        let open = std::fs::read_dir(format!("/proc/{kept}/fd"))
+        let open = std::fs::read_dir(format!("/proc/{spawner}/fd"))
             .unwrap()
             .count();
         (size.parse::<u64>().unwrap(), open)
     };
-    let before = look();
+    let before = measure();
     for n in 0..5 {
         round(1000 + n * 200, 200);
     }
-    assert_eq!(wait_for_one(supervisor), Some(kept));
-    let after = look();
+    assert_eq!(wait_for_single_spawner(supervisor), Some(spawner));
+    let after = measure();
     assert!(
         after.0 <= before.0 + 256,
         "{before:?} KiB and descriptors, then {after:?}"
@@ -321,21 +324,21 @@ fn makers_keep_nothing() {
     assert_eq!(after.1, before.1);
 }
 
-/// The one maker that stays when there is nothing to do.
-fn wait_for_one(supervisor: u32) -> Option<u32> {
-    let until = Instant::now() + Duration::from_secs(10);
+/// Waits for the idle pool to shrink and returns the remaining spawner.
+fn wait_for_single_spawner(supervisor: u32) -> Option<u32> {
+    let deadline = Instant::now() + Duration::from_secs(10);
     loop {
-        let now = makers(supervisor);
-        if now.len() < 2 || Instant::now() > until {
-            assert!(now.len() < 2, "{} makers stay", now.len());
-            return now.first().copied();
+        let current = spawners(supervisor);
+        if current.len() < 2 || Instant::now() > deadline {
+            assert!(current.len() < 2, "{} makers stay", current.len());
+            return current.first().copied();
         }
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// What is too large to be sent to a maker is forked; inside nobody can tell.
-fn sandboxes_are_the_same_both_ways() {
+/// A launch that is too large for a spawner is forked. The sandbox must look the same from inside.
+fn spawned_and_forked_sandboxes_are_identical() {
     let node = Node::new();
     let script = "grep -E '^(Uid|Gid|Groups|Cap...|NoNewPrivs|Seccomp|Sig(Blk|Ign)|Pid|NSpid):' /proc/self/status; ulimit -a; \
                   umask; pwd; ls -l /proc/self/fd | wc -l; cat /proc/self/cgroup; hostname; ls -l /dev | cut -c1-40; \
@@ -355,13 +358,13 @@ fn sandboxes_are_the_same_both_ways() {
     }
     let (one, two) = (node.stdout("one"), node.stdout("two"));
     assert_eq!(one, two);
-    // Nothing is told of the first process, and nothing can be done to it.
+    // The init process can be neither inspected nor interfered with.
     assert!(one.ends_with("\n0\n2\n"), "{one}");
     assert!(one.contains("CapBnd:\t00000000000000fb"), "{one}");
 }
 
-/// Whoever asks for a run that is known may have come after what was told of it: it is told again, and nothing is started.
-fn what_is_asked_for_again_is_answered_again() {
+/// Launching a known run again starts nothing and replays its latest event, which the requester may have missed.
+fn a_duplicate_launch_replays_the_latest_event() {
     let node = Node::new();
     let ended = node.task("ended", Sandboxed, "echo once >> log; cat log; exit 5");
     let first = node.run(ended.clone());
@@ -369,25 +372,25 @@ fn what_is_asked_for_again_is_answered_again() {
     node.rt().launch(vec![live.clone()]).unwrap();
     node.wait_start(&id("live"));
     node.rt().launch(vec![ended, live]).unwrap();
-    let told = |wanted: &RunEvent| node.events().iter().filter(|e| *e == wanted).count();
+    let count_events = |wanted: &RunEvent| node.events().iter().filter(|e| *e == wanted).count();
     let exited = RunEvent::Exited {
         id: id("ended"),
         report: first,
     };
     node.wait("both to be told again", |events| {
         let started =
-            |e: &&RunEvent| matches!(e, RunEvent::Started { id: of, .. } if *of == id("live"));
+            |e: &&RunEvent| matches!(e, RunEvent::Started { id: run_id, .. } if *run_id == id("live"));
         let twice = events.iter().filter(started).count() == 2;
         (twice && events.iter().filter(|e| **e == exited).count() == 2).then_some(())
     });
-    assert_eq!(told(&exited), 2);
+    assert_eq!(count_events(&exited), 2);
     assert_eq!(node.stdout("ended"), "once\n");
     node.rt().stop(&[id("live")], Millis(0)).unwrap();
     node.wait_exit(&id("live"));
 }
 
-/// A task may be ended at any moment of its way up, by whoever asks or by its time.
-fn what_is_stopped_on_its_way_up_ends() {
+/// A stop request or timeout must work at any point during startup.
+fn a_task_can_be_stopped_during_startup() {
     let node = Node::new();
     for round in 0..30u32 {
         let names: Vec<String> = (0..4).map(|n| format!("s{round}-{n}")).collect();
@@ -398,7 +401,7 @@ fn what_is_stopped_on_its_way_up_ends() {
         batch[0].limits.timeout = Some(Millis(1 + u64::from(round) / 4));
         let ids: Vec<_> = batch.iter().map(|l| l.id.clone()).collect();
         node.rt().launch(batch).unwrap();
-        // The moment is the test's input: from before the process is made to well after.
+        // Vary the delay, from before the process is created to well after.
         std::thread::sleep(Duration::from_micros(u64::from(round) * 150));
         node.rt().stop(&ids[1..], Millis(0)).unwrap();
         let report = node.wait_exit(&ids[0]);
@@ -412,8 +415,8 @@ fn what_is_stopped_on_its_way_up_ends() {
     assert!(is_alive(supervisor));
 }
 
-/// A supervisor has descriptors open for each run, more in all than one program may have.
-fn what_many_hold_open_is_not_counted_against_the_next() {
+/// The supervisor's descriptors for all runs can exceed one program's `RLIMIT_NOFILE`.
+fn supervisor_descriptors_do_not_count_against_a_new_run() {
     let node = Node::new();
     let names: Vec<String> = (0..48).map(|n| format!("busy-{n}")).collect();
     let sleeps = names
@@ -433,28 +436,29 @@ fn what_many_hold_open_is_not_counted_against_the_next() {
     assert_eq!(node.stdout("next"), "32\n");
 }
 
-/// Data is copied to another disk while something still runs for it: no second supervisor begins that anew beside it.
-fn what_runs_for_data_that_was_moved_is_found() {
+/// If the data directory is copied while runs are active, a second supervisor must not start the
+/// same work from the copy.
+fn a_copied_data_directory_is_rejected_while_runs_are_active() {
     let node = Node::new();
     let long = node.task("long", Sandboxed, "sleep 1000");
     node.rt().launch(vec![long]).unwrap();
     node.wait_start(&id("long"));
-    let (here, there) = (node.dir.join("run"), node.dir.join("moved"));
+    let (original, moved) = (node.dir.join("run"), node.dir.join("moved"));
     let copy = std::process::Command::new("cp")
         .arg("-a")
-        .args([&here, &there])
+        .args([&original, &moved])
         .status();
     assert!(copy.unwrap().success());
     let open = || {
-        let mut config = prism_sandbox::Config::new(&there, Box::new(|_| {}));
+        let mut config = prism_sandbox::Config::new(&moved, Box::new(|_| {}));
         config.idle_exit = Duration::from_secs(1);
         prism_sandbox::ProcessRuntime::open(config)
     };
-    let refused = open().unwrap_err().to_string();
-    let end = format!("try again: kill {}", node.supervisor());
+    let error = open().unwrap_err().to_string();
+    let hint = format!("try again: kill {}", node.supervisor());
     assert!(
-        refused.contains("still running") && refused.contains(&end),
-        "{refused}"
+        error.contains("still running") && error.contains(&hint),
+        "{error}"
     );
     node.rt().stop(&[id("long")], Millis(0)).unwrap();
     node.wait_exit(&id("long"));
@@ -462,17 +466,17 @@ fn what_runs_for_data_that_was_moved_is_found() {
 }
 
 pub const CASES: &[support::Case] = cases![
-    what_runs_for_data_that_was_moved_is_found,
-    what_many_hold_open_is_not_counted_against_the_next,
-    idle_sandboxes_are_small_and_closed,
-    what_one_run_left_is_not_charged_to_the_next,
-    plain_programs_start_alike_both_ways,
-    killed_makers_lose_only_what_they_had_not_made,
-    no_maker_of_an_earlier_template_is_used,
-    a_plain_program_is_in_the_namespaces_of_its_account,
-    a_killed_launcher_is_named_and_takes_nothing_with_it,
-    makers_keep_nothing,
-    sandboxes_are_the_same_both_ways,
-    what_is_asked_for_again_is_answered_again,
-    what_is_stopped_on_its_way_up_ends,
+    a_copied_data_directory_is_rejected_while_runs_are_active,
+    supervisor_descriptors_do_not_count_against_a_new_run,
+    an_idle_init_is_small_and_inaccessible,
+    leftover_memory_is_not_charged_to_the_next_run,
+    vfork_and_fork_start_unsandboxed_programs_identically,
+    killing_spawners_fails_only_pending_launches,
+    spawners_with_a_stale_template_are_not_used,
+    an_unsandboxed_program_keeps_the_original_user_namespace,
+    a_killed_launcher_is_reported_and_active_runs_survive,
+    spawners_do_not_leak,
+    spawned_and_forked_sandboxes_are_identical,
+    a_duplicate_launch_replays_the_latest_event,
+    a_task_can_be_stopped_during_startup,
 ];

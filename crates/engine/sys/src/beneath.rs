@@ -12,20 +12,19 @@ use rustix::fs::{AtFlags, Dir, Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 use rustix::thread::CapabilitySets;
 
-/// How often a lookup is repeated when a rename elsewhere made the kernel unsure of `..`.
+/// Maximum attempts at a lookup. `openat2` returns `EAGAIN` when a concurrent rename may have affected `..`.
 const RACE_RETRIES_MAX: u32 = 256;
 
-/// How often [`remove_tree`] starts again: once per moved-up level, or because files keep appearing.
+/// Maximum number of passes in [`remove_tree`]. Another is needed after each flattening, or if files keep appearing.
 const REMOVE_PASSES_MAX: u32 = 100_000;
 
-/// How many directories deep [`remove_tree`] holds descriptors before it flattens the rest.
+/// Depth at which [`remove_tree`] stops opening descriptors and moves subtrees to the top instead.
 const REMOVE_DEPTH_MAX: u32 = 96;
 
-/// Opens `path` below `dir` without following any symbolic link, not even in the middle.
+/// Opens `path` below `dir` without following a symlink in any component.
 ///
 /// # Errors
-/// `EXDEV` when the path would leave `dir`, `ELOOP` when a component is a symbolic link, and
-/// whatever `openat2` says otherwise.
+/// `EXDEV` if the path leaves `dir`, `ELOOP` if a component is a symlink, or any other `openat2` error.
 pub fn open_beneath(
     dir: impl AsFd,
     path: &OsStr,
@@ -48,11 +47,10 @@ pub fn open_beneath_same_mount(dir: impl AsFd, path: &OsStr, flags: OFlags) -> i
     open(dir, path, flags, Mode::empty(), resolve)
 }
 
-/// Opens `path` as if `root` were `/`: absolute links and `..` stay inside.
+/// Opens `path` as if `root` were `/`, so that absolute symlinks and `..` stay inside.
 ///
 /// # Errors
-/// `ELOOP` for a magic link, `EAGAIN` when renames kept racing the lookup, and whatever `openat2`
-/// says otherwise.
+/// `ELOOP` for a magic link, `EAGAIN` if renames kept racing with the lookup, or any other `openat2` error.
 pub fn open_in_root(root: impl AsFd, path: &OsStr, flags: OFlags) -> io::Result<OwnedFd> {
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
     open(root, path, flags, Mode::empty(), resolve)
@@ -81,13 +79,12 @@ fn open(
     Err(Errno::AGAIN.into())
 }
 
-/// Opens for real what an `O_PATH` descriptor points at, through this process's own
-/// `/proc/self/fd`.
+/// Reopens an `O_PATH` descriptor for I/O through `/proc/self/fd`.
 ///
-/// The caller has looked at the type with `fstat` first, so no device or pipe is ever opened.
+/// The caller must check the file type with `fstat` first, so that no device or pipe is opened.
 ///
 /// # Errors
-/// When `/proc` is not mounted, or access is refused.
+/// Fails if `/proc` is not mounted or access is denied.
 pub fn reopen(fd: impl AsFd, flags: OFlags) -> io::Result<File> {
     let path = format!("/proc/self/fd/{}", fd.as_fd().as_raw_fd());
     let fd = rustix::fs::open(path, flags | OFlags::CLOEXEC, Mode::empty())?;
@@ -104,37 +101,37 @@ pub fn chmod_path_fd(fd: impl AsFd, mode: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// While it lives, this thread creates files as another user and keeps its capabilities.
+/// A guard that makes this thread access files as another user while keeping its capabilities.
 ///
-/// A file system mounted inside a user namespace refuses new files of users it has no number for,
-/// such as the host's root; the sandbox's own user must be borrowed for the moment.
+/// A file system mounted in a user namespace rejects file creation by unmapped users, such as the
+/// host's root. Files must be created as one of the sandbox's users instead.
 #[derive(Debug)]
 pub struct FilesAs {
     uid: u32,
     gid: u32,
-    before: CapabilitySets,
-    /// The identity belongs to one thread, so the guard must stay on it.
-    here: PhantomData<*const ()>,
+    saved_caps: CapabilitySets,
+    /// Makes the guard `!Send`, because file system IDs are per thread.
+    not_send: PhantomData<*const ()>,
 }
 
 impl FilesAs {
-    /// Takes on the host ids `uid` and `gid` for the file system accesses of this thread.
+    /// Sets this thread's file system UID and GID to the given host IDs.
     ///
     /// # Errors
-    /// `EPERM` when this process may not, in which case nothing has changed.
+    /// `EPERM` if the process lacks permission. The IDs are then unchanged.
     pub fn take(uid: u32, gid: u32) -> io::Result<Self> {
-        let before = rustix::thread::capabilities(None)?;
+        let saved_caps = rustix::thread::capabilities(None)?;
         let guard = Self {
             gid: set_fs_gid(gid),
             uid: set_fs_uid(uid),
-            before,
-            here: PhantomData,
+            saved_caps,
+            not_send: PhantomData,
         };
-        // The calls report no error; asking with an impossible id tells the current one.
+        // These calls do not report errors. Passing an invalid ID returns the current one.
         if set_fs_gid(u32::MAX) != gid || set_fs_uid(u32::MAX) != uid {
             return Err(Errno::PERM.into());
         }
-        rustix::thread::set_capabilities(None, before)?;
+        rustix::thread::set_capabilities(None, saved_caps)?;
         Ok(guard)
     }
 }
@@ -143,8 +140,8 @@ impl Drop for FilesAs {
     fn drop(&mut self) {
         set_fs_uid(self.uid);
         set_fs_gid(self.gid);
-        // Taking back what was effective before cannot be refused: it never left `permitted`.
-        let _ = rustix::thread::set_capabilities(None, self.before);
+        // This cannot fail, because the saved capabilities are still in the permitted set.
+        let _ = rustix::thread::set_capabilities(None, self.saved_caps);
     }
 }
 
@@ -158,15 +155,14 @@ fn set_fs_gid(gid: u32) -> u32 {
     unsafe { libc::setfsgid(gid) }.cast_unsigned()
 }
 
-/// Deletes `name` in `parent`, with everything below it when it is a directory.
+/// Recursively deletes `name` in `parent`.
 ///
-/// Stays within one mount and follows no link. Directories without permissions for their owner
-/// are given them first. A tree of any depth is deleted with a bounded number of descriptors: what
-/// lies too deep is moved up beside its ancestor and deleted from there.
+/// Stays within one mount and follows no symlinks. Adds missing owner permissions to directories.
+/// Uses a bounded number of descriptors at any depth, by moving deep subtrees to the top before
+/// deleting them.
 ///
 /// # Errors
-/// `ENOENT` when there is nothing by that name, `EXDEV` when a mount is in the way; part of the
-/// tree may be gone then.
+/// `ENOENT` if `name` does not exist, or `EXDEV` at a mount point. The tree may then be partly deleted.
 pub fn remove_tree(parent: impl AsFd, name: &OsStr) -> io::Result<()> {
     let parent = parent.as_fd();
     match rustix::fs::unlinkat(parent, name.as_bytes(), AtFlags::empty()) {
@@ -187,8 +183,8 @@ pub fn remove_tree(parent: impl AsFd, name: &OsStr) -> io::Result<()> {
 }
 
 fn open_directory(parent: impl AsFd, name: &OsStr) -> io::Result<OwnedFd> {
-    let look = OFlags::PATH | OFlags::NOFOLLOW | OFlags::DIRECTORY;
-    let handle = open_beneath_same_mount(parent.as_fd(), name, look)?;
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::DIRECTORY;
+    let handle = open_beneath_same_mount(parent.as_fd(), name, flags)?;
     let stat = rustix::fs::fstat(&handle)?;
     if stat.st_mode & 0o700 != 0o700 {
         chmod_path_fd(&handle, 0o700)?;
@@ -209,7 +205,7 @@ fn empty_directory(
         if name == "." || name == ".." {
             continue;
         }
-        // An empty directory, as most tasks leave theirs, need not be opened.
+        // Fast path: most tasks leave their directories empty, so they need not be opened.
         if entry.file_type().is_dir()
             && rustix::fs::unlinkat(directory, name.as_bytes(), AtFlags::REMOVEDIR).is_ok()
         {
@@ -228,7 +224,7 @@ fn empty_directory(
         empty_directory(top, &child, depth + 1, moved)?;
         drop(child);
         match rustix::fs::unlinkat(directory, name.as_bytes(), AtFlags::REMOVEDIR) {
-            // Still filled by someone, or by what was moved up: the next pass comes back to it.
+            // If entries were added or moved here in the meantime, the next pass removes them.
             Ok(()) | Err(Errno::NOENT | Errno::NOTEMPTY) => {}
             Err(other) => return Err(other.into()),
         }
@@ -238,9 +234,9 @@ fn empty_directory(
 
 fn move_up(directory: &OwnedFd, name: &OsStr, top: &OwnedFd, moved: &mut u64) -> io::Result<()> {
     loop {
-        let aside = format!(".prism-remove-{moved}");
+        let new_name = format!(".prism-remove-{moved}");
         *moved += 1;
-        match rustix::fs::renameat(directory, name.as_bytes(), top, aside) {
+        match rustix::fs::renameat(directory, name.as_bytes(), top, new_name) {
             Err(Errno::NOTEMPTY | Errno::EXIST | Errno::NOTDIR) if *moved < 100_000 => {}
             other => return other.map_err(Into::into),
         }
@@ -259,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn links_and_parents_do_not_leave() {
+    fn symlinks_and_dot_dot_cannot_escape() {
         let dir = scratch("leave");
         symlink("/etc", dir.join("out")).unwrap();
         let root = File::open(&dir).unwrap();
@@ -277,10 +273,10 @@ mod tests {
     fn a_tree_deeper_than_any_path_is_removed() {
         let dir = scratch("deep");
         let root = File::open(&dir).unwrap();
-        let mut here: OwnedFd = root.try_clone().unwrap().into();
+        let mut current: OwnedFd = root.try_clone().unwrap().into();
         for _ in 0..3000 {
-            rustix::fs::mkdirat(&here, "d", Mode::from_raw_mode(0o755)).unwrap();
-            here = open_beneath_same_mount(&here, OsStr::new("d"), OFlags::RDONLY).unwrap();
+            rustix::fs::mkdirat(&current, "d", Mode::from_raw_mode(0o755)).unwrap();
+            current = open_beneath_same_mount(&current, OsStr::new("d"), OFlags::RDONLY).unwrap();
         }
         remove_tree(&root, OsStr::new("d")).unwrap();
         assert!(!dir.join("d").exists());

@@ -4,11 +4,11 @@ use std::io;
 
 use crate::{check, check_long};
 
-/// Takes `uid` and `gid` for file system access only, and keeps every capability effective that is permitted.
+/// Sets the file system UID and GID, and makes all permitted capabilities effective again.
 ///
 /// # Errors
-/// When the ids are not mapped here or the capabilities cannot be raised.
-pub fn act_on_files_as(uid: u32, gid: u32) -> io::Result<()> {
+/// Fails if the capabilities cannot be raised.
+pub fn set_fs_ids(uid: u32, gid: u32) -> io::Result<()> {
     // SAFETY: no memory is passed.
     unsafe {
         libc::setfsgid(gid);
@@ -52,16 +52,16 @@ fn raise_permitted() -> io::Result<()> {
     check_long(unsafe { libc::syscall(libc::SYS_capset, &raw mut header, data.as_ptr()) }).map(drop)
 }
 
-/// Becomes user and group 0 of the current user namespace, without other groups where that may be set, unless they are to be kept: folders of
-/// the machine may be open to one of them only.
+/// Becomes UID and GID 0 in the current user namespace. Drops supplementary groups where allowed,
+/// unless `keeps_groups` is set: host directories may be accessible only through one of them.
 ///
 /// # Errors
-/// When the ids are not mapped.
+/// Fails if ID 0 is not mapped.
 pub fn become_root_inside(keeps_groups: bool) -> io::Result<()> {
     // SAFETY: an empty list needs no pointer; the raw calls touch no memory.
     unsafe {
         if !keeps_groups {
-            // Refused in a namespace whose setgroups is "deny" (a normal user's), where there is nothing to set.
+            // Ignore the error: a rootless namespace with `setgroups` set to "deny" rejects this call.
             libc::syscall(libc::SYS_setgroups, 0, std::ptr::null::<libc::gid_t>());
         }
         check_long(libc::syscall(libc::SYS_setresgid, 0, 0, 0))?;
@@ -70,22 +70,23 @@ pub fn become_root_inside(keeps_groups: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Root's powers over the files and processes of the users that its namespace has, as bits: `CHOWN`, `DAC_OVERRIDE`, `FOWNER`, `FSETID`, `KILL`,
-/// `SETGID` and `SETUID`. None reaches beyond those users.
-pub const OVER_OWN_USERS: u64 = 0b1111_1011;
-/// That of them which passes over the modes of files.
+/// The capabilities that affect only the files and processes of users mapped in the namespace:
+/// `CHOWN`, `DAC_OVERRIDE`, `FOWNER`, `FSETID`, `KILL`, `SETGID` and `SETUID`.
+pub const NAMESPACE_ROOT_CAPS: u64 = 0b1111_1011;
+/// The bit for `CAP_DAC_OVERRIDE`, which bypasses file permissions.
 pub const DAC_OVERRIDE: u64 = 0b10;
 
-/// Locks for two habits of the kernel: root gets its capabilities at an exec, and loses them as another user.
+/// `SECBIT_NOROOT_LOCKED` and `SECBIT_NO_SETUID_FIXUP_LOCKED`. They lock whether root gains
+/// capabilities on exec and loses them on a UID change.
 const SECBIT_LOCKS: libc::c_ulong = 0b0000_1010;
-/// Both turned off, and locked that nothing is kept as another user.
+/// `SECBIT_NOROOT` and `SECBIT_NO_SETUID_FIXUP`, which disable both behaviours, plus `SECBIT_KEEP_CAPS_LOCKED`.
 const SECBIT_NO_ROOT: libc::c_ulong = 0b0010_0101;
 
-/// Gives up every capability but these for good: bounding, permitted, effective, inheritable and ambient. Without any, also root's way
-/// to get them by exec.
+/// Permanently drops all capabilities except `kept` from the bounding, permitted, effective,
+/// inheritable and ambient sets. If `kept` is 0, root also cannot regain any through exec.
 ///
 /// # Errors
-/// The kernel's; the process must not go on then.
+/// The process must not continue after a failure.
 pub fn keep_capabilities(kept: u64) -> io::Result<()> {
     bound_capabilities(kept)?;
     set_capabilities(kept)
@@ -107,9 +108,9 @@ pub fn bound_capabilities(kept: u64) -> io::Result<()> {
             break;
         }
     }
-    let habits = SECBIT_LOCKS | if kept == 0 { SECBIT_NO_ROOT } else { 0 };
+    let securebits = SECBIT_LOCKS | if kept == 0 { SECBIT_NO_ROOT } else { 0 };
     // SAFETY: no memory is passed.
-    check(unsafe { libc::prctl(libc::PR_SET_SECUREBITS, habits) }).map(drop)
+    check(unsafe { libc::prctl(libc::PR_SET_SECUREBITS, securebits) }).map(drop)
 }
 
 /// Sets the permitted and effective capabilities, and clears the inheritable and ambient ones.
@@ -134,10 +135,7 @@ pub fn set_capabilities(kept: u64) -> io::Result<()> {
         .map(drop)
 }
 
-/// Makes sure that no exec ever adds privilege.
-///
-/// # Errors
-/// The kernel's.
+/// Sets `no_new_privs`, so that no exec can add privileges.
 pub fn no_new_privs() -> io::Result<()> {
     // SAFETY: no memory is passed.
     check(unsafe { libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) }).map(drop)
@@ -161,7 +159,7 @@ pub enum Resource {
 }
 
 impl Resource {
-    /// What it counts, for messages.
+    /// The resource's name in error messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Core => "core files",
@@ -173,11 +171,11 @@ impl Resource {
         }
     }
 
-    /// The kernel's number of it, and as much of `value` as this process's hard limit allows.
-    ///
-    /// # Errors
-    /// The kernel's.
-    pub(crate) fn fitted(self, value: u64) -> io::Result<(libc::__rlimit_resource_t, u64)> {
+    /// Returns the `RLIMIT_*` constant, and `value` clamped to this process's hard limit.
+    pub(crate) fn clamp_to_hard_limit(
+        self,
+        value: u64,
+    ) -> io::Result<(libc::__rlimit_resource_t, u64)> {
         let which = match self {
             Self::Core => libc::RLIMIT_CORE,
             Self::Files => libc::RLIMIT_NOFILE,
@@ -186,48 +184,42 @@ impl Resource {
             Self::Locked => libc::RLIMIT_MEMLOCK,
             Self::FileSize => libc::RLIMIT_FSIZE,
         };
-        let mut now = libc::rlimit {
+        let mut current = libc::rlimit {
             rlim_cur: 0,
             rlim_max: 0,
         };
-        // SAFETY: a live local.
-        check(unsafe { libc::getrlimit(which, &raw mut now) })?;
-        Ok((which, value.min(now.rlim_max)))
+        // SAFETY: the pointer refers to a live local `rlimit`.
+        check(unsafe { libc::getrlimit(which, &raw mut current) })?;
+        Ok((which, value.min(current.rlim_max)))
     }
 }
 
-/// Sets both limits of a resource, but never above the hard limit that this process has.
-///
-/// # Errors
-/// The kernel's.
-pub fn limit(resource: Resource, value: u64) -> io::Result<()> {
-    let (which, value) = resource.fitted(value)?;
+/// Sets the soft and hard limits of a resource, clamped to the current hard limit.
+pub fn set_limit(resource: Resource, value: u64) -> io::Result<()> {
+    let (which, value) = resource.clamp_to_hard_limit(value)?;
     let wanted = libc::rlimit {
         rlim_cur: value,
         rlim_max: value,
     };
-    // SAFETY: as above.
+    // SAFETY: the pointer refers to a live local `rlimit`.
     check(unsafe { libc::setrlimit(which, &raw const wanted) }).map(drop)
 }
 
-/// Raises the soft limit of open files to the hard one, and returns it.
-///
-/// # Errors
-/// The kernel's.
+/// Raises the soft limit on open files to the hard limit, and returns it.
 pub fn raise_open_files() -> io::Result<u64> {
-    let mut now = libc::rlimit {
+    let mut current = libc::rlimit {
         rlim_cur: 0,
         rlim_max: 0,
     };
-    // SAFETY: a live local.
-    check(unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut now) })?;
-    now.rlim_cur = now.rlim_max;
+    // SAFETY: the pointer refers to a live local `rlimit`.
+    check(unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut current) })?;
+    current.rlim_cur = current.rlim_max;
     // SAFETY: as above.
-    check(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const now) })?;
-    Ok(now.rlim_max)
+    check(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const current) })?;
+    Ok(current.rlim_max)
 }
 
-/// Sets the file mode creation mask, and answers the one before.
+/// Sets the umask and returns the previous one.
 pub fn umask(mask: u32) -> u32 {
     // SAFETY: no memory is passed.
     unsafe { libc::umask(mask) }

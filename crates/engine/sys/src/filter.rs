@@ -24,10 +24,10 @@ struct Program {
     filter: *const Instruction,
 }
 
-/// Filters the system calls of this process for good. Needs no_new_privs.
+/// Installs a permanent seccomp filter for this process. Requires `no_new_privs`.
 ///
 /// # Errors
-/// EINVAL for a malformed program; ENOSYS where the kernel has no seccomp.
+/// `EINVAL` for a malformed program, or `ENOSYS` if the kernel lacks seccomp.
 pub fn load(program: &[Instruction]) -> io::Result<()> {
     let program = Program {
         length: u16::try_from(program.len()).map_err(io::Error::other)?,

@@ -11,7 +11,7 @@ use rustix::fs::{MemfdFlags, SealFlags};
 use crate::check_long;
 use crate::process::SingleThread;
 
-/// Lines of assembly, with the numbers of the system calls that they make.
+/// Wraps `global_asm!` and supplies the system call numbers.
 macro_rules! programs {
     ($($line:literal,)*) => {
         std::arch::global_asm!(
@@ -29,18 +29,18 @@ macro_rules! programs {
     };
 }
 
-// Both say that nobody may look into them, that they die with their parent, and their name.
+// Both programs make themselves non-dumpable, set the parent-death signal and set their name.
 //
-// The idle one waits for a child's end (SIGCHLD, which whoever starts it has blocked), collects all that have ended, and waits
-// again.
+// The idle init loops: it waits for SIGCHLD, which the caller must have blocked, and reaps all exited children.
 //
-// The waiting one collects children until the program is over, whose number is the rest of its second argument, and then all that have
-// ended with it. If none is left it writes a record to descriptor 3 (see `Record`), and ends: its second argument's first 16 bytes, the wait
-// status, whether others live, what the children used, and what is free in its root. If some are left it writes one that says so,
-// collects them all, and writes the last one. It ends with 1 if there is no child of that number.
+// The waiting init takes a 16-byte tag followed by the program's PID in `argv[1]`. It reaps
+// children until the program exits, then reaps those that have already exited. It writes a `Record`
+// to descriptor 3 with the tag, the wait status, whether processes remain, the children's usage and
+// the root's free space. If processes remain, it reaps them all and writes a final record before
+// exiting. It exits with status 1 if it has no child with that PID.
 //
-// If it starts with SIGHUP blocked, it also forwards all blocked signals except SIGCHLD to the program. The mask's bit for SIGHUP equals
-// WNOHANG, so it doubles as the option for `wait4`.
+// If it starts with SIGHUP blocked, it also forwards all blocked signals except SIGCHLD to the
+// program. The mask's bit for SIGHUP equals WNOHANG, so it doubles as the option for `wait4`.
 #[cfg(target_arch = "x86_64")]
 programs!(
     ".macro prism_first_introduce",
@@ -365,84 +365,90 @@ unsafe extern "C" {
     static prism_waiting_end: u8;
 }
 
-/// What `ps` shows of it.
+/// The process name shown by `ps`.
 const NAME: &CStr = c"prism-init";
 
-/// Where it is loaded: an address that every kernel grants.
-const AT: u64 = 0x0040_0000;
+/// The ELF load address, chosen so that every kernel accepts it.
+const LOAD_ADDRESS: u64 = 0x0040_0000;
 
-const HEADER: u64 = 64;
-const SEGMENT: u64 = 56;
+const ELF_HEADER_BYTES: u64 = 64;
+const PROGRAM_HEADER_BYTES: u64 = 56;
 
 #[cfg(target_arch = "x86_64")]
 const MACHINE: u16 = 62;
 #[cfg(target_arch = "aarch64")]
 const MACHINE: u16 = 183;
 
-/// Which program.
+/// Selects one of the two init programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitKind {
-    /// Collects for ever what others leave to it.
+    /// Reaps orphans forever.
     Idle,
-    /// Waits for the one program it has started, and for what that has left; tells of both by a [`Record`] on descriptor 3.
+    /// Waits for one program and its orphans, and reports their exit with [`Record`]s on descriptor 3.
     Waiting,
 }
 
-/// Bytes of the text that names a record; see [`become_it`].
-pub const TAG: usize = 16;
+/// Length of the tag that identifies a run's records. See [`exec_init`].
+pub const TAG_LEN: usize = 16;
 
-/// What a waiting first process tells.
+/// A status report from a waiting init process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The text that it was given.
-    pub tag: [u8; TAG],
-    /// Raw wait status of its program; none from [`Record::begun`].
+    /// The tag that the init process was given.
+    pub tag: [u8; TAG_LEN],
+    /// The program's raw wait status. `None` in a record from [`Record::started`].
     pub status: Option<i32>,
-    /// Whether others live that its program has left; another record follows when they are gone.
-    pub others: bool,
-    /// Processor time of everything it collected, microseconds.
+    /// Whether the program left processes running. Another record follows when they have exited.
+    pub has_orphans: bool,
+    /// Total CPU time of all reaped processes, in microseconds.
     pub cpu_us: u64,
-    /// Largest resident size among that, bytes.
+    /// Highest peak resident size of any reaped process, in bytes.
     pub peak: u64,
-    /// Of its root's file system: blocks, those free to all, inodes, and those free.
-    pub room: [u64; 4],
+    /// The root file system's total blocks, available blocks, total inodes and free inodes.
+    pub fs_stats: [u64; 4],
 }
 
 impl Record {
-    /// Bytes of one; few enough to be written at once or not at all.
+    /// Size of a record in bytes, small enough for an atomic pipe write.
     pub const SIZE: usize = 288;
 
-    const STATUS: usize = TAG;
-    const USAGE: usize = 24;
-    const ROOM: usize = 168;
+    const STATUS_OFFSET: usize = TAG_LEN;
+    const USAGE_OFFSET: usize = 24;
+    const STATFS_OFFSET: usize = 168;
 
-    /// Tells that the program has begun: the same shape, written by whoever becomes the waiting one.
-    pub fn begun(tag: [u8; TAG]) -> [u8; Self::SIZE] {
+    /// Encodes a record that reports the program's start. The init process writes it before
+    /// executing the waiting init.
+    pub fn started(tag: [u8; TAG_LEN]) -> [u8; Self::SIZE] {
         let mut out = [0; Self::SIZE];
-        out[..TAG].copy_from_slice(&tag);
-        out[Self::STATUS..Self::USAGE].fill(0xff);
+        out[..TAG_LEN].copy_from_slice(&tag);
+        out[Self::STATUS_OFFSET..Self::USAGE_OFFSET].fill(0xff);
         out
     }
 
-    /// Reads one; `None` if there are too few bytes.
+    /// Decodes a record. Returns `None` if `bytes` is too short.
     pub fn read(bytes: &[u8]) -> Option<Self> {
-        let word = |at: usize| {
-            let bytes = bytes.get(at..at + 8)?;
+        let word = |offset: usize| {
+            let bytes = bytes.get(offset..offset + 8)?;
             Some(u64::from_ne_bytes(bytes.try_into().ok()?))
         };
-        // A timeval for user and one for system time, then the largest size in KiB.
-        let [s1, u1, s2, u2, peak] = [0, 8, 16, 24, 32].map(|at| word(Self::USAGE + at));
+        // `rusage` starts with timevals for user and system time, followed by the peak resident size in KiB.
+        let [s1, u1, s2, u2, peak] =
+            [0, 8, 16, 24, 32].map(|offset| word(Self::USAGE_OFFSET + offset));
         let micros = |s: u64, u: u64| s.saturating_mul(1_000_000).saturating_add(u);
-        let room = [16, 32, 40, 48].map(|at| word(Self::ROOM + at));
-        let half = |at: usize| Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
-        let (status, others) = (half(Self::STATUS)?, half(Self::STATUS + 4)?);
+        let fs_stats = [16, 32, 40, 48].map(|offset| word(Self::STATFS_OFFSET + offset));
+        let half = |offset: usize| {
+            Some(u32::from_ne_bytes(
+                bytes.get(offset..offset + 4)?.try_into().ok()?,
+            ))
+        };
+        let (status, orphan_flag) = (half(Self::STATUS_OFFSET)?, half(Self::STATUS_OFFSET + 4)?);
         Some(Self {
-            tag: bytes.get(..TAG)?.try_into().ok()?,
-            status: (others <= 1).then_some(status.cast_signed()),
-            others: others == 1,
+            tag: bytes.get(..TAG_LEN)?.try_into().ok()?,
+            status: (orphan_flag <= 1).then_some(status.cast_signed()),
+            has_orphans: orphan_flag == 1,
             cpu_us: micros(s1?, u1?).saturating_add(micros(s2?, u2?)),
             peak: peak?.saturating_mul(1024),
-            room: [room[0]?, room[1]?, room[2]?, room[3]?],
+            fs_stats: [fs_stats[0]?, fs_stats[1]?, fs_stats[2]?, fs_stats[3]?],
         })
     }
 }
@@ -452,14 +458,15 @@ fn code(kind: InitKind) -> &'static [u8] {
         InitKind::Idle => (&raw const prism_idle_code, &raw const prism_idle_end),
         InitKind::Waiting => (&raw const prism_waiting_code, &raw const prism_waiting_end),
     };
-    // SAFETY: both labels are in one piece of one read-only section, the second after the first, and nothing ever changes it.
+    // SAFETY: `start` and `end` delimit one contiguous range of a read-only section, which is never modified.
     unsafe { std::slice::from_raw_parts(start, end as usize - start as usize) }
 }
 
-/// The program as an ELF file: a header, a segment that is loaded whole, and one that says that the stack is no code.
+/// Builds the ELF file: a header, a `PT_LOAD` segment for the whole file, and a `PT_GNU_STACK`
+/// segment for a non-executable stack.
 fn image(kind: InitKind) -> Vec<u8> {
     let code = code(kind);
-    let start = HEADER + 2 * SEGMENT;
+    let start = ELF_HEADER_BYTES + 2 * PROGRAM_HEADER_BYTES;
     let size = start + code.len() as u64;
     let mut out = Vec::with_capacity(640);
     out.extend(*b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0");
@@ -467,62 +474,67 @@ fn image(kind: InitKind) -> Vec<u8> {
         out.extend(half.to_le_bytes());
     }
     out.extend(1u32.to_le_bytes());
-    for word in [AT + start, HEADER, 0] {
+    for word in [LOAD_ADDRESS + start, ELF_HEADER_BYTES, 0] {
         out.extend(word.to_le_bytes());
     }
     out.extend(0u32.to_le_bytes());
     for half in [64u16, 56, 2, 0, 0, 0] {
         out.extend(half.to_le_bytes());
     }
-    // Kind and rights, then place in the file, twice the address, twice the size, and alignment.
-    for (kind, rights, words) in [
-        (1u32, 5u32, [0, AT, AT, size, size, 0x1_0000]),
+    // Program headers: type, flags, file offset, virtual and physical address, file and memory size, and alignment.
+    for (kind, flags, words) in [
+        (
+            1u32,
+            5u32,
+            [0, LOAD_ADDRESS, LOAD_ADDRESS, size, size, 0x1_0000],
+        ),
         (0x6474_e551, 6, [0, 0, 0, 0, 0, 16]),
     ] {
         out.extend(kind.to_le_bytes());
-        out.extend(rights.to_le_bytes());
+        out.extend(flags.to_le_bytes());
         words.iter().for_each(|w: &u64| out.extend(w.to_le_bytes()));
     }
     out.extend(code);
     out
 }
 
-/// The program, in memory that nobody can change any more.
+/// Creates a sealed memfd that contains the init program.
 ///
 /// # Errors
-/// The kernel's, such as EACCES where programs in memory are forbidden (`vm.memfd_noexec`).
+/// `EACCES` if `vm.memfd_noexec` forbids executable memfds, or another system call error.
 pub fn program(kind: InitKind) -> io::Result<OwnedFd> {
     let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
     let fd = match rustix::fs::memfd_create(NAME, flags | MemfdFlags::EXEC) {
-        // Before Linux 6.3 there was no other kind.
+        // Before Linux 6.3, `MFD_EXEC` does not exist and every memfd is executable.
         Err(rustix::io::Errno::INVAL) => rustix::fs::memfd_create(NAME, flags)?,
-        made => made?,
+        created => created?,
     };
     let mut file = File::from(fd);
     file.write_all(&image(kind))?;
-    let all = SealFlags::SEAL | SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE;
-    rustix::fs::fcntl_add_seals(&file, all)?;
+    let seals = SealFlags::SEAL | SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE;
+    rustix::fs::fcntl_add_seals(&file, seals)?;
     Ok(file.into())
 }
 
-/// What the waiting one waits for.
+/// The program that a waiting init waits for.
 #[derive(Clone, Copy, Debug)]
 pub struct AwaitedChild {
-    /// The name of its records, of text.
-    pub tag: [u8; TAG],
-    /// The program's number.
+    /// The tag for its records. Must be text.
+    pub tag: [u8; TAG_LEN],
+    /// The program's PID.
     pub pid: u32,
 }
 
-/// Turns this process into the program behind descriptor `number`. SIGCHLD is to be blocked for the idle one; the waiting one is
-/// told what it waits for. Returns only to say why that failed.
-pub fn become_it(_proof: SingleThread, number: u32, awaited: Option<AwaitedChild>) -> io::Error {
-    // Ten digits, and the null.
-    let mut text = [0; TAG + 11];
+/// Executes the init program in descriptor `fd`. The idle init requires SIGCHLD to be blocked, and
+/// the waiting init requires `awaited`. Returns only on failure.
+pub fn exec_init(_proof: SingleThread, fd: u32, awaited: Option<AwaitedChild>) -> io::Error {
+    // The tag, up to ten digits and a NUL.
+    let mut text = [0; TAG_LEN + 11];
     let argument = match awaited {
         Some(AwaitedChild { tag, pid }) => {
-            text[..TAG].copy_from_slice(&tag);
-            let _always_fits = write!(&mut text[TAG..], "{pid}");
+            text[..TAG_LEN].copy_from_slice(&tag);
+            // The buffer fits any `u32`.
+            let _ = write!(&mut text[TAG_LEN..], "{pid}");
             text.as_ptr().cast()
         }
         None => std::ptr::null(),
@@ -530,11 +542,12 @@ pub fn become_it(_proof: SingleThread, number: u32, awaited: Option<AwaitedChild
     let argv = [NAME.as_ptr(), argument, std::ptr::null()];
     let env: [*const libc::c_char; 1] = [std::ptr::null()];
     let path = c"".as_ptr();
-    // SAFETY: texts and lists end with their nulls and live across the call, which does not return if it succeeds.
+    // SAFETY: the strings and pointer arrays are null-terminated and outlive the call, which does
+    // not return on success.
     let ret = unsafe {
         libc::syscall(
             libc::SYS_execveat,
-            number,
+            fd,
             path,
             argv.as_ptr(),
             env.as_ptr(),
@@ -551,12 +564,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_small_programs() {
+    fn init_programs_are_small() {
         for kind in [InitKind::Idle, InitKind::Waiting] {
             let image = image(kind);
             assert_eq!(
                 image.len() as u64,
-                HEADER + 2 * SEGMENT + code(kind).len() as u64
+                ELF_HEADER_BYTES + 2 * PROGRAM_HEADER_BYTES + code(kind).len() as u64
             );
             assert!(image.len() < 640, "{kind:?}: {} bytes", image.len());
             assert!(program(kind).is_ok());
@@ -564,18 +577,18 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back() {
-        let begun = Record::begun(*b"0123456789abcdef");
-        let read = Record::read(&begun).unwrap();
+    fn records_round_trip() {
+        let started = Record::started(*b"0123456789abcdef");
+        let read = Record::read(&started).unwrap();
         assert_eq!((read.tag, read.status), (*b"0123456789abcdef", None));
-        assert_eq!(Record::read(&begun[..200]), None);
+        assert_eq!(Record::read(&started[..200]), None);
         assert_eq!(
             std::mem::size_of::<libc::rusage>(),
-            Record::ROOM - Record::USAGE
+            Record::STATFS_OFFSET - Record::USAGE_OFFSET
         );
         assert_eq!(
             std::mem::size_of::<libc::statfs>(),
-            Record::SIZE - Record::ROOM
+            Record::SIZE - Record::STATFS_OFFSET
         );
     }
 }

@@ -5,14 +5,14 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
 use crate::check_long;
 
-/// Everything a file system rule can govern up to ABI 5.
+/// All file system access rights up to ABI 5.
 pub const FILES_ALL: u64 = 0xffff;
-/// Making character devices.
+/// The right to create character devices.
 pub const MAKE_CHAR: u64 = 1 << 6;
-/// Making block devices.
+/// The right to create block devices.
 pub const MAKE_BLOCK: u64 = 1 << 11;
-/// The first ABI that can allow linking and renaming between directories. The one before (Linux 5.13 to 5.18) forbids it to
-/// everybody who is confined.
+/// The first ABI that can allow linking and renaming across directories. ABI 1 (Linux 5.13 to 5.18)
+/// denies both to every confined process.
 pub const FIRST_WITH_REFER: u32 = 2;
 /// Truncating (ABI 3).
 pub const TRUNCATE: u64 = 1 << 14;
@@ -36,7 +36,7 @@ struct PathBeneath {
     parent: i32,
 }
 
-/// The version of Landlock here; 0 for none.
+/// The kernel's Landlock ABI version, or 0 if unavailable.
 pub fn abi() -> u32 {
     let none: *const Ruleset = std::ptr::null();
     // SAFETY: LANDLOCK_CREATE_RULESET_VERSION (1) takes no ruleset.
@@ -44,20 +44,18 @@ pub fn abi() -> u32 {
     u32::try_from(abi).unwrap_or(0)
 }
 
-/// Restricts this process: of the actions `governed` only `allowed` beneath `root`, and nothing across `scope`.
-/// The masks must fit the [`abi`]. Needs no_new_privs.
-///
-/// # Errors
-/// The kernel's.
+/// Confines this process. Denies the `handled` access rights except for `allowed` beneath `root`,
+/// and applies the `scope` restrictions. The masks must be valid for the [`abi`]. Requires
+/// `no_new_privs`.
 pub fn restrict(
     abi: u32,
     root: BorrowedFd<'_>,
-    governed: u64,
+    handled: u64,
     allowed: u64,
     scope: u64,
 ) -> io::Result<()> {
     let ruleset = Ruleset {
-        files: governed,
+        files: handled,
         net: 0,
         scope,
     };
@@ -66,7 +64,7 @@ pub fn restrict(
         4 | 5 => 16,
         _ => 24,
     };
-    // SAFETY: `size` bytes of a live record.
+    // SAFETY: `ruleset` is valid for reads of `size` bytes.
     let fd = check_long(unsafe {
         libc::syscall(
             libc::SYS_landlock_create_ruleset,

@@ -52,8 +52,8 @@ fn check_long(ret: libc::c_long) -> io::Result<libc::c_long> {
     }
 }
 
-/// A path as the kernel wants it.
-fn path_text(path: &std::path::Path) -> io::Result<std::ffi::CString> {
+/// Converts a path to a NUL-terminated string.
+fn c_path(path: &std::path::Path) -> io::Result<std::ffi::CString> {
     use std::os::unix::ffi::OsStrExt;
     std::ffi::CString::new(path.as_os_str().as_bytes()).map_err(io::Error::from)
 }

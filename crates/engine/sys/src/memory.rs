@@ -1,34 +1,35 @@
 //! Controls how the C allocator returns memory to the kernel.
 
-/// Pieces of at least this many bytes are mapped by themselves, and unmapped as soon as they are freed.
-const OWN_MAPPING: libc::c_int = 1 << 20;
-/// Free bytes at the end of the heap that are kept.
-const KEPT: libc::c_int = 1 << 20;
+/// Allocations of at least this many bytes get their own mapping, which is unmapped on free.
+const MMAP_THRESHOLD: libc::c_int = 1 << 20;
+/// Free bytes at the top of the heap above which the heap is trimmed.
+const TRIM_THRESHOLD: libc::c_int = 1 << 20;
 
-/// Makes freed memory go back to the system soon. Without it one large request raises the size from which pieces are
-/// mapped by themselves, so that later ones stay in the heap. To be called once, before threads are started. Does nothing
-/// where the C library has no such setting.
-pub fn give_back_early() {
+/// Configures glibc to return freed memory to the kernel promptly. By default, one large allocation
+/// raises the mmap threshold, so later ones stay in the heap. Call once, before starting threads.
+/// Does nothing with other C libraries.
+pub fn tune_allocator() {
     #[cfg(target_env = "gnu")]
     {
-        // What one thread freed is not left unused beside what another one takes: one heap for each processor.
+        // Use one arena per CPU, so that memory freed by one thread is available to others.
         let cores = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
-        let heaps = libc::c_int::try_from(cores.max(2)).unwrap_or(libc::c_int::MAX);
+        let arenas = libc::c_int::try_from(cores.max(2)).unwrap_or(libc::c_int::MAX);
         // SAFETY: mallopt takes integers and touches nothing of the caller's; it is thread-safe in glibc.
         unsafe {
-            libc::mallopt(libc::M_MMAP_THRESHOLD, OWN_MAPPING);
-            libc::mallopt(libc::M_TRIM_THRESHOLD, KEPT);
-            libc::mallopt(libc::M_ARENA_MAX, heaps);
+            libc::mallopt(libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD);
+            libc::mallopt(libc::M_TRIM_THRESHOLD, TRIM_THRESHOLD);
+            libc::mallopt(libc::M_ARENA_MAX, arenas);
         }
     }
     #[cfg(not(target_env = "gnu"))]
-    let _ = (OWN_MAPPING, KEPT);
+    let _ = (MMAP_THRESHOLD, TRIM_THRESHOLD);
 }
 
-/// Gives back the free pages in the middle of the heaps too, which lie there after much was freed that had been kept for long.
-pub fn give_back_now() {
+/// Returns free pages to the kernel, including those in the middle of the heaps. Useful after
+/// freeing many long-lived allocations.
+pub fn trim_heap() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: malloc_trim takes an integer and touches only the allocator's free pieces; it is thread-safe in glibc.
+    // SAFETY: malloc_trim takes an integer and touches only free chunks. It is thread-safe in glibc.
     unsafe {
         libc::malloc_trim(0);
     }

@@ -6,12 +6,9 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-use crate::{check, check_long, path_text};
+use crate::{c_path, check, check_long};
 
-/// `mount(2)`: `flags` are `MS_*`.
-///
-/// # Errors
-/// The kernel's.
+/// Calls `mount(2)` with `MS_*` flags.
 pub fn mount(
     source: &str,
     target: &Path,
@@ -24,8 +21,9 @@ pub fn mount(
         CString::new(kind)?,
         CString::new(data)?,
     );
-    let target = path_text(target)?;
-    // SAFETY: four NUL-terminated texts that live across the call; every file system we name takes text as data.
+    let target = c_path(target)?;
+    // SAFETY: the four NUL-terminated strings outlive the call. Every file system that we mount
+    // takes a string as data.
     check(unsafe {
         libc::mount(
             source.as_ptr(),
@@ -38,20 +36,14 @@ pub fn mount(
     .map(drop)
 }
 
-/// Makes this directory the root and leaves the old root mounted over it, for [`unmount_here`].
-///
-/// # Errors
-/// The kernel's.
+/// Pivots the root to the current directory. The old root stays mounted on top until [`unmount_here`].
 pub fn pivot_here() -> io::Result<()> {
     // SAFETY: two NUL-terminated literals.
     check_long(unsafe { libc::syscall(libc::SYS_pivot_root, c".".as_ptr(), c".".as_ptr()) })
         .map(drop)
 }
 
-/// Detaches what is mounted on this directory, with everything beneath.
-///
-/// # Errors
-/// The kernel's.
+/// Lazily unmounts the current directory and its submounts.
 pub fn unmount_here() -> io::Result<()> {
     // SAFETY: a NUL-terminated literal.
     check(unsafe { libc::umount2(c".".as_ptr(), libc::MNT_DETACH) }).map(drop)
@@ -59,21 +51,15 @@ pub fn unmount_here() -> io::Result<()> {
 
 const AT_RECURSIVE: libc::c_uint = 0x8000;
 
-/// Detaches what is mounted at `path`, with everything beneath.
-///
-/// # Errors
-/// The kernel's.
+/// Lazily unmounts `path` and its submounts.
 pub fn unmount(path: &Path) -> io::Result<()> {
-    let path = path_text(path)?;
-    // SAFETY: a NUL-terminated text.
+    let path = c_path(path)?;
+    // SAFETY: `path` is NUL-terminated.
     check(unsafe { libc::umount2(path.as_ptr(), libc::MNT_DETACH) }).map(drop)
 }
 
-/// Makes this directory, which must be a mount of its own, cover the root of the mount namespace, and the root of this process.
-///
-/// # Errors
-/// The kernel's.
-pub fn cover_root_with_here() -> io::Result<()> {
+/// Moves the current directory, which must be a mount point, over `/` and chroots into it.
+pub fn switch_root_to_cwd() -> io::Result<()> {
     mount(".", Path::new("/"), "", libc::MS_MOVE, "")?;
     // SAFETY: NUL-terminated literals.
     check(unsafe { libc::chroot(c".".as_ptr()) })?;
@@ -81,26 +67,23 @@ pub fn cover_root_with_here() -> io::Result<()> {
     check(unsafe { libc::chdir(c"/".as_ptr()) }).map(drop)
 }
 
-/// A detached copy of a mount, on its way to another place.
+/// A detached copy of a mount that can be attached elsewhere.
 #[derive(Debug)]
 pub struct DetachedMount {
     fd: OwnedFd,
-    deep: bool,
-    /// Whether it is cut off from what is mounted and unmounted where it was copied.
-    apart: bool,
-    /// What [`DetachedMount::attach`] has still to restrict: whether it is to be read-only.
+    recursive: bool,
+    /// Whether mount propagation from the source is already disabled.
+    is_private: bool,
+    /// Set if [`DetachedMount::attach`] must still apply the restrictions. True means read-only.
     pending: Option<bool>,
 }
 
-/// A detached private copy of the mount at `path`, with what is mounted beneath it if `deep`.
-///
-/// # Errors
-/// The kernel's.
-pub fn clone_tree(path: &Path, deep: bool) -> io::Result<DetachedMount> {
-    let path = path_text(path)?;
+/// Clones the mount at `path` as a detached mount, including submounts if `recursive`.
+pub fn clone_tree(path: &Path, recursive: bool) -> io::Result<DetachedMount> {
+    let path = c_path(path)?;
     let flags =
-        libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC | if deep { AT_RECURSIVE } else { 0 };
-    // SAFETY: a NUL-terminated text.
+        libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC | if recursive { AT_RECURSIVE } else { 0 };
+    // SAFETY: `path` is NUL-terminated.
     let fd = check_long(unsafe {
         libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags)
     })?;
@@ -108,26 +91,23 @@ pub fn clone_tree(path: &Path, deep: bool) -> io::Result<DetachedMount> {
     Ok(DetachedMount {
         // SAFETY: the kernel just gave us this descriptor.
         fd: unsafe { OwnedFd::from_raw_fd(fd) },
-        deep,
-        apart: false,
+        recursive,
+        is_private: false,
         pending: None,
     })
 }
 
 /// Like [`clone_tree`], for an open file or directory.
-///
-/// # Errors
-/// The kernel's.
-pub fn clone_opened(source: BorrowedFd<'_>, deep: bool) -> io::Result<DetachedMount> {
+pub fn clone_opened(source: BorrowedFd<'_>, recursive: bool) -> io::Result<DetachedMount> {
     use rustix::mount::{OpenTreeFlags, open_tree};
     let mut flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH;
-    flags.set(OpenTreeFlags::AT_RECURSIVE, deep);
+    flags.set(OpenTreeFlags::AT_RECURSIVE, recursive);
     Ok(DetachedMount {
         fd: open_tree(source, "", flags)?,
-        deep,
-        apart: false,
+        recursive,
+        is_private: false,
         pending: None,
     })
 }
@@ -146,11 +126,12 @@ const ATTR_NODEV: u64 = 4;
 const ATTR_IDMAP: u64 = 0x0010_0000;
 
 impl DetachedMount {
-    /// Restricts it and what is mounted beneath it: no set-user-id, no devices, optionally read-only, optionally seen through a
-    /// user namespace's ids. Before Linux 5.12 that is done as soon as it is attached.
+    /// Makes the mount and its submounts `nosuid` and `nodev`, optionally read-only, and optionally
+    /// idmapped through the user namespace `ids`. Before Linux 5.12, this is deferred until it is
+    /// attached.
     ///
     /// # Errors
-    /// EINVAL where the file system cannot be mapped, ENOSYS where this kernel maps none.
+    /// `EINVAL` if the file system does not support idmapping, or `ENOSYS` if the kernel does not.
     pub fn restrict(&mut self, read_only: bool, ids: Option<BorrowedFd<'_>>) -> io::Result<()> {
         let attr = MountAttr {
             set: ATTR_NOSUID
@@ -161,8 +142,8 @@ impl DetachedMount {
             propagation: libc::MS_PRIVATE,
             userns: ids.map_or(0, |fd| fd.as_raw_fd() as u64),
         };
-        // SAFETY: an empty NUL-terminated text and a record of the size that is passed with it.
-        let done = check_long(unsafe {
+        // SAFETY: the path is an empty C string, and `attr` has the size passed with it.
+        let result = check_long(unsafe {
             libc::syscall(
                 libc::SYS_mount_setattr,
                 self.fd.as_raw_fd(),
@@ -172,25 +153,25 @@ impl DetachedMount {
                 std::mem::size_of::<MountAttr>(),
             )
         });
-        match done {
+        match result {
             Err(e) if e.raw_os_error() == Some(libc::ENOSYS) && ids.is_none() => {
                 self.pending = Some(read_only);
                 Ok(())
             }
-            done => {
-                self.apart = done.is_ok();
-                done.map(drop)
+            result => {
+                self.is_private = result.is_ok();
+                result.map(drop)
             }
         }
     }
 
-    /// Mounts it at `target`.
+    /// Attaches the mount at `target`.
     ///
     /// # Errors
-    /// The kernel's; it may be mounted then, but not restricted.
+    /// After a failure, the mount may be attached without its restrictions.
     pub fn attach(&self, target: &Path) -> io::Result<()> {
-        let text = path_text(target)?;
-        // SAFETY: NUL-terminated texts; MOVE_MOUNT_F_EMPTY_PATH (4) makes the descriptor itself the source.
+        let text = c_path(target)?;
+        // SAFETY: both paths are NUL-terminated. MOVE_MOUNT_F_EMPTY_PATH (4) makes the descriptor itself the source.
         check_long(unsafe {
             libc::syscall(
                 libc::SYS_move_mount,
@@ -201,41 +182,41 @@ impl DetachedMount {
                 4,
             )
         })?;
-        if !self.apart {
-            let deep = if self.deep { libc::MS_REC } else { 0 };
-            mount("none", target, "none", libc::MS_PRIVATE | deep, "")?;
+        if !self.is_private {
+            let recursive = if self.recursive { libc::MS_REC } else { 0 };
+            mount("none", target, "none", libc::MS_PRIVATE | recursive, "")?;
         }
         let Some(read_only) = self.pending else {
             return Ok(());
         };
         remount(target, read_only)?;
-        let beneath = if self.deep {
-            beneath(target)?
+        let nested = if self.recursive {
+            submounts(target)?
         } else {
             Vec::new()
         };
-        beneath.iter().try_for_each(|at| remount(at, read_only))
+        nested.iter().try_for_each(|path| remount(path, read_only))
     }
 }
 
-/// Restricts one mount, the older way.
-fn remount(at: &Path, read_only: bool) -> io::Result<()> {
-    let now = rustix::fs::statvfs(at)?.f_flag;
-    // What is set already may be locked, and must be said again. These have the same values in both places.
-    let kept =
-        now.bits() & (libc::MS_NOEXEC | libc::MS_RDONLY | libc::MS_NOATIME | libc::MS_NODIRATIME);
+/// Restricts one mount with `MS_REMOUNT`, for kernels without `mount_setattr`.
+fn remount(path: &Path, read_only: bool) -> io::Result<()> {
+    let current = rustix::fs::statvfs(path)?.f_flag;
+    // Existing flags may be locked and must be repeated. These have the same values as `ST_*` and `MS_*`.
+    let kept = current.bits()
+        & (libc::MS_NOEXEC | libc::MS_RDONLY | libc::MS_NOATIME | libc::MS_NODIRATIME);
     let wanted = libc::MS_NOSUID | libc::MS_NODEV | if read_only { libc::MS_RDONLY } else { 0 };
     let flags = libc::MS_REMOUNT | libc::MS_BIND | kept | wanted;
-    mount("none", at, "none", flags, "")
+    mount("none", path, "none", flags, "")
 }
 
-/// Where something is mounted beneath a path of this namespace.
+/// Lists the mount points below `target`.
 ///
 /// # Errors
-/// When the path or the table of mounts is not there.
-pub fn beneath(target: &Path) -> io::Result<Vec<PathBuf>> {
+/// Fails if `target` or `mountinfo` does not exist.
+pub fn submounts(target: &Path) -> io::Result<Vec<PathBuf>> {
     let top = std::fs::canonicalize(target)?;
-    // In a root that is being built, the one for its programs may be there already, and nowhere else.
+    // While a root is being built, the only `/proc` may be the one inside that root.
     let mut roots: Vec<&Path> = top.ancestors().skip(1).collect();
     roots.reverse();
     let tables = roots.iter().map(|root| root.join("proc/self/mountinfo"));
@@ -248,11 +229,11 @@ pub fn beneath(target: &Path) -> io::Result<Vec<PathBuf>> {
         .filter_map(|line| line.split(|b| *b == b' ').nth(4));
     let paths = points.map(|point| PathBuf::from(OsString::from_vec(unescaped(point))));
     Ok(paths
-        .filter(|at| *at != top && at.starts_with(&top))
+        .filter(|path| *path != top && path.starts_with(&top))
         .collect())
 }
 
-/// A path as the kernel's tables have it: blanks and backslashes are three octal digits.
+/// Decodes the three-digit octal escapes that `mountinfo` uses for whitespace and backslashes.
 fn unescaped(text: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;
@@ -274,19 +255,13 @@ fn unescaped(text: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Sets the host name of this uts namespace.
-///
-/// # Errors
-/// The kernel's.
+/// Sets the host name of this UTS namespace.
 pub fn set_hostname(name: &str) -> io::Result<()> {
-    // SAFETY: pointer and length of one live text.
+    // SAFETY: the pointer and length come from one live string.
     check(unsafe { libc::sethostname(name.as_ptr().cast(), name.len()) }).map(drop)
 }
 
-/// Brings the loopback interface of this network namespace up.
-///
-/// # Errors
-/// The kernel's.
+/// Brings up the loopback interface of this network namespace.
 pub fn loopback_up() -> io::Result<()> {
     // SAFETY: no memory is passed.
     let fd =
@@ -309,7 +284,7 @@ mod tests {
     use super::unescaped;
 
     #[test]
-    fn names_of_mounts_are_read_as_they_are() {
+    fn mountinfo_escapes_are_decoded() {
         for (table, name) in [
             (&b"/usr/a\\040b"[..], &b"/usr/a b"[..]),
             (b"/x\\134", b"/x\\"),

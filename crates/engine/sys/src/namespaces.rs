@@ -9,17 +9,17 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use crate::process::{self, SingleThread};
 use crate::raw;
 
-/// Bytes of a helper's stack, in units that keep it aligned; it needs less than one kilobyte.
-const STACK: usize = 8 * 1024 / 16;
+/// Length of a helper's stack in `u128`s, which keep it 16-byte aligned. A helper needs less than 1 KiB.
+const STACK_WORDS: usize = 8 * 1024 / 16;
 
-/// What a helper reads and writes.
-struct Task {
+/// Arguments and result shared with a helper.
+struct HelperState {
     parent: i32,
     request: libc::ifreq,
-    made: AtomicI32,
+    result: AtomicI32,
 }
 
-impl Task {
+impl HelperState {
     fn new() -> io::Result<Self> {
         // SAFETY: ifreq is plain data.
         let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
@@ -30,116 +30,114 @@ impl Task {
         Ok(Self {
             parent: i32::try_from(std::process::id()).map_err(io::Error::other)?,
             request,
-            made: AtomicI32::new(-libc::ECHILD),
+            result: AtomicI32::new(-libc::ECHILD),
         })
     }
 }
 
-/// Makes a helper in this process's memory with the flags of clone. It tells nobody of its end.
+/// Clones a helper that shares this process's memory and sends no signal when it exits.
 ///
 /// # Safety
-/// The stack and the task must live until the helper is over.
-unsafe fn helper(
+/// `stack` and `task` must outlive the helper.
+unsafe fn spawn_helper(
     flags: i32,
-    stack: &mut [MaybeUninit<u128>; STACK],
-    life: extern "C" fn(*const u8) -> !,
-    task: &Task,
+    stack: &mut [MaybeUninit<u128>; STACK_WORDS],
+    entry_point: extern "C" fn(*const u8) -> !,
+    task: &HelperState,
 ) -> io::Result<u32> {
-    // SAFETY: clone_args is plain data for which all zeroes means "nothing asked for".
+    // SAFETY: clone_args is plain data, and all zeroes is a valid default.
     let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
     args.flags = u64::from((libc::CLONE_VM | flags).cast_unsigned());
     args.stack = stack.as_mut_ptr() as u64;
     args.stack_size = std::mem::size_of_val(stack) as u64;
-    // SAFETY: the stack is aligned, being of u128; what lives is the caller's promise; `life` makes raw calls on `task` only.
-    let pid = unsafe { raw::clone_apart(&args, life, std::ptr::from_ref(task).cast()) };
-    raw::failed(pid).map_or_else(
+    // SAFETY: a `u128` stack is aligned, and the caller guarantees the lifetimes. `entry_point`
+    // makes only raw system calls on `task`.
+    let pid = unsafe { raw::clone_with_stack(&args, entry_point, std::ptr::from_ref(task).cast()) };
+    raw::errno_of(pid).map_or_else(
         || u32::try_from(pid).map_err(io::Error::other),
         |error| Err(io::Error::from_raw_os_error(error)),
     )
 }
 
-/// A network namespace with nothing but its loopback, which is up. It belongs to this process's user namespace.
+/// Creates a network namespace, owned by this process's user namespace, and brings up its loopback.
 ///
 /// # Errors
-/// EPERM without the power, or the kernel's limits.
+/// `EPERM` without the required capability, or an error at the kernel's namespace limits.
 pub fn network(_proof: SingleThread) -> io::Result<OwnedFd> {
-    let task = Task::new()?;
-    let mut stack = Box::new([MaybeUninit::uninit(); STACK]);
+    let task = HelperState::new()?;
+    let mut stack = Box::new([MaybeUninit::uninit(); STACK_WORDS]);
     let flags = libc::CLONE_VFORK | libc::CLONE_FILES;
-    // SAFETY: this process stands still (CLONE_VFORK) until the helper is over, so `stack` and `task` outlive it.
-    let pid = unsafe { helper(flags, &mut stack, make_network, &task) }?;
+    // SAFETY: CLONE_VFORK suspends this process until the helper exits, so `stack` and `task` outlive it.
+    let pid = unsafe { spawn_helper(flags, &mut stack, network_helper, &task) }?;
     process::reap(Some(pid), true)?;
-    match task.made.load(Ordering::Acquire) {
+    match task.result.load(Ordering::Acquire) {
         error @ ..0 => Err(io::Error::from_raw_os_error(-error)),
-        // SAFETY: the helper, which shared this process's descriptors, opened it for this.
+        // SAFETY: the helper opened this descriptor in the shared descriptor table, and nothing else owns it.
         fd => Ok(unsafe { OwnedFd::from_raw_fd(fd) }),
     }
 }
 
-extern "C" fn make_network(task: *const u8) -> ! {
-    use raw::{call, failed};
-    // SAFETY: `network` passes its Task and waits.
-    let task = unsafe { &*task.cast::<Task>() };
+extern "C" fn network_helper(task: *const u8) -> ! {
+    use raw::{call, errno_of};
+    // SAFETY: the parent passes a valid pointer and is suspended until this process exits.
+    let task = unsafe { &*task.cast::<HelperState>() };
     let steps = || -> Result<isize, i32> {
-        let done = |answer: isize| failed(answer).map_or(Ok(answer), Err);
+        let check = |ret: isize| errno_of(ret).map_or(Ok(ret), Err);
         let flags = libc::CLONE_NEWNET.cast_unsigned() as usize;
         let kind = (libc::SOCK_DGRAM | libc::SOCK_CLOEXEC).cast_unsigned() as usize;
         let up = &raw const task.request as usize;
         let path = c"/proc/thread-self/ns/net".as_ptr() as usize;
         let at = libc::AT_FDCWD as usize;
         let open = (libc::O_RDONLY | libc::O_CLOEXEC).cast_unsigned() as usize;
-        // SAFETY: all that is passed is static or in `task`, with the sizes that the kernel's interface names.
+        // SAFETY: every pointer refers to static data or to `task`, and has the size that the kernel expects.
         unsafe {
-            done(call(libc::SYS_unshare, [flags, 0, 0, 0, 0]))?;
+            check(call(libc::SYS_unshare, [flags, 0, 0, 0, 0]))?;
             let family = libc::AF_INET.cast_unsigned() as usize;
-            let socket = done(call(libc::SYS_socket, [family, kind, 0, 0, 0]))?.cast_unsigned();
+            let socket = check(call(libc::SYS_socket, [family, kind, 0, 0, 0]))?.cast_unsigned();
             let flag = call(
                 libc::SYS_ioctl,
                 [socket, libc::SIOCSIFFLAGS as usize, up, 0, 0],
             );
             call(libc::SYS_close, [socket, 0, 0, 0, 0]);
-            done(flag)?;
-            done(call(libc::SYS_openat, [at, path, open, 0, 0]))
+            check(flag)?;
+            check(call(libc::SYS_openat, [at, path, open, 0, 0]))
         }
     };
-    let made = steps().map_or_else(|e| -e, |fd| i32::try_from(fd).unwrap_or(-libc::EMFILE));
-    task.made.store(made, Ordering::Release);
+    let result = steps().map_or_else(|e| -e, |fd| i32::try_from(fd).unwrap_or(-libc::EMFILE));
+    task.result.store(result, Ordering::Release);
     raw::exit(0)
 }
 
-/// A user namespace, after `map` has given its ids to the process of this number, which is its only one meanwhile.
-///
-/// # Errors
-/// That of `map`, or the kernel's.
+/// Creates a user namespace. `map` receives the PID of a temporary process in it and writes the ID maps.
 pub fn users(_proof: SingleThread, map: impl FnOnce(u32) -> io::Result<()>) -> io::Result<OwnedFd> {
-    let task = Task::new()?;
-    let mut stack = Box::new([MaybeUninit::uninit(); STACK]);
+    let task = HelperState::new()?;
+    let mut stack = Box::new([MaybeUninit::uninit(); STACK_WORDS]);
     let flags = libc::CLONE_NEWUSER | libc::CLONE_FILES;
-    // SAFETY: `End` ends the helper and waits for that before `stack` and `task` go, also if `map` panics.
-    let pid = unsafe { helper(flags, &mut stack, stay, &task) }?;
-    let end = HelperGuard(pid);
+    // SAFETY: `HelperGuard` kills and reaps the helper before `stack` and `task` are dropped, even if `map` panics.
+    let pid = unsafe { spawn_helper(flags, &mut stack, idle_helper, &task) }?;
+    let guard = HelperGuard(pid);
     map(pid)?;
-    let made = std::fs::File::open(format!("/proc/{pid}/ns/user"))?;
-    drop(end);
-    Ok(made.into())
+    let result = std::fs::File::open(format!("/proc/{pid}/ns/user"))?;
+    drop(guard);
+    Ok(result.into())
 }
 
-/// A helper that is to end.
+/// Kills and reaps a helper on drop.
 struct HelperGuard(u32);
 
 impl Drop for HelperGuard {
     fn drop(&mut self) {
-        let _gone = process::kill(self.0.cast_signed(), libc::SIGKILL);
-        let _gone = process::reap(Some(self.0), true);
+        let _ = process::kill(self.0.cast_signed(), libc::SIGKILL);
+        let _ = process::reap(Some(self.0), true);
     }
 }
 
-/// Does nothing until it is killed, and dies with the process that made it.
-extern "C" fn stay(task: *const u8) -> ! {
+/// Sleeps until it is killed or its parent dies.
+extern "C" fn idle_helper(task: *const u8) -> ! {
     use raw::call;
-    // SAFETY: `users` passes its Task, which lives until this process is over; no other memory is passed.
+    // SAFETY: the parent keeps `task` alive until this process has exited. No other memory is passed.
     unsafe {
-        let parent = (*task.cast::<Task>()).parent;
+        let parent = (*task.cast::<HelperState>()).parent;
         let die = [
             libc::PR_SET_PDEATHSIG as usize,
             libc::SIGKILL as usize,
@@ -167,18 +165,18 @@ mod tests {
         std::fs::read_link(path).unwrap().display().to_string()
     }
 
-    /// Needs the power to make them, which a plain user may not have.
-    fn allowed<T>(made: io::Result<T>) -> Option<T> {
-        match made {
+    /// Returns `None` if this user lacks permission to create the namespace.
+    fn if_permitted<T>(result: io::Result<T>) -> Option<T> {
+        match result {
             Err(e) if e.kind() == io::ErrorKind::PermissionDenied => None,
-            made => Some(made.unwrap()),
+            result => Some(result.unwrap()),
         }
     }
 
     #[test]
-    fn a_network_of_its_own_has_a_loopback_that_is_up() {
+    fn a_new_network_namespace_has_a_working_loopback() {
         let proof = SingleThread::unproven();
-        let Some(net) = allowed(network(proof)) else {
+        let Some(net) = if_permitted(network(proof)) else {
             if crate::creds::uid() != 0 {
                 prism_test_kit::skip_optional!("needs root");
             }
@@ -206,38 +204,38 @@ mod tests {
     }
 
     #[test]
-    fn users_of_their_own_have_the_ids_they_were_given() {
+    fn a_user_namespace_is_mapped_and_its_helper_reaped() {
         let proof = SingleThread::unproven();
-        let mut helper = 0;
-        let made = users(proof, |pid| {
-            helper = pid;
+        let mut helper_pid = 0;
+        let result = users(proof, |pid| {
+            helper_pid = pid;
             std::fs::write(format!("/proc/{pid}/setgroups"), "deny")?;
-            let me = crate::creds::uid();
-            std::fs::write(format!("/proc/{pid}/uid_map"), format!("7 {me} 1\n"))
+            let uid = crate::creds::uid();
+            std::fs::write(format!("/proc/{pid}/uid_map"), format!("7 {uid} 1\n"))
         });
-        let Some(users) = allowed(made) else {
+        let Some(users) = if_permitted(result) else {
             prism_test_kit::skip!("this account cannot create user namespaces");
         };
         assert!(link(&users).starts_with("user:["));
-        assert!(!std::path::Path::new(&format!("/proc/{helper}")).exists());
+        assert!(!std::path::Path::new(&format!("/proc/{helper_pid}")).exists());
     }
 
     #[test]
-    fn a_map_that_fails_leaves_nobody_behind() {
+    fn a_failed_mapping_does_not_leak_the_helper() {
         let proof = SingleThread::unproven();
-        let mut helper = 0;
-        let made = users(proof, |pid| {
-            helper = pid;
+        let mut helper_pid = 0;
+        let result = users(proof, |pid| {
+            helper_pid = pid;
             Err(io::Error::other("no"))
         });
-        if allowed(made.map_err(|e| {
-            assert!(helper == 0 || e.to_string() == "no");
+        if if_permitted(result.map_err(|e| {
+            assert!(helper_pid == 0 || e.to_string() == "no");
             io::Error::from(io::ErrorKind::PermissionDenied)
         }))
         .is_none()
-            && helper != 0
+            && helper_pid != 0
         {
-            assert!(!std::path::Path::new(&format!("/proc/{helper}")).exists());
+            assert!(!std::path::Path::new(&format!("/proc/{helper_pid}")).exists());
         }
     }
 }

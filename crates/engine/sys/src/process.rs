@@ -9,24 +9,24 @@ use std::sync::OnceLock;
 use crate::table::Entry;
 use crate::{check, check_long, processors};
 
-/// Proof that this process had one thread when it was made. Forking without exec is sound only then.
+/// Proof that this process was single-threaded when the value was created. Only then is it sound to fork without exec.
 #[derive(Clone, Copy, Debug)]
 pub struct SingleThread(());
 
 impl SingleThread {
-    /// For tests that know what they do.
+    /// Skips the check, for tests that are careful about what they run after a fork.
     #[cfg(test)]
     pub(crate) fn unproven() -> Self {
         Self(())
     }
 
-    /// Counts the threads of this process.
+    /// Checks that this process is single-threaded.
     ///
     /// # Errors
-    /// When there is more than one, or `/proc` cannot be read.
+    /// Fails if it has several threads, or `/proc` cannot be read.
     pub fn prove() -> io::Result<Self> {
         let threads = std::fs::read_dir("/proc/self/task")?.count();
-        if threads == 1 || has_made_no_thread() {
+        if threads == 1 || libc_is_single_threaded() {
             Ok(Self(()))
         } else {
             Err(io::Error::other(format!(
@@ -36,28 +36,30 @@ impl SingleThread {
     }
 }
 
-/// Whether this process has threads that it did not make, as under QEMU. Known only until it makes one.
+/// Whether this process has threads that it did not create, as under QEMU. Reliable only until it creates one.
 pub fn is_emulated() -> bool {
-    has_made_no_thread() && std::fs::read_dir("/proc/self/task").is_ok_and(|all| all.count() > 1)
+    libc_is_single_threaded()
+        && std::fs::read_dir("/proc/self/task").is_ok_and(|all| all.count() > 1)
 }
 
-/// Whether the C library says so, as glibc does from 2.32 on. Other threads are then an emulator's, which looks after them at a fork.
-fn has_made_no_thread() -> bool {
+/// Reads `__libc_single_threaded` (glibc 2.32 and later). If it is set, any other threads belong to
+/// an emulator, which handles them during a fork.
+fn libc_is_single_threaded() -> bool {
     // SAFETY: a NUL-terminated name.
     let flag = unsafe { libc::dlsym(libc::RTLD_DEFAULT, c"__libc_single_threaded".as_ptr()) };
-    // SAFETY: where it is found it is a char, which lives as long as the process and which programs may read.
+    // SAFETY: if the symbol exists, it is a public `char` with static lifetime.
     !flag.is_null() && unsafe { flag.cast::<libc::c_char>().read() } != 0
 }
 
 /// libc's constant of this name overflows.
 pub(crate) const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 
-/// Whether processes can be born in a cgroup: the filters of containers hide the call that does it.
-pub fn can_be_born_in_groups() -> bool {
-    let nothing: *const libc::clone_args = std::ptr::null();
-    // SAFETY: a size of zero, which no kernel takes, so that nothing is read or made.
-    let refused = check_long(unsafe { libc::syscall(libc::SYS_clone3, nothing, 0) });
-    refused.is_err_and(|e| e.raw_os_error() != Some(libc::ENOSYS))
+/// Whether `clone3`, which `CLONE_INTO_CGROUP` needs, is available. Container seccomp filters hide it.
+pub fn can_clone_into_cgroup() -> bool {
+    let null_args: *const libc::clone_args = std::ptr::null();
+    // SAFETY: every kernel rejects a size of zero, so nothing is read or created.
+    let result = check_long(unsafe { libc::syscall(libc::SYS_clone3, null_args, 0) });
+    result.is_err_and(|e| e.raw_os_error() != Some(libc::ENOSYS))
 }
 
 /// Which side of a fork this is.
@@ -65,19 +67,19 @@ pub fn can_be_born_in_groups() -> bool {
 pub enum Fork {
     /// The new process.
     Child,
-    /// The old one, with the number of the new one.
+    /// The original process, with the child's PID.
     Parent(u32),
 }
 
-/// Forks with `flags` (`CLONE_NEW*`, or `CLONE_PARENT`), on cgroup v2 straight into `cgroup`.
+/// Forks with `flags` (`CLONE_NEW*` or `CLONE_PARENT`), optionally directly into a v2 `cgroup`.
 ///
 /// # Errors
-/// The kernel's, such as EPERM for namespaces or EAGAIN at a process limit.
+/// For example, `EPERM` for namespaces or `EAGAIN` at a process limit.
 pub fn fork(_proof: SingleThread, flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Fork> {
-    // SAFETY: clone_args is plain data for which all zeroes means "nothing asked for".
+    // SAFETY: clone_args is plain data, and all zeroes is a valid default.
     let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
     args.flags = flags;
-    // A sibling has that of this process, and the kernel wants none named.
+    // With CLONE_PARENT, the child inherits this process's exit signal, and the kernel rejects an explicit one.
     if flags & libc::CLONE_PARENT as u64 == 0 {
         args.exit_signal = libc::SIGCHLD as u64;
     }
@@ -87,21 +89,21 @@ pub fn fork(_proof: SingleThread, flags: u64, cgroup: Option<BorrowedFd<'_>>) ->
     }
     // SAFETY: no CLONE_VM and no stack, so this is a plain fork; `_proof` says that no other thread holds a lock that the
     // child could need, so the child may go on in Rust and allocate.
-    let made = check_long(unsafe {
+    let result = check_long(unsafe {
         libc::syscall(
             libc::SYS_clone3,
             &raw mut args,
             std::mem::size_of::<libc::clone_args>(),
         )
     });
-    let pid = match made {
-        // Filters of containers refuse it so, because they cannot look at its arguments.
+    let pid = match result {
+        // Container seccomp filters reject `clone3` with ENOSYS because they cannot inspect its arguments.
         Err(e) if e.raw_os_error() == Some(libc::ENOSYS) && cgroup.is_none() => {
             let flags = args.flags | args.exit_signal;
-            // SAFETY: as above, by the older call, which wants neither a stack nor places for numbers.
+            // SAFETY: as above. With these flags, `clone` needs neither a stack nor TID pointers.
             check_long(unsafe { libc::syscall(libc::SYS_clone, flags, 0, 0, 0, 0) })?
         }
-        made => made?,
+        result => result?,
     };
     Ok(u32::try_from(pid)
         .ok()
@@ -134,24 +136,24 @@ pub struct SpawnPlan {
     env: Vec<CString>,
     /// Make the program a child of this process's parent.
     pub sibling: bool,
-    /// Make terminal 0 the controlling one.
+    /// Make the terminal on descriptor 0 the controlling terminal.
     pub terminal: bool,
     /// Start a session. Otherwise the program stays in the caller's session, in a new process
     /// group that it does not lead, and so can call `setsid` itself without forking.
     pub leads_session: bool,
     /// Ignore SIGXFSZ.
-    pub outlives_full_disk: bool,
+    pub ignores_sigxfsz: bool,
     /// Die with the parent.
     pub die_with_parent: bool,
-    /// The record of the run, which tells whether to leave the processors that those who start it keep to.
+    /// The run's status entry, which determines the program's CPU affinity.
     pub entry: Option<&'static Entry>,
 }
 
 impl SpawnPlan {
-    /// `paths` are tried in order.
+    /// Creates a plan that tries `paths` in order.
     ///
     /// # Errors
-    /// When a text holds a NUL byte.
+    /// Fails if a string contains a NUL byte.
     pub fn new<'a>(
         paths: &[String],
         argv: &[String],
@@ -167,16 +169,16 @@ impl SpawnPlan {
             sibling: false,
             terminal: false,
             leads_session: true,
-            outlives_full_disk: false,
+            ignores_sigxfsz: false,
             die_with_parent: false,
             entry: None,
         })
     }
 
-    /// Its paths, arguments and environment as the kernel wants them: each ends with a null, for as long as the plan lives.
+    /// Null-terminated pointer arrays for the paths, arguments and environment. Valid for as long as the plan.
     pub(crate) fn pointers(&self) -> [Vec<*const libc::c_char>; 3] {
-        [&self.paths, &self.argv, &self.env].map(|texts| {
-            texts
+        [&self.paths, &self.argv, &self.env].map(|strings| {
+            strings
                 .iter()
                 .map(|t| t.as_ptr())
                 .chain(std::iter::once(std::ptr::null()))
@@ -184,14 +186,16 @@ impl SpawnPlan {
         })
     }
 
-    /// Bytes of its arguments and environment.
+    /// Size of the arguments and environment, in bytes.
     pub fn bytes(&self) -> usize {
-        let texts = self.argv.iter().chain(&self.env);
-        texts.map(|t| t.as_bytes_with_nul().len() + 8).sum()
+        let strings = self.argv.iter().chain(&self.env);
+        strings.map(|t| t.as_bytes_with_nul().len() + 8).sum()
     }
 }
 
-/// What our own processes ignore. The C library's `posix_spawn` leaves its own two so, 32 and 33, and its `signal` does not change them.
+/// Signals that Prism's processes may ignore and that must be reset before exec. libc's
+/// `posix_spawn` leaves its internal signals 32 and 33 ignored, and its `signal` cannot change
+/// them.
 pub(crate) const IGNORED_SIGNALS: [i32; 6] = [
     libc::SIGPIPE,
     libc::SIGHUP,
@@ -215,7 +219,7 @@ extern "C" fn exec_child(arg: *mut c_void) -> libc::c_int {
     let exec = unsafe { &mut *arg.cast::<Exec<'_>>() };
     // SAFETY: no memory is passed; every descriptor here is a copy that only this process has.
     unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, 0) };
-    exec.error = become_program(exec);
+    exec.error = exec_program(exec);
     // SAFETY: never returns, touches no memory.
     unsafe { libc::_exit(127) }
 }
@@ -226,7 +230,7 @@ fn join_leaderless_group() {
         // SAFETY: no memory is passed.
         unsafe { libc::setpgid(0, 0) }
     }
-    let mut stack = [MaybeUninit::<u128>::uninit(); STACK / 8];
+    let mut stack = [MaybeUninit::<u128>::uninit(); STACK_WORDS / 8];
     // SAFETY: the stack is aligned, and CLONE_VFORK suspends this process until the child has
     // exited. The child makes one system call.
     unsafe {
@@ -243,8 +247,8 @@ fn join_leaderless_group() {
     }
 }
 
-/// Turns this process into the program, or says why that failed. Makes only async-signal-safe calls.
-fn become_program(exec: &Exec<'_>) -> i32 {
+/// Executes the program, or returns the errno. Makes only async-signal-safe calls.
+fn exec_program(exec: &Exec<'_>) -> i32 {
     // SAFETY: system calls on memory that was prepared and outlives them; no allocation, no locks, no unwinding.
     unsafe {
         if exec.plan.leads_session {
@@ -274,7 +278,7 @@ fn become_program(exec: &Exec<'_>) -> i32 {
                 8_usize,
             );
         }
-        if exec.plan.outlives_full_disk {
+        if exec.plan.ignores_sigxfsz {
             libc::signal(libc::SIGXFSZ, libc::SIG_IGN);
         }
         let mut none: libc::sigset_t = std::mem::zeroed();
@@ -284,7 +288,7 @@ fn become_program(exec: &Exec<'_>) -> i32 {
         for path in exec.paths {
             libc::execve(*path, exec.argv, exec.env);
             let error = *libc::__errno_location();
-            // Like a shell: a file that may not be run is remembered, but a later directory may hold one that may.
+            // Like a shell, remember EACCES but keep searching, since a later directory may have an executable match.
             if error != libc::ENOENT && error != libc::ENOTDIR {
                 failure = error;
                 if error != libc::EACCES {
@@ -296,10 +300,10 @@ fn become_program(exec: &Exec<'_>) -> i32 {
     }
 }
 
-/// Hands the texts of a plan to `then` as the kernel wants them.
-fn with_exec<T>(plan: &SpawnPlan, then: impl FnOnce(&mut Exec<'_>) -> T) -> T {
+/// Calls `f` with the plan's strings converted to pointer arrays.
+fn with_exec<T>(plan: &SpawnPlan, f: impl FnOnce(&mut Exec<'_>) -> T) -> T {
     let [paths, argv, env] = plan.pointers();
-    then(&mut Exec {
+    f(&mut Exec {
         paths: &paths[..plan.paths.len()],
         argv: argv.as_ptr(),
         env: env.as_ptr(),
@@ -308,23 +312,22 @@ fn with_exec<T>(plan: &SpawnPlan, then: impl FnOnce(&mut Exec<'_>) -> T) -> T {
     })
 }
 
-/// Turns this process into the program of `plan`, with its descriptors as they are (those marked close-on-exec excepted).
-/// Returns only to say why that failed.
+/// Executes the program of `plan`, which inherits all descriptors that are not close-on-exec. Returns only on failure.
 pub fn exec(_proof: SingleThread, plan: &SpawnPlan) -> io::Error {
-    io::Error::from_raw_os_error(with_exec(plan, |exec| become_program(exec)))
+    io::Error::from_raw_os_error(with_exec(plan, |exec| exec_program(exec)))
 }
 
-/// Size of the stack on which a program is started, in units that keep it aligned; system calls need little.
-const STACK: usize = 16 * 1024 / 16;
+/// Length of a spawned child's stack in `u128`s, which keep it aligned. The child only makes system calls.
+const STACK_WORDS: usize = 16 * 1024 / 16;
 
-/// Starts the program of `plan` with this process's descriptors 0 to 2, directory, credentials and namespaces, and returns its
-/// number once it runs (after the exec).
+/// Starts the program of `plan` with this process's standard streams, directory, credentials and
+/// namespaces. Returns its PID after the exec.
 ///
 /// # Errors
-/// Why the exec failed, or why no process could be made.
+/// Fails if the clone or the exec fails.
 pub fn spawn(_proof: SingleThread, plan: &SpawnPlan) -> io::Result<u32> {
-    // Not zeroed: each page that is touched is a fault of this process, which was just forked.
-    let mut stack = Box::new([MaybeUninit::<u128>::uninit(); STACK]);
+    // Left uninitialised, because every page touched in this newly forked process causes a fault.
+    let mut stack = Box::new([MaybeUninit::<u128>::uninit(); STACK_WORDS]);
     let mut flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::SIGCHLD;
     if plan.sibling {
         flags |= libc::CLONE_PARENT;
@@ -352,23 +355,21 @@ pub fn spawn(_proof: SingleThread, plan: &SpawnPlan) -> io::Result<u32> {
     Err(io::Error::from_raw_os_error(error))
 }
 
-/// A child that ended.
+/// The exit status and resource usage of a reaped child.
 #[derive(Clone, Copy, Debug)]
 pub struct ChildExit {
-    /// Its number.
+    /// The child's PID.
     pub pid: u32,
     /// The raw wait status.
     pub status: i32,
-    /// Processor time of it and its reaped children, microseconds.
+    /// CPU time of the child and its reaped descendants, in microseconds.
     pub cpu_us: u64,
-    /// Largest resident size among them, bytes.
+    /// Highest peak resident size among those processes, in bytes.
     pub peak: u64,
 }
 
-/// Reaps one child that has ended: any (`None`) or a given one. With `block`, waits for it. `None` when there is none.
-///
-/// # Errors
-/// The kernel's, except for having no children, which is `None` too.
+/// Reaps the child `which`, or any child for `None`. With `block`, waits for it to exit. Returns
+/// `None` if there is no such child, or none has exited.
 pub fn reap(which: Option<u32>, block: bool) -> io::Result<Option<ChildExit>> {
     let pid = match which {
         Some(pid) => i32::try_from(pid).map_err(io::Error::other)?,
@@ -376,7 +377,7 @@ pub fn reap(which: Option<u32>, block: bool) -> io::Result<Option<ChildExit>> {
     };
     let mut flags = if block { 0 } else { libc::WNOHANG };
     if which.is_some() {
-        // One that was made quietly too.
+        // Include children that were cloned without an exit signal.
         flags |= libc::__WALL;
     }
     let mut status = 0;
@@ -386,7 +387,7 @@ pub fn reap(which: Option<u32>, block: bool) -> io::Result<Option<ChildExit>> {
         // SAFETY: both pointers are to live locals.
         match check(unsafe { libc::wait4(pid, &raw mut status, flags, &raw mut usage) }) {
             Ok(0) => return Ok(None),
-            // A child that asked to be traced by its parent has not ended. It is let go, with the signal that it stopped for.
+            // A child that called PTRACE_TRACEME has stopped, not exited. Detach and pass on its signal.
             Ok(pid) if libc::WIFSTOPPED(status) => {
                 let signal = Some(libc::WSTOPSIG(status)).filter(|s| *s != libc::SIGTRAP);
                 // SAFETY: no memory is passed.
@@ -423,8 +424,8 @@ pub fn has_children() -> bool {
     check(unsafe { libc::waitid(libc::P_ALL, 0, &raw mut info, flags) }).is_ok()
 }
 
-/// Waits for one child of any kind and reaps it; sleeps without children too. What pid 1 of a sandbox does for ever.
-pub fn reap_for_ever() -> ! {
+/// Reaps children forever, as PID 1 of a sandbox must. Sleeps while none has exited.
+pub fn reap_forever() -> ! {
     // SAFETY: a sigset_t is plain data; the calls below touch only locals.
     let mut set: libc::sigset_t = unsafe { std::mem::zeroed() };
     // SAFETY: as above.
@@ -441,25 +442,25 @@ pub fn reap_for_ever() -> ! {
     }
 }
 
-/// Ends this process without running destructors or exit handlers.
+/// Exits without running destructors or exit handlers.
 pub fn exit(code: i32) -> ! {
     // SAFETY: never returns, touches no memory.
     unsafe { libc::_exit(code) }
 }
 
-/// Sends a signal to a process, or to a process group when `pid` is negative.
+/// Sends a signal to a process, or to a process group if `pid` is negative.
 ///
 /// # Errors
-/// ESRCH when there is none, EINVAL for a number that is no signal.
+/// `ESRCH` if the target does not exist, or `EINVAL` for an invalid signal.
 pub fn kill(pid: i32, signal: i32) -> io::Result<()> {
     // SAFETY: no memory is passed.
     check(unsafe { libc::kill(pid, signal) }).map(drop)
 }
 
-/// A descriptor for the process `pid`, which must be a child that was not reaped yet if the number is to be trusted.
+/// Opens a pidfd. This is safe from PID reuse only if `pid` is an unreaped child.
 ///
 /// # Errors
-/// ESRCH when there is none.
+/// `ESRCH` if the process does not exist.
 pub fn pidfd(pid: u32) -> io::Result<OwnedFd> {
     // SAFETY: no memory is passed.
     let fd = check_long(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })?;
@@ -468,62 +469,57 @@ pub fn pidfd(pid: u32) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Enters the namespaces `kinds` (`CLONE_NEW*`) behind `fd` (a namespace file or a pidfd).
-///
-/// # Errors
-/// EPERM or EINVAL, as the kernel sees fit.
+/// Calls `setns` for the namespaces `kinds` (`CLONE_NEW*`). `fd` is a namespace file or a pidfd.
 pub fn join(_proof: SingleThread, fd: BorrowedFd<'_>, kinds: i32) -> io::Result<()> {
     // SAFETY: no memory is passed; the process has one thread, so no other thread is left behind in the old namespaces.
     check(unsafe { libc::setns(fd.as_raw_fd(), kinds) }).map(drop)
 }
 
-/// Leaves the namespaces `kinds` (`CLONE_NEW*`) for new ones.
+/// Moves this process into new namespaces of `kinds` (`CLONE_NEW*`).
 ///
 /// # Errors
-/// EPERM, or ENOSPC at the kernel's limit of namespaces.
+/// `EPERM`, or `ENOSPC` at the kernel's namespace limit.
 pub fn unshare(_proof: SingleThread, kinds: i32) -> io::Result<()> {
     // SAFETY: no memory is passed; one thread only, so nothing is unshared from under another.
     check(unsafe { libc::unshare(kinds) }).map(drop)
 }
 
-/// This process as its forks know it: a descriptor that tells them whether it lives.
-static FORKING: OnceLock<OwnedFd> = OnceLock::new();
+/// A pidfd for this process. Its forks inherit it to detect that it has exited.
+static PARENT_PIDFD: OnceLock<OwnedFd> = OnceLock::new();
 
-/// Lets what this process forks know whether it lives; see [`die_with_parent`].
-///
-/// # Errors
-/// The kernel's.
-pub fn will_fork() -> io::Result<()> {
-    let me = pidfd(std::process::id())?;
-    let _set_before = FORKING.set(me);
+/// Opens the pidfd that [`die_with_parent`] checks in forks of this process.
+pub fn init_parent_pidfd() -> io::Result<()> {
+    let own_pidfd = pidfd(std::process::id())?;
+    // An earlier call may have set it already.
+    let _ = PARENT_PIDFD.set(own_pidfd);
     Ok(())
 }
 
-/// The descriptor by which forks know whether this process lives; they must keep it open.
-pub fn lifeline() -> Option<BorrowedFd<'static>> {
-    FORKING.get().map(AsFd::as_fd)
+/// The pidfd with which forks detect their parent's exit. They must keep it open.
+pub fn parent_pidfd() -> Option<BorrowedFd<'static>> {
+    PARENT_PIDFD.get().map(AsFd::as_fd)
 }
 
-/// Asks for SIGKILL when the parent ends, and ends at once if it has ended already: whoever was killed right after a fork would
-/// otherwise leave a child with all it had open, its lock among it.
+/// Requests SIGKILL when the parent dies, and exits if it already has. A parent killed right after
+/// a fork would otherwise leave a child holding all its descriptors, including its lock.
 pub fn die_with_parent() {
     // SAFETY: no memory is passed.
     unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL, 0, 0, 0) };
-    if let Some(parent) = FORKING.get() {
-        let mut look = libc::pollfd {
+    if let Some(parent) = PARENT_PIDFD.get() {
+        let mut poll_fd = libc::pollfd {
             fd: parent.as_raw_fd(),
             events: libc::POLLIN,
             revents: 0,
         };
-        // SAFETY: one live record.
-        let seen = unsafe { libc::poll(&raw mut look, 1, 0) };
-        if seen > 0 && look.revents & libc::POLLIN != 0 {
+        // SAFETY: the pointer refers to one live `pollfd`.
+        let ready = unsafe { libc::poll(&raw mut poll_fd, 1, 0) };
+        if ready > 0 && poll_fd.revents & libc::POLLIN != 0 {
             exit(1);
         }
     }
 }
 
-/// From now on, whoever descends from this process and loses its parent becomes its child. Kept across an exec, not inherited.
+/// Makes this process a child subreaper. The setting survives exec but is not inherited by children.
 pub fn adopt_orphans() {
     // SAFETY: no memory is passed.
     unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) };
@@ -551,10 +547,7 @@ pub fn new_session_keyring() -> io::Result<()> {
     check_long(unsafe { libc::syscall(libc::SYS_keyctl, 1, anonymous) }).map(drop)
 }
 
-/// A descriptor that is readable when a child has ended or this process is asked to. Blocks SIGCHLD and SIGTERM in this process.
-///
-/// # Errors
-/// The kernel's.
+/// Blocks SIGCHLD and SIGTERM, and returns a non-blocking signalfd for them.
 pub fn child_signals() -> io::Result<OwnedFd> {
     // SAFETY: a sigset_t is plain data; the calls touch only locals.
     let mut set: libc::sigset_t = unsafe { std::mem::zeroed() };
@@ -574,8 +567,9 @@ fn micros(t: libc::timeval) -> u64 {
     u64::try_from(t.tv_sec * 1_000_000 + t.tv_usec).unwrap_or_default()
 }
 
-/// Takes back what whoever started this process had it ignore, as a script does for `program &`: all that it starts would inherit that.
-pub fn heed_signals() {
+/// Restores the default action of signals that may have been inherited as ignored, as with `program
+/// &` in a script. Every child would otherwise ignore them too.
+pub fn restore_default_signals() {
     use libc::{SIGALRM, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2, SIGWINCH};
     for signal in [
         SIGALRM, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2, SIGWINCH,
@@ -585,8 +579,8 @@ pub fn heed_signals() {
     }
 }
 
-/// Takes back what a launcher may have passed on: an ignored SIGCHLD, with which no child can be waited for, and blocked signals. Before
-/// there are threads.
+/// Unblocks all signals and resets SIGCHLD, which makes waiting for children impossible if it was
+/// inherited as ignored. Call before starting threads.
 pub fn reset_inherited_signals() {
     // SAFETY: SIG_DFL is a valid disposition; a sigset_t is plain data, and the pointers are to a live local.
     unsafe {

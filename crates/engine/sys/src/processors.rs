@@ -9,24 +9,24 @@ use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
 use crate::check_long;
 use crate::table::Entry;
 
-/// Words of the kernel's mask: for as many processors as the C library's type has.
-pub(crate) const WORDS: usize = CpuSet::MAX_CPU / 64;
+/// Number of 64-bit words in a CPU mask, matching libc's `cpu_set_t`.
+pub(crate) const MASK_WORDS: usize = CpuSet::MAX_CPU / 64;
 
-static ALL: OnceLock<[u64; WORDS]> = OnceLock::new();
+static DEFAULT_AFFINITY: OnceLock<[u64; MASK_WORDS]> = OnceLock::new();
 
-/// The processors that this thread may use, in order.
+/// The CPUs in this thread's affinity mask, in ascending order.
 #[must_use]
-pub fn mine() -> Vec<usize> {
-    let may = sched_getaffinity(None);
-    let is = |cpu: &usize| may.as_ref().is_ok_and(|may| may.is_set(*cpu));
-    (0..CpuSet::MAX_CPU).filter(is).collect()
+pub fn current_affinity() -> Vec<usize> {
+    let allowed = sched_getaffinity(None);
+    let is_allowed = |cpu: &usize| allowed.as_ref().is_ok_and(|allowed| allowed.is_set(*cpu));
+    (0..CpuSet::MAX_CPU).filter(is_allowed).collect()
 }
 
-/// Has a thread (or a process with one) keep to these.
+/// Sets the CPU affinity of a thread or single-threaded process.
 ///
 /// # Errors
-/// The kernel's: it is gone, or it is not ours, or it may use none of them.
-pub fn keep_to(thread: u32, cpus: &[usize]) -> io::Result<()> {
+/// Fails if the thread has exited, belongs to another user or may use none of `cpus`.
+pub fn set_affinity(thread: u32, cpus: &[usize]) -> io::Result<()> {
     let mut set = CpuSet::new();
     for cpu in cpus.iter().filter(|cpu| **cpu < CpuSet::MAX_CPU) {
         set.set(*cpu);
@@ -35,55 +35,57 @@ pub fn keep_to(thread: u32, cpus: &[usize]) -> io::Result<()> {
     sched_setaffinity(pid, &set).map_err(Into::into)
 }
 
-/// Has all threads of this process keep to these, and with them those that they will make.
-pub fn all_keep_to(cpus: &[usize]) {
-    // A thread that is made meanwhile by one that was not reached yet is found in the second round.
+/// Sets the CPU affinity of all threads of this process. New threads inherit it.
+pub fn set_process_affinity(cpus: &[usize]) {
+    // The second pass catches threads created during the first with the old affinity.
     for _ in 0..2 {
         for entry in std::fs::read_dir("/proc/self/task").into_iter().flatten() {
             let name = entry.map(|entry| entry.file_name());
             let thread = name.ok().and_then(|name| name.to_str()?.parse().ok());
             if let Some(thread) = thread {
-                // It may be gone.
-                let _ = keep_to(thread, cpus);
+                // The thread may have exited.
+                let _ = set_affinity(thread, cpus);
             }
         }
     }
 }
 
-/// Notes the processors that programs may use: those of this process, now and in its forks.
-pub fn programs_may_use_mine() {
-    let _first = ALL.set(mask(&mine()));
+/// Saves the current affinity as the default for programs started by this process and its forks.
+pub fn save_default_affinity() {
+    // Only the first call takes effect.
+    let _ = DEFAULT_AFFINITY.set(mask(&current_affinity()));
 }
 
-/// How this thread is scheduled on processors and disks, in a form that is only good for comparing.
-///
-/// # Errors
-/// The kernel's.
+/// This thread's CPU scheduling attributes and I/O priority, as opaque values for comparison.
 pub fn scheduling() -> io::Result<([u64; 7], libc::c_long)> {
-    const OF_PROCESS: libc::c_long = 1;
+    const IOPRIO_WHO_PROCESS: libc::c_long = 1;
     let mut attributes = [0u64; 7];
     let size = size_of_val(&attributes);
     // SAFETY: the kernel writes at most `size` bytes to a live local.
     check_long(unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size, 0) })?;
     // SAFETY: no memory is passed.
-    let on_disks = check_long(unsafe { libc::syscall(libc::SYS_ioprio_get, OF_PROCESS, 0) })?;
-    Ok((attributes, on_disks))
+    let io_priority =
+        check_long(unsafe { libc::syscall(libc::SYS_ioprio_get, IOPRIO_WHO_PROCESS, 0) })?;
+    Ok((attributes, io_priority))
 }
 
-/// Processors as the kernel takes them.
-pub(crate) fn mask(cpus: &[usize]) -> [u64; WORDS] {
-    let mut words = [0; WORDS];
+/// Converts CPU numbers to an affinity mask.
+pub(crate) fn mask(cpus: &[usize]) -> [u64; MASK_WORDS] {
+    let mut words = [0; MASK_WORDS];
     for cpu in cpus.iter().filter(|cpu| **cpu < CpuSet::MAX_CPU) {
         words[cpu / 64] |= 1 << (cpu % 64);
     }
     words
 }
 
-/// The mask for a program, unless it is that of those who start it: its size in bytes and its address. Neither allocates nor locks.
+/// The size in bytes and the address of a program's affinity mask, or `None` if it should inherit
+/// its parent's. Neither allocates nor locks.
 pub(crate) fn for_program(entry: &Entry) -> Option<(usize, usize)> {
-    if let Some(own) = entry.processors() {
-        return Some((std::mem::size_of_val(own), own.as_ptr() as usize));
+    if let Some(reserved) = entry.reserved_cpus() {
+        return Some((std::mem::size_of_val(reserved), reserved.as_ptr() as usize));
     }
-    let all = ALL.get().filter(|_| entry.is_born_narrow())?;
+    let all = DEFAULT_AFFINITY
+        .get()
+        .filter(|_| entry.is_affinity_restricted())?;
     Some((std::mem::size_of_val(all), all.as_ptr() as usize))
 }

@@ -8,14 +8,14 @@ use crate::process::CLONE_INTO_CGROUP;
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 compile_error!("prism-sys supports only x86_64 and aarch64");
 
-/// Makes a system call of up to five arguments; a negative answer is an error's number.
+/// Makes a system call with up to five arguments. Returns a negated errno on failure.
 ///
 /// # Safety
-/// That of the call.
+/// The arguments must meet the requirements of that system call.
 #[cfg(target_arch = "x86_64")]
 pub(crate) unsafe fn call(number: libc::c_long, [a, b, c, d, e]: [usize; 5]) -> isize {
     let answer;
-    // SAFETY: the kernel's convention: it preserves all registers but rax, rcx and r11; memory is the caller's affair.
+    // SAFETY: the kernel preserves all registers except rax, rcx and r11. The caller guarantees memory safety.
     unsafe {
         asm!(
             "syscall",
@@ -28,14 +28,14 @@ pub(crate) unsafe fn call(number: libc::c_long, [a, b, c, d, e]: [usize; 5]) -> 
     answer
 }
 
-/// As above.
+/// Makes a system call with up to five arguments. Returns a negated errno on failure.
 ///
 /// # Safety
-/// That of the call.
+/// The arguments must meet the requirements of that system call.
 #[cfg(target_arch = "aarch64")]
 pub(crate) unsafe fn call(number: libc::c_long, [a, b, c, d, e]: [usize; 5]) -> isize {
     let answer;
-    // SAFETY: the kernel's convention: it preserves all registers but x0; memory is the caller's affair.
+    // SAFETY: the kernel preserves all registers except x0. The caller guarantees memory safety.
     unsafe {
         asm!(
             "svc #0",
@@ -48,12 +48,12 @@ pub(crate) unsafe fn call(number: libc::c_long, [a, b, c, d, e]: [usize; 5]) -> 
     answer
 }
 
-/// The error that an answer of [`call`] is.
-pub(crate) fn failed(answer: isize) -> Option<i32> {
-    (answer < 0).then(|| i32::try_from(answer.wrapping_neg()).unwrap_or(libc::EIO))
+/// Extracts the errno from a return value of [`call`], if it failed.
+pub(crate) fn errno_of(ret: isize) -> Option<i32> {
+    (ret < 0).then(|| i32::try_from(ret.wrapping_neg()).unwrap_or(libc::EIO))
 }
 
-/// Ends this process.
+/// Exits this process.
 pub(crate) fn exit(code: usize) -> ! {
     loop {
         // SAFETY: touches no memory; never returns.
@@ -61,24 +61,25 @@ pub(crate) fn exit(code: usize) -> ! {
     }
 }
 
-/// Makes a process with a stack of its own, on which it calls `then(arg)`. Answers its number, or a negated error.
+/// Clones a process that calls `then(arg)` on its own stack. Returns its PID or a negated errno.
 ///
 /// # Safety
-/// `args` names a stack that is aligned to 16 and, like what `arg` points to, lives for as long as the new process shares
-/// memory with this one; `then` is fit for that.
-pub(crate) unsafe fn clone_apart(
+/// The stack in `args` must be 16-byte aligned. It and the target of `arg` must stay valid while
+/// the child shares this process's memory. `then` must be safe to run in such a child.
+pub(crate) unsafe fn clone_with_stack(
     args: &libc::clone_args,
     then: extern "C" fn(*const u8) -> !,
     arg: *const u8,
 ) -> isize {
-    let own = std::ptr::from_ref(args) as usize;
+    let args_ptr = std::ptr::from_ref(args) as usize;
     let size = std::mem::size_of::<libc::clone_args>();
-    // SAFETY: `clone3` reads `size` bytes of a live record; the rest is the caller's promise.
-    let answer = unsafe { clone_to(libc::SYS_clone3, [own, size, 0, 0, 0], then, arg) };
-    if failed(answer) != Some(libc::ENOSYS) || args.flags & CLONE_INTO_CGROUP != 0 {
-        return answer;
+    // SAFETY: `args` is valid for reads of `size` bytes. The caller guarantees the rest.
+    let ret = unsafe { clone_to(libc::SYS_clone3, [args_ptr, size, 0, 0, 0], then, arg) };
+    if errno_of(ret) != Some(libc::ENOSYS) || args.flags & CLONE_INTO_CGROUP != 0 {
+        return ret;
     }
-    // Filters of containers refuse it so. The older call takes the end of the stack, and the signal among the flags.
+    // Container seccomp filters reject `clone3` with ENOSYS. `clone` takes the top of the stack,
+    // and the exit signal in its flags.
     let word = |n: u64| usize::try_from(n).unwrap_or(0);
     let (flags, top) = (
         word(args.flags | args.exit_signal),
@@ -89,14 +90,14 @@ pub(crate) unsafe fn clone_apart(
     let words = [flags, top, parent, child, 0];
     #[cfg(target_arch = "aarch64")]
     let words = [flags, top, parent, 0, child];
-    // SAFETY: the same process, asked for by the older call.
+    // SAFETY: as above, with equivalent arguments for `clone`.
     unsafe { clone_to(libc::SYS_clone, words, then, arg) }
 }
 
-/// One of the calls that make a process, whose new one calls `then(arg)` on the stack that it was given.
+/// Calls `clone` or `clone3`. The child calls `then(arg)` on its new stack.
 ///
 /// # Safety
-/// As [`clone_apart`]; the words are those of the call.
+/// As for [`clone_with_stack`]. The arguments must be valid for system call `number`.
 unsafe fn clone_to(
     number: libc::c_long,
     [a, b, c, d, e]: [usize; 5],
@@ -104,8 +105,9 @@ unsafe fn clone_to(
     arg: *const u8,
 ) -> isize {
     let answer: isize;
-    // SAFETY: the parent's side is a plain system call. The new process comes back with the new stack pointer and the same
-    // registers, makes an end of the frame chain, and calls, never to return.
+    // SAFETY: for the parent, this is an ordinary system call. The child resumes with the new stack
+    // pointer and the same registers, clears the frame pointer and calls `then`, which never
+    // returns.
     #[cfg(target_arch = "x86_64")]
     unsafe {
         asm!(

@@ -5,11 +5,8 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
 use crate::{check, check_long};
 
-/// Puts a copy of `fd` at `number`, to be inherited by programs. What was there is closed.
-///
-/// # Errors
-/// The kernel's.
-pub fn place(fd: BorrowedFd<'_>, number: u32) -> io::Result<()> {
+/// Duplicates `fd` to descriptor `number` without close-on-exec, replacing any existing descriptor.
+pub fn dup_to(fd: BorrowedFd<'_>, number: u32) -> io::Result<()> {
     let number = i32::try_from(number).map_err(io::Error::other)?;
     if fd.as_raw_fd() == number {
         // SAFETY: no memory is passed; clears close-on-exec.
@@ -19,19 +16,13 @@ pub fn place(fd: BorrowedFd<'_>, number: u32) -> io::Result<()> {
     check(unsafe { libc::dup2(fd.as_raw_fd(), number) }).map(drop)
 }
 
-/// Marks a descriptor, by number, to be closed on exec.
-///
-/// # Errors
-/// The kernel's.
+/// Sets close-on-exec on a raw descriptor.
 pub fn close_on_exec(number: i32) -> io::Result<()> {
     // SAFETY: no memory is passed.
     check(unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) }).map(drop)
 }
 
-/// A copy of `fd` at the lowest free number that is at least `from`, closed on exec.
-///
-/// # Errors
-/// The kernel's.
+/// Duplicates `fd` to the lowest free descriptor that is at least `from`, with close-on-exec.
 pub fn copy_above(fd: BorrowedFd<'_>, from: i32) -> io::Result<OwnedFd> {
     // SAFETY: no memory is passed.
     let copy = check(unsafe { libc::fcntl(fd.as_raw_fd(), libc::F_DUPFD_CLOEXEC, from) })?;
@@ -39,31 +30,31 @@ pub fn copy_above(fd: BorrowedFd<'_>, from: i32) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(copy) })
 }
 
-/// Closes every descriptor numbered `first` to `last`. For processes whose owners of those numbers never run again: right after
-/// a fork, or at the start of a program.
+/// Closes descriptors `first..=last`. Their owners must never use them again, so call this only
+/// right after a fork or at program startup.
 ///
 /// # Errors
-/// As [`close_at_once`], where there is no `/proc` either.
+/// Fails if [`sys_close_range`] fails and `/proc` is unavailable.
 pub fn close_range(first: u32, last: u32) -> io::Result<()> {
-    close_at_once(first, last).or_else(|refused| close_each(first, last).map_err(|_| refused))
+    sys_close_range(first, last).or_else(|error| close_each(first, last).map_err(|_| error))
 }
 
-/// The same by the kernel's one call.
+/// Like [`close_range`], but without the fallback to `/proc`.
 ///
 /// # Errors
-/// Before Linux 5.9, and under the filter of a container engine that is as old.
-pub fn close_at_once(first: u32, last: u32) -> io::Result<()> {
+/// Fails before Linux 5.9, and under the seccomp filters of equally old container engines.
+pub fn sys_close_range(first: u32, last: u32) -> io::Result<()> {
     // SAFETY: no memory is passed; the callers' contract is that nothing owns these descriptors any more.
     check_long(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) }).map(drop)
 }
 
-/// Allocates nothing.
+/// Closes the descriptors in the range that `/proc/self/fd` lists. Does not allocate.
 fn close_each(first: u32, last: u32) -> io::Result<()> {
     use rustix::fs::{Mode, OFlags, RawDir};
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
     let list = rustix::fs::open(c"/proc/self/fd", flags, Mode::empty())?;
-    let mut room = [std::mem::MaybeUninit::uninit(); 1024];
-    let mut entries = RawDir::new(&list, &mut room);
+    let mut buffer = [std::mem::MaybeUninit::uninit(); 1024];
+    let mut entries = RawDir::new(&list, &mut buffer);
     while let Some(entry) = entries.next() {
         let number = entry?
             .file_name()
@@ -74,17 +65,15 @@ fn close_each(first: u32, last: u32) -> io::Result<()> {
             .filter(|n| (first..=last).contains(n))
             .map(u32::cast_signed);
         if let Some(number) = number.filter(|n| *n != list.as_raw_fd()) {
-            // SAFETY: as in `close_at_once`.
+            // SAFETY: no memory is passed, and the caller guarantees that nothing owns this descriptor.
             unsafe { libc::close(number) };
         }
     }
     Ok(())
 }
 
-/// Closes every descriptor but these numbers, given in order. For processes as of [`close_range`].
-///
-/// # Errors
-/// As there.
+/// Closes every descriptor except those in `kept`, which must be sorted. Has the same requirements
+/// and errors as [`close_range`].
 pub fn close_all_but(kept: &[u32]) -> io::Result<()> {
     let mut first = 0;
     for number in kept {
@@ -96,10 +85,7 @@ pub fn close_all_but(kept: &[u32]) -> io::Result<()> {
     close_range(first, u32::MAX)
 }
 
-/// Sends one byte and a descriptor over a unix socket.
-///
-/// # Errors
-/// The kernel's.
+/// Sends one byte and a descriptor over a Unix socket.
 pub fn send_fd(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> io::Result<()> {
     let byte = 0u8;
     let mut part = libc::iovec {
@@ -127,10 +113,10 @@ pub fn send_fd(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> io::Result<()> {
     .map(drop)
 }
 
-/// Receives what [`send_fd`] sent; `None` at the end of the stream or when nothing is there yet.
+/// Receives a descriptor from [`send_fd`] without blocking. Returns `None` at EOF or if no descriptor is attached.
 ///
 /// # Errors
-/// The kernel's.
+/// `EAGAIN` if no message has arrived yet.
 pub fn receive_fd(socket: BorrowedFd<'_>) -> io::Result<Option<OwnedFd>> {
     let mut byte = 0u8;
     let mut part = libc::iovec {
@@ -156,10 +142,10 @@ pub fn receive_fd(socket: BorrowedFd<'_>) -> io::Result<Option<OwnedFd>> {
     }
 }
 
-/// Opens a new terminal of the devpts at `/dev/pts`, of the given size: (master, slave).
+/// Opens a pseudoterminal of the given size and returns (master, slave).
 ///
 /// # Errors
-/// The kernel's, such as ENOENT where there is no devpts.
+/// For example, `ENOENT` if `/dev/pts` is not mounted.
 pub fn open_terminal(rows: u16, columns: u16) -> io::Result<(OwnedFd, OwnedFd)> {
     let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
     // SAFETY: a NUL-terminated literal.
@@ -169,7 +155,7 @@ pub fn open_terminal(rows: u16, columns: u16) -> io::Result<(OwnedFd, OwnedFd)> 
     let unlock: libc::c_int = 0;
     // SAFETY: TIOCSPTLCK reads an int.
     check(unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCSPTLCK, &raw const unlock) })?;
-    // SAFETY: TIOCGPTPEER takes open flags by value; it needs no path, so nothing can be put in between.
+    // SAFETY: TIOCGPTPEER takes open flags by value. It uses no path, so the slave cannot be substituted.
     let slave = check(unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, flags) })?;
     // SAFETY: the kernel just gave us this descriptor.
     let slave = unsafe { OwnedFd::from_raw_fd(slave) };
@@ -180,7 +166,7 @@ pub fn open_terminal(rows: u16, columns: u16) -> io::Result<(OwnedFd, OwnedFd)> 
 /// Sets the size of a terminal.
 ///
 /// # Errors
-/// ENOTTY when it is none.
+/// `ENOTTY` if the descriptor is not a terminal.
 pub fn resize(terminal: BorrowedFd<'_>, rows: u16, columns: u16) -> io::Result<()> {
     let size = libc::winsize {
         ws_row: rows,

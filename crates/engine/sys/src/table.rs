@@ -9,21 +9,21 @@ use rustix::fs::{MemfdFlags, SealFlags};
 use rustix::process::{Resource, getrlimit};
 use rustix::thread::futex;
 
-use crate::processors::{WORDS, mask};
+use crate::processors::{MASK_WORDS, mask};
 use crate::start_error::{StartError, StartErrorKind};
 
-/// Bytes of a failure text that are kept.
-pub const TEXT: usize = 208;
+/// Maximum length of a failure message, in bytes.
+pub const MESSAGE_BYTES_MAX: usize = 208;
 
-/// In `narrow`: the program's starters keep to fewer processors than it may use, and it has processors of its own.
-const NARROW: u32 = 1;
-const OWN: u32 = 2;
+/// Bits of `affinity_flags`: the parent's affinity is restricted, and the program has reserved CPUs.
+const RESTRICTED_AFFINITY: u32 = 1;
+const RESERVED_CPUS: u32 = 2;
 
-/// In `stays`: the first process clears up after its program, and it waits for another.
-const CLEARS: u32 = 1;
-const STAYS: u32 = 2;
+/// Values of `reusable`: the init process is cleaning up after its program, or is waiting for another.
+const CLEANING_UP: u32 = 1;
+const REUSABLE: u32 = 2;
 
-/// One record. All zeroes is its state before use.
+/// One run's status. The initial state is all zeroes.
 #[repr(C)]
 #[derive(Debug)]
 pub struct Entry {
@@ -32,119 +32,121 @@ pub struct Entry {
     pid: AtomicU32,
     length: AtomicU32,
     hold: AtomicU32,
-    made: AtomicU32,
-    narrow: AtomicU32,
-    stays: AtomicU32,
+    spawned_pid: AtomicU32,
+    affinity_flags: AtomicU32,
+    reusable: AtomicU32,
     inner_pid: AtomicU32,
     session: AtomicU32,
-    own: [AtomicU64; WORDS],
+    cpu_mask: [AtomicU64; MASK_WORDS],
     cpu_us: AtomicU64,
     peak: AtomicU64,
-    room: [AtomicU64; 4],
-    text: [AtomicU8; TEXT],
+    fs_stats: [AtomicU64; 4],
+    text: [AtomicU8; MESSAGE_BYTES_MAX],
 }
 
-/// How far a process came.
+/// The progress that a child has reported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
     /// Still preparing.
     Preparing,
-    /// Its program runs; the number is as the process that told it sees it (0 for none).
+    /// The program is running. Holds its PID in the reporter's namespace, or 0 if there is no program.
     Running(u32),
-    /// Its program ended with this raw wait status.
-    Ended {
+    /// The program has exited.
+    Exited {
         /// Raw wait status.
         status: i32,
-        /// Processor time in microseconds.
+        /// CPU time in microseconds.
         cpu_us: u64,
-        /// Largest resident size, bytes.
+        /// Peak resident size in bytes.
         peak: u64,
     },
-    /// The same, and others live that it has left.
-    Left {
+    /// The program has exited but left other processes running.
+    ExitedWithOrphans {
         /// Raw wait status.
         status: i32,
-        /// Processor time in microseconds until then.
+        /// CPU time so far, in microseconds.
         cpu_us: u64,
-        /// Largest resident size until then, bytes.
+        /// Peak resident size so far, in bytes.
         peak: u64,
     },
-    /// It could not be started, and why.
+    /// The program failed to start, with this message.
     Failed(String),
 }
 
 impl Entry {
-    /// Makes the record new.
+    /// Resets the entry for a new run.
     pub fn reset(&self) {
         self.length.store(0, Ordering::Release);
-        self.keep_room([0; 4]);
+        self.set_fs_stats([0; 4]);
         self.hold.store(0, Ordering::Release);
-        self.made.store(0, Ordering::Release);
-        self.narrow.store(0, Ordering::Release);
-        self.stays.store(0, Ordering::Release);
+        self.spawned_pid.store(0, Ordering::Release);
+        self.affinity_flags.store(0, Ordering::Release);
+        self.reusable.store(0, Ordering::Release);
         self.set_inner_pid(0);
         self.set_session(0);
         self.state.store(0, Ordering::Release);
         self.pid.store(0, Ordering::Release);
     }
 
-    /// Makes the process wait before its program, in [`Entry::await_release`], until [`Entry::release`]. To be said before it is
-    /// made.
+    /// Makes the child block in [`Entry::await_release`] until [`Entry::release`]. Call before creating the child.
     pub fn hold(&self) {
         self.hold.store(1, Ordering::Release);
     }
 
-    /// Lets it begin its program.
+    /// Lets a held child start its program.
     pub fn release(&self) {
         self.hold.store(0, Ordering::Release);
         let shared = futex::Flags::empty();
-        // There is one waiter at most; a failure would be of the address.
-        let _woken = futex::wake(&self.hold, shared, 1);
+        // There is at most one waiter. The call can fail only for an invalid address.
+        let _ = futex::wake(&self.hold, shared, 1);
     }
 
-    /// Waits until it may begin its program.
+    /// Blocks while the entry is held.
     pub fn await_release(&self) {
         while self.hold.load(Ordering::Acquire) == 1 {
-            // Woken, or a signal, or released in between: looked at again.
-            let _again = futex::wait(&self.hold, futex::Flags::empty(), 1, None);
+            // The loop rechecks after a wake-up, a signal or a concurrent release.
+            let _ = futex::wait(&self.hold, futex::Flags::empty(), 1, None);
         }
     }
 
-    /// Says that those who start the program keep to fewer processors than it may use. To be said before they do.
-    pub fn born_narrow(&self) {
-        self.narrow.fetch_or(NARROW, Ordering::Release);
+    /// Records that the program would inherit a restricted CPU affinity and must reset it. Call
+    /// before restricting its parent.
+    pub fn mark_affinity_restricted(&self) {
+        self.affinity_flags
+            .fetch_or(RESTRICTED_AFFINITY, Ordering::Release);
     }
 
-    /// Whether they do.
-    pub(crate) fn is_born_narrow(&self) -> bool {
-        self.narrow.load(Ordering::Acquire) & NARROW != 0
+    /// Whether the program must reset its inherited CPU affinity.
+    pub(crate) fn is_affinity_restricted(&self) -> bool {
+        self.affinity_flags.load(Ordering::Acquire) & RESTRICTED_AFFINITY != 0
     }
 
-    /// Has the program begin on these processors. To be said before it is made or released.
-    pub fn give_processors(&self, cpus: &[usize]) {
-        for (to, word) in self.own.iter().zip(mask(cpus)) {
+    /// Sets the program's reserved CPUs. Call before the child is created or released.
+    pub fn set_reserved_cpus(&self, cpus: &[usize]) {
+        for (to, word) in self.cpu_mask.iter().zip(mask(cpus)) {
             to.store(word, Ordering::Relaxed);
         }
-        self.narrow.fetch_or(OWN, Ordering::Release);
+        self.affinity_flags
+            .fetch_or(RESERVED_CPUS, Ordering::Release);
     }
 
-    /// Their mask, if it was given any.
-    pub(crate) fn processors(&self) -> Option<&[AtomicU64; WORDS]> {
-        (self.narrow.load(Ordering::Acquire) & OWN != 0).then_some(&self.own)
+    /// The mask of the reserved CPUs, if any.
+    pub(crate) fn reserved_cpus(&self) -> Option<&[AtomicU64; MASK_WORDS]> {
+        (self.affinity_flags.load(Ordering::Acquire) & RESERVED_CPUS != 0).then_some(&self.cpu_mask)
     }
 
-    /// The number of the process that was made for this record by [`crate::sibling`], as whoever made it sees it; 0 before.
-    pub fn made(&self) -> u32 {
-        self.made.load(Ordering::Acquire)
+    /// The PID of the process created by [`crate::sibling`], in its creator's namespace. Zero until it exists.
+    pub fn spawned_pid(&self) -> u32 {
+        self.spawned_pid.load(Ordering::Acquire)
     }
 
-    /// Where that number is put.
-    pub(crate) fn made_at(&self) -> &AtomicU32 {
-        &self.made
+    /// The word in which the kernel stores the spawned process's PID.
+    pub(crate) fn spawned_pid_word(&self) -> &AtomicU32 {
+        &self.spawned_pid
     }
 
-    /// 1 while it is held; a futex.
-    pub(crate) fn held(&self) -> &AtomicU32 {
+    /// The futex word that is 1 while the child is held.
+    pub(crate) fn hold_futex(&self) -> &AtomicU32 {
         &self.hold
     }
 
@@ -167,52 +169,52 @@ impl Entry {
         Some(self.session.load(Ordering::Acquire)).filter(|id| *id != 0)
     }
 
-    /// Tells that the program runs.
-    pub fn running(&self, pid: u32) {
+    /// Reports that the program is running.
+    pub fn set_running(&self, pid: u32) {
         self.pid.store(pid, Ordering::Release);
         self.state.store(1, Ordering::Release);
     }
 
-    /// Tells how the program ended.
-    pub fn ended(&self, status: i32, cpu_us: u64, peak: u64) {
-        self.over(2, status, cpu_us, peak);
+    /// Reports the program's exit status and usage.
+    pub fn set_exited(&self, status: i32, cpu_us: u64, peak: u64) {
+        self.store_exit(2, status, cpu_us, peak);
     }
 
-    /// Says that the program has ended well and what it left is cleared away, before the end is told.
-    pub fn begin_clearing(&self) {
-        self.stays.store(CLEARS, Ordering::Release);
+    /// Reports that the program succeeded and its sandbox is being cleaned up. Precedes [`Entry::set_exited`].
+    pub fn start_cleanup(&self) {
+        self.reusable.store(CLEANING_UP, Ordering::Release);
     }
 
-    /// Whether that was said.
-    pub fn has_ended_well(&self) -> bool {
-        self.stays.load(Ordering::Acquire) != 0
+    /// Whether [`Entry::start_cleanup`] has reported the program's success.
+    pub fn has_succeeded(&self) -> bool {
+        self.reusable.load(Ordering::Acquire) != 0
     }
 
-    /// Says that whoever tells the end waits for another program afterwards; to be done before [`Entry::ended`].
-    pub fn stay(&self) {
-        self.stays.store(STAYS, Ordering::Release);
+    /// Reports that the init process will wait for another program. Call before [`Entry::set_exited`].
+    pub fn mark_reusable(&self) {
+        self.reusable.store(REUSABLE, Ordering::Release);
     }
 
-    /// Whether it does.
-    pub fn stays(&self) -> bool {
-        self.stays.load(Ordering::Acquire) == STAYS
+    /// Whether the init process will wait for another program.
+    pub fn reusable(&self) -> bool {
+        self.reusable.load(Ordering::Acquire) == REUSABLE
     }
 
-    /// Tells the same while others live that the program has left; [`Entry::ended`] follows.
-    pub fn left(&self, status: i32, cpu_us: u64, peak: u64) {
-        self.over(4, status, cpu_us, peak);
+    /// Reports that the program exited but left processes running. [`Entry::set_exited`] follows.
+    pub fn set_exited_with_orphans(&self, status: i32, cpu_us: u64, peak: u64) {
+        self.store_exit(4, status, cpu_us, peak);
     }
 
-    fn over(&self, state: u32, status: i32, cpu_us: u64, peak: u64) {
+    fn store_exit(&self, state: u32, status: i32, cpu_us: u64, peak: u64) {
         self.status.store(status, Ordering::Relaxed);
         self.cpu_us.store(cpu_us, Ordering::Relaxed);
         self.peak.store(peak, Ordering::Relaxed);
         self.state.store(state, Ordering::Release);
     }
 
-    /// Tells why nothing was started; the text is cut to what fits.
-    pub fn failed(&self, why: &str) {
-        self.store_failure(StartErrorKind::Other, why);
+    /// Reports a start failure. Long messages are truncated.
+    pub fn failed(&self, message: &str) {
+        self.store_failure(StartErrorKind::Other, message);
     }
 
     /// Like [`Entry::failed`], and keeps the cause.
@@ -228,27 +230,27 @@ impl Entry {
         }
     }
 
-    fn store_failure(&self, kind: StartErrorKind, why: &str) {
+    fn store_failure(&self, kind: StartErrorKind, message: &str) {
         // A failed start has no wait status, so the field holds the cause.
         self.status.store(kind as i32, Ordering::Relaxed);
-        self.note(why);
+        self.store_message(message);
         self.state.store(3, Ordering::Release);
     }
 
-    /// Leaves what a [`crate::first::Record`] says of room; to be done before telling an end.
-    pub fn keep_room(&self, room: [u64; 4]) {
-        for (to, from) in self.room.iter().zip(room) {
+    /// Stores file system counts in the format of [`crate::first::Record`]. Call before reporting the exit.
+    pub fn set_fs_stats(&self, fs_stats: [u64; 4]) {
+        for (to, from) in self.fs_stats.iter().zip(fs_stats) {
             to.store(from, Ordering::Relaxed);
         }
     }
 
-    /// What was left of room; zeroes if nothing was.
-    pub fn room(&self) -> [u64; 4] {
-        self.room.each_ref().map(|n| n.load(Ordering::Relaxed))
+    /// The stored file system counts, or zeroes if none were stored.
+    pub fn fs_stats(&self) -> [u64; 4] {
+        self.fs_stats.each_ref().map(|n| n.load(Ordering::Relaxed))
     }
 
-    fn note(&self, why: &str) {
-        let bytes = &why.as_bytes()[..why.len().min(TEXT)];
+    fn store_message(&self, message: &str) {
+        let bytes = &message.as_bytes()[..message.len().min(MESSAGE_BYTES_MAX)];
         for (to, from) in self.text.iter().zip(bytes) {
             to.store(*from, Ordering::Relaxed);
         }
@@ -267,22 +269,22 @@ impl Entry {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// The number that was told with [`Entry::running`]; stays after the end.
+    /// The PID passed to [`Entry::set_running`]. Remains available after the exit.
     pub fn pid(&self) -> u32 {
         self.pid.load(Ordering::Acquire)
     }
 
-    /// Reads the record.
+    /// Reads the current state.
     pub fn state(&self) -> State {
         match self.state.load(Ordering::Acquire) {
             0 => State::Preparing,
             1 => State::Running(self.pid.load(Ordering::Acquire)),
-            2 => State::Ended {
+            2 => State::Exited {
                 status: self.status.load(Ordering::Relaxed),
                 cpu_us: self.cpu_us.load(Ordering::Relaxed),
                 peak: self.peak.load(Ordering::Relaxed),
             },
-            4 => State::Left {
+            4 => State::ExitedWithOrphans {
                 status: self.status.load(Ordering::Relaxed),
                 cpu_us: self.cpu_us.load(Ordering::Relaxed),
                 peak: self.peak.load(Ordering::Relaxed),
@@ -292,27 +294,24 @@ impl Entry {
     }
 }
 
-/// Maps `count` records for the life of this process. Memory is taken only for those that are used.
-///
-/// # Errors
-/// The kernel's.
+/// Maps `count` entries for the lifetime of this process. Pages are allocated on demand.
 pub fn map(count: usize) -> io::Result<&'static [Entry]> {
     map_from(count, libc::MAP_ANONYMOUS, -1)
 }
 
-/// Makes `count` records for processes that are no forks of each other; see [`map_file`].
+/// Creates a memfd with `count` entries, for processes that cannot inherit the mapping by fork. See [`map_file`].
 ///
 /// # Errors
-/// The kernel's, or a limit on the size of files that is too low.
+/// Fails if `RLIMIT_FSIZE` is too low or a system call fails.
 pub fn file(count: usize) -> io::Result<OwnedFd> {
     let bytes = (count * size_of::<Entry>()) as u64;
-    // The kernel would answer with a signal.
+    // Check first, because exceeding the limit raises SIGXFSZ.
     if getrlimit(Resource::Fsize)
         .current
-        .is_some_and(|most| most < bytes)
+        .is_some_and(|limit| limit < bytes)
     {
-        let why = format!("the file size limit (ulimit -f) must be at least {bytes} bytes");
-        return Err(io::Error::other(why));
+        let message = format!("the file size limit (ulimit -f) must be at least {bytes} bytes");
+        return Err(io::Error::other(message));
     }
     let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
     let file = rustix::fs::memfd_create("prism-table", flags)?;
@@ -321,10 +320,10 @@ pub fn file(count: usize) -> io::Result<OwnedFd> {
     Ok(file)
 }
 
-/// Maps the records of a [`file()`] for the life of this process.
+/// Maps the entries of a [`file()`] for the lifetime of this process.
 ///
 /// # Errors
-/// The kernel's; EINVAL for a file that could shrink beneath them.
+/// `EINVAL` if the file is not sealed against shrinking, or a system call error.
 pub fn map_file(file: BorrowedFd<'_>) -> io::Result<&'static [Entry]> {
     if !rustix::fs::fcntl_get_seals(file)?.contains(SealFlags::SHRINK) {
         return Err(io::Error::from_raw_os_error(libc::EINVAL));
@@ -336,7 +335,7 @@ pub fn map_file(file: BorrowedFd<'_>) -> io::Result<&'static [Entry]> {
 fn map_from(count: usize, kind: i32, fd: i32) -> io::Result<&'static [Entry]> {
     let bytes = count * size_of::<Entry>();
     // SAFETY: a new mapping at an address of the kernel's choice.
-    let at = unsafe {
+    let address = unsafe {
         libc::mmap(
             std::ptr::null_mut(),
             bytes,
@@ -346,10 +345,10 @@ fn map_from(count: usize, kind: i32, fd: i32) -> io::Result<&'static [Entry]> {
             0,
         )
     };
-    if at == libc::MAP_FAILED {
+    if address == libc::MAP_FAILED {
         return Err(io::Error::last_os_error());
     }
     // SAFETY: the mapping is page-aligned, holds `count` records, is never unmapped, and any bytes are a valid Entry; every
     // field is atomic, so sharing it between processes is no data race.
-    Ok(unsafe { std::slice::from_raw_parts(at.cast(), count) })
+    Ok(unsafe { std::slice::from_raw_parts(address.cast(), count) })
 }

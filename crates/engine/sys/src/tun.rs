@@ -7,10 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 
 use crate::check;
 
-/// Makes one in this thread's network namespace; it does not block, and goes with its file.
-///
-/// # Errors
-/// The kernel's.
+/// Creates a non-blocking TUN device in this thread's network namespace. It is removed when the file is closed.
 pub fn open(name: &str) -> io::Result<File> {
     create(name, libc::IFF_TUN)
 }

@@ -6,24 +6,21 @@ use std::{io, mem};
 
 use crate::check;
 
-/// A list of at most so many items, which takes memory only for those that are there. In a forked child its memory is absent:
-/// whoever looks at it there ends with a segmentation fault, and nothing worse.
+/// A fixed-capacity vector that allocates pages on demand. Its memory is unmapped in forked
+/// children (`MADV_DONTFORK`), where any access causes a segmentation fault.
 #[derive(Debug)]
 pub struct DontForkVec<T> {
-    at: NonNull<T>,
+    base: NonNull<T>,
     len: usize,
     capacity: usize,
 }
 
 impl<T> DontForkVec<T> {
-    /// Sets the room aside.
-    ///
-    /// # Errors
-    /// The kernel's.
+    /// Reserves address space for `capacity` items.
     pub fn new(capacity: usize) -> io::Result<Self> {
         let bytes = (capacity * mem::size_of::<T>()).max(1);
         // SAFETY: an anonymous mapping at an address of the kernel's choice.
-        let at = unsafe {
+        let base = unsafe {
             libc::mmap(
                 std::ptr::null_mut(),
                 bytes,
@@ -33,29 +30,29 @@ impl<T> DontForkVec<T> {
                 0,
             )
         };
-        if at == libc::MAP_FAILED {
+        if base == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
-        // SAFETY: the whole of the mapping that was just made, and nothing else.
-        check(unsafe { libc::madvise(at, bytes, libc::MADV_DONTFORK) })?;
+        // SAFETY: the range is exactly the mapping created above.
+        check(unsafe { libc::madvise(base, bytes, libc::MADV_DONTFORK) })?;
         // Page-aligned, which is enough for every type here.
-        let at = NonNull::new(at.cast())
+        let base = NonNull::new(base.cast())
             .ok_or_else(|| io::Error::other("mmap returned a null address"))?;
         Ok(Self {
-            at,
+            base,
             len: 0,
             capacity,
         })
     }
 
-    /// Adds an item at the end.
+    /// Appends an item.
     ///
     /// # Panics
-    /// When there are as many as were asked for.
+    /// Panics if the vector is full.
     pub fn push(&mut self, item: T) {
         assert!(self.len < self.capacity, "the list is full");
-        // SAFETY: the place is within the mapping, and holds no item yet.
-        unsafe { self.at.add(self.len).write(item) };
+        // SAFETY: index `len` is within the mapping and not yet initialised.
+        unsafe { self.base.add(self.len).write(item) };
         self.len += 1;
     }
 }
@@ -64,15 +61,15 @@ impl<T> Deref for DontForkVec<T> {
     type Target = [T];
 
     fn deref(&self) -> &[T] {
-        // SAFETY: the first `len` places hold items, and live as long as this does.
-        unsafe { std::slice::from_raw_parts(self.at.as_ptr(), self.len) }
+        // SAFETY: the first `len` items are initialised and live as long as `self`.
+        unsafe { std::slice::from_raw_parts(self.base.as_ptr(), self.len) }
     }
 }
 
 impl<T> DerefMut for DontForkVec<T> {
     fn deref_mut(&mut self) -> &mut [T] {
-        // SAFETY: as above, and `self` is borrowed for as long.
-        unsafe { std::slice::from_raw_parts_mut(self.at.as_ptr(), self.len) }
+        // SAFETY: as above, and `self` is borrowed exclusively for the slice's lifetime.
+        unsafe { std::slice::from_raw_parts_mut(self.base.as_ptr(), self.len) }
     }
 }
 
@@ -80,10 +77,10 @@ impl<T> Drop for DontForkVec<T> {
     fn drop(&mut self) {
         let bytes = (self.capacity * mem::size_of::<T>()).max(1);
         let items: *mut [T] = &raw mut **self;
-        // SAFETY: the items are dropped once, and nobody can ask for them again; then the mapping of `new` goes.
+        // SAFETY: the items are dropped once and never accessed again. The unmapped range is the mapping from `new`.
         unsafe {
             std::ptr::drop_in_place(items);
-            libc::munmap(self.at.as_ptr().cast(), bytes);
+            libc::munmap(self.base.as_ptr().cast(), bytes);
         }
     }
 }
@@ -93,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_a_list() {
+    fn stores_items_up_to_its_capacity() {
         let mut list = DontForkVec::new(3).unwrap();
         for n in 0..3 {
             list.push(Some(n.to_string()));

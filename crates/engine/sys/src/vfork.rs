@@ -14,42 +14,42 @@ use crate::processors;
 use crate::raw;
 use crate::table::Entry;
 
-/// Bytes of the stack, in units that keep it aligned. The new process needs less than one kilobyte.
-const STACK: usize = 8 * 1024 / 16;
+/// Length of the child's stack in `u128`s, which keep it aligned. The child needs less than 1 KiB.
+const STACK_WORDS: usize = 8 * 1024 / 16;
 
-/// Groups that one process joins at most.
-const JOINS: usize = 4;
+/// Maximum number of cgroups that a child joins.
+const JOINS_MAX: usize = 4;
 
-/// What the new process does before its program.
+/// The setup that the child performs before exec.
 #[derive(Debug)]
 pub struct Setup<'a> {
-    /// Control group files to write itself into.
+    /// Files through which the child joins its cgroups.
     pub joins: Vec<BorrowedFd<'a>>,
-    /// A cgroup v2 directory to be born in.
+    /// A cgroup v2 directory to clone into.
     pub into: Option<BorrowedFd<'a>>,
-    /// Limits, each both soft and hard, but never above the hard limit that this process has.
+    /// Resource limits, each applied as both soft and hard limit and clamped to this process's hard limit.
     pub limits: Vec<(Resource, u64)>,
     /// Its working directory.
     pub directory: BorrowedFd<'a>,
-    /// Its streams 0 to 2; none of them may be one of this process's own 0 to 2.
+    /// The child's standard streams. Each descriptor must be 3 or higher.
     pub streams: [BorrowedFd<'a>; 3],
-    /// Its file mode creation mask.
+    /// The child's umask.
     pub umask: u32,
-    /// Whether it begins a session, and not only a process group.
+    /// Whether to start a new session rather than only a process group.
     pub own_session: bool,
 }
 
-/// What the new process was doing when it failed.
+/// The setup step at which the child failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum VforkStep {
-    /// Joining a control group.
+    /// Joining a cgroup.
     Join = 1,
     /// Setting a limit.
     Limit = 2,
     /// Entering the working directory.
     Directory = 3,
-    /// Placing its streams.
+    /// Redirecting the standard streams.
     Streams = 4,
     /// The exec.
     Exec = 5,
@@ -65,14 +65,14 @@ impl VforkStep {
     ];
 }
 
-/// What the new process reads and writes. At a fixed address for as long as it does.
+/// State shared with the child. Must not move until the child execs or exits.
 struct Inner {
     /// Not zero while the new process shares this memory; cleared by the kernel.
     alive: AtomicU32,
     failed: AtomicU32,
     errno: AtomicI32,
     parent: i32,
-    joins: [i32; JOINS],
+    joins: [i32; JOINS_MAX],
     limits: Vec<(u32, [u64; 2])>,
     directory: i32,
     streams: [i32; 3],
@@ -82,11 +82,12 @@ struct Inner {
     paths: Vec<*const c_char>,
     argv: Vec<*const c_char>,
     env: Vec<*const c_char>,
-    _texts: SpawnPlan,
-    stack: Box<[MaybeUninit<u128>; STACK]>,
+    _plan: SpawnPlan,
+    stack: Box<[MaybeUninit<u128>; STACK_WORDS]>,
 }
 
-/// A program on its way. To be kept until it has begun or is over; dropped earlier, its memory is not given back.
+/// A child that may still share this process's memory. Dropping the handle before the child execs
+/// or exits leaks the shared state.
 pub struct VforkHandle(Option<Box<Inner>>);
 
 impl std::fmt::Debug for VforkHandle {
@@ -96,25 +97,26 @@ impl std::fmt::Debug for VforkHandle {
 }
 
 impl VforkHandle {
-    /// Starts a process that joins, limits itself and places its streams as `setup` says, waits for [`Entry::release`] if
-    /// `entry` holds it, and becomes the program of `plan`; dies with this process. Answers its number. All other descriptors
-    /// of this process must be close-on-exec. `plan.terminal` and `plan.sibling` are not for this way.
+    /// Starts a child and returns its PID. The child applies `setup`, waits for [`Entry::release`]
+    /// if `entry` is held, and executes `plan`. It dies with this process.
+    ///
+    /// All other descriptors must be close-on-exec. `plan.terminal` and `plan.sibling` are not supported.
     ///
     /// # Errors
-    /// The kernel's, when no process could be made; EINVAL for streams below 3 or too many groups.
-    pub fn begin(
+    /// `EINVAL` for stream descriptors below 3 or too many cgroups, or the error from `clone`.
+    pub fn spawn(
         _proof: SingleThread,
         plan: SpawnPlan,
         setup: &Setup<'_>,
         entry: &'static Entry,
     ) -> io::Result<(Self, u32)> {
         let invalid = || io::Error::from_raw_os_error(libc::EINVAL);
-        let mut joins = [-1; JOINS];
-        if setup.joins.len() > JOINS || setup.streams.iter().any(|fd| fd.as_raw_fd() < 3) {
+        let mut joins = [-1; JOINS_MAX];
+        if setup.joins.len() > JOINS_MAX || setup.streams.iter().any(|fd| fd.as_raw_fd() < 3) {
             return Err(invalid());
         }
-        for (at, fd) in joins.iter_mut().zip(&setup.joins) {
-            *at = fd.as_raw_fd();
+        for (slot, fd) in joins.iter_mut().zip(&setup.joins) {
+            *slot = fd.as_raw_fd();
         }
         let [mut paths, argv, env] = plan.pointers();
         paths.pop();
@@ -128,7 +130,7 @@ impl VforkHandle {
                 .limits
                 .iter()
                 .map(|(resource, value)| {
-                    let (which, value) = resource.fitted(*value)?;
+                    let (which, value) = resource.clamp_to_hard_limit(*value)?;
                     Ok((which, [value; 2]))
                 })
                 .collect::<io::Result<_>>()?,
@@ -140,8 +142,8 @@ impl VforkHandle {
             paths,
             argv,
             env,
-            _texts: plan,
-            stack: Box::new([MaybeUninit::uninit(); STACK]),
+            _plan: plan,
+            stack: Box::new([MaybeUninit::uninit(); STACK_WORDS]),
         });
         let mut this = Self(Some(inner));
         match this.clone_child(setup.into) {
@@ -157,7 +159,7 @@ impl VforkHandle {
 
     fn clone_child(&mut self, into: Option<BorrowedFd<'_>>) -> io::Result<u32> {
         let inner = self.0.as_mut().expect("it was just put there");
-        // SAFETY: clone_args is plain data for which all zeroes means "nothing asked for".
+        // SAFETY: clone_args is plain data, and all zeroes is a valid default.
         let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
         args.flags = (libc::CLONE_VM | libc::CLONE_CHILD_CLEARTID) as u64;
         args.exit_signal = libc::SIGCHLD as u64;
@@ -168,23 +170,23 @@ impl VforkHandle {
             args.flags |= CLONE_INTO_CGROUP;
             args.cgroup = fd.as_raw_fd() as u64;
         }
-        // SAFETY: the stack and everything behind `inner` are at fixed addresses and live until the kernel has cleared `alive`
-        // (see Drop); `child` makes raw system calls on that memory only, so it disturbs nothing of this process's, which has
-        // one thread (`_proof` of `begin`) that goes on meanwhile without touching any of it but atomics.
-        let pid = unsafe { raw::clone_apart(&args, child, (&raw const **inner).cast()) };
+        // SAFETY: the stack and everything behind `inner` stay at fixed addresses until the kernel
+        // clears `alive` (see Drop). `child` makes only raw system calls on that memory. The caller
+        // proved that this process has one thread, which meanwhile accesses only the atomics.
+        let pid = unsafe { raw::clone_with_stack(&args, child, (&raw const **inner).cast()) };
         u32::try_from(pid).map_err(|_| {
             let errno = i32::try_from(-pid).unwrap_or(libc::EIO);
             io::Error::from_raw_os_error(errno)
         })
     }
 
-    /// Whether the new process has left this one's memory: its program has begun, or it is over.
-    pub fn has_left(&self) -> bool {
+    /// Whether the child has executed its program or exited, and so no longer shares this memory.
+    pub fn has_execed_or_exited(&self) -> bool {
         let alive = |inner: &Inner| inner.alive.load(Ordering::Acquire) != 0;
         !self.0.as_deref().is_some_and(alive)
     }
 
-    /// What went wrong in the new process, if it failed before its program began.
+    /// The failed step and its error, if the child failed before starting its program.
     pub fn failure(&self) -> Option<(VforkStep, io::Error)> {
         let inner = self.0.as_ref()?;
         let failed = inner.failed.load(Ordering::Acquire);
@@ -198,16 +200,16 @@ impl VforkHandle {
 
 impl Drop for VforkHandle {
     fn drop(&mut self) {
-        if !self.has_left()
+        if !self.has_execed_or_exited()
             && let Some(inner) = self.0.take()
         {
-            // Still read by the new process: better lost than used again.
+            // The child still uses this memory, so leak it instead of freeing it.
             std::mem::forget(inner);
         }
     }
 }
 
-/// The life of the new process until its program. No allocation, no thread-local storage, no panic: raw calls on prepared memory.
+/// The child's entry point. Must not allocate, panic or use thread-local storage.
 extern "C" fn child(arg: *const u8) -> ! {
     // SAFETY: `clone_child` passes a pointer to an Inner that lives for as long as this process shares its memory.
     let inner = unsafe { &*arg.cast::<Inner>() };
@@ -217,14 +219,14 @@ extern "C" fn child(arg: *const u8) -> ! {
     raw::exit(127)
 }
 
-/// Answers only if something failed.
+/// Sets up the child and executes the program. Returns only on failure.
 fn prepare(inner: &Inner) -> (VforkStep, i32) {
-    use raw::{call, failed};
+    use raw::{call, errno_of};
     /// Close-on-exec instead of closing (`CLOSE_RANGE_CLOEXEC`).
-    const MARK: usize = 4;
-    let at = |fd: i32| fd.cast_unsigned() as usize;
-    // SAFETY: every pointer is to memory that outlives the calls (statics of this function, or of `inner`), with the sizes that
-    // the kernel's interface names; descriptors are this process's own copies.
+    const CLOSE_RANGE_CLOEXEC: usize = 4;
+    let as_arg = |fd: i32| fd.cast_unsigned() as usize;
+    // SAFETY: every pointer refers to static data or to `inner`, and has the size that the kernel
+    // expects. The descriptors are this process's own copies.
     unsafe {
         call(
             libc::SYS_prctl,
@@ -240,16 +242,16 @@ fn prepare(inner: &Inner) -> (VforkStep, i32) {
             raw::exit(127);
         }
         for fd in inner.joins.iter().filter(|fd| **fd >= 0) {
-            if let Some(e) = failed(call(
+            if let Some(e) = errno_of(call(
                 libc::SYS_write,
-                [at(*fd), c"0".as_ptr() as usize, 1, 0, 0],
+                [as_arg(*fd), c"0".as_ptr() as usize, 1, 0, 0],
             )) {
                 return (VforkStep::Join, e);
             }
         }
         for (resource, pair) in &inner.limits {
             let new = pair.as_ptr() as usize;
-            if let Some(e) = failed(call(
+            if let Some(e) = errno_of(call(
                 libc::SYS_prlimit64,
                 [0, *resource as usize, new, 0, 0],
             )) {
@@ -257,32 +259,38 @@ fn prepare(inner: &Inner) -> (VforkStep, i32) {
             }
         }
         call(libc::SYS_umask, [inner.umask as usize, 0, 0, 0, 0]);
-        if let Some(e) = failed(call(libc::SYS_fchdir, [at(inner.directory), 0, 0, 0, 0])) {
+        if let Some(e) = errno_of(call(
+            libc::SYS_fchdir,
+            [as_arg(inner.directory), 0, 0, 0, 0],
+        )) {
             return (VforkStep::Directory, e);
         }
         for (number, fd) in inner.streams.iter().enumerate() {
-            if let Some(e) = failed(call(libc::SYS_dup3, [at(*fd), number, 0, 0, 0])) {
+            if let Some(e) = errno_of(call(libc::SYS_dup3, [as_arg(*fd), number, 0, 0, 0])) {
                 return (VforkStep::Streams, e);
             }
         }
-        call(libc::SYS_close_range, [3, u32::MAX as usize, MARK, 0, 0]);
+        call(
+            libc::SYS_close_range,
+            [3, u32::MAX as usize, CLOSE_RANGE_CLOEXEC, 0, 0],
+        );
     }
-    (VforkStep::Exec, become_program(inner))
+    (VforkStep::Exec, exec_program(inner))
 }
 
-/// Waits for its time and becomes the program; answers only why it could not.
-fn become_program(inner: &Inner) -> i32 {
-    use raw::{call, failed};
+/// Waits to be released, then executes the program. Returns the errno on failure.
+fn exec_program(inner: &Inner) -> i32 {
+    use raw::{call, errno_of};
     static NO_ACTION: [u64; 4] = [0; 4];
     static NO_SIGNALS: u64 = 0;
-    // SAFETY: as in `prepare`; `held` is a word of a mapping that all processes here share.
+    // SAFETY: as in `prepare`. The futex word is in the status table, which all these processes share.
     unsafe {
-        let hold = inner.entry.held();
+        let hold = inner.entry.hold_futex();
         while hold.load(Ordering::Acquire) == 1 {
             let wait = libc::FUTEX_WAIT as usize;
             call(libc::SYS_futex, [hold.as_ptr() as usize, wait, 1, 0, 0]);
         }
-        // A session costs: where the kernel groups sessions for its scheduler, such a group is made and freed each time.
+        // Avoid a new session if possible: with scheduler autogroups, each session creates and frees a group.
         match inner.own_session {
             true => call(libc::SYS_setsid, [0; 5]),
             false => call(libc::SYS_setpgid, [0; 5]),
@@ -303,8 +311,8 @@ fn become_program(inner: &Inner) -> i32 {
         for path in &inner.paths {
             let (argv, env) = (inner.argv.as_ptr() as usize, inner.env.as_ptr() as usize);
             let error =
-                failed(call(libc::SYS_execve, [*path as usize, argv, env, 0, 0])).unwrap_or(0);
-            // As in `process::become_program`.
+                errno_of(call(libc::SYS_execve, [*path as usize, argv, env, 0, 0])).unwrap_or(0);
+            // Like a shell, remember EACCES but keep searching.
             if error != libc::ENOENT && error != libc::ENOTDIR {
                 failure = error;
                 if error != libc::EACCES {

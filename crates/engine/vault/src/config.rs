@@ -6,30 +6,30 @@ use std::path::{Path, PathBuf};
 
 use crate::VaultError;
 
-/// Most bytes of a token and of a file of authorities.
+/// Maximum sizes of the token file and the CA file, in bytes.
 const TOKEN_MAX: u64 = 16 << 10;
-const AUTHORITIES_MAX: u64 = 1 << 20;
-/// Most bytes of a mount, a role or a namespace.
+const CA_FILE_MAX: u64 = 1 << 20;
+/// Maximum length of a mount, role or namespace, in bytes.
 const NAME_MAX: usize = 256;
 
-/// Settings.
+/// Settings for signing certificates with Vault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// `https://HOST[:PORT]`; `http` for this machine only.
+    /// `https://HOST[:PORT]`. `http` is allowed only for the local host.
     pub address: String,
     /// The path of the PKI mount, such as `prism` or `pki/prism`.
     pub mount: String,
-    /// The role of the mount that certificates are signed by.
+    /// The PKI role used to sign certificates.
     pub role: String,
-    /// File with the token, read at each use.
+    /// The file that contains the token. Read on every use.
     pub token_file: PathBuf,
-    /// Certificates (PEM) of the authorities behind Vault's own certificate; for `https`.
+    /// A PEM file with the CA certificates that verify Vault's TLS certificate. Used for `https`.
     pub ca: Option<PathBuf>,
-    /// The namespace in which the mount is, if it is in one.
+    /// The Vault namespace that contains the mount, if any.
     pub namespace: Option<String>,
 }
 
-/// A token. It is shown nowhere.
+/// A Vault token. Redacted in debug output.
 pub(crate) struct Token(pub(crate) String);
 
 impl std::fmt::Debug for Token {
@@ -38,52 +38,54 @@ impl std::fmt::Debug for Token {
     }
 }
 
-/// A path in Vault as it may stand in a URL without any change.
+/// Whether `text` is a Vault path that needs no escaping in a URL.
 pub(crate) fn is_path(text: &str) -> bool {
     let part = |part: &str| {
-        let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        !part.is_empty() && part != "." && part != ".." && part.chars().all(plain)
+        let is_safe = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        !part.is_empty() && part != "." && part != ".." && part.chars().all(is_safe)
     };
     text.len() <= NAME_MAX && text.split('/').all(part)
 }
 
-/// A file, if it is not larger than it may be.
-pub(crate) fn read(path: &Path, most: u64) -> Result<Vec<u8>, VaultError> {
+/// Reads a regular file of at most `max_bytes`.
+pub(crate) fn read(path: &Path, max_bytes: u64) -> Result<Vec<u8>, VaultError> {
     let failed = |why: String| VaultError::File {
         path: path.to_owned(),
         why,
     };
-    // A pipe would be waited for.
+    // Opening a FIFO would block.
     let meta = std::fs::metadata(path).map_err(|e| failed(e.to_string()))?;
     if !meta.is_file() {
         return Err(failed("it is not a regular file".to_owned()));
     }
     let file = File::open(path).map_err(|e| failed(e.to_string()))?;
     let mut bytes = Vec::new();
-    let read = file.take(most + 1).read_to_end(&mut bytes);
+    let read = file.take(max_bytes + 1).read_to_end(&mut bytes);
     read.map_err(|e| failed(e.to_string()))?;
-    if u64::try_from(bytes.len()).is_ok_and(|length| length > most) {
-        return Err(failed(format!("it is larger than {most} bytes")));
+    if u64::try_from(bytes.len()).is_ok_and(|length| length > max_bytes) {
+        return Err(failed(format!("it is larger than {max_bytes} bytes")));
     }
     Ok(bytes)
 }
 
 impl Config {
     pub(crate) fn check(&self) -> Result<(), VaultError> {
-        let wrong = |what, given: &str| {
+        let invalid = |what, given: &str| {
             let why = format!(
                 "{given:?} is not a valid path: use letters, digits, '-', '_' and '.', separated by '/'"
             );
             VaultError::Config { what, why }
         };
         if !is_path(&self.mount) {
-            return Err(wrong("the mount", &self.mount));
+            return Err(invalid("the mount", &self.mount));
         }
         if !is_path(&self.role) || self.role.contains('/') {
-            return Err(wrong("the role", &self.role));
+            return Err(invalid("the role", &self.role));
         }
         match &self.namespace {
-            Some(name) if !is_path(name.trim_end_matches('/')) => Err(wrong("the namespace", name)),
+            Some(name) if !is_path(name.trim_end_matches('/')) => {
+                Err(invalid("the namespace", name))
+            }
             _ => Ok(()),
         }
     }
@@ -92,7 +94,7 @@ impl Config {
         format!("/v1/{}/sign/{}", self.mount, self.role)
     }
 
-    /// The token as it is now: whoever renews it replaces the file.
+    /// Reads the current token. It is renewed by replacing the file.
     pub(crate) fn token(&self) -> Result<Token, VaultError> {
         let bytes = read(&self.token_file, TOKEN_MAX)?;
         let failed = |why: &str| VaultError::File {
@@ -107,9 +109,9 @@ impl Config {
         Ok(Token(text.to_owned()))
     }
 
-    pub(crate) fn authorities(&self) -> Result<Option<Vec<u8>>, VaultError> {
+    pub(crate) fn ca_pem(&self) -> Result<Option<Vec<u8>>, VaultError> {
         let path = self.ca.as_deref();
-        path.map(|path| read(path, AUTHORITIES_MAX)).transpose()
+        path.map(|path| read(path, CA_FILE_MAX)).transpose()
     }
 }
 
@@ -119,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_go_into_urls_as_they_are() {
+    fn only_url_safe_paths_are_accepted() {
         for good in ["pki", "prism-1/pki_2", "a.b", "a/b/c"] {
             assert!(is_path(good), "{good}");
         }
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_read_anew_and_told_to_nobody() {
+    fn the_token_is_reread_and_never_printed() {
         let dir = tempfile::tempdir().unwrap();
         let config = Config {
             address: "https://v".to_owned(),

@@ -5,96 +5,96 @@ use std::path::PathBuf;
 use crate::Vault;
 use crate::config::Token;
 
-/// Most characters of what Vault says that are told on.
-const TOLD: usize = 300;
+/// Maximum number of characters of a Vault message to include in an error.
+const MESSAGE_CHARS_MAX: usize = 300;
 
-/// Why nothing was signed. Nothing was changed here; Vault may have signed what did not arrive.
+/// A failed Vault request. Local state is unchanged, but Vault may have signed a certificate whose response was lost.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VaultError {
-    /// The settings cannot be used.
+    /// A setting is invalid.
     #[error("{what}: {why}")]
     Config {
-        /// Which.
+        /// The name of the setting.
         what: &'static str,
-        /// Why.
+        /// The problem with its value.
         why: String,
     },
-    /// A file cannot be used.
+    /// A file is unreadable or invalid.
     #[error("{} cannot be used: {why}", path.display())]
     File {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The problem with the file.
         why: String,
     },
-    /// It does not answer, or not yet.
+    /// Vault is unreachable or not ready.
     #[error(
         "Vault is unavailable: {place}: {why}; check that it is reachable and unsealed: vault status; Prism will retry"
     )]
-    Away {
+    Unavailable {
         /// The HTTP status, if Vault responded.
         status: Option<u16>,
-        /// What was asked.
-        place: String,
-        /// Why.
+        /// The endpoint that was requested.
+        endpoint: String,
+        /// The underlying error.
         why: String,
     },
-    /// It says no.
-    #[error("Vault rejected the request: {place}: {said}; {next}")]
-    Refused {
-        /// What was asked.
-        place: String,
-        /// What it said.
-        said: String,
-        /// What to do.
-        next: String,
+    /// Vault rejected the request.
+    #[error("Vault rejected the request: {place}: {said}; {advice}")]
+    Rejected {
+        /// The endpoint that was requested.
+        endpoint: String,
+        /// The HTTP status and Vault's message.
+        message: String,
+        /// The suggested fix.
+        advice: String,
     },
-    /// What it says is not understood.
+    /// Vault's response could not be understood.
     #[error("unexpected response from {place}: {why}; check that this is the address of Vault")]
-    Strange {
-        /// What was asked.
-        place: String,
-        /// Why.
+    InvalidResponse {
+        /// The endpoint that was requested.
+        endpoint: String,
+        /// The problem with the response.
         why: String,
     },
 }
 
-/// The same before it is told.
+/// A failed call, before the endpoint and advice are added to make a [`VaultError`].
 #[derive(Debug)]
 pub(crate) enum CallFailure {
-    Away(String),
+    Unreachable(String),
     Unavailable(u16, String),
-    Refused(u16, String),
-    Strange(String),
+    Rejected(u16, String),
+    InvalidResponse(String),
     File(VaultError),
 }
 
-/// What somebody else says, on one line and not for ever.
-pub(crate) fn tame(text: &str) -> String {
+/// Collapses untrusted text to one line and truncates it.
+pub(crate) fn sanitize(text: &str) -> String {
     let line: String = text
         .chars()
         .map(|c| if c.is_control() { ' ' } else { c })
         .collect();
     let words: Vec<&str> = line.split_whitespace().collect();
-    words.join(" ").chars().take(TOLD).collect()
+    words.join(" ").chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
 impl CallFailure {
-    /// What is told never has the token in it.
-    pub(crate) fn without(self, token: &Token) -> Self {
-        let clean = |text: String| tame(&text.replace(&token.0, "(the token)"));
+    /// Removes the token from the message and sanitizes it.
+    pub(crate) fn redact(self, token: &Token) -> Self {
+        let clean = |text: String| sanitize(&text.replace(&token.0, "(the token)"));
         match self {
-            Self::Away(why) => Self::Away(clean(why)),
+            Self::Unreachable(why) => Self::Unreachable(clean(why)),
             Self::Unavailable(status, why) => Self::Unavailable(status, clean(why)),
-            Self::Refused(status, said) => Self::Refused(status, clean(said)),
-            Self::Strange(why) => Self::Strange(clean(why)),
+            Self::Rejected(status, message) => Self::Rejected(status, clean(message)),
+            Self::InvalidResponse(why) => Self::InvalidResponse(clean(why)),
             other @ Self::File(_) => other,
         }
     }
 
-    pub(crate) fn told(self, vault: &Vault) -> VaultError {
+    pub(crate) fn into_sign_error(self, vault: &Vault) -> VaultError {
         let (mount, role) = (vault.mount(), vault.role());
-        self.into_error(vault.place(), |status| match status {
+        self.into_error(vault.sign_url(), |status| match status {
                     403 => format!(
                         "check that the token in {} is valid and may update {mount}/sign/{role}: vault token lookup",
                         vault.config.token_file.display()
@@ -106,29 +106,29 @@ impl CallFailure {
                 })
     }
 
-    /// `advice` suggests a fix for the HTTP status of a refusal.
+    /// `advice` suggests a fix for the HTTP status of a rejection.
     pub(crate) fn into_error(
         self,
-        place: String,
+        endpoint: String,
         advice: impl FnOnce(u16) -> String,
     ) -> VaultError {
         match self {
-            Self::Away(why) => VaultError::Away {
+            Self::Unreachable(why) => VaultError::Unavailable {
                 status: None,
-                place,
+                endpoint,
                 why,
             },
-            Self::Unavailable(status, why) => VaultError::Away {
+            Self::Unavailable(status, why) => VaultError::Unavailable {
                 status: Some(status),
-                place,
+                endpoint,
                 why: format!("{status}: {why}"),
             },
-            Self::Strange(why) => VaultError::Strange { place, why },
+            Self::InvalidResponse(why) => VaultError::InvalidResponse { endpoint, why },
             Self::File(why) => why,
-            Self::Refused(status, said) => VaultError::Refused {
-                place,
-                said: format!("{status}: {said}"),
-                next: advice(status),
+            Self::Rejected(status, message) => VaultError::Rejected {
+                endpoint,
+                message: format!("{status}: {message}"),
+                advice: advice(status),
             },
         }
     }

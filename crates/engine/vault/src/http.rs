@@ -17,15 +17,15 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::answer;
 use crate::config::{Config, Token};
-use crate::error::{CallFailure, VaultError, tame};
+use crate::error::{CallFailure, VaultError, sanitize};
+use crate::response;
 
-/// Most bytes of an answer's body, and of its head.
+/// Maximum sizes of a response's body and head, in bytes.
 const BODY_MAX: usize = 128 << 10;
 const HEAD_MAX: usize = 32 << 10;
 
-/// How Vault is reached.
+/// Sends HTTP requests to a validated Vault address.
 #[derive(Clone, Debug)]
 pub(crate) struct VaultTransport {
     config: Config,
@@ -34,7 +34,7 @@ pub(crate) struct VaultTransport {
     port: u16,
 }
 
-fn wrong(what: &'static str, why: impl Into<String>) -> VaultError {
+fn config_error(what: &'static str, why: impl Into<String>) -> VaultError {
     VaultError::Config {
         what,
         why: why.into(),
@@ -44,21 +44,22 @@ fn wrong(what: &'static str, why: impl Into<String>) -> VaultError {
 impl VaultTransport {
     pub(crate) fn new(config: &Config) -> Result<Self, VaultError> {
         let what = "the Vault address";
-        let given = &config.address;
-        let form = || wrong(what, format!("{given:?} is not https://HOST[:PORT]"));
-        let uri: Uri = given.parse().map_err(|_| form())?;
+        let address = &config.address;
+        let malformed = || config_error(what, format!("{address:?} is not https://HOST[:PORT]"));
+        let uri: Uri = address.parse().map_err(|_| malformed())?;
         let secure = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(form()),
+            _ => return Err(malformed()),
         };
-        if !matches!(uri.path(), "" | "/") || uri.query().is_some() || given.contains(['@', '#']) {
-            return Err(form());
+        if !matches!(uri.path(), "" | "/") || uri.query().is_some() || address.contains(['@', '#'])
+        {
+            return Err(malformed());
         }
         let host = uri
             .host()
             .filter(|host| !host.is_empty())
-            .ok_or_else(form)?;
+            .ok_or_else(malformed)?;
         let host = host
             .trim_start_matches('[')
             .trim_end_matches(']')
@@ -68,28 +69,28 @@ impl VaultTransport {
                 true => "https requires a CA certificate file to verify Vault",
                 false => "a CA certificate file can only be used with https",
             };
-            return Err(wrong("the Vault CA certificates", why));
+            return Err(config_error("the Vault CA certificates", why));
         }
         let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
         if uri.authority().is_some_and(|a| a.as_str().ends_with(':')) || port == 0 {
-            return Err(form());
+            return Err(malformed());
         }
-        let wire = Self {
+        let transport = Self {
             config: config.clone(),
             secure,
             host,
             port,
         };
-        if !secure && !wire.is_here() {
-            let why = format!("{given:?} is not a loopback address, so https is required");
-            return Err(wrong(what, why));
+        if !secure && !transport.is_loopback() {
+            let why = format!("{address:?} is not a loopback address, so https is required");
+            return Err(config_error(what, why));
         }
-        wire.tls()?;
-        Ok(wire)
+        transport.tls()?;
+        Ok(transport)
     }
 
-    /// Whether the host is named as this machine.
-    fn is_here(&self) -> bool {
+    /// Whether the host is `localhost` or a loopback IP address.
+    fn is_loopback(&self) -> bool {
         let address: Option<std::net::IpAddr> = self.host.parse().ok();
         self.host == "localhost" || address.is_some_and(|a| a.is_loopback())
     }
@@ -102,44 +103,44 @@ impl VaultTransport {
         }
     }
 
-    /// Read again for each connection: authorities are replaced too.
+    /// Builds the TLS configuration. The CA file is reread for each connection because it may be rotated.
     fn tls(&self) -> Result<Option<Arc<ClientConfig>>, VaultError> {
-        let Some(pem) = self.config.authorities()? else {
+        let Some(pem) = self.config.ca_pem()? else {
             return Ok(None);
         };
-        let failed = |why: String| VaultError::File {
+        let file_error = |why: String| VaultError::File {
             path: self.config.ca.clone().unwrap_or_default(),
             why,
         };
         let mut roots = RootCertStore::empty();
         for root in CertificateDer::pem_slice_iter(&pem) {
-            let root = root.map_err(|e| failed(format!("it is not PEM: {e}")))?;
-            roots.add(root).map_err(|e| failed(e.to_string()))?;
+            let root = root.map_err(|e| file_error(format!("it is not PEM: {e}")))?;
+            roots.add(root).map_err(|e| file_error(e.to_string()))?;
         }
         if roots.is_empty() {
-            return Err(failed("the file contains no certificate".to_owned()));
+            return Err(file_error("the file contains no certificate".to_owned()));
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|e| failed(e.to_string()))?;
+            .map_err(|e| file_error(e.to_string()))?;
         let config = config.with_root_certificates(roots).with_no_client_auth();
         Ok(Some(Arc::new(config)))
     }
 
-    async fn connected(&self) -> io::Result<TcpStream> {
-        let all = tokio::net::lookup_host((self.host.as_str(), self.port)).await?;
-        let mut last = io::Error::other("the host name did not resolve to any address");
-        for address in all {
-            match self.to(address).await {
+    async fn connect(&self) -> io::Result<TcpStream> {
+        let addresses = tokio::net::lookup_host((self.host.as_str(), self.port)).await?;
+        let mut last_error = io::Error::other("the host name did not resolve to any address");
+        for address in addresses {
+            match self.connect_to(address).await {
                 Ok(stream) => return Ok(stream),
-                Err(why) => last = why,
+                Err(why) => last_error = why,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    async fn to(&self, address: SocketAddr) -> io::Result<TcpStream> {
+    async fn connect_to(&self, address: SocketAddr) -> io::Result<TcpStream> {
         if !self.secure && !address.ip().is_loopback() {
             let why = format!("{address} is not a loopback address, so TLS is required");
             return Err(io::Error::other(why));
@@ -157,8 +158,10 @@ impl VaultTransport {
         body: Option<Value>,
     ) -> Result<Request<Full<Bytes>>, CallFailure> {
         let header = |text: &str| {
-            let made = HeaderValue::from_str(text);
-            made.map_err(|_| CallFailure::Strange("cannot build a request header".to_owned()))
+            let built = HeaderValue::from_str(text);
+            built.map_err(|_| {
+                CallFailure::InvalidResponse("cannot build a request header".to_owned())
+            })
         };
         let mut secret = header(&token.0)?;
         secret.set_sensitive(true);
@@ -181,28 +184,31 @@ impl VaultTransport {
             }
             None => Bytes::new(),
         };
-        let made = request.body(Full::new(body));
-        made.map_err(|_| CallFailure::Strange("cannot build the request".to_owned()))
+        let built = request.body(Full::new(body));
+        built.map_err(|_| CallFailure::InvalidResponse("cannot build the request".to_owned()))
     }
 
-    /// Asks, and answers the body of what was answered, if that is a yes.
-    pub(crate) async fn ask(
+    /// Sends a request and returns the response body. Any status other than 200 is an error.
+    pub(crate) async fn send(
         &self,
         method: Method,
         path: &str,
         token: &Token,
         body: Option<Value>,
     ) -> Result<Vec<u8>, CallFailure> {
-        let away = |e: io::Error| CallFailure::Away(e.to_string());
+        let to_unreachable = |e: io::Error| CallFailure::Unreachable(e.to_string());
         let request = self.request(method, path, token, body)?;
         let tls = self.tls().map_err(CallFailure::File)?;
-        let stream = self.connected().await.map_err(away)?;
+        let stream = self.connect().await.map_err(to_unreachable)?;
         match tls.filter(|_| self.secure) {
             Some(tls) => {
                 let name = ServerName::try_from(self.host.clone());
-                let name = name.map_err(|e| CallFailure::Away(e.to_string()))?;
+                let name = name.map_err(|e| CallFailure::Unreachable(e.to_string()))?;
                 let connector = TlsConnector::from(tls);
-                let stream = connector.connect(name, stream).await.map_err(away)?;
+                let stream = connector
+                    .connect(name, stream)
+                    .await
+                    .map_err(to_unreachable)?;
                 exchange(TokioIo::new(stream), request).await
             }
             None => exchange(TokioIo::new(stream), request).await,
@@ -214,46 +220,56 @@ async fn exchange<I>(io: I, request: Request<Full<Bytes>>) -> Result<Vec<u8>, Ca
 where
     I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
-    let broken = |e: hyper::Error| match e.is_parse() {
-        true => CallFailure::Strange(e.to_string()),
-        false => CallFailure::Away(e.to_string()),
+    let to_failure = |e: hyper::Error| match e.is_parse() {
+        true => CallFailure::InvalidResponse(e.to_string()),
+        false => CallFailure::Unreachable(e.to_string()),
     };
     let mut builder = http1::Builder::new();
     builder.max_buf_size(HEAD_MAX);
-    let (mut sender, connection) = builder.handshake(io).await.map_err(broken)?;
-    // Whoever stops waiting ends the connection with it.
+    let (mut sender, connection) = builder.handshake(io).await.map_err(to_failure)?;
+    // Poll the connection here so that dropping this future also closes it.
     let mut connection = std::pin::pin!(connection);
-    let asked = async {
-        let answer = sender.send_request(request).await.map_err(broken)?;
-        let (head, body) = answer.into_parts();
+    let round_trip = async {
+        let response = sender.send_request(request).await.map_err(to_failure)?;
+        let (head, body) = response.into_parts();
         let body = Limited::new(body, BODY_MAX).collect().await;
         let body = body.map_err(|e| match e.downcast::<hyper::Error>() {
-            Ok(e) => broken(*e),
-            Err(_) => CallFailure::Strange(format!("the response is larger than {BODY_MAX} bytes")),
+            Ok(e) => to_failure(*e),
+            Err(_) => CallFailure::InvalidResponse(format!(
+                "the response is larger than {BODY_MAX} bytes"
+            )),
         })?;
         Ok((head, body.to_bytes()))
     };
-    let mut asked = std::pin::pin!(asked);
+    let mut round_trip = std::pin::pin!(round_trip);
     let (head, body) = tokio::select! {
-        answered = &mut asked => answered?,
-        // What it has read is still there.
-        _ended = &mut connection => asked.await?,
+        result = &mut round_trip => result?,
+        // Data read before the connection closed is still buffered.
+        _ended = &mut connection => round_trip.await?,
     };
     match head.status.as_u16() {
         200 => Ok(body.to_vec()),
         300..=308 => {
-            let to = head.headers.get(hyper::header::LOCATION);
-            let to = to.and_then(|to| to.to_str().ok()).unwrap_or("nowhere");
-            Err(CallFailure::Strange(format!(
+            let location = head.headers.get(hyper::header::LOCATION);
+            let location = location
+                .and_then(|location| location.to_str().ok())
+                .unwrap_or("nowhere");
+            Err(CallFailure::InvalidResponse(format!(
                 "the redirect to {} is not followed; use the address of the active server or its load balancer",
-                tame(to)
+                sanitize(location)
             )))
         }
-        // 429, 472, 473: one that stands by.
-        status @ (408 | 412 | 429 | 472 | 473 | 500..) => {
-            Err(CallFailure::Unavailable(status, answer::errors(&body)))
-        }
-        status @ ..300 => Err(CallFailure::Strange(format!("HTTP status {status}"))),
-        status => Err(CallFailure::Refused(status, answer::errors(&body))),
+        // Standby servers return 429, 472 or 473.
+        status @ (408 | 412 | 429 | 472 | 473 | 500..) => Err(CallFailure::Unavailable(
+            status,
+            response::error_message(&body),
+        )),
+        status @ ..300 => Err(CallFailure::InvalidResponse(format!(
+            "HTTP status {status}"
+        ))),
+        status => Err(CallFailure::Rejected(
+            status,
+            response::error_message(&body),
+        )),
     }
 }

@@ -4,7 +4,7 @@ use hyper::Method;
 use serde_json::Value;
 
 use crate::config::is_path;
-use crate::error::tame;
+use crate::error::sanitize;
 use crate::{Vault, VaultError};
 
 const FIELD_MAX: usize = 256;
@@ -52,7 +52,7 @@ impl Vault {
             Value::String(text) => Ok(text.clone().into_bytes()),
             Value::Null => Err(wrong_source(format!(
                 "{path} has no field {:?}; see: vault kv get {path}",
-                tame(field)
+                sanitize(field)
             ))),
             other => Ok(other.to_string().into_bytes()),
         }
@@ -71,8 +71,8 @@ impl Vault {
         response
             .get("data")
             .cloned()
-            .ok_or_else(|| VaultError::Strange {
-                place: self.url(&path),
+            .ok_or_else(|| VaultError::InvalidResponse {
+                endpoint: self.url(&path),
                 why: "expected JSON with a `data` field".to_owned(),
             })
     }

@@ -7,11 +7,11 @@
 
 #![forbid(unsafe_code)]
 
-mod answer;
 mod config;
 mod error;
 mod http;
 mod kv;
+mod response;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,101 +21,101 @@ use prism_store::BoxFuture;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-pub use answer::SignedCert;
 pub use config::Config;
 pub use error::VaultError;
+pub use response::SignedCert;
 
 use crate::http::VaultTransport;
 
-/// How long a request may take in all. Whoever asks for a certificate waits ten seconds for it.
-const PATIENCE: Duration = Duration::from_secs(6);
-/// Requests at once; more wait, within that time.
-const AT_ONCE: usize = 16;
+/// Total time allowed for a request. A node that requests a certificate waits ten seconds for it.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
+/// Maximum number of concurrent requests. Time spent queueing counts toward the timeout.
+const CONCURRENT_REQUESTS_MAX: usize = 16;
 
-/// A role of a PKI mount of Vault.
+/// A Vault client bound to one role of a PKI mount.
 #[derive(Debug)]
 pub struct Vault {
     config: Config,
-    wire: VaultTransport,
-    room: Arc<Semaphore>,
+    transport: VaultTransport,
+    permits: Arc<Semaphore>,
 }
 
 impl Vault {
-    /// Looks at the settings; nothing is sent.
+    /// Validates the configuration without contacting Vault.
     ///
     /// # Errors
-    /// [`VaultError::Config`] when they cannot be used, [`VaultError::File`] when the authorities cannot be read.
+    /// [`VaultError::Config`] if it is invalid, [`VaultError::File`] if the CA certificates cannot be read.
     pub fn new(config: Config) -> Result<Self, VaultError> {
         config.check()?;
-        let wire = VaultTransport::new(&config)?;
+        let transport = VaultTransport::new(&config)?;
         Ok(Self {
             config,
-            wire,
-            room: Arc::new(Semaphore::new(AT_ONCE)),
+            transport,
+            permits: Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX)),
         })
     }
 
-    /// What signs, for people: `https://HOST:PORT/v1/MOUNT/sign/ROLE`, with the namespace if there is one.
-    pub fn place(&self) -> String {
+    /// The signing endpoint for display: `https://HOST:PORT/v1/MOUNT/sign/ROLE`, followed by the namespace, if any.
+    pub fn sign_url(&self) -> String {
         self.url(&self.config.sign_path())
     }
 
     fn url(&self, path: &str) -> String {
         let base = self.config.address.trim_end_matches('/');
-        let place = format!("{base}{path}");
+        let url = format!("{base}{path}");
         match &self.config.namespace {
-            Some(namespace) => format!("{place} (namespace {namespace})"),
-            None => place,
+            Some(namespace) => format!("{url} (namespace {namespace})"),
+            None => url,
         }
     }
 
-    /// The mount, for commands that people are told.
+    /// The PKI mount, for use in commands suggested to the user.
     pub fn mount(&self) -> &str {
         &self.config.mount
     }
 
-    /// The role, for the same.
+    /// The PKI role, for use in commands suggested to the user.
     pub fn role(&self) -> &str {
         &self.config.role
     }
 
-    /// Has a certificate signed for the key of a request (PKCS #10, PEM), with this URI as its only name, for so long at most.
+    /// Signs a CSR (PKCS #10, PEM). The certificate has `uri` as its only name and is valid for at most `ttl`.
     ///
     /// # Errors
-    /// When Vault is away, refuses, or answers something else.
+    /// Fails if Vault is unreachable, rejects the request or returns an unexpected response.
     pub fn sign<'a>(
         &'a self,
-        request: &'a str,
+        csr: &'a str,
         uri: &'a str,
-        life: Duration,
+        ttl: Duration,
     ) -> BoxFuture<'a, Result<SignedCert, VaultError>> {
         let body = json!({
-            "csr": request,
+            "csr": csr,
             "uri_sans": uri,
-            "ttl": format!("{}s", life.as_secs()),
+            "ttl": format!("{}s", ttl.as_secs()),
             "format": "pem",
             "exclude_cn_from_sans": true,
         });
         Box::pin(async move {
             let path = self.config.sign_path();
-            let answer = self.asked(Method::POST, &path, Some(body)).await?;
-            answer::signed(&answer).map_err(|why| self.strange(why))
+            let response = self.request(Method::POST, &path, Some(body)).await?;
+            response::parse_signed(&response).map_err(|why| self.unexpected_response(why))
         })
     }
 
-    /// The certificate (DER) of an issuer of the mount by its name; `default` is the one that signs unless the role says another.
+    /// Fetches the named issuer's certificate (DER). The `default` issuer signs unless the role names another.
     ///
     /// # Errors
-    /// As of [`Vault::sign`]; [`VaultError::Refused`] when there is none of this name.
+    /// See [`Vault::sign`]. Returns [`VaultError::Rejected`] if the issuer does not exist.
     pub fn issuer<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<u8>, VaultError>> {
         Box::pin(async move {
             let path = format!("/v1/{}/issuer/{name}/json", self.config.mount);
-            let answer = self.asked(Method::GET, &path, None).await?;
-            answer::issuer(&answer).map_err(|why| self.strange(why))
+            let response = self.request(Method::GET, &path, None).await?;
+            response::issuer(&response).map_err(|why| self.unexpected_response(why))
         })
     }
 
-    async fn asked(
+    async fn request(
         &self,
         method: Method,
         path: &str,
@@ -123,7 +123,7 @@ impl Vault {
     ) -> Result<Vec<u8>, VaultError> {
         self.call(method, path, body)
             .await
-            .map_err(|why| why.told(self))
+            .map_err(|why| why.into_sign_error(self))
     }
 
     async fn call(
@@ -133,23 +133,23 @@ impl Vault {
         body: Option<serde_json::Value>,
     ) -> Result<Vec<u8>, error::CallFailure> {
         let token = self.config.token().map_err(error::CallFailure::File)?;
-        let asked = async {
-            // It is never closed.
-            let _room = self.room.acquire().await;
-            self.wire.ask(method, path, &token, body).await
+        let send = async {
+            // The semaphore is never closed, so this cannot fail.
+            let _permit = self.permits.acquire().await;
+            self.transport.send(method, path, &token, body).await
         };
-        let answered = match tokio::time::timeout(PATIENCE, asked).await {
-            Ok(answered) => answered,
-            Err(_) => Err(error::CallFailure::Away(format!(
+        let result = match tokio::time::timeout(REQUEST_TIMEOUT, send).await {
+            Ok(result) => result,
+            Err(_) => Err(error::CallFailure::Unreachable(format!(
                 "no answer within {} seconds",
-                PATIENCE.as_secs()
+                REQUEST_TIMEOUT.as_secs()
             ))),
         };
-        // Whoever answers may say again what it was sent.
-        answered.map_err(|why| why.without(&token))
+        // Redact the token, because the server may echo it in an error.
+        result.map_err(|why| why.redact(&token))
     }
 
-    fn strange(&self, why: String) -> VaultError {
-        error::CallFailure::Strange(why).told(self)
+    fn unexpected_response(&self, why: String) -> VaultError {
+        error::CallFailure::InvalidResponse(why).into_sign_error(self)
     }
 }

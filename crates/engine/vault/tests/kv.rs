@@ -1,13 +1,13 @@
 //! Tests KV reads against the fake Vault.
 
 use prism_vault::{Vault, VaultError};
-use prism_vault_kit::StandIn;
+use prism_vault_kit::FakeVault;
 use serde_json::json;
 
 use crate::speaks::{TOKEN, config};
 
-fn start() -> (tempfile::TempDir, StandIn, Vault) {
-    let (dir, fake) = (tempfile::tempdir().unwrap(), StandIn::start(TOKEN));
+fn start() -> (tempfile::TempDir, FakeVault, Vault) {
+    let (dir, fake) = (tempfile::tempdir().unwrap(), FakeVault::start(TOKEN));
     fake.put_secret("old", 1, "app", json!({"key": "hunter1"}));
     fake.put_secret(
         "team/kv",
@@ -55,9 +55,9 @@ async fn an_error_names_the_cause_and_no_value() {
 #[tokio::test]
 async fn an_outage_is_distinct_from_a_refusal() {
     let (_dir, mut fake, vault) = start();
-    fake.away();
+    fake.stop_listening();
     assert!(matches!(
         vault.read_secret("old/app#key").await,
-        Err(VaultError::Away { .. })
+        Err(VaultError::Unavailable { .. })
     ));
 }

@@ -32,7 +32,7 @@ pub fn run(mut leaders: LeaderWatch, settings: AcmeSettings) -> BoxFuture<'stati
                 orders: JoinSet::new(),
             };
             tokio::select! {
-                () = leaders.over(&control) => {}
+                () = leaders.wait_deposed(&control) => {}
                 () = renewals.run() => {}
             }
         }

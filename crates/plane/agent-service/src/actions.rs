@@ -27,7 +27,7 @@ impl AgentService {
     ) -> Result<StepAction> {
         let store = self.payloads(&context.namespace);
         let new_job = || {
-            let (ms, entropy) = self.control.mint();
+            let (ms, entropy) = self.control.new_id_parts();
             JobId::new(ms, entropy)
         };
         Ok(match action {

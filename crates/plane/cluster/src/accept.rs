@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prism_control::Control;
-use prism_pki::{Peer, handshake_kind, is_judged};
+use prism_pki::{Peer, handshake_kind, is_certificate_rejection};
 use prism_state::DataFormat;
 use prism_store::BoxFuture;
 use prism_transport::{WireError, versions};
@@ -23,107 +23,107 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::bootstrap::BootstrapStatus;
 use crate::cluster_listener::{ClusterListener, StreamHandler};
-use crate::exchange::{self, AskByVault, JoinResponse, PATIENCE, WhoLeads};
-use crate::rotation::AskRoot;
+use crate::exchange::{self, EXCHANGE_TIMEOUT, JoinResponse, LeaderQuery, VaultJoinRequest};
+use crate::rotation::RootKeyRequest;
 use crate::tls::TlsPurpose;
 use crate::vault::ClusterBackends;
 
-/// Most who are not known yet, usually.
-pub const UNKNOWN: usize = 1_024;
+/// Default limit on concurrent unauthenticated connections.
+pub const PENDING_HANDSHAKES_MAX: usize = 1_024;
 
-/// How long nobody is accepted after the system has refused to.
-const BREATH: Duration = Duration::from_millis(50);
+/// Delay before retrying after `accept` fails.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// How long a server that is taken out still gets answers of the API: it may have handed on the very request for that.
-const LAST_ANSWER: Duration = Duration::from_secs(1);
+/// How long a removed server still receives API responses. It may have forwarded the request for its own removal.
+const REMOVED_SERVER_GRACE: Duration = Duration::from_secs(1);
 
-/// Those who are not known yet, in the order in which they came.
+/// Unauthenticated connections, in order of arrival.
 #[derive(Default)]
 struct PendingHandshakes(Mutex<BTreeMap<u64, CancellationToken>>);
 
-/// A place there.
+/// An entry in [`PendingHandshakes`], released on drop.
 struct HandshakeSlot {
     pending_handshakes: Arc<PendingHandshakes>,
     number: u64,
-    /// Cancelled when it is to be left.
-    leave: CancellationToken,
+    /// Cancelled when the connection is evicted.
+    evicted: CancellationToken,
 }
 
 impl PendingHandshakes {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<u64, CancellationToken>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, CancellationToken>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes one in, and sends the first away if there are more than `most`; says whether it did.
-    fn enter(self: &Arc<Self>, number: u64, most: usize) -> (HandshakeSlot, bool) {
-        let leave = CancellationToken::new();
-        let mut all = self.all();
-        all.insert(number, leave.clone());
-        let full = all.len() > most;
-        if full && let Some((_, first)) = all.pop_first() {
-            first.cancel();
+    /// Adds a connection, evicting the oldest if there are more than `limit`. The flag reports an eviction.
+    fn insert(self: &Arc<Self>, number: u64, limit: usize) -> (HandshakeSlot, bool) {
+        let evicted = CancellationToken::new();
+        let mut pending = self.lock();
+        pending.insert(number, evicted.clone());
+        let full = pending.len() > limit;
+        if full && let Some((_, oldest)) = pending.pop_first() {
+            oldest.cancel();
         }
-        let place = HandshakeSlot {
+        let slot = HandshakeSlot {
             pending_handshakes: Arc::clone(self),
             number,
-            leave,
+            evicted,
         };
-        (place, full)
+        (slot, full)
     }
 }
 
 impl Drop for HandshakeSlot {
     fn drop(&mut self) {
-        self.pending_handshakes.all().remove(&self.number);
+        self.pending_handshakes.lock().remove(&self.number);
     }
 }
 
-/// How a connection ended, if not well.
+/// Why a connection ended abnormally.
 enum ConnectionEnd {
-    /// Nobody was refused, or it was counted and told of where it was.
-    Over(io::Error),
-    /// What came was not taken; a word for why.
-    Refused(&'static str, io::Error),
+    /// Not a rejection, or one that was already counted and logged.
+    Closed(io::Error),
+    /// The peer was rejected. The string is the label under which the rejection is counted.
+    Rejected(&'static str, io::Error),
 }
 
 impl From<io::Error> for ConnectionEnd {
     fn from(error: io::Error) -> Self {
-        Self::Refused(handshake_kind(&error), error)
+        Self::Rejected(handshake_kind(&error), error)
     }
 }
 
 impl From<WireError> for ConnectionEnd {
     fn from(why: WireError) -> Self {
         let reason = match &why {
-            WireError::Stranger | WireError::Protocol(_) => "malformed",
+            WireError::UnknownProtocol | WireError::Protocol(_) => "malformed",
             WireError::Version { .. } => "version",
             WireError::Silent(_) => "silent",
             WireError::Closed | WireError::Broken(_) => "broken_off",
-            WireError::Over => return Self::Over(io::Error::other(why)),
+            WireError::ClosedLocally => return Self::Closed(io::Error::other(why)),
         };
-        Self::Refused(reason, io::Error::other(why))
+        Self::Rejected(reason, io::Error::other(why))
     }
 }
 
-/// Of one that is not to be counted as refused, or was.
-fn over(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ConnectionEnd {
-    ConnectionEnd::Over(io::Error::other(why))
+/// Wraps an error that is not a rejection or was already counted as one.
+fn closed(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ConnectionEnd {
+    ConnectionEnd::Closed(io::Error::other(why))
 }
 
-/// Accepts connections, of which at most `unknown` may be unauthenticated at once.
+/// Accepts connections, of which at most `pending_max` may be unauthenticated at once.
 ///
 /// After `stop`, only Raft is served, so that a leader can still hand over. `close` ends that too and closes the port.
 pub fn serve(
     socket: TcpListener,
     listener: Arc<ClusterListener>,
-    unknown: usize,
+    pending_max: usize,
     stop: CancellationToken,
     close: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let (pending_handshakes, mut count) = (Arc::new(PendingHandshakes::default()), 0);
         let (stop, close) = (stop.child_token(), close.child_token());
-        let _all_leave = (stop.clone().drop_guard(), close.clone().drop_guard());
+        let _cancel_guards = (stop.clone().drop_guard(), close.clone().drop_guard());
         loop {
             let accepted = tokio::select! {
                 accepted = socket.accept() => accepted,
@@ -132,112 +132,115 @@ pub fn serve(
             match accepted {
                 Ok((stream, from)) => {
                     count += 1;
-                    let (place, full) = pending_handshakes.enter(count, unknown);
+                    let (slot, full) = pending_handshakes.insert(count, pending_max);
                     if full {
-                        listener.connections.refuse("too_many");
+                        listener.connections.count_rejection("too_many");
                     }
-                    prism_spawn::task(welcome(
+                    prism_spawn::task(handle_connection(
                         stream,
                         from,
                         listener.clone(),
-                        place,
+                        slot,
                         stop.clone(),
                         close.clone(),
                     ));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a cluster connection");
-                    tokio::time::sleep(BREATH).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
     })
 }
 
-async fn welcome(
+async fn handle_connection(
     stream: TcpStream,
     from: SocketAddr,
     listener: Arc<ClusterListener>,
-    place: HandshakeSlot,
+    slot: HandshakeSlot,
     stop: CancellationToken,
     close: CancellationToken,
 ) {
-    // Small messages that are waited for.
-    let _best_effort = stream.set_nodelay(true);
-    // What is large and soon over is on the heap by itself here and below, so that what stays for days is small.
-    let shaking = Box::pin(tokio::time::timeout(
-        PATIENCE,
-        shake(stream, &listener, &stop),
+    // Messages are small and latency-sensitive.
+    let _ = stream.set_nodelay(true);
+    // Box the large, short-lived futures here and below, so that this long-lived task stays small.
+    let handshaking = Box::pin(tokio::time::timeout(
+        EXCHANGE_TIMEOUT,
+        handshake(stream, &listener, &stop),
     ));
-    let shaken = tokio::select! {
-        shaken = shaking => shaken,
-        () = place.leave.cancelled() => return,
+    let result = tokio::select! {
+        result = handshaking => result,
+        () = slot.evicted.cancelled() => return,
     };
-    let (purpose, format, mut stream) = match shaken {
-        Ok(Ok(shaken)) => shaken,
+    let (purpose, format, mut stream) = match result {
+        Ok(Ok(result)) => result,
         Ok(Err(error)) => {
-            // A verdict on a certificate was counted and told of where it was given.
-            if !is_judged(&error) && !stop.is_cancelled() {
+            // The certificate verifier counts and logs its own rejections.
+            if !is_certificate_rejection(&error) && !stop.is_cancelled() {
                 let reason = handshake_kind(&error);
-                listener.connections.refuse(reason);
+                listener.connections.count_rejection(reason);
                 tracing::info!(%from, reason, %error, "refused a cluster connection");
             }
             return;
         }
-        Err(_) => return listener.connections.refuse("silent"),
+        Err(_) => return listener.connections.count_rejection("silent"),
     };
-    let leave = place.leave.clone();
+    let evicted = slot.evicted.clone();
     let done = match purpose {
         TlsPurpose::Join | TlsPurpose::JoinEtcd | TlsPurpose::JoinVault => tokio::select! {
-            done = Box::pin(join(&mut stream, from.ip(), &listener, purpose, format)) => done,
-            () = leave.cancelled() => return,
+            done = Box::pin(handle_join(&mut stream, from.ip(), &listener, purpose, format)) => done,
+            () = evicted.cancelled() => return,
         },
-        TlsPurpose::Renew | TlsPurpose::Return => Box::pin(renew(&mut stream, &listener)).await,
-        TlsPurpose::Where => Box::pin(directions(&mut stream, &listener)).await,
-        TlsPurpose::Root => Box::pin(root(&mut stream, &listener)).await,
-        TlsPurpose::Cohort => Box::pin(cohort(&mut stream, &listener)).await,
+        TlsPurpose::Renew | TlsPurpose::RenewExpired => {
+            Box::pin(handle_renew(&mut stream, &listener)).await
+        }
+        TlsPurpose::Directory => Box::pin(handle_directory(&mut stream, &listener)).await,
+        TlsPurpose::Root => Box::pin(handle_root_key(&mut stream, &listener)).await,
+        TlsPurpose::Bootstrap => Box::pin(handle_bootstrap(&mut stream, &listener)).await,
         TlsPurpose::Raft | TlsPurpose::Api => {
-            drop(place);
-            let (hook, end) = match purpose {
-                TlsPurpose::Raft => ((listener.links.raft.clone(), Duration::ZERO), &close),
-                _ => ((listener.links.api.clone(), LAST_ANSWER), &stop),
+            drop(slot);
+            let (handler, end) = match purpose {
+                TlsPurpose::Raft => ((listener.deps.raft.clone(), Duration::ZERO), &close),
+                _ => ((listener.deps.api.clone(), REMOVED_SERVER_GRACE), &stop),
             };
-            Box::pin(linked(stream, &listener, hook, end)).await
+            Box::pin(serve_peer(stream, &listener, handler, end)).await
         }
         TlsPurpose::Session => {
-            drop(place);
-            Box::pin(session(stream, &listener, &stop)).await
+            drop(slot);
+            Box::pin(handle_session(stream, &listener, &stop)).await
         }
     };
     match done {
         Ok(()) => {}
-        Err(ConnectionEnd::Over(error)) => {
+        Err(ConnectionEnd::Closed(error)) => {
             tracing::info!(%from, ?purpose, %error, "cluster connection closed");
         }
-        Err(ConnectionEnd::Refused(reason, error)) => {
-            listener.connections.refuse(reason);
+        Err(ConnectionEnd::Rejected(reason, error)) => {
+            listener.connections.count_rejection(reason);
             tracing::info!(%from, ?purpose, reason, %error, "refused a cluster connection");
         }
     }
 }
 
-/// Learns what a connection is for, and who is at its other end as far as that asks for it.
-async fn shake(
+/// Reads the connection's purpose from ALPN and completes the TLS handshake, authenticating the
+/// peer as that purpose requires.
+async fn handshake(
     stream: TcpStream,
     listener: &ClusterListener,
     stop: &CancellationToken,
 ) -> io::Result<(TlsPurpose, DataFormat, TlsStream<TcpStream>)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-    let asked = start.client_hello().alpn();
-    let asked: Vec<&[u8]> = asked.into_iter().flatten().collect();
-    let strange = |why: String| io::Error::new(io::ErrorKind::Unsupported, why);
-    let Some(purpose) = asked.iter().find_map(|name| TlsPurpose::of(name)) else {
-        let why = other_version(&asked);
-        // Refused in TLS's own words, so that it learns why.
-        if let Some(face) = listener.face(TlsPurpose::Join) {
-            let _refused = start.into_stream(face).await;
+    let offered = start.client_hello().alpn();
+    let offered: Vec<&[u8]> = offered.into_iter().flatten().collect();
+    let unsupported = |why: String| io::Error::new(io::ErrorKind::Unsupported, why);
+    let Some(purpose) = offered.iter().find_map(|name| TlsPurpose::from_alpn(name)) else {
+        let why = describe_alpn_mismatch(&offered);
+        // Let the handshake fail with a TLS alert so that the peer learns the reason.
+        if let Some(tls_config) = listener.tls_config(TlsPurpose::Join) {
+            let _refused = start.into_stream(tls_config).await;
         }
-        return Err(strange(why));
+        return Err(unsupported(why));
     };
     // Failing the handshake shows the peer that its request was never sent and is safe to repeat.
     if stop.is_cancelled() && purpose != TlsPurpose::Raft {
@@ -245,29 +248,32 @@ async fn shake(
     }
     let format = crate::alpn::DATA_FORMATS
         .iter()
-        .rfind(|(name, _)| asked.contains(name))
+        .rfind(|(name, _)| offered.contains(name))
         .map_or(DataFormat::Legacy, |(_, format)| *format);
-    let face = listener.face(purpose);
-    let face = face.ok_or_else(|| strange("this server has no bootstrap token".to_owned()))?;
-    let stream = start.into_stream(face).await?;
+    let tls_config = listener.tls_config(purpose);
+    let tls_config =
+        tls_config.ok_or_else(|| unsupported("this server has no bootstrap token".to_owned()))?;
+    let stream = start.into_stream(tls_config).await?;
     Ok((purpose, format, stream))
 }
 
-/// Why none of these protocols is spoken here.
-fn other_version(asked: &[&[u8]]) -> String {
-    let ours = |name: &&&[u8]| name.starts_with(b"prism/");
-    let Some(name) = asked.iter().find(ours) else {
+/// Explains why none of the offered ALPN protocols is supported.
+fn describe_alpn_mismatch(offered: &[&[u8]]) -> String {
+    let is_prism = |name: &&&[u8]| name.starts_with(b"prism/");
+    let Some(name) = offered.iter().find(is_prism) else {
         return "the peer offered no Prism protocol".to_owned();
     };
     let name: String = String::from_utf8_lossy(name).chars().take(40).collect();
-    let of = name.rsplit_once('/').map_or(&*name, |(of, _)| of);
+    let protocol = name
+        .rsplit_once('/')
+        .map_or(&*name, |(protocol, _)| protocol);
     format!(
-        "the peer speaks {name:?}, but this server needs {of}/1; upgrade the older node to within one version of the newer"
+        "the peer speaks {name:?}, but this server needs {protocol}/1; upgrade the older node to within one version of the newer"
     )
 }
 
-/// A session that did not begin; one of another version is told by its name.
-async fn not_begun(control: &Control, member: NodeId, why: WireError) -> ConnectionEnd {
+/// Classifies a failure to start a session. A version mismatch is logged with the node's name.
+async fn session_start_error(control: &Control, member: NodeId, why: WireError) -> ConnectionEnd {
     let WireError::Version {
         theirs_min,
         theirs_max,
@@ -285,17 +291,17 @@ async fn not_begun(control: &Control, member: NodeId, why: WireError) -> Connect
         versions(ours_min, ours_max)
     );
     tracing::warn!(%member, %why, "rejected a node with an incompatible version");
-    ConnectionEnd::Refused("version", io::Error::other(why))
+    ConnectionEnd::Rejected("version", io::Error::other(why))
 }
 
 /// Whether the peer closed TLS cleanly without a request, as [`crate::probe`] does before each join.
 async fn is_probe(stream: &mut TlsStream<TcpStream>) -> io::Result<bool> {
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a message");
-    let received = tokio::time::timeout(PATIENCE, stream.fill_buf()).await;
-    Ok(received.map_err(late)??.is_empty())
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a message");
+    let received = tokio::time::timeout(EXCHANGE_TIMEOUT, stream.fill_buf()).await;
+    Ok(received.map_err(timed_out)??.is_empty())
 }
 
-async fn join(
+async fn handle_join(
     stream: &mut TlsStream<TcpStream>,
     from: IpAddr,
     listener: &ClusterListener,
@@ -306,21 +312,24 @@ async fn join(
         return Ok(());
     }
     let by_vault = purpose == TlsPurpose::JoinVault;
-    let AskByVault { ask, on_etcd } = match by_vault {
+    let VaultJoinRequest {
+        ask: request,
+        on_etcd,
+    } = match by_vault {
         true => exchange::receive(stream).await?,
-        false => AskByVault {
+        false => VaultJoinRequest {
             ask: exchange::receive(stream).await?,
             on_etcd: purpose == TlsPurpose::JoinEtcd,
         },
     };
-    let (node, name) = (ask.node, ask.name.clone());
-    let beneath = ClusterBackends {
+    let (node, name) = (request.node, request.name.clone());
+    let backends = ClusterBackends {
         on_etcd,
         by_vault,
         data_format,
     };
-    let answer = listener.admit(ask, from, beneath).await;
-    match &answer {
+    let response = listener.admit(request, from, backends).await;
+    match &response {
         JoinResponse::Given(_) | JoinResponse::ByVault(_) => {
             tracing::info!(%node, %name, %from, "a node has joined");
         }
@@ -328,166 +337,173 @@ async fn join(
             tracing::debug!(%node, %leader, "redirected a node to the leader")
         }
         JoinResponse::No(why) => {
-            listener.connections.refuse("join");
+            listener.connections.count_rejection("join");
             tracing::warn!(%node, %name, %from, %why, "rejected a join request");
         }
     }
-    Ok(tell(stream, &answer).await?)
+    Ok(respond(stream, &response).await?)
 }
 
-async fn renew(
+async fn handle_renew(
     stream: &mut TlsStream<TcpStream>,
     listener: &ClusterListener,
 ) -> Result<(), ConnectionEnd> {
     let peer = peer(stream)?;
     let request: Vec<u8> = exchange::receive(stream).await?;
-    let answer = listener.renew(&peer, &request).await;
-    if let JoinResponse::No(why) = &answer {
-        listener.connections.refuse("renew");
-        tracing::warn!(member = %peer.holder, %why, "rejected a certificate renewal");
+    let response = listener.renew(&peer, &request).await;
+    if let JoinResponse::No(why) = &response {
+        listener.connections.count_rejection("renew");
+        tracing::warn!(member = %peer.subject, %why, "rejected a certificate renewal");
     }
-    Ok(tell(stream, &answer).await?)
+    Ok(respond(stream, &response).await?)
 }
 
-async fn root(
+async fn handle_root_key(
     stream: &mut TlsStream<TcpStream>,
     listener: &ClusterListener,
 ) -> Result<(), ConnectionEnd> {
     let peer = peer(stream)?;
-    let question: AskRoot = exchange::receive(stream).await?;
-    let answer = listener.give_root(&question);
-    tracing::info!(server = %peer.holder.id, given = answer.is_some(), "a server requested a root CA key");
-    Ok(tell(stream, &answer).await?)
+    let request: RootKeyRequest = exchange::receive(stream).await?;
+    let response = listener.root_key_response(&request);
+    tracing::info!(server = %peer.subject.id, given = response.is_some(), "a server requested a root CA key");
+    Ok(respond(stream, &response).await?)
 }
 
-async fn directions(
+async fn handle_directory(
     stream: &mut TlsStream<TcpStream>,
     listener: &ClusterListener,
 ) -> Result<(), ConnectionEnd> {
     let peer = peer(stream)?;
-    note_root(stream, &peer, listener);
-    let question: WhoLeads = exchange::receive(stream).await?;
-    Ok(tell(stream, &listener.directions(&peer, question).await).await?)
+    record_peer_root(stream, &peer, listener);
+    let request: LeaderQuery = exchange::receive(stream).await?;
+    Ok(respond(stream, &listener.handle_leader_query(&peer, request).await).await?)
 }
 
-/// Says to one that waits for others that there is a cluster.
-async fn cohort(
+/// Informs a bootstrapping server that a cluster already exists.
+async fn handle_bootstrap(
     stream: &mut TlsStream<TcpStream>,
     listener: &ClusterListener,
 ) -> Result<(), ConnectionEnd> {
-    let belongs = listener.belongs();
-    let belongs = belongs.ok_or_else(|| io::Error::other("this server has no root certificate"))?;
-    let said = BootstrapStatus::Belongs(belongs);
-    let told = crate::bootstrap::answer(stream, &said);
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out sending the response");
-    tokio::time::timeout(PATIENCE, told).await.map_err(late)??;
+    let joined = listener.bootstrap_status();
+    let joined = joined.ok_or_else(|| io::Error::other("this server has no root certificate"))?;
+    let status = BootstrapStatus::Belongs(joined);
+    let sending = crate::bootstrap::send_status(stream, &status);
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out sending the response");
+    tokio::time::timeout(EXCHANGE_TIMEOUT, sending)
+        .await
+        .map_err(timed_out)??;
     Ok(())
 }
 
-/// A connection with another server, until either is told to end it.
-async fn linked(
+/// Serves a Raft or API connection from another server until it closes or is cancelled.
+async fn serve_peer(
     stream: TlsStream<TcpStream>,
     listener: &ClusterListener,
-    (hook, grace): (Option<StreamHandler>, Duration),
+    (handler, grace): (Option<StreamHandler>, Duration),
     stop: &CancellationToken,
 ) -> Result<(), ConnectionEnd> {
-    let connection = listener.connections.enter(peer(&stream)?, &listener.trust);
+    let connection = listener
+        .connections
+        .register(peer(&stream)?, &listener.trust);
     let connection =
-        connection.map_err(|why| ConnectionEnd::Refused(why.kind(), io::Error::other(why)))?;
-    let hook =
-        hook.ok_or_else(|| over("this server does not accept connections from other servers"))?;
-    let sent_away = async {
-        connection.leave.cancelled().await;
+        connection.map_err(|why| ConnectionEnd::Rejected(why.kind(), io::Error::other(why)))?;
+    let handler = handler
+        .ok_or_else(|| closed("this server does not accept connections from other servers"))?;
+    let evicted = async {
+        connection.cancel.cancelled().await;
         tokio::time::sleep(grace).await;
     };
     let served = tokio::select! {
-        served = hook(stream) => served,
-        () = sent_away => Ok(()),
+        served = handler(stream) => served,
+        () = evicted => Ok(()),
         () = stop.cancelled() => Ok(()),
     };
     served.map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => ConnectionEnd::Refused("malformed", error),
-        io::ErrorKind::Other => ConnectionEnd::Refused("protocol", error),
-        // Servers come and go.
-        _ => ConnectionEnd::Over(error),
+        io::ErrorKind::InvalidData => ConnectionEnd::Rejected("malformed", error),
+        io::ErrorKind::Other => ConnectionEnd::Rejected("protocol", error),
+        // Disconnects between servers are routine.
+        _ => ConnectionEnd::Closed(error),
     })
 }
 
-async fn tell<T: serde::Serialize>(
+async fn respond<T: serde::Serialize>(
     stream: &mut TlsStream<TcpStream>,
-    answer: &T,
+    response: &T,
 ) -> io::Result<()> {
-    let told = async {
-        exchange::send(stream, answer).await?;
+    let sending = async {
+        exchange::send(stream, response).await?;
         tokio::io::AsyncWriteExt::shutdown(stream).await
     };
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out sending the response");
-    tokio::time::timeout(PATIENCE, told).await.map_err(late)?
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out sending the response");
+    tokio::time::timeout(EXCHANGE_TIMEOUT, sending)
+        .await
+        .map_err(timed_out)?
 }
 
-/// Notes whether somebody has a certificate of the new root, while the root is changed.
-fn note_root(stream: &TlsStream<TcpStream>, peer: &Peer, listener: &ClusterListener) {
+/// Records whether the peer has a certificate from the new root during a CA rotation.
+fn record_peer_root(stream: &TlsStream<TcpStream>, peer: &Peer, listener: &ClusterListener) {
     if let Some(chain) = stream.get_ref().1.peer_certificates() {
-        listener.saw(peer.holder.id, chain);
+        listener.observe_certificate(peer.subject.id, chain);
     }
 }
 
 fn peer(stream: &TlsStream<TcpStream>) -> io::Result<Peer> {
-    let shown = stream.get_ref().1.peer_certificates();
-    match shown.and_then(<[_]>::split_first) {
-        Some((leaf, rest)) => Peer::of(leaf, rest).map_err(io::Error::other),
+    let chain = stream.get_ref().1.peer_certificates();
+    match chain.and_then(<[_]>::split_first) {
+        Some((leaf, rest)) => Peer::from_chain(leaf, rest).map_err(io::Error::other),
         None => Err(io::Error::other("the peer presented no certificate")),
     }
 }
 
-async fn session(
+async fn handle_session(
     stream: TlsStream<TcpStream>,
     listener: &ClusterListener,
     stop: &CancellationToken,
 ) -> Result<(), ConnectionEnd> {
     let peer = peer(&stream)?;
-    note_root(&stream, &peer, listener);
-    let member = peer.holder.id;
-    let connection = listener.connections.enter(peer, &listener.trust);
+    record_peer_root(&stream, &peer, listener);
+    let member = peer.subject.id;
+    let connection = listener.connections.register(peer, &listener.trust);
     let connection =
-        connection.map_err(|why| ConnectionEnd::Refused(why.kind(), io::Error::other(why)))?;
-    let control = listener.links.seats.here();
-    let control = control.ok_or_else(|| over("this server is not the leader"))?;
-    let (end, far) = prism_protocol::pair();
-    let carried = Box::pin(prism_transport::carry_control(stream, far)).await;
-    let (link, carried) = match carried {
-        // In a task of its own: what a frame wakes looks at the stream and not at all that may end the session, and the other way round.
-        Ok((link, carried)) => (link, AbortOnDropHandle::new(prism_spawn::task(carried))),
-        Err(why) => return Err(not_begun(&control, member, why).await),
+        connection.map_err(|why| ConnectionEnd::Rejected(why.kind(), io::Error::other(why)))?;
+    let control = listener.deps.leader_watch.local();
+    let control = control.ok_or_else(|| closed("this server is not the leader"))?;
+    let (end, transport_end) = prism_protocol::pair();
+    let transport = Box::pin(prism_transport::relay_control(stream, transport_end)).await;
+    let (link, transport) = match transport {
+        // Run the transport in its own task, so that an incoming frame does not poll every shutdown
+        // condition, and vice versa.
+        Ok((link, transport)) => (link, AbortOnDropHandle::new(prism_spawn::task(transport))),
+        Err(why) => return Err(session_start_error(&control, member, why).await),
     };
     let name = control.read(|s| s.member(member).map(|m| m.name.clone()));
     let node = Arc::new(match name.await {
-        Some(name) => link.node.named(name.as_str()),
+        Some(name) => link.node.with_name(name.as_str()),
         None => link.node,
     });
     let mut serving = std::pin::pin!(control.serve_member(member, end, node));
-    // What carries ends first, and with it the session: it is to be closed as every other.
-    let gone = async {
+    // Stop the transport first. The session then sees a disconnect and goes through its normal cleanup.
+    let disconnected = async {
         tokio::select! {
-            why = carried => {
+            why = transport => {
                 let why = why.unwrap_or_else(|panic| WireError::Broken(io::Error::other(panic)));
                 if let WireError::Protocol(_) = &why {
-                    listener.connections.refuse("malformed");
+                    listener.connections.count_rejection("malformed");
                 }
                 tracing::info!(node = %member, %why, "worker disconnected");
             }
-            () = connection.leave.cancelled() => {}
+            () = connection.cancel.cancelled() => {}
             () = stop.cancelled() => {}
-            () = listener.links.seats.over(&control) => {}
+            () = listener.deps.leader_watch.wait_deposed(&control) => {}
         }
     };
     let served = tokio::select! {
         served = &mut serving => served,
-        () = gone => serving.await,
+        () = disconnected => serving.await,
     };
     served.map_err(|why| {
-        listener.connections.refuse("session");
+        listener.connections.count_rejection("session");
         tracing::warn!(node = %member, %why, "refused a worker session");
-        over(why)
+        closed(why)
     })
 }

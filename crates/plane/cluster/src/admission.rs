@@ -3,14 +3,14 @@
 use std::net::IpAddr;
 
 use prism_control::{Control, LeaderState};
-use prism_pki::{IdentityError, JoinSecret, Peer, Role, requested};
+use prism_pki::{IdentityError, JoinSecret, Peer, Role, request_pin};
 use prism_state::{Command, DataFormat, Join, MemberRole};
 use prism_types::{NodeId, Reason, Rejection};
 
 use crate::ClusterListener;
 use crate::cluster_listener::unix_now;
-use crate::exchange::{ForServer, JoinGrant, JoinRequest, JoinResponse};
-use crate::vault::{ClusterBackends, other_issuer};
+use crate::exchange::{JoinGrant, JoinRequest, JoinResponse, ServerGrant};
+use crate::vault::{ClusterBackends, issuer_mismatch};
 
 pub(crate) fn no_issuer() -> Rejection {
     let why =
@@ -18,8 +18,8 @@ pub(crate) fn no_issuer() -> Rejection {
     Rejection::retryable(Reason::Unsupported, why)
 }
 
-/// A server that keeps the state elsewhere would never have it.
-fn other_store(on_etcd: bool) -> Rejection {
+/// Rejects a server configured with a different store, which would never receive the cluster's state.
+fn store_mismatch(on_etcd: bool) -> Rejection {
     let why = match on_etcd {
         true => {
             "this cluster stores its state in etcd; start this server with --store=etcd and the same endpoints and prefix as the other servers; the token was not consumed"
@@ -31,21 +31,21 @@ fn other_store(on_etcd: bool) -> Rejection {
     Rejection::new(Reason::Conflict, why)
 }
 
-pub(crate) fn refusal(why: &IdentityError) -> Rejection {
+pub(crate) fn to_rejection(why: &IdentityError) -> Rejection {
     let reason = match why {
-        IdentityError::Read { .. } => Reason::Invalid,
-        IdentityError::Make { .. } | IdentityError::IssuerEnds { .. } => Reason::Internal,
+        IdentityError::Invalid { .. } => Reason::Invalid,
+        IdentityError::Create { .. } | IdentityError::IssuerExpiring { .. } => Reason::Internal,
     };
     Rejection::new(reason, why.to_string())
 }
 
 impl ClusterListener {
-    /// The leader, if it is here; otherwise what to answer.
+    /// Returns the control plane if this server is the leader, or else the response to send.
     fn leader(&self) -> Result<Control, JoinResponse> {
-        match self.links.seats.now() {
-            LeaderState::Here(control) => Ok(control),
-            LeaderState::There(address) => Err(JoinResponse::Elsewhere(address)),
-            LeaderState::Nowhere => {
+        match self.deps.leader_watch.current() {
+            LeaderState::Local(control) => Ok(control),
+            LeaderState::Remote(address) => Err(JoinResponse::Elsewhere(address)),
+            LeaderState::Unknown => {
                 let why = "the cluster currently has no leader; nothing was changed; try again";
                 Err(JoinResponse::No(Rejection::retryable(
                     Reason::NotLeader,
@@ -55,63 +55,66 @@ impl ClusterListener {
         }
     }
 
-    /// Decides about a node that asks to join. The certificate is signed after the commit, but by Vault before it: that may fail.
+    /// Handles a join request. The built-in CA signs after the join is committed. Vault signs
+    /// before, because it may fail.
     pub(crate) async fn admit(
         &self,
-        ask: JoinRequest,
+        request: JoinRequest,
         address: IpAddr,
-        beneath: ClusterBackends,
+        backends: ClusterBackends,
     ) -> JoinResponse {
-        if ask.server.is_some() && beneath.on_etcd != self.links.on_etcd {
-            return JoinResponse::No(other_store(self.links.on_etcd));
+        if request.server.is_some() && backends.on_etcd != self.deps.on_etcd {
+            return JoinResponse::No(store_mismatch(self.deps.on_etcd));
         }
-        if ask.server.is_some() && beneath.by_vault != self.is_vaulted() {
-            return JoinResponse::No(other_issuer(self.is_vaulted()));
+        if request.server.is_some() && backends.by_vault != self.uses_vault() {
+            return JoinResponse::No(issuer_mismatch(self.uses_vault()));
         }
         let control = match self.leader() {
             Ok(control) => control,
-            Err(answer) => return answer,
+            Err(response) => return response,
         };
-        self.admitted(&control, ask, address, beneath.data_format)
+        self.try_admit(&control, request, address, backends.data_format)
             .await
             .unwrap_or_else(JoinResponse::No)
     }
 
-    async fn admitted(
+    async fn try_admit(
         &self,
         control: &Control,
-        ask: JoinRequest,
+        request: JoinRequest,
         address: IpAddr,
         data_format: DataFormat,
     ) -> Result<JoinResponse, Rejection> {
-        let key = requested(&ask.request).map_err(|why| refusal(&why))?;
-        self.may_sign_with(control).await?;
-        let (role, kind) = match ask.server {
+        let key = request_pin(&request.request).map_err(|why| to_rejection(&why))?;
+        self.check_leader_can_sign(control).await?;
+        let (role, kind) = match request.server {
             Some(_) => (Role::Server, MemberRole::Server),
             None => (Role::Worker, MemberRole::Worker),
         };
         let join = Join {
-            token: ask.token,
-            hash: JoinSecret::received(ask.secret).hash(),
-            node: ask.node,
+            token: request.token,
+            hash: JoinSecret::from_bytes(request.secret).hash(),
+            node: request.node,
             role: kind,
-            name: ask.name,
+            name: request.name,
             key: key.0,
             address: address.to_canonical(),
-            server: ask.server.as_ref().map(|s| s.address.clone()),
+            server: request.server.as_ref().map(|s| s.address.clone()),
             data_format,
         };
         let signed = self
-            .sign_first(control, &join, (&ask.request, role))
+            .sign_before_join(control, &join, (&request.request, role))
             .await?;
         control.propose(Command::Join(join), None).await?;
         let by_vault = signed.is_some();
-        let mut given = match signed {
-            Some(given) => given,
-            None => self.sign(&ask.request, role, ask.node)?,
+        let mut grant = match signed {
+            Some(grant) => grant,
+            None => self.sign(&request.request, role, request.node)?,
         };
-        if let Some(server) = ask.server {
-            let number = control.read(|s| s.server(ask.node).map(|s| s.number)).await;
+        if let Some(server) = request.server {
+            let number = control
+                .read(|s| s.server(request.node).map(|s| s.number))
+                .await;
             let number = number.ok_or_else(|| {
                 Rejection::retryable(
                     Reason::Internal,
@@ -120,68 +123,73 @@ impl ClusterListener {
             })?;
             if by_vault {
                 return Ok(JoinResponse::ByVault(Box::new(
-                    self.as_vaulted(given, number)?,
+                    self.vault_server_grant(grant, number)?,
                 )));
             }
-            given.server = Some(self.as_server(&server.request, ask.node, number)?);
+            grant.server = Some(self.server_grant(&server.request, request.node, number)?);
         }
-        Ok(JoinResponse::Given(Box::new(given)))
+        Ok(JoinResponse::Given(Box::new(grant)))
     }
 
-    /// What a new server is given beside its certificate.
-    fn as_server(&self, request: &[u8], node: NodeId, number: u64) -> Result<ForServer, Rejection> {
+    /// Builds the CA material that a joining server receives in addition to its certificate.
+    fn server_grant(
+        &self,
+        request: &[u8],
+        node: NodeId,
+        number: u64,
+    ) -> Result<ServerGrant, Rejection> {
         let me = self.me();
         let authority = me.authority.as_ref().ok_or_else(no_issuer)?;
         let issuer = authority.sign_issuer(request, node, unix_now());
         let root_key = authority.root_key.as_ref().ok_or_else(no_issuer)?;
-        Ok(ForServer {
+        Ok(ServerGrant {
             number,
-            issuer: issuer.map_err(|why| refusal(&why))?,
+            issuer: issuer.map_err(|why| to_rejection(&why))?,
             root: authority.root.clone(),
             root_key: root_key.key().to_pem(),
         })
     }
 
-    /// A new certificate for a member, for the key that it joined with.
+    /// Issues a new certificate for the key that the member joined with.
     #[doc(hidden)]
     pub async fn renew(&self, peer: &Peer, request: &[u8]) -> JoinResponse {
         let control = match self.leader() {
             Ok(control) => control,
-            Err(answer) => return answer,
+            Err(response) => return response,
         };
-        self.renewed(&control, peer, request)
+        self.try_renew(&control, peer, request)
             .await
-            .map_or_else(JoinResponse::No, |given| {
-                JoinResponse::Given(Box::new(given))
+            .map_or_else(JoinResponse::No, |grant| {
+                JoinResponse::Given(Box::new(grant))
             })
     }
 
-    async fn renewed(
+    async fn try_renew(
         &self,
         control: &Control,
         peer: &Peer,
         request: &[u8],
     ) -> Result<JoinGrant, Rejection> {
-        let id = peer.holder.id;
-        let key = requested(request).map_err(|why| refusal(&why))?;
-        self.may_sign_with(control).await?;
-        let known = control.read(|s| s.member(id).map(|m| m.key)).await;
+        let id = peer.subject.id;
+        let key = request_pin(request).map_err(|why| to_rejection(&why))?;
+        self.check_leader_can_sign(control).await?;
+        let registered_key = control.read(|s| s.member(id).map(|m| m.key)).await;
         control.confirm().await?;
-        if known != Some(key.0) {
+        if registered_key != Some(key.0) {
             return Err(Rejection::new(
                 Reason::Forbidden,
                 format!("node {id} is not registered with this key and must join again"),
             ));
         }
-        let signed = self.sign_by_vault(request, peer.holder.role, id).await?;
-        signed.map_or_else(|| self.sign(request, peer.holder.role, id), Ok)
+        let signed = self.sign_with_vault(request, peer.subject.role, id).await?;
+        signed.map_or_else(|| self.sign(request, peer.subject.role, id), Ok)
     }
 
     fn sign(&self, request: &[u8], role: Role, id: NodeId) -> Result<JoinGrant, Rejection> {
         let me = self.me();
         let authority = me.authority.as_ref().ok_or_else(no_issuer)?;
         let issued = authority.sign(request, role, id, unix_now());
-        let issued = issued.map_err(|why| refusal(&why))?;
+        let issued = issued.map_err(|why| to_rejection(&why))?;
         Ok(JoinGrant {
             cluster: self.cluster,
             chain: issued.chain,

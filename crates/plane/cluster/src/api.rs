@@ -6,104 +6,107 @@ use prism_pki::{IdentityError, Key, Lifetime, NotTrusted, Pin, accept_api};
 use prism_types::{NodeId, Reason, Rejection, TokenId};
 use rustls::ServerConfig;
 
-use crate::admission::{no_issuer, refusal};
+use crate::admission::{no_issuer, to_rejection};
 use crate::cluster_listener::{ClusterListener, unix_now};
 use crate::{MemberError, Membership};
 
-/// What is shown now.
+/// The API's current TLS identity.
 #[derive(Debug)]
-pub(crate) struct ApiFace {
+pub(crate) struct ApiIdentity {
     key: Key,
     names: Vec<String>,
     config: Arc<ServerConfig>,
-    life: Lifetime,
+    lifetime: Lifetime,
 }
 
 impl ClusterListener {
-    /// Shows itself to those who use its API, under these names and addresses, from now on.
+    /// Starts presenting an API certificate for these host names and IP addresses.
     ///
     /// # Errors
-    /// When a name is none, or this server has no issuer.
-    pub fn open_api(&self, names: Vec<String>) -> Result<(), MemberError> {
+    /// Fails if a name is invalid or this server has no issuer.
+    pub fn enable_api_tls(&self, names: Vec<String>) -> Result<(), MemberError> {
         let key = Key::generate()?;
-        let face = self.api_face_of(&self.me(), key, names)?;
-        *self.api.lock().unwrap_or_else(PoisonError::into_inner) = Some(face);
+        let identity = self.issue_api_identity(&self.me(), key, names)?;
+        *self.api.lock().unwrap_or_else(PoisonError::into_inner) = Some(identity);
         Ok(())
     }
 
-    fn api_face_of(
+    fn issue_api_identity(
         &self,
         me: &Membership,
         key: Key,
         names: Vec<String>,
-    ) -> Result<ApiFace, MemberError> {
-        // Whoever listens counts them, and says in its log why.
-        let refused = Arc::new(|_: &NotTrusted| {});
+    ) -> Result<ApiIdentity, MemberError> {
+        // The API listener counts and logs rejected clients itself.
+        let on_reject = Arc::new(|_: &NotTrusted| {});
         if me.vault.is_some() {
-            // Vault signs for members only. The key of the server's own certificate stays the same, so that it can be pinned.
+            // Vault signs only member certificates, so use the server's own. Its key never changes,
+            // so clients can pin it.
             let key = Key::from_pem(&me.key.to_pem())?;
-            let config = accept_api(self.client_trust.clone(), (&key, &me.chain), refused)?;
-            return Ok(ApiFace {
+            let config = accept_api(self.client_trust.clone(), (&key, &me.chain), on_reject)?;
+            return Ok(ApiIdentity {
                 key,
                 names,
                 config: Arc::new(config),
-                life: me.life,
+                lifetime: me.lifetime,
             });
         }
         let authority = me.authority.as_ref().ok_or_else(no_issuer)?;
-        let life = Lifetime::day(unix_now());
+        let lifetime = Lifetime::day(unix_now());
         let request = key.request()?;
-        let issued = authority.issuer.sign_api(&request, me.node, &names, life)?;
+        let issued = authority
+            .issuer
+            .sign_api(&request, me.node, &names, lifetime)?;
         let mut chain = issued.chain;
-        chain.extend(authority.also.clone());
-        // A client knows the roots by their pins.
+        chain.extend(authority.cross_cert.clone());
+        // Include the roots, because clients have only their pins.
         chain.extend(me.roots.iter().cloned());
-        let config = accept_api(self.client_trust.clone(), (&key, &chain), refused)?;
-        Ok(ApiFace {
+        let config = accept_api(self.client_trust.clone(), (&key, &chain), on_reject)?;
+        Ok(ApiIdentity {
             key,
             names,
             config: Arc::new(config),
-            life: issued.life,
+            lifetime: issued.validity,
         })
     }
 
-    /// The same with a new certificate, if it is shown at all.
+    /// Reissues the API certificate, if there is one, with the same key and names.
     pub(crate) fn renew_api(&self, me: &Membership) -> Result<(), MemberError> {
         let mut api = self.api.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(old) = &*api else {
             return Ok(());
         };
         let key = Key::from_pem(&old.key.to_pem())?;
-        *api = Some(self.api_face_of(me, key, old.names.clone())?);
+        *api = Some(self.issue_api_identity(me, key, old.names.clone())?);
         Ok(())
     }
 
-    /// The life of that certificate.
-    pub(crate) fn api_life(&self) -> Option<Lifetime> {
+    /// The validity period of the API certificate.
+    pub(crate) fn api_cert_lifetime(&self) -> Option<Lifetime> {
         let api = self.api.lock().unwrap_or_else(PoisonError::into_inner);
-        api.as_ref().map(|face| face.life)
+        api.as_ref().map(|identity| identity.lifetime)
     }
 
-    /// How it shows itself to those who use its API, if it does.
-    pub fn api_face(&self) -> Option<Arc<ServerConfig>> {
+    /// The API's TLS configuration, if TLS is enabled.
+    pub fn api_tls_config(&self) -> Option<Arc<ServerConfig>> {
         let api = self.api.lock().unwrap_or_else(PoisonError::into_inner);
-        api.as_ref().map(|face| face.config.clone())
+        api.as_ref().map(|identity| identity.config.clone())
     }
 
-    /// Whom it takes for a client of its API.
+    /// The trust store that verifies API client certificates.
     pub fn client_trust(&self) -> Arc<prism_pki::TrustStore> {
         self.client_trust.clone()
     }
 
-    /// The roots that are trusted among members now (DER), the newest first.
+    /// The root certificates (DER) that members currently trust, newest first.
     pub fn roots(&self) -> Vec<Vec<u8>> {
         self.me().roots.clone()
     }
 
-    /// The root that this server signs beneath (DER).
+    /// The root certificate (DER) that this server's certificates chain to.
     ///
     /// # Errors
-    /// When it has none.
+    /// Fails if this server has no root certificate.
     pub fn root(&self) -> Result<Vec<u8>, Rejection> {
         let me = self.me();
         if me.vault.is_some() {
@@ -113,40 +116,40 @@ impl ClusterListener {
         Ok(authority.root.clone())
     }
 
-    /// What those who use the API pin: that root, or the server's own key where Vault signs.
+    /// The pin for API clients: that of the root, or of the server's own key if Vault is the issuer.
     ///
     /// # Errors
-    /// As of [`ClusterListener::root`].
+    /// See [`ClusterListener::root`].
     pub fn api_pin(&self) -> Result<Pin, Rejection> {
-        if self.is_vaulted() {
+        if self.uses_vault() {
             return Ok(self.me().key.pin());
         }
-        let pins = prism_pki::pins_in(&[self.root()?]);
-        let pins = pins.map_err(|why| refusal(&why))?;
+        let pins = prism_pki::certificate_pins(&[self.root()?]);
+        let pins = pins.map_err(|why| to_rejection(&why))?;
         pins.into_iter().next().ok_or_else(no_issuer)
     }
 
-    /// A certificate for a client of the API, good until then (Unix seconds), for the key of its request. Its chain, DER.
+    /// Signs an API client's CSR and returns the chain (DER). The certificate expires at `until` (Unix seconds).
     ///
     /// # Errors
-    /// When the request is damaged, or this server signs nothing.
+    /// Fails if the CSR is malformed or this server cannot issue certificates.
     pub fn sign_client(
         &self,
         request: &[u8],
         id: TokenId,
         until: i64,
     ) -> Result<Vec<Vec<u8>>, Rejection> {
-        self.may_sign()?;
-        if self.is_vaulted() {
+        self.check_can_sign()?;
+        if self.uses_vault() {
             let why = "this cluster uses Vault, which issues certificates only to servers and workers; nothing was changed; use a token instead: prismctl token create";
             return Err(Rejection::new(Reason::Unsupported, why));
         }
         let me = self.me();
         let authority = me.authority.as_ref().ok_or_else(no_issuer)?;
         let now = unix_now();
-        let life = Lifetime::of(now, until.saturating_sub(now));
-        let issued = authority.sign_client(request, NodeId(id.0), life);
-        let issued = issued.map_err(|why: IdentityError| refusal(&why))?;
+        let lifetime = Lifetime::of(now, until.saturating_sub(now));
+        let issued = authority.sign_client(request, NodeId(id.0), lifetime);
+        let issued = issued.map_err(|why: IdentityError| to_rejection(&why))?;
         Ok(issued.chain)
     }
 }

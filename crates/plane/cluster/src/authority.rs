@@ -3,31 +3,31 @@
 use prism_pki::{ClusterId, IdentityError, IssuedCert, Issuer, Key, Lifetime, Role, Root};
 use prism_types::NodeId;
 
-/// The authority of a server: its own issuer, and the certificate of the root above it. The server that founded the cluster has the
-/// root's key too.
+/// A server's certificate authority: its own issuing CA and the root certificate above it. The
+/// founding server also holds the root key.
 #[derive(Debug)]
 pub struct Authority {
-    /// Its issuer.
+    /// This server's issuing CA.
     pub issuer: Issuer,
     /// The root's certificate, DER.
     pub root: Vec<u8>,
-    /// The root itself, where it is kept.
+    /// The root CA with its private key, if this server holds it.
     pub root_key: Option<Root>,
-    /// The server's number in the configuration of the store.
+    /// The server's ID in the store's membership configuration.
     pub number: u64,
-    /// Other roots whose keys are kept while the root is changed.
-    pub others: Vec<Root>,
-    /// The certificate that the old root gave its issuer, while the root is changed.
-    pub also: Option<Vec<u8>>,
+    /// Other roots whose keys are retained during a CA rotation.
+    pub other_roots: Vec<Root>,
+    /// The issuer's certificate as signed by the old root, during a CA rotation.
+    pub cross_cert: Option<Vec<u8>>,
 }
 
 impl Authority {
-    /// A new root and the founder's issuer beneath it.
+    /// Creates a root CA and the founding server's issuing CA.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
-    pub fn found(cluster: ClusterId, founder: NodeId, now: i64) -> Result<Self, IdentityError> {
-        let root = Root::found(cluster, Lifetime::decade(now))?;
+    /// Fails if the system's random number generator is unavailable.
+    pub fn create(cluster: ClusterId, founder: NodeId, now: i64) -> Result<Self, IdentityError> {
+        let root = Root::generate(cluster, Lifetime::decade(now))?;
         let key = Key::generate()?;
         let certificate = root.sign_issuer(&key.request()?, founder, Lifetime::year(now))?;
         Ok(Self {
@@ -35,72 +35,76 @@ impl Authority {
             root: root.certificate().to_vec(),
             root_key: Some(root),
             number: 1,
-            others: Vec::new(),
-            also: None,
+            other_roots: Vec::new(),
+            cross_cert: None,
         })
     }
 
-    /// The certificate of another server's issuer, for the key of its request: a year from now.
+    /// Signs the CSR of another server's issuing CA. The certificate is valid for one year.
     ///
     /// # Errors
-    /// When the request is damaged, or the root's key is not kept here.
+    /// Fails if the CSR is malformed or this server lacks the root key.
     pub fn sign_issuer(
         &self,
-        request: &[u8],
+        csr: &[u8],
         server: NodeId,
         now: i64,
     ) -> Result<Vec<u8>, IdentityError> {
-        let root = self.root_key.as_ref().ok_or_else(|| IdentityError::Make {
-            what: "an issuing certificate",
-            why: "this server does not have the root CA key".to_owned(),
-        })?;
-        root.sign_issuer(request, server, Lifetime::year(now))
+        let root = self
+            .root_key
+            .as_ref()
+            .ok_or_else(|| IdentityError::Create {
+                what: "an issuing certificate",
+                why: "this server does not have the root CA key".to_owned(),
+            })?;
+        root.sign_issuer(csr, server, Lifetime::year(now))
     }
 
-    /// Signs for the key of a request: a day from now.
+    /// Signs a member's CSR. The certificate is valid for one day.
     ///
     /// # Errors
-    /// When the request is damaged, or the issuer's own certificate ends too soon.
+    /// Fails if the CSR is malformed or the issuing certificate expires too soon.
     pub fn sign(
         &self,
-        request: &[u8],
+        csr: &[u8],
         role: Role,
         id: NodeId,
         now: i64,
     ) -> Result<IssuedCert, IdentityError> {
-        let issued = self.issuer.sign(request, (role, id), Lifetime::day(now))?;
-        Ok(self.whole(issued))
+        let issued = self.issuer.sign(csr, (role, id), Lifetime::day(now))?;
+        Ok(self.with_cross_cert(issued))
     }
 
-    /// Signs for the key of a client's request.
+    /// Signs an API client's CSR.
     ///
     /// # Errors
-    /// As of [`Authority::sign`].
+    /// See [`Authority::sign`].
     pub fn sign_client(
         &self,
-        request: &[u8],
+        csr: &[u8],
         id: NodeId,
-        life: Lifetime,
+        lifetime: Lifetime,
     ) -> Result<IssuedCert, IdentityError> {
-        let issued = self.issuer.sign(request, (Role::Client, id), life)?;
-        Ok(self.whole(issued))
+        let issued = self.issuer.sign(csr, (Role::Client, id), lifetime)?;
+        Ok(self.with_cross_cert(issued))
     }
 
-    /// With the way to the old root, while there is one.
-    fn whole(&self, mut issued: IssuedCert) -> IssuedCert {
-        issued.chain.extend(self.also.clone());
+    /// Appends the certificate that chains to the old root, if there is one.
+    fn with_cross_cert(&self, mut issued: IssuedCert) -> IssuedCert {
+        issued.chain.extend(self.cross_cert.clone());
         issued
     }
 
-    /// A new issuer from the root, when half of the life of the one there is has gone by and the root's key is here. Says whether.
+    /// Replaces the issuing CA once half its lifetime has passed, if this server holds the root
+    /// key. Returns whether it was replaced.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
+    /// Fails if the system's random number generator is unavailable.
     pub fn renew_issuer(&mut self, server: NodeId, now: i64) -> Result<bool, IdentityError> {
-        let Some(root) = self.root_key.as_ref().filter(|_| self.also.is_none()) else {
+        let Some(root) = self.root_key.as_ref().filter(|_| self.cross_cert.is_none()) else {
             return Ok(false);
         };
-        if !self.issuer.life().is_due(u32::MAX / 2, now) {
+        if !self.issuer.validity().is_renewal_due(u32::MAX / 2, now) {
             return Ok(false);
         }
         let key = Key::generate()?;

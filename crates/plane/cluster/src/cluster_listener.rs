@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prism_control::LeaderWatch;
-use prism_pki::{ClusterId, CommonToken, DenyList, TrustStore};
+use prism_pki::{BootstrapToken, ClusterId, DenyList, TrustStore};
 use prism_store::{BoxFuture, Store};
 use prism_types::NodeId;
 use rustls::ServerConfig;
@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
 use crate::alpn;
-use crate::api::ApiFace;
+use crate::api::ApiIdentity;
 use crate::bootstrap::JoinedServer;
 use crate::connections::{Connections, Counts};
 use crate::rotation::RotationWatch;
@@ -22,27 +22,27 @@ use crate::server_addresses::ServerAddresses;
 use crate::tls::{ServerTlsConfigs, tls_configs};
 use crate::{DialedSession, MemberError, Membership};
 
-/// A connection with another server at its end.
+/// A TLS connection from another server.
 pub type Stream = TlsStream<TcpStream>;
 
-/// What is done with one, until it ends; why, if what came was not taken (invalid data, or another error).
+/// Serves a connection until it closes. Returns an `InvalidData` or `Other` error if the peer's input was rejected.
 pub type StreamHandler =
     Arc<dyn Fn(Stream) -> BoxFuture<'static, std::io::Result<()>> + Send + Sync>;
 
-/// What a listener is linked with.
+/// Dependencies of a [`ClusterListener`].
 #[derive(Clone)]
 pub struct ListenerDeps {
-    /// Who leads.
-    pub seats: LeaderWatch,
-    /// What this server knows when it does not.
+    /// Tracks the current leader.
+    pub leader_watch: LeaderWatch,
+    /// The source of cluster state while this server is not the leader.
     pub store: Arc<dyn Store>,
-    /// Where the others reach it.
+    /// This server's advertised address.
     pub address: String,
-    /// For connections that replicate the store, if there are other servers.
+    /// Handles Raft replication connections, if there are other servers.
     pub raft: Option<StreamHandler>,
-    /// For connections with requests to the API.
+    /// Handles connections that forward API requests.
     pub api: Option<StreamHandler>,
-    /// Whether an etcd keeps the cluster's state: servers that take it to be elsewhere are not let in.
+    /// Whether the cluster stores its state in etcd. Servers configured with a different store cannot join.
     pub on_etcd: bool,
 }
 
@@ -54,26 +54,26 @@ impl std::fmt::Debug for ListenerDeps {
     }
 }
 
-/// A server of a cluster, to which others come.
+/// A server's endpoint for connections from other nodes.
 pub struct ClusterListener {
-    pub(crate) links: ListenerDeps,
+    pub(crate) deps: ListenerDeps,
     pub(crate) trust: Arc<TrustStore>,
     pub(crate) connections: Arc<Connections>,
     #[doc(hidden)]
     pub cluster: ClusterId,
-    /// Whom the API takes for clients.
+    /// Verifies API client certificates.
     pub(crate) client_trust: Arc<TrustStore>,
-    pub(crate) api: Mutex<Option<ApiFace>>,
+    pub(crate) api: Mutex<Option<ApiIdentity>>,
     pub(crate) rotation: Mutex<RotationWatch>,
-    /// What signs for members, if that is not the cluster's own authority.
+    /// Issues member certificates in place of the built-in CA, if set.
     pub(crate) vault: OnceLock<Arc<prism_vault::Vault>>,
     me: Mutex<Membership>,
     pub(crate) tls_configs: Mutex<Arc<ServerTlsConfigs>>,
     pub(crate) server_addresses: ServerAddresses,
-    /// Whether the store's configuration has the server of a number.
-    pub(crate) configured: OnceLock<Box<dyn Fn(u64) -> bool + Send + Sync>>,
-    /// For those who have the common token, if this server was started with it.
-    pub(crate) cohort: Mutex<Option<Arc<ServerConfig>>>,
+    /// Tests whether a server number is in the store's membership configuration.
+    pub(crate) is_store_member: OnceLock<Box<dyn Fn(u64) -> bool + Send + Sync>>,
+    /// TLS configuration for bootstrap peers, if this server was started with a bootstrap token.
+    pub(crate) bootstrap_tls: Mutex<Option<Arc<ServerConfig>>>,
 }
 
 impl std::fmt::Debug for ClusterListener {
@@ -84,7 +84,7 @@ impl std::fmt::Debug for ClusterListener {
     }
 }
 
-/// Now, in Unix seconds.
+/// The current time, in Unix seconds.
 pub fn unix_now() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| {
@@ -93,23 +93,23 @@ pub fn unix_now() -> i64 {
 }
 
 impl ClusterListener {
-    /// A server that is this member.
+    /// Creates a listener with the identity `me`.
     ///
     /// # Errors
-    /// When it is no server, or its certificate is not good.
-    pub fn new(links: ListenerDeps, me: Membership) -> Result<Arc<Self>, MemberError> {
+    /// Fails if `me` is not a server or its certificate is invalid.
+    pub fn new(deps: ListenerDeps, me: Membership) -> Result<Arc<Self>, MemberError> {
         let trust = me.trust()?;
         let connections = Arc::default();
         Ok(Arc::new(Self {
-            server_addresses: ServerAddresses::new(&links.address),
-            cohort: Mutex::default(),
-            links,
+            server_addresses: ServerAddresses::new(&deps.address),
+            bootstrap_tls: Mutex::default(),
+            deps,
             tls_configs: Mutex::new(Arc::new(tls_configs(&me, &trust, &connections)?)),
             client_trust: me.trust()?,
             api: Mutex::default(),
             rotation: Mutex::default(),
             vault: OnceLock::new(),
-            configured: OnceLock::new(),
+            is_store_member: OnceLock::new(),
             trust,
             connections,
             cluster: me.cluster,
@@ -117,7 +117,7 @@ impl ClusterListener {
         }))
     }
 
-    /// A connection to another server (`HOST:PORT`), for what the protocol says.
+    /// Connects to another server (`HOST:PORT`) with the given ALPN protocol.
     pub(crate) fn dial<'a>(
         &'a self,
         address: &'a str,
@@ -125,23 +125,24 @@ impl ClusterListener {
     ) -> BoxFuture<'a, Result<DialedSession, MemberError>> {
         Box::pin(async move {
             let me = self.me().copy()?;
-            let mut last = None;
+            let mut last_error = None;
             let found = tokio::net::lookup_host(address).await;
-            for address in found.map_err(|e| MemberError::Unknown(address.to_owned(), e))? {
+            for address in found.map_err(|e| MemberError::Unresolved(address.to_owned(), e))? {
                 match crate::dial::dial(address, &me, self.trust.clone(), protocol).await {
                     Ok(dialled) => return Ok(dialled),
-                    Err(why) => last = Some(why),
+                    Err(why) => last_error = Some(why),
                 }
             }
-            let nothing = || std::io::Error::other("the host name resolves to no address");
-            Err(last.unwrap_or_else(|| MemberError::Unknown(address.to_owned(), nothing())))
+            let no_address = || std::io::Error::other("the host name resolves to no address");
+            Err(last_error
+                .unwrap_or_else(|| MemberError::Unresolved(address.to_owned(), no_address())))
         })
     }
 
-    /// A connection to another server that replicates the store.
+    /// Connects to another server for Raft replication.
     ///
     /// # Errors
-    /// When no server is there, or either does not trust the other.
+    /// Fails if the server is unreachable or either side does not trust the other.
     pub fn dial_raft<'a>(
         &'a self,
         address: &'a str,
@@ -149,10 +150,10 @@ impl ClusterListener {
         self.dial(address, alpn::RAFT)
     }
 
-    /// A connection to another server for requests to the API.
+    /// Connects to another server to forward API requests.
     ///
     /// # Errors
-    /// As of [`ClusterListener::dial_raft`].
+    /// See [`ClusterListener::dial_raft`].
     pub fn dial_api<'a>(
         &'a self,
         address: &'a str,
@@ -160,10 +161,10 @@ impl ClusterListener {
         self.dial(address, alpn::API)
     }
 
-    /// A connection to another server for the session of what runs work here.
+    /// Connects to another server for the session of this server's embedded worker.
     ///
     /// # Errors
-    /// As of [`ClusterListener::dial_raft`].
+    /// See [`ClusterListener::dial_raft`].
     pub fn dial_session<'a>(
         &'a self,
         address: &'a str,
@@ -177,20 +178,21 @@ impl ClusterListener {
         read(&self.me(), &denied)
     }
 
-    /// Which node this is.
+    /// This server's node ID.
     pub fn node(&self) -> NodeId {
         self.me().node
     }
 
-    /// Of which cluster.
+    /// The cluster's ID.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// Learns whom the cluster keeps out before anybody comes; `dir` is where it keeps who it is.
-    pub fn settle<'a>(&'a self, dir: &'a Path) -> BoxFuture<'a, ()> {
+    /// Loads the cluster's denylist. Call this before accepting connections. `dir` is the identity directory.
+    pub fn sync_trust<'a>(&'a self, dir: &'a Path) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            self.follow(self.links.seats.here().as_ref(), dir).await;
+            self.apply_cluster_state(self.deps.leader_watch.local().as_ref(), dir)
+                .await;
         })
     }
 
@@ -198,33 +200,36 @@ impl ClusterListener {
         self.me.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who is connected and who was refused.
+    /// Counts of open and rejected connections.
     pub fn counts(&self) -> Counts {
         self.connections.counts()
     }
 
-    /// Tells those who have the common token, from now on, which cluster there is and where they join it.
+    /// Starts reporting the cluster's ID and join address to peers that have the bootstrap token.
     ///
     /// # Errors
-    /// When the library makes no certificate of the token, which it does.
-    pub fn answer_cohort(&self, token: &CommonToken) -> Result<(), MemberError> {
-        let face = crate::bootstrap::face(token)?;
-        *self.cohort.lock().unwrap_or_else(PoisonError::into_inner) = Some(face);
+    /// Fails if no certificate can be derived from the token, which should not happen.
+    pub fn serve_bootstrap_status(&self, token: &BootstrapToken) -> Result<(), MemberError> {
+        let tls_config = crate::bootstrap::server_tls_config(token)?;
+        *self
+            .bootstrap_tls
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(tls_config);
         Ok(())
     }
 
-    /// What it tells them.
-    pub(crate) fn belongs(&self) -> Option<JoinedServer> {
+    /// The status reported to bootstrap peers.
+    pub(crate) fn bootstrap_status(&self) -> Option<JoinedServer> {
         let me = self.me();
         Some(JoinedServer {
             cluster: self.cluster,
             pin: me.root_pin()?.0,
-            address: self.links.address.clone(),
+            address: self.deps.address.clone(),
         })
     }
 
-    /// Shows itself as it is from now on.
-    pub(crate) fn show(&self, me: &Membership) -> Result<(), MemberError> {
+    /// Rebuilds the TLS configurations so that new connections use the certificates of `me`.
+    pub(crate) fn reload_tls(&self, me: &Membership) -> Result<(), MemberError> {
         let tls_configs = Arc::new(tls_configs(me, &self.trust, &self.connections)?);
         *self
             .tls_configs

@@ -8,107 +8,114 @@ use std::time::Instant;
 use prism_pki::{NotTrusted, Peer, Role, TrustStore};
 use tokio_util::sync::CancellationToken;
 
-/// How many came and how many were refused, by reason.
+/// Counts of open and rejected connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Connected now.
+    /// The number of open connections.
     pub connected: usize,
-    /// Refused since the start, by a word for why.
-    pub refused: BTreeMap<&'static str, u64>,
+    /// The number of connections rejected since startup, by reason.
+    pub rejected: BTreeMap<&'static str, u64>,
 }
 
 #[derive(Debug, Default)]
 struct ConnectionTable {
     connections: HashMap<u64, (Peer, CancellationToken, Instant)>,
-    refused: BTreeMap<&'static str, u64>,
+    rejected: BTreeMap<&'static str, u64>,
 }
 
-/// The members that are connected.
+/// The registry of open member connections.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
-    book: Mutex<ConnectionTable>,
+    table: Mutex<ConnectionTable>,
     next: AtomicU64,
 }
 
-/// One of them; gone when it is dropped.
+/// A registered connection, unregistered on drop.
 #[derive(Debug)]
 pub(crate) struct Connection {
     connections: Arc<Connections>,
     number: u64,
-    /// Cancelled when it is to go.
-    pub(crate) leave: CancellationToken,
+    /// Cancelled when the connection must close.
+    pub(crate) cancel: CancellationToken,
 }
 
 impl Connections {
-    fn book(&self) -> MutexGuard<'_, ConnectionTable> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn table(&self) -> MutexGuard<'_, ConnectionTable> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Somebody was not let in.
-    pub(crate) fn refuse(&self, why: &'static str) {
-        *self.book().refused.entry(why).or_default() += 1;
+    /// Counts a rejected connection.
+    pub(crate) fn count_rejection(&self, why: &'static str) {
+        *self.table().rejected.entry(why).or_default() += 1;
     }
 
     pub(crate) fn counts(&self) -> Counts {
-        let book = self.book();
+        let table = self.table();
         Counts {
-            connected: book.connections.len(),
-            refused: book.refused.clone(),
+            connected: table.connections.len(),
+            rejected: table.rejected.clone(),
         }
     }
 
-    /// Enters one that was judged. It is judged again, for whoever was denied in between is in no list yet.
-    pub(crate) fn enter(
+    /// Registers a verified peer. The peer is checked again, because a revocation since the
+    /// handshake would have missed it.
+    pub(crate) fn register(
         self: &Arc<Self>,
         peer: Peer,
         trust: &TrustStore,
     ) -> Result<Connection, NotTrusted> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let leave = CancellationToken::new();
-        let mut book = self.book();
-        trust.still(&peer)?;
-        book.connections
-            .insert(number, (peer, leave.clone(), Instant::now()));
+        let cancel = CancellationToken::new();
+        let mut table = self.table();
+        trust.check_not_denied(&peer)?;
+        table
+            .connections
+            .insert(number, (peer, cancel.clone(), Instant::now()));
         Ok(Connection {
             connections: Arc::clone(self),
             number,
-            leave,
+            cancel,
         })
     }
 
-    /// Closes the connections of those whom `whom` means, by when they came: of workers at most so many. Says how many it were.
-    pub(crate) fn recall(&self, most: usize, whom: impl Fn(&Peer, Instant) -> bool) -> usize {
-        let book = self.book();
-        let (mut workers, mut all) = (0, 0);
-        for (peer, leave, entered) in book.connections.values() {
-            if leave.is_cancelled() || !whom(peer, *entered) {
+    /// Closes the connections that `filter` selects by peer and connection time, including at most
+    /// `workers_max` workers. Returns the number closed.
+    pub(crate) fn close_matching(
+        &self,
+        workers_max: usize,
+        filter: impl Fn(&Peer, Instant) -> bool,
+    ) -> usize {
+        let table = self.table();
+        let (mut workers, mut closed) = (0, 0);
+        for (peer, cancel, connected_at) in table.connections.values() {
+            if cancel.is_cancelled() || !filter(peer, *connected_at) {
                 continue;
             }
-            let worker = peer.holder.role == Role::Worker;
-            if worker && workers == most {
+            let worker = peer.subject.role == Role::Worker;
+            if worker && workers == workers_max {
                 continue;
             }
             workers += usize::from(worker);
-            all += 1;
-            leave.cancel();
+            closed += 1;
+            cancel.cancel();
         }
-        all
+        closed
     }
 
-    /// Sends those away who are not let in any more.
-    pub(crate) fn judge_again(&self, trust: &TrustStore) {
-        let mut book = self.book();
+    /// Closes the connections of peers that are no longer trusted.
+    pub(crate) fn close_untrusted(&self, trust: &TrustStore) {
+        let mut table = self.table();
         let ConnectionTable {
             connections,
-            refused,
-        } = &mut *book;
-        for (peer, leave, _) in connections.values() {
-            if let Err(why) = trust.still(peer)
-                && !leave.is_cancelled()
+            rejected,
+        } = &mut *table;
+        for (peer, cancel, _) in connections.values() {
+            if let Err(why) = trust.check_not_denied(peer)
+                && !cancel.is_cancelled()
             {
-                tracing::warn!(member = %peer.holder, %why, "closing a connection that is no longer trusted");
-                *refused.entry(why.kind()).or_default() += 1;
-                leave.cancel();
+                tracing::warn!(member = %peer.subject, %why, "closing a connection that is no longer trusted");
+                *rejected.entry(why.kind()).or_default() += 1;
+                cancel.cancel();
             }
         }
     }
@@ -116,6 +123,6 @@ impl Connections {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.connections.book().connections.remove(&self.number);
+        self.connections.table().connections.remove(&self.number);
     }
 }

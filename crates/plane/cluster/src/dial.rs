@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use prism_pki::{
     IdentityError, IssuedCert, Issuer, JoinToken, Key, NotTrusted, Peer, Pin, Role, Root,
-    TrustStore, connect, connect_pinned, life_of,
+    TrustStore, connect, connect_pinned, validity_of,
 };
 use prism_store::BoxFuture;
 use prism_types::{Name, NodeId, Reason, Rejection};
@@ -19,64 +19,65 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::exchange::{
-    self, AsServer, AskByVault, GivenByVault, JoinGrant, JoinRequest, JoinResponse, PATIENCE,
-    ServerDirectory, WhoLeads,
+    self, EXCHANGE_TIMEOUT, JoinGrant, JoinRequest, JoinResponse, LeaderQuery, ServerDirectory,
+    ServerJoinRequest, VaultJoinGrant, VaultJoinRequest,
 };
 use crate::{Authority, MemberError, Membership, VaultMembership, alpn};
 
-/// How often one is sent on to another server.
-const HOPS: usize = 4;
+/// Maximum number of servers to try while following redirects.
+const REDIRECTS_MAX: usize = 4;
 
-/// Who wants to join.
+/// A node that is joining a cluster.
 #[derive(Clone, Debug)]
 pub struct JoiningNode {
-    /// The node.
+    /// The node's ID.
     pub node: NodeId,
-    /// Its name.
+    /// The node's name.
     pub name: Name,
-    /// Where the others reach it, `HOST:PORT`, if it wants to be a server.
+    /// The advertised address (`HOST:PORT`), if the node joins as a server.
     pub server: Option<String>,
-    /// Whether it takes the cluster's state to be in an etcd; told by servers only, and refused when it is not so.
+    /// Whether the node is configured for etcd. Sent only by servers, which are rejected if the cluster differs.
     pub on_etcd: bool,
-    /// Whether it takes Vault to sign for the cluster; told by servers only, and refused when it is not so.
+    /// Whether the node is configured for Vault. Sent only by servers, which are rejected if the cluster differs.
     pub by_vault: bool,
 }
 
-/// So long what a worker sends may go unacknowledged, as after its address has changed: it then dials again before its lease is over. The
-/// kernel of a leader that is only slow still acknowledges.
-const UNACKNOWLEDGED_MS: u32 = 7_000;
+/// How long a worker's data may go unacknowledged, for example after its address changes. The
+/// worker then reconnects before its lease expires. A leader that is only slow does not trigger
+/// this, because its kernel still sends ACKs.
+const TCP_USER_TIMEOUT_MS: u32 = 7_000;
 
-/// A connection for a session.
+/// An authenticated outgoing connection to a server.
 #[derive(Debug)]
 pub struct DialedSession {
-    /// It.
+    /// The TLS stream.
     pub stream: TlsStream<TcpStream>,
-    /// Which server is at the other end.
+    /// The server's identity.
     pub peer: Peer,
-    /// Where.
+    /// The server's address.
     pub address: SocketAddr,
-    /// Whether the roots behind what it shows are others than those that are trusted here: the root is being changed, and it is time to
-    /// renew.
-    pub differs: bool,
+    /// Whether the server's roots differ from those trusted here. If so, a CA rotation is in
+    /// progress and this node should renew its certificate.
+    pub roots_differ: bool,
 }
 
-/// Whether an error is a verdict on the other end's certificate.
-fn verdict(error: &io::Error) -> bool {
+/// Whether the error means that the peer's certificate failed verification.
+fn is_certificate_error(error: &io::Error) -> bool {
     let tls = error
         .get_ref()
         .and_then(|e| e.downcast_ref::<rustls::Error>());
     matches!(tls, Some(rustls::Error::InvalidCertificate(_)))
 }
 
-/// Whether the other end refused in these words of TLS.
-fn is_alert(error: &io::Error, which: AlertDescription) -> bool {
+/// Whether the peer sent this TLS alert.
+fn is_alert(error: &io::Error, expected: AlertDescription) -> bool {
     let tls = error
         .get_ref()
         .and_then(|e| e.downcast_ref::<rustls::Error>());
-    matches!(tls, Some(rustls::Error::AlertReceived(said)) if *said == which)
+    matches!(tls, Some(rustls::Error::AlertReceived(alert)) if *alert == expected)
 }
 
-pub(crate) async fn reach(
+pub(crate) async fn connect_tls(
     address: SocketAddr,
     mut config: ClientConfig,
     protocol: &[u8],
@@ -86,40 +87,43 @@ pub(crate) async fn reach(
         let formats = alpn::DATA_FORMATS.map(|(name, _)| name.to_vec());
         config.alpn_protocols.extend(formats);
     }
-    let reached = async {
+    let connection = async {
         let stream = TcpStream::connect(address).await?;
-        let _best_effort = stream.set_nodelay(true);
+        let _ = stream.set_nodelay(true);
         let name = ServerName::from(address.ip());
         TlsConnector::from(Arc::new(config))
             .connect(name, stream)
             .await
     };
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a response");
-    let reached = tokio::time::timeout(PATIENCE, reached).await.map_err(late);
-    reached.and_then(|done| done).map_err(|why| {
-        if verdict(&why) {
-            let cause = prism_pki::verdict(&why);
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a response");
+    let connection = tokio::time::timeout(EXCHANGE_TIMEOUT, connection)
+        .await
+        .map_err(timed_out);
+    connection.and_then(|done| done).map_err(|why| {
+        if is_certificate_error(&why) {
+            let cause = prism_pki::certificate_rejection(&why);
             MemberError::NotTrusted {
                 address,
                 why: cause.map_or_else(|| why.to_string(), ToString::to_string),
-                has_unknown_root: matches!(cause, Some(prism_pki::NotTrusted::Stranger)),
+                has_unknown_root: matches!(cause, Some(prism_pki::NotTrusted::UnknownIssuer)),
             }
         } else if is_alert(&why, AlertDescription::NoApplicationProtocol) {
-            MemberError::OtherProtocol { address }
+            MemberError::UnsupportedProtocol { address }
         } else {
             MemberError::Unreachable { address, why }
         }
     })
 }
 
-pub(crate) async fn ask<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
+pub(crate) async fn call<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
     address: SocketAddr,
     stream: &mut TlsStream<TcpStream>,
-    question: &Q,
+    request: &Q,
 ) -> Result<A, MemberError> {
-    let asked = async {
-        let sent = exchange::send(stream, question).await;
-        // Whoever refuses says why before it closes, also when it did not read the question.
+    let round_trip = async {
+        let sent = exchange::send(stream, request).await;
+        // Read even if the send failed: a rejecting server sends an alert before closing, possibly
+        // without reading the request.
         match (sent, exchange::receive::<_, A>(stream).await) {
             (Err(sent), Err(why)) if !is_alert(&why, AlertDescription::CertificateRevoked) => {
                 Err(sent)
@@ -127,11 +131,11 @@ pub(crate) async fn ask<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
             (_, received) => received,
         }
     };
-    match asked.await {
-        Ok(answer) => Ok(answer),
-        // Said by whoever has shown its own certificate before.
+    match round_trip.await {
+        Ok(response) => Ok(response),
+        // The alert can be trusted, because the server has already authenticated itself.
         Err(why) if is_alert(&why, AlertDescription::CertificateRevoked) => {
-            Err(MemberError::KeptOut { address })
+            Err(MemberError::Blocked { address })
         }
         Err(why) if is_alert(&why, AlertDescription::CertificateExpired) => {
             let why = io::Error::other(
@@ -147,21 +151,21 @@ pub(crate) async fn ask<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
     }
 }
 
-/// Looks whether a server of the cluster with this root is there. Nothing is asked of it.
+/// Checks that a server with the pinned root listens at `address`, without sending a request.
 ///
 /// # Errors
-/// When none is, or it is of another cluster.
+/// Fails if the server is unreachable or belongs to another cluster.
 pub fn probe(address: SocketAddr, pin: Pin) -> BoxFuture<'static, Result<(), MemberError>> {
     Box::pin(async move {
-        let mut stream = reach(address, connect_pinned(pin)?, alpn::JOIN).await?;
-        // It is there; how the connection ends says nothing more.
-        let _ended = tokio::io::AsyncWriteExt::shutdown(&mut stream).await;
+        let mut stream = connect_tls(address, connect_pinned(pin)?, alpn::JOIN).await?;
+        // The handshake succeeded, so a failed shutdown does not matter.
+        let _ = tokio::io::AsyncWriteExt::shutdown(&mut stream).await;
         Ok(())
     })
 }
 
-/// The leader's address, as another server says it.
-async fn led(from: SocketAddr, to: &str) -> Result<SocketAddr, MemberError> {
+/// Resolves the leader address in a redirect.
+async fn resolve_leader(from: SocketAddr, to: &str) -> Result<SocketAddr, MemberError> {
     let found = tokio::net::lookup_host(to).await;
     let found = found.ok().and_then(|mut all| all.next());
     found.ok_or(MemberError::Protocol {
@@ -170,183 +174,190 @@ async fn led(from: SocketAddr, to: &str) -> Result<SocketAddr, MemberError> {
     })
 }
 
-/// What was given, if it is of this key.
-fn issued(address: SocketAddr, key: &Key, given: &JoinGrant) -> Result<IssuedCert, MemberError> {
-    let leaf = given.chain.first().ok_or(MemberError::Protocol {
+/// Extracts the granted certificate, checking that it matches `key`.
+fn issued(address: SocketAddr, key: &Key, grant: &JoinGrant) -> Result<IssuedCert, MemberError> {
+    let leaf = grant.chain.first().ok_or(MemberError::Protocol {
         address,
         what: "no certificate",
     })?;
     Ok(IssuedCert {
-        life: life_of(key, leaf)?,
-        chain: given.chain.clone(),
+        validity: validity_of(key, leaf)?,
+        chain: grant.chain.clone(),
     })
 }
 
-/// Becomes a member: the server proves by the token's pin that it is of the cluster that is meant, before it is sent anything. To be
-/// kept at once ([`Membership::save`]); whoever has lost the answer joins again with the same key and token.
+/// Joins a cluster. The server is verified against the token's pin before anything is sent.
+///
+/// Persist the result immediately with [`Membership::save`]. If the response is lost, retry with
+/// the same key and token.
 ///
 /// # Errors
-/// When no server is there, it is not of that cluster, or it says no.
+/// Fails if the server is unreachable, belongs to another cluster or rejects the request.
 pub fn join<'a>(
     address: SocketAddr,
     token: &'a JoinToken,
-    who: &'a JoiningNode,
+    joining: &'a JoiningNode,
     key: Key,
 ) -> BoxFuture<'a, Result<Membership, MemberError>> {
     Box::pin(async move {
         let issuer = Key::generate()?;
         let mut address = address;
-        for _ in 0..HOPS {
-            let by_vault = who.by_vault && who.server.is_some();
-            let protocol = match who.on_etcd && who.server.is_some() {
+        for _ in 0..REDIRECTS_MAX {
+            let by_vault = joining.by_vault && joining.server.is_some();
+            let protocol = match joining.on_etcd && joining.server.is_some() {
                 _ if by_vault => alpn::JOIN_VAULT,
                 true => alpn::JOIN_ETCD,
                 false => alpn::JOIN,
             };
-            let mut stream = reach(address, connect_pinned(token.pin)?, protocol).await?;
-            let server = who.server.as_ref().map(|address| {
-                Ok::<_, IdentityError>(AsServer {
+            let mut stream = connect_tls(address, connect_pinned(token.pin)?, protocol).await?;
+            let server = joining.server.as_ref().map(|address| {
+                Ok::<_, IdentityError>(ServerJoinRequest {
                     request: issuer.request()?,
                     address: address.clone(),
                 })
             });
-            let question = JoinRequest {
+            let request = JoinRequest {
                 token: token.id,
                 secret: token.secret.expose(),
-                node: who.node,
-                name: who.name.clone(),
+                node: joining.node,
+                name: joining.name.clone(),
                 request: key.request()?,
                 server: server.transpose()?,
             };
-            let answer = match by_vault {
+            let response = match by_vault {
                 true => {
-                    let question = AskByVault {
-                        ask: question,
-                        on_etcd: who.on_etcd,
+                    let request = VaultJoinRequest {
+                        ask: request,
+                        on_etcd: joining.on_etcd,
                     };
-                    ask(address, &mut stream, &question).await?
+                    call(address, &mut stream, &request).await?
                 }
-                false => ask(address, &mut stream, &question).await?,
+                false => call(address, &mut stream, &request).await?,
             };
-            match answer {
-                JoinResponse::ByVault(given) if by_vault => {
-                    return vaulted(address, who, key, *given);
+            match response {
+                JoinResponse::ByVault(grant) if by_vault => {
+                    return membership_from_vault_grant(address, joining, key, *grant);
                 }
-                JoinResponse::Given(given) if !by_vault => {
-                    return member(address, who, key, issuer, *given);
+                JoinResponse::Given(grant) if !by_vault => {
+                    return membership_from_grant(address, joining, key, issuer, *grant);
                 }
                 JoinResponse::Given(_) | JoinResponse::ByVault(_) => {
-                    return Err(other_role(address));
+                    return Err(wrong_role(address));
                 }
                 JoinResponse::No(why) => return Err(why.into()),
-                JoinResponse::Elsewhere(leader) => address = led(address, &leader).await?,
+                JoinResponse::Elsewhere(leader) => {
+                    address = resolve_leader(address, &leader).await?
+                }
             }
         }
-        Err(undecided())
+        Err(too_many_redirects())
     })
 }
 
-fn undecided() -> MemberError {
+fn too_many_redirects() -> MemberError {
     let why = "too many redirects: the servers do not agree on a leader yet";
-    MemberError::Refused(Rejection::retryable(Reason::NotLeader, why))
+    MemberError::Rejected(Rejection::retryable(Reason::NotLeader, why))
 }
 
-/// The member that one has become.
-fn member(
+/// Builds this node's membership from a join grant.
+fn membership_from_grant(
     address: SocketAddr,
-    who: &JoiningNode,
+    joining: &JoiningNode,
     key: Key,
     issuer: Key,
-    given: JoinGrant,
+    grant: JoinGrant,
 ) -> Result<Membership, MemberError> {
-    let issued = issued(address, &key, &given)?;
-    let authority = match (given.server, &who.server) {
+    let issued = issued(address, &key, &grant)?;
+    let authority = match (grant.server, &joining.server) {
         (None, None) => None,
         (Some(server), Some(_)) => {
             let root_key = Key::from_pem(&server.root_key)?;
             Some(Authority {
-                issuer: Issuer::new(given.cluster, issuer, server.issuer)?,
-                root_key: Some(Root::load(given.cluster, root_key, server.root.clone())?),
+                issuer: Issuer::new(grant.cluster, issuer, server.issuer)?,
+                root_key: Some(Root::load(grant.cluster, root_key, server.root.clone())?),
                 root: server.root,
                 number: server.number,
-                others: Vec::new(),
-                also: None,
+                other_roots: Vec::new(),
+                cross_cert: None,
             })
         }
-        _ => return Err(other_role(address)),
+        _ => return Err(wrong_role(address)),
     };
     let role = match authority {
         Some(_) => Role::Server,
         None => Role::Worker,
     };
     Ok(Membership {
-        cluster: given.cluster,
-        node: who.node,
+        cluster: grant.cluster,
+        node: joining.node,
         role,
         key,
         chain: issued.chain,
-        life: issued.life,
-        roots: given.roots,
+        lifetime: issued.validity,
+        roots: grant.roots,
         authority,
         vault: None,
     })
 }
 
-fn other_role(address: SocketAddr) -> MemberError {
+fn wrong_role(address: SocketAddr) -> MemberError {
     let what = "a certificate for another role";
     MemberError::Protocol { address, what }
 }
 
-/// The server that one has become in a cluster whose certificates Vault signs.
-fn vaulted(
+/// Builds a server's membership in a cluster whose certificates Vault issues.
+fn membership_from_vault_grant(
     address: SocketAddr,
-    who: &JoiningNode,
+    joining: &JoiningNode,
     key: Key,
-    answer: GivenByVault,
+    response: VaultJoinGrant,
 ) -> Result<Membership, MemberError> {
-    let GivenByVault {
-        given,
+    let VaultJoinGrant {
+        given: grant,
         number,
         secret,
-    } = answer;
-    let issued = issued(address, &key, &given)?;
+    } = response;
+    let issued = issued(address, &key, &grant)?;
     let mut me = Membership {
-        cluster: given.cluster,
-        node: who.node,
+        cluster: grant.cluster,
+        node: joining.node,
         role: Role::Server,
         key,
         chain: Vec::new(),
-        life: issued.life,
-        roots: given.roots,
+        lifetime: issued.validity,
+        roots: grant.roots,
         authority: None,
         vault: Some(VaultMembership { number, secret }),
     };
-    me.take_signed(issued);
+    me.install_vault_cert(issued);
     Ok(me)
 }
 
-fn mutual(me: &Membership, trust: Arc<TrustStore>) -> Result<ClientConfig, IdentityError> {
+fn mutual_tls_config(
+    me: &Membership,
+    trust: Arc<TrustStore>,
+) -> Result<ClientConfig, IdentityError> {
     connect(
         trust,
         &[Role::Server],
         (&me.key, &me.chain),
-        Arc::new(note_mistrust),
+        Arc::new(log_untrusted_server),
     )
 }
 
-/// At most once in a while: a leader dials many times a second.
-fn note_mistrust(why: &NotTrusted) {
-    static SAID: AtomicI64 = AtomicI64::new(0);
+/// Logs at most once every ten seconds, because a leader dials many times a second.
+fn log_untrusted_server(why: &NotTrusted) {
+    static LAST_LOGGED_PERIOD: AtomicI64 = AtomicI64::new(0);
     let period = crate::unix_now() / 10;
-    if SAID.swap(period, Ordering::Relaxed) != period {
+    if LAST_LOGGED_PERIOD.swap(period, Ordering::Relaxed) != period {
         tracing::warn!(%why, "a server failed certificate verification");
     }
 }
 
-/// Comes for a session.
+/// Connects to a server for a worker session.
 ///
 /// # Errors
-/// When no server is there, or either does not trust the other.
+/// Fails if the server is unreachable or either side does not trust the other.
 pub fn dial_session(
     address: SocketAddr,
     me: &Membership,
@@ -354,13 +365,13 @@ pub fn dial_session(
 ) -> BoxFuture<'_, Result<DialedSession, MemberError>> {
     Box::pin(async move {
         let dialled = dial(address, me, trust, alpn::SESSION).await?;
-        let _silence_ends_it_later =
-            set_tcp_user_timeout(dialled.stream.get_ref().0, UNACKNOWLEDGED_MS);
+        // Without this option, a dead connection is only detected later.
+        let _ = set_tcp_user_timeout(dialled.stream.get_ref().0, TCP_USER_TIMEOUT_MS);
         Ok(dialled)
     })
 }
 
-/// A connection between members, for what the protocol says.
+/// Opens a mutual TLS connection to a server with the given ALPN protocol.
 pub(crate) fn dial<'a>(
     address: SocketAddr,
     me: &'a Membership,
@@ -368,11 +379,12 @@ pub(crate) fn dial<'a>(
     protocol: &'static [u8],
 ) -> BoxFuture<'a, Result<DialedSession, MemberError>> {
     Box::pin(async move {
-        let stream = reach(address, mutual(me, trust.clone())?, protocol).await?;
-        let shown = stream.get_ref().1.peer_certificates();
-        let differs = shown.is_some_and(|chain| trust.differs(chain, crate::unix_now()));
-        let peer = match shown.and_then(<[_]>::split_first) {
-            Some((leaf, rest)) => Peer::of(leaf, rest).map_err(|why| why.to_string()),
+        let stream = connect_tls(address, mutual_tls_config(me, trust.clone())?, protocol).await?;
+        let certificates = stream.get_ref().1.peer_certificates();
+        let roots_differ =
+            certificates.is_some_and(|chain| trust.roots_differ(chain, crate::unix_now()));
+        let peer = match certificates.and_then(<[_]>::split_first) {
+            Some((leaf, rest)) => Peer::from_chain(leaf, rest).map_err(|why| why.to_string()),
             None => Err("it presented no certificate".to_owned()),
         };
         let peer = peer.map_err(|why| MemberError::NotTrusted {
@@ -384,42 +396,42 @@ pub(crate) fn dial<'a>(
             stream,
             peer,
             address,
-            differs,
+            roots_differ,
         })
     })
 }
 
-/// Asks a server who leads.
+/// Queries a server for the current leader.
 ///
 /// # Errors
-/// When no server is there, or either does not trust the other.
-pub fn who_leads(
+/// Fails if the server is unreachable or either side does not trust the other.
+pub fn query_leader(
     address: SocketAddr,
     me: &Membership,
     trust: Arc<TrustStore>,
 ) -> BoxFuture<'_, Result<ServerDirectory, MemberError>> {
     Box::pin(async move {
-        let mut dialled = dial(address, me, trust, alpn::WHERE).await?;
-        let question = WhoLeads {
+        let mut dialled = dial(address, me, trust, alpn::DIRECTORY).await?;
+        let request = LeaderQuery {
             address: None,
             token: None,
         };
-        ask_directions(&mut dialled, question).await
+        request_directory(&mut dialled, request).await
     })
 }
 
-pub(crate) async fn ask_directions(
+pub(crate) async fn request_directory(
     dialled: &mut DialedSession,
-    question: WhoLeads,
+    request: LeaderQuery,
 ) -> Result<ServerDirectory, MemberError> {
-    ask(dialled.address, &mut dialled.stream, &question).await
+    call(dialled.address, &mut dialled.stream, &request).await
 }
 
-/// Gets a new certificate for the key that this member has, and the roots that it is to trust from now on; a worker also when its own is
-/// out of date. To be kept at once.
+/// Renews this member's certificate with the same key and updates its trusted roots. A worker can
+/// renew even after its certificate has expired. Persist `me` immediately afterwards.
 ///
 /// # Errors
-/// As of [`join`]; nothing changes then.
+/// See [`join`]. On failure, nothing is changed.
 pub fn renew(
     address: SocketAddr,
     me: &mut Membership,
@@ -427,26 +439,29 @@ pub fn renew(
 ) -> BoxFuture<'_, Result<(), MemberError>> {
     Box::pin(async move {
         let mut address = address;
-        for _ in 0..HOPS {
-            let protocol = if me.life.covers(crate::unix_now()) {
+        for _ in 0..REDIRECTS_MAX {
+            let protocol = if me.lifetime.covers(crate::unix_now()) {
                 alpn::RENEW
             } else {
-                alpn::RETURN
+                alpn::RENEW_EXPIRED
             };
-            let mut stream = reach(address, mutual(me, trust.clone())?, protocol).await?;
-            match ask(address, &mut stream, &me.key.request()?).await? {
-                JoinResponse::Given(given) => {
-                    let issued = issued(address, &me.key, &given)?;
-                    trust.set_roots(&given.roots)?;
-                    me.renewed(issued);
-                    me.roots = given.roots;
+            let mut stream =
+                connect_tls(address, mutual_tls_config(me, trust.clone())?, protocol).await?;
+            match call(address, &mut stream, &me.key.request()?).await? {
+                JoinResponse::Given(grant) => {
+                    let issued = issued(address, &me.key, &grant)?;
+                    trust.set_roots(&grant.roots)?;
+                    me.set_certificate(issued);
+                    me.roots = grant.roots;
                     return Ok(());
                 }
-                JoinResponse::ByVault(_) => return Err(other_role(address)),
+                JoinResponse::ByVault(_) => return Err(wrong_role(address)),
                 JoinResponse::No(why) => return Err(why.into()),
-                JoinResponse::Elsewhere(leader) => address = led(address, &leader).await?,
+                JoinResponse::Elsewhere(leader) => {
+                    address = resolve_leader(address, &leader).await?
+                }
             }
         }
-        Err(undecided())
+        Err(too_many_redirects())
     })
 }

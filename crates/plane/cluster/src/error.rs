@@ -6,65 +6,65 @@ use std::net::SocketAddr;
 use prism_pki::IdentityError;
 use prism_types::Rejection;
 
-/// Why a node is not let in, or cannot come.
+/// Why a node cannot join or connect to the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
-    /// Nobody answers there, or the connection broke.
+    /// The server did not respond, or the connection failed.
     #[error("no connection to {address}: {why}; nothing was changed, so it is safe to retry")]
     Unreachable {
-        /// Where.
+        /// The server's address.
         address: SocketAddr,
-        /// Why.
+        /// The underlying I/O error.
         why: io::Error,
     },
-    /// Whoever answers there is not who should.
+    /// The server failed certificate verification.
     #[error("{address} is not trusted: {why}; nothing was sent to it")]
     NotTrusted {
-        /// Where.
+        /// The server's address.
         address: SocketAddr,
-        /// Why.
+        /// Why verification failed.
         why: String,
         /// Whether its certificate chains to none of the trusted root CAs.
         has_unknown_root: bool,
     },
-    /// A server of the cluster, which has proven that it is one, keeps this node out.
+    /// An authenticated server of the cluster has blocked this node.
     #[error(
         "the server at {address} blocks this node, which was removed from the cluster or denied"
     )]
-    KeptOut {
-        /// Where.
+    Blocked {
+        /// The server's address.
         address: SocketAddr,
     },
-    /// A server's name leads nowhere.
+    /// A server's host name cannot be resolved.
     #[error("cannot resolve {0}: {1}; nothing was changed")]
-    Unknown(String, io::Error),
-    /// The cluster said no.
+    Unresolved(String, io::Error),
+    /// The cluster rejected the request.
     #[error("{0}")]
-    Refused(#[from] Rejection),
-    /// It speaks TLS, and none of the protocols that members speak.
+    Rejected(#[from] Rejection),
+    /// The peer supports TLS but none of the cluster protocols.
     #[error(
         "{address} does not speak this version's cluster protocol; check that it is the --serf port (4200), not the API port (8008), and that the server runs a compatible version"
     )]
-    OtherProtocol {
-        /// Where.
+    UnsupportedProtocol {
+        /// The peer's address.
         address: SocketAddr,
     },
-    /// What was said is not understood.
+    /// The server sent an invalid response.
     #[error(
         "{address} sent an unexpected response: {what}; check that it runs a compatible version"
     )]
     Protocol {
-        /// Where.
+        /// The server's address.
         address: SocketAddr,
-        /// What.
+        /// A description of the invalid response.
         what: &'static str,
     },
-    /// A key or certificate cannot be made or used.
+    /// A key or certificate cannot be created or used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// What is kept of this node cannot be read or written.
+    /// This node's identity file cannot be read or written.
     #[error("cannot read or write this node's identity: {0}")]
-    Kept(io::Error),
+    Storage(io::Error),
 }
 
 impl MemberError {

@@ -9,48 +9,48 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Most bytes of either.
-const MOST: usize = 64 << 10;
+/// Maximum size of a request or response, in bytes.
+const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
-/// How long either may take to come.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+/// Time limit for receiving a request or response.
+pub(crate) const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a new node asks.
+/// A new node's request to join the cluster.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct JoinRequest {
     pub(crate) token: TokenId,
     pub(crate) secret: [u8; 32],
     pub(crate) node: NodeId,
     pub(crate) name: Name,
-    /// For its certificate (PKCS #10, DER).
+    /// The CSR for the node's certificate (PKCS #10, DER).
     pub(crate) request: Vec<u8>,
-    /// If it wants to be a server.
-    pub(crate) server: Option<AsServer>,
+    /// Set if the node joins as a server.
+    pub(crate) server: Option<ServerJoinRequest>,
 }
 
-/// What a new server asks beside.
+/// The server-only part of a join request.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct AsServer {
-    /// For the certificate of its issuer (PKCS #10, DER).
+pub(crate) struct ServerJoinRequest {
+    /// The CSR for the server's issuing CA (PKCS #10, DER).
     pub(crate) request: Vec<u8>,
-    /// Where the others reach it, `HOST:PORT`.
+    /// The server's advertised address, `HOST:PORT`.
     pub(crate) address: String,
 }
 
-/// What a new server is given beside.
+/// The server-only part of a join grant.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ForServer {
-    /// Its number in the configuration of the store.
+pub(crate) struct ServerGrant {
+    /// The server's ID in the store's membership configuration.
     pub(crate) number: u64,
-    /// The certificate of its issuer, DER.
+    /// The certificate of the server's issuing CA, DER.
     pub(crate) issuer: Vec<u8>,
-    /// The certificate of the root above it, DER.
+    /// The root certificate, DER.
     pub(crate) root: Vec<u8>,
-    /// The root's key, PEM: every server can let servers in.
+    /// The root key, PEM. Every server holds it so that it can admit other servers.
     pub(crate) root_key: String,
 }
 
-impl std::fmt::Debug for ForServer {
+impl std::fmt::Debug for ServerGrant {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ForServer")
             .field("number", &self.number)
@@ -58,78 +58,78 @@ impl std::fmt::Debug for ForServer {
     }
 }
 
-/// What a member asks that wants to know who leads. A server says where it is itself.
+/// A member's query for the current leader. Servers also use it to report their own address.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct WhoLeads {
-    /// Where it is.
+pub(crate) struct LeaderQuery {
+    /// The sending server's advertised address.
     pub(crate) address: Option<String>,
-    /// An administrator's token for those who use that server, in place of its last one.
+    /// An admin token for the sending server's users, replacing its previous one.
     pub(crate) token: Option<ServerToken>,
 }
 
-/// A token that a server has made for those who use it.
+/// An admin token that a server created for its own users.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ServerToken {
-    /// Its public half.
+    /// The token's public ID.
     pub id: TokenId,
-    /// Its name.
+    /// The token's name.
     pub name: String,
-    /// SHA-256 of its secret half.
+    /// SHA-256 of the token's secret.
     pub hash: [u8; 32],
 }
 
-/// Who leads, as far as a server knows.
+/// The current leader, as far as the responding server knows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaderHint {
-    /// The one that was asked.
+    /// The responding server is the leader.
     Me,
-    /// Another, to which members come at this address.
+    /// The server at this cluster address is the leader.
     Other(String),
-    /// Nobody that is known.
+    /// No leader is known.
     Nobody,
 }
 
-/// Where the servers of a cluster are, as one of them knows.
+/// One server's view of the cluster's leader and server addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerDirectory {
-    /// Who leads.
+    /// The current leader.
     pub leads: LeaderHint,
     /// All servers, `HOST:PORT`.
     pub servers: Vec<String>,
 }
 
-/// What it is given.
+/// The certificates granted to a joining or renewing node.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct JoinGrant {
     #[doc(hidden)]
     pub cluster: ClusterId,
-    /// Its certificate and those above it up to its issuer's, DER.
+    /// The certificate chain from the node's certificate up to its issuer's, DER.
     pub(crate) chain: Vec<Vec<u8>>,
-    /// The roots that it is to trust, DER.
+    /// The root certificates that the node should trust, DER.
     pub(crate) roots: Vec<Vec<u8>>,
-    /// If it is a server.
-    pub(crate) server: Option<ForServer>,
+    /// Set if the node joins as a server.
+    pub(crate) server: Option<ServerGrant>,
 }
 
-/// What a new server asks that has its certificates from Vault.
+/// The join request of a server that gets its certificates from Vault.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct AskByVault {
+pub(crate) struct VaultJoinRequest {
     pub(crate) ask: JoinRequest,
-    /// Whether it takes the cluster's state to be in an etcd.
+    /// Whether the server is configured to use etcd as the store.
     pub(crate) on_etcd: bool,
 }
 
-/// What it is given.
+/// The join grant for a server that gets its certificates from Vault.
 #[derive(Serialize, Deserialize)]
-pub struct GivenByVault {
+pub struct VaultJoinGrant {
     pub(crate) given: JoinGrant,
-    /// Its number in the configuration of the store.
+    /// The server's ID in the store's membership configuration.
     pub(crate) number: u64,
-    /// What servers seal for each other follows from it.
+    /// The shared secret from which servers derive their encryption keys.
     pub(crate) secret: [u8; 32],
 }
 
-impl std::fmt::Debug for GivenByVault {
+impl std::fmt::Debug for VaultJoinGrant {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("GivenByVault")
             .field("number", &self.number)
@@ -137,50 +137,50 @@ impl std::fmt::Debug for GivenByVault {
     }
 }
 
-/// An answer.
+/// The response to a join or renewal request.
 #[derive(Debug, Serialize, Deserialize)]
 #[doc(hidden)]
 pub enum JoinResponse {
     Given(Box<JoinGrant>),
     No(Rejection),
-    /// Ask the server at this address, which leads.
+    /// A redirect to the leader at this address.
     Elsewhere(String),
-    /// To a new server of a cluster whose certificates Vault signs.
-    ByVault(Box<GivenByVault>),
+    /// The grant for a new server in a cluster that uses Vault.
+    ByVault(Box<VaultJoinGrant>),
 }
 
 fn invalid(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
-/// Sends a message.
-pub(crate) async fn send<W, T>(to: &mut W, message: &T) -> io::Result<()>
+/// Sends a length-prefixed message.
+pub(crate) async fn send<W, T>(writer: &mut W, message: &T) -> io::Result<()>
 where
     W: AsyncWrite + Unpin,
     T: Serialize,
 {
     let body = postcard::to_stdvec(message).map_err(|e| invalid(e.to_string()))?;
     let length = u32::try_from(body.len()).map_err(|_| invalid("too long"))?;
-    to.write_all(&length.to_le_bytes()).await?;
-    to.write_all(&body).await?;
-    to.flush().await
+    writer.write_all(&length.to_le_bytes()).await?;
+    writer.write_all(&body).await?;
+    writer.flush().await
 }
 
-/// Receives one.
-pub(crate) async fn receive<R, T>(from: &mut R) -> io::Result<T>
+/// Receives a length-prefixed message.
+pub(crate) async fn receive<R, T>(reader: &mut R) -> io::Result<T>
 where
     R: AsyncRead + Unpin,
     T: DeserializeOwned,
 {
     let received = async {
-        let length = usize::try_from(from.read_u32_le().await?).unwrap_or(usize::MAX);
-        if length > MOST {
+        let length = usize::try_from(reader.read_u32_le().await?).unwrap_or(usize::MAX);
+        if length > MESSAGE_BYTES_MAX {
             return Err(invalid(format!(
-                "the message has {length} bytes; the limit is {MOST}"
+                "the message has {length} bytes; the limit is {MESSAGE_BYTES_MAX}"
             )));
         }
         let mut body = vec![0; length];
-        from.read_exact(&mut body).await?;
+        reader.read_exact(&mut body).await?;
         let (message, rest) =
             postcard::take_from_bytes(&body).map_err(|e| invalid(e.to_string()))?;
         if rest.is_empty() {
@@ -189,29 +189,32 @@ where
             Err(invalid("trailing data after the message"))
         }
     };
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a message");
-    tokio::time::timeout(PATIENCE, received)
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a message");
+    tokio::time::timeout(EXCHANGE_TIMEOUT, received)
         .await
-        .map_err(late)?
+        .map_err(timed_out)?
 }
 
-/// Reads bytes as whoever is asked does, and as whoever has asked; says what they are, or why they are nothing. For tests that have no
-/// server.
+/// Decodes `bytes` as each request and response type, and lists the type's name or the error. For
+/// tests that run without a server.
 pub async fn check_messages(bytes: &[u8]) -> String {
-    async fn one<T: DeserializeOwned>(mut bytes: &[u8], name: &str) -> Result<String, io::Error> {
+    async fn decode<T: DeserializeOwned>(
+        mut bytes: &[u8],
+        name: &str,
+    ) -> Result<String, io::Error> {
         receive::<_, T>(&mut bytes).await.map(|_| name.to_owned())
     }
-    let all = [
-        one::<JoinRequest>(bytes, "join").await,
-        one::<AskByVault>(bytes, "join by Vault").await,
-        one::<WhoLeads>(bytes, "where").await,
-        one::<Vec<u8>>(bytes, "request").await,
-        one::<crate::rotation::AskRoot>(bytes, "root").await,
-        one::<Option<crate::rotation::GivenRoot>>(bytes, "given root").await,
-        one::<JoinResponse>(bytes, "answer").await,
-        one::<ServerDirectory>(bytes, "directions").await,
-        one::<crate::bootstrap::BootstrapStatus>(bytes, "cohort").await,
+    let results = [
+        decode::<JoinRequest>(bytes, "join").await,
+        decode::<VaultJoinRequest>(bytes, "join by Vault").await,
+        decode::<LeaderQuery>(bytes, "where").await,
+        decode::<Vec<u8>>(bytes, "request").await,
+        decode::<crate::rotation::RootKeyRequest>(bytes, "root").await,
+        decode::<Option<crate::rotation::RootKeyResponse>>(bytes, "given root").await,
+        decode::<JoinResponse>(bytes, "answer").await,
+        decode::<ServerDirectory>(bytes, "directions").await,
+        decode::<crate::bootstrap::BootstrapStatus>(bytes, "cohort").await,
     ];
-    let said = all.map(|read| read.unwrap_or_else(|why| why.to_string()));
-    said.join("; ")
+    let outcomes = results.map(|read| read.unwrap_or_else(|why| why.to_string()));
+    outcomes.join("; ")
 }

@@ -39,20 +39,20 @@ mod tls;
 mod vault;
 mod vault_root;
 
-pub use accept::{UNKNOWN, serve};
+pub use accept::{PENDING_HANDSHAKES_MAX, serve};
 pub use authority::Authority;
 pub use cluster_listener::{ClusterListener, ListenerDeps, Stream, StreamHandler, unix_now};
 pub use connections::Counts;
-pub use dial::{DialedSession, JoiningNode, dial_session, join, probe, renew, who_leads};
+pub use dial::{DialedSession, JoiningNode, dial_session, join, probe, query_leader, renew};
 pub use error::MemberError;
 pub use exchange::{LeaderHint, ServerDirectory, ServerToken, check_messages};
 pub use membership::Membership;
 pub use private_file::replace_private;
 pub use revocable_connection::RevocableConnection;
-pub use server_addresses::note_token;
+pub use server_addresses::register_admin_token;
 pub use vault::VaultMembership;
 
-/// Protocol names, as in TLS.
+/// ALPN protocol names.
 pub(crate) mod alpn {
     pub(crate) const JOIN: &[u8] = b"prism/join/1";
     pub(crate) const JOIN_ETCD: &[u8] = b"prism/join-etcd/1";
@@ -64,11 +64,11 @@ pub(crate) mod alpn {
         (b"prism/data/4", prism_state::DataFormat::Volumes),
     ];
     pub(crate) const RENEW: &[u8] = b"prism/renew/1";
-    pub(crate) const RETURN: &[u8] = b"prism/return/1";
+    pub(crate) const RENEW_EXPIRED: &[u8] = b"prism/return/1";
     pub(crate) const SESSION: &[u8] = b"prism/session/1";
-    pub(crate) const WHERE: &[u8] = b"prism/where/1";
+    pub(crate) const DIRECTORY: &[u8] = b"prism/where/1";
     pub(crate) const RAFT: &[u8] = b"prism/raft/1";
     pub(crate) const API: &[u8] = b"prism/api/1";
     pub(crate) const ROOT: &[u8] = b"prism/root/1";
-    pub(crate) const COHORT: &[u8] = b"prism/cohort/1";
+    pub(crate) const BOOTSTRAP: &[u8] = b"prism/cohort/1";
 }

@@ -11,18 +11,18 @@ use prism_store::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster_listener::unix_now;
-use crate::rotation::PACE;
+use crate::rotation::ROTATION_POLL_INTERVAL;
 use crate::{ClusterListener, MemberError};
 
-/// How soon a renewal that failed is tried again.
-const AGAIN: Duration = Duration::from_secs(60);
-/// How often all is looked at though nothing happens.
-const SELDOM: Duration = Duration::from_secs(3600);
-/// How often the time of day is looked at, which may be set, and on a server that does not lead whom the cluster keeps out.
-const LOOK: Duration = Duration::from_secs(1);
+/// Delay before retrying a failed renewal.
+const RENEWAL_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// Interval between maintenance passes when nothing changes.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
+/// Interval for checking the wall clock, which may jump. Followers poll the denylist at twice this interval.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whom a state keeps out, where the servers are, and which were taken out.
-fn kept_out(state: &State) -> (DenyList, Vec<ServerRecord>, Vec<ServerRecord>) {
+/// Returns the denylist, the current servers and the removed servers.
+fn denylist_and_servers(state: &State) -> (DenyList, Vec<ServerRecord>, Vec<ServerRecord>) {
     let mut denied = DenyList::default();
     for record in state.denied() {
         match record.whom {
@@ -33,103 +33,113 @@ fn kept_out(state: &State) -> (DenyList, Vec<ServerRecord>, Vec<ServerRecord>) {
     (
         denied,
         state.servers().cloned().collect(),
-        state.gone_servers().cloned().collect(),
+        state.removed_servers().cloned().collect(),
     )
 }
 
 impl ClusterListener {
-    /// Follows whom the cluster keeps out, and renews this server's own certificate in time, until it is told to stop.
-    pub fn tend(self: Arc<Self>, dir: PathBuf, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    /// Tracks the cluster's denylist and renews this server's certificate when due, until `stop` is cancelled.
+    pub fn run_maintenance(
+        self: Arc<Self>,
+        dir: PathBuf,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let mut seats = self.links.seats.clone();
+            let mut leader_watch = self.deps.leader_watch.clone();
             let mut jitter = [0; 4];
-            let _zero_will_do = getrandom::fill(&mut jitter);
+            // Zero jitter is acceptable.
+            let _ = getrandom::fill(&mut jitter);
             let jitter = u32::from_le_bytes(jitter);
-            if self.is_vaulted() {
-                prism_spawn::task(
-                    self.clone()
-                        .renew_by_vault(dir.clone(), jitter, stop.clone()),
-                );
+            if self.uses_vault() {
+                prism_spawn::task(self.clone().vault_renewal_loop(
+                    dir.clone(),
+                    jitter,
+                    stop.clone(),
+                ));
             } else {
-                prism_spawn::task(
-                    self.clone()
-                        .renew_in_time(dir.clone(), jitter, stop.clone()),
-                );
+                prism_spawn::task(self.clone().renewal_loop(dir.clone(), jitter, stop.clone()));
             }
             loop {
-                let here = match seats.look() {
-                    LeaderState::Here(control) => Some(control),
+                let leader = match leader_watch.observe() {
+                    LeaderState::Local(control) => Some(control),
                     _ => None,
                 };
-                let mut admission = here.as_ref().map(Control::admission_changed);
-                let mut news = async || {
-                    let told = match &mut admission {
+                let mut admission = leader.as_ref().map(Control::admission_changed);
+                let mut admission_changed = async || {
+                    let notified = match &mut admission {
                         Some(admission) => admission.changed().await.is_ok(),
                         None => false,
                     };
-                    if !told {
-                        tokio::time::sleep(LOOK * 2).await;
+                    if !notified {
+                        tokio::time::sleep(POLL_INTERVAL * 2).await;
                     }
                 };
-                let is_changing = self.follow(here.as_ref(), &dir).await;
+                let is_changing = self.apply_cluster_state(leader.as_ref(), &dir).await;
                 tokio::select! {
                     () = stop.cancelled() => return,
-                    () = seats.changed() => {}
-                    () = news() => {}
-                    () = tokio::time::sleep(if is_changing { PACE } else { SELDOM }) => {}
+                    () = leader_watch.changed() => {}
+                    () = admission_changed() => {}
+                    () = tokio::time::sleep(if is_changing { ROTATION_POLL_INTERVAL } else { IDLE_INTERVAL }) => {}
                 }
             }
         })
     }
 
-    /// By the time of day, and not by a timer: that stands still while the machine sleeps.
-    async fn renew_in_time(self: Arc<Self>, dir: PathBuf, jitter: u32, stop: CancellationToken) {
-        let mut failed: Option<Instant> = None;
+    /// Renews this server's certificates when due. Polls the wall clock, because timers pause while
+    /// the machine is suspended.
+    async fn renewal_loop(self: Arc<Self>, dir: PathBuf, jitter: u32, stop: CancellationToken) {
+        let mut failed_at: Option<Instant> = None;
         while stop
-            .run_until_cancelled(tokio::time::sleep(LOOK))
+            .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
             .await
             .is_some()
         {
-            let own = self.me().life;
-            let mut lives = std::iter::once(own).chain(self.api_life());
-            if lives.any(|life| life.is_due(jitter, unix_now()))
-                && failed.is_none_or(|at| at.elapsed() > AGAIN)
+            let own = self.me().lifetime;
+            let mut lifetimes = std::iter::once(own).chain(self.api_cert_lifetime());
+            if lifetimes.any(|life| life.is_renewal_due(jitter, unix_now()))
+                && failed_at.is_none_or(|at| at.elapsed() > RENEWAL_RETRY_DELAY)
                 && let Err(why) = self.renew_own(&dir)
             {
                 tracing::error!(%why, "cannot renew this server's certificate; will retry");
-                failed = Some(Instant::now());
+                failed_at = Some(Instant::now());
             }
         }
     }
 
-    /// Says how to tell whether the store's configuration has a server. One that was taken out is let in for so long: its vote may be needed
-    /// for its own removal.
-    pub fn follow_configuration(&self, has: impl Fn(u64) -> bool + Send + Sync + 'static) {
-        let _twice = self.configured.set(Box::new(has));
+    /// Sets the test for whether a server is in the store's membership configuration. A removed
+    /// server is accepted until it leaves the configuration, because its vote may be needed for its
+    /// own removal.
+    pub fn set_store_member_check(&self, is_member: impl Fn(u64) -> bool + Send + Sync + 'static) {
+        // Only the first call takes effect.
+        let _ = self.is_store_member.set(Box::new(is_member));
     }
 
-    /// Takes over whom the cluster keeps out now, and sends those of them away who are connected; goes on with a change of the root, and
-    /// says whether that or a change of the servers is under way.
-    pub(crate) async fn follow(&self, leader: Option<&Control>, dir: &Path) -> bool {
-        let all = |s: &State| (kept_out(s), s.rotation().cloned());
-        let ((mut denied, servers, gone), rotation) = match leader {
-            Some(control) => control.read(all).await,
-            None => match prism_control::admission(&*self.links.store).await {
-                Ok(state) => all(&state),
+    /// Applies the current denylist, disconnects denied peers and advances any CA rotation. Returns
+    /// whether a rotation or a change of servers is in progress.
+    pub(crate) async fn apply_cluster_state(&self, leader: Option<&Control>, dir: &Path) -> bool {
+        let extract = |s: &State| (denylist_and_servers(s), s.rotation().cloned());
+        let ((mut denied, servers, removed), rotation) = match leader {
+            Some(control) => control.read(extract).await,
+            None => match prism_control::load_admission(&*self.deps.store).await {
+                Ok(state) => extract(&state),
                 Err(why) => {
                     tracing::debug!(%why, "cannot read the cluster's denylist");
                     return false;
                 }
             },
         };
-        let is_needed = |s: &&ServerRecord| self.configured.get().is_some_and(|has| has(s.number));
-        let (leaving, left): (Vec<&ServerRecord>, Vec<_>) = gone.iter().partition(is_needed);
-        denied.holders.extend(left.iter().map(|s| s.id));
-        let recalling = self.set_servers(&servers, &leaving);
+        let is_needed = |s: &&ServerRecord| {
+            self.is_store_member
+                .get()
+                .is_some_and(|is_member| is_member(s.number))
+        };
+        let (leaving, left): (Vec<&ServerRecord>, Vec<_>) = removed.iter().partition(is_needed);
+        denied.removed.extend(left.iter().map(|s| s.id));
+        let reconnecting = self.set_servers(&servers, &leaving);
         self.client_trust.set_denied(denied.clone());
         self.trust.set_denied(denied);
-        self.connections.judge_again(&self.trust);
-        self.follow_rotation(rotation, (leader, dir)).await || recalling || !leaving.is_empty()
+        self.connections.close_untrusted(&self.trust);
+        self.advance_rotation(rotation, (leader, dir)).await || reconnecting || !leaving.is_empty()
     }
 
     fn renew_own(&self, dir: &Path) -> Result<(), MemberError> {
@@ -138,6 +148,6 @@ impl ClusterListener {
         if let Err(why) = me.save(dir) {
             tracing::warn!(%why, "cannot save the new certificate; using it until the next start, which issues another");
         }
-        self.show(&me)
+        self.reload_tls(&me)
     }
 }

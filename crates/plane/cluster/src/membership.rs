@@ -7,42 +7,44 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use prism_pki::{ClusterId, IssuedCert, Issuer, Key, Lifetime, Role, Root, TrustStore, life_of};
-use prism_runtime::sealed;
+use prism_pki::{
+    ClusterId, IssuedCert, Issuer, Key, Lifetime, Role, Root, TrustStore, validity_of,
+};
+use prism_runtime::checksummed;
 use prism_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::{Authority, MemberError, VaultMembership};
 
-/// Its file, in the data directory.
+/// Name of the identity file in the data directory.
 pub const FILE: &str = "identity.json";
-/// The version of the file.
+/// Format version of the identity file.
 const VERSION: u32 = 1;
 
-/// Who a node is.
+/// A node's cluster identity: its IDs, key and certificates.
 #[derive(Debug)]
 pub struct Membership {
-    /// Of which cluster.
+    /// The cluster's ID.
     pub cluster: ClusterId,
-    /// Which.
+    /// The node's ID.
     pub node: NodeId,
-    /// As what.
+    /// The node's role.
     pub role: Role,
-    /// Its key, which never leaves it.
+    /// The private key, which never leaves the node.
     pub key: Key,
-    /// Its certificate and its issuer's, DER.
+    /// The node's certificate, followed by its issuer's, DER.
     pub chain: Vec<Vec<u8>>,
-    /// From when until when that is good.
-    pub life: Lifetime,
-    /// The roots that it trusts, DER.
+    /// The validity period of the node's certificate.
+    pub lifetime: Lifetime,
+    /// The trusted root certificates, DER.
     pub roots: Vec<Vec<u8>>,
-    /// What it signs with, if it is a server.
+    /// The certificate authority, on servers only.
     pub authority: Option<Authority>,
-    /// If it is a server of a cluster whose certificates Vault signs; then there is no authority here.
+    /// Set instead of `authority` on a server whose cluster uses Vault.
     pub vault: Option<VaultMembership>,
 }
 
-/// As it is written.
+/// The on-disk form of [`Membership`].
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct MembershipFile {
@@ -54,21 +56,21 @@ struct MembershipFile {
     chain: Vec<String>,
     roots: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none", default)]
-    authority: Option<KeptAuthority>,
+    authority: Option<StoredAuthority>,
     #[serde(skip_serializing_if = "Option::is_none", default)]
-    vault: Option<KeptVault>,
+    vault: Option<StoredVault>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct KeptVault {
+struct StoredVault {
     number: u64,
     secret: String,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct KeptAuthority {
+struct StoredAuthority {
     key: String,
     certificate: String,
     root: String,
@@ -77,20 +79,20 @@ struct KeptAuthority {
     #[serde(default = "first")]
     number: u64,
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
-    others: Vec<KeptRoot>,
+    others: Vec<StoredRoot>,
     #[serde(skip_serializing_if = "Option::is_none", default)]
     also: Option<String>,
 }
 
-/// Another root, while the root is changed.
+/// An additional root CA, stored during a rotation.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct KeptRoot {
+struct StoredRoot {
     certificate: String,
     key: String,
 }
 
-/// The number of whoever founded a cluster; not written at first.
+/// The founding server's number, which older files omit.
 fn first() -> u64 {
     1
 }
@@ -103,14 +105,14 @@ fn texts(all: &[Vec<u8>]) -> Vec<String> {
     all.iter().map(|der| text(der)).collect()
 }
 
-fn kept_root(root: &Root) -> KeptRoot {
-    KeptRoot {
+fn stored_root(root: &Root) -> StoredRoot {
+    StoredRoot {
         certificate: text(root.certificate()),
         key: root.key().to_pem(),
     }
 }
 
-fn wrong(path: &Path, why: impl std::fmt::Display) -> io::Error {
+fn invalid_file(path: &Path, why: impl std::fmt::Display) -> io::Error {
     let path = path.display();
     let what = format!(
         "{path} cannot be used: {why}; restore it, or remove the node from the cluster and join again with an empty directory"
@@ -120,20 +122,20 @@ fn wrong(path: &Path, why: impl std::fmt::Display) -> io::Error {
 
 fn bytes(path: &Path, text: &str) -> io::Result<Vec<u8>> {
     let read = BASE64.decode(text);
-    read.map_err(|_| wrong(path, "it contains a certificate that is not valid base64"))
+    read.map_err(|_| invalid_file(path, "it contains a certificate that is not valid base64"))
 }
 
-fn all_bytes(path: &Path, texts: &[String]) -> io::Result<Vec<Vec<u8>>> {
+fn decode_all(path: &Path, texts: &[String]) -> io::Result<Vec<Vec<u8>>> {
     texts.iter().map(|text| bytes(path, text)).collect()
 }
 
 impl Membership {
-    /// Founds a cluster of which this node is the first server.
+    /// Creates a cluster with this node as its first server.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
-    pub fn found(cluster: ClusterId, node: NodeId, now: i64) -> Result<Self, MemberError> {
-        let authority = Authority::found(cluster, node, now)?;
+    /// Fails if the system's random number generator is unavailable.
+    pub fn create_cluster(cluster: ClusterId, node: NodeId, now: i64) -> Result<Self, MemberError> {
+        let authority = Authority::create(cluster, node, now)?;
         let key = Key::generate()?;
         let issued = authority.sign(&key.request()?, Role::Server, node, now)?;
         Ok(Self {
@@ -143,16 +145,16 @@ impl Membership {
             key,
             roots: vec![authority.root.clone()],
             chain: issued.chain,
-            life: issued.life,
+            lifetime: issued.validity,
             authority: Some(authority),
             vault: None,
         })
     }
 
-    /// The same once more: its keys are read again, for they are not copied.
+    /// Copies the identity without `authority` and `vault`. The key is re-parsed because it cannot be cloned.
     ///
     /// # Errors
-    /// When a key cannot be read, which it can.
+    /// Fails if the key cannot be parsed, which should not happen.
     pub fn copy(&self) -> Result<Self, MemberError> {
         Ok(Self {
             cluster: self.cluster,
@@ -160,68 +162,65 @@ impl Membership {
             role: self.role,
             key: Key::from_pem(&self.key.to_pem())?,
             chain: self.chain.clone(),
-            life: self.life,
+            lifetime: self.lifetime,
             roots: self.roots.clone(),
             authority: None,
             vault: None,
         })
     }
 
-    /// Whom it trusts.
+    /// Builds a trust store from this node's roots.
     ///
     /// # Errors
-    /// When a root is no certificate.
+    /// Fails if a root is not a valid certificate.
     pub fn trust(&self) -> Result<Arc<TrustStore>, MemberError> {
         Ok(Arc::new(TrustStore::new(self.cluster, &self.roots)?))
     }
 
-    /// A new certificate from this server's own issuer, if it is a server.
+    /// Renews the certificate with this server's own issuing CA. Returns `false` if the node has none.
     ///
     /// # Errors
-    /// When the issuer's own certificate ends too soon.
+    /// Fails if the issuing certificate expires too soon.
     pub fn renew_own(&mut self, now: i64) -> Result<bool, MemberError> {
         let Some(authority) = &mut self.authority else {
             return Ok(false);
         };
         authority.renew_issuer(self.node, now)?;
         let issued = authority.sign(&self.key.request()?, self.role, self.node, now)?;
-        self.renewed(issued);
+        self.set_certificate(issued);
         Ok(true)
     }
 
-    /// Takes a new certificate.
-    pub(crate) fn renewed(&mut self, issued: IssuedCert) {
+    /// Replaces the node's certificate.
+    pub(crate) fn set_certificate(&mut self, issued: IssuedCert) {
         self.chain = issued.chain;
-        self.life = issued.life;
+        self.lifetime = issued.validity;
     }
 
     fn path(dir: &Path) -> PathBuf {
         dir.join(FILE)
     }
 
-    /// What a directory says; `None` when its node is no member of any cluster.
+    /// Loads the identity from `dir`. Returns `None` if the node has not joined a cluster.
     ///
     /// # Errors
-    /// When it cannot be read, was damaged, or is of a newer version.
+    /// Fails if the file is unreadable, corrupt or from a newer version.
     pub fn load(dir: &Path) -> Result<Option<Self>, MemberError> {
         let path = Self::path(dir);
         match fs::read(&path) {
-            Ok(bytes) => read(&path, &bytes).map(Some).map_err(MemberError::Kept),
+            Ok(bytes) => read(&path, &bytes).map(Some).map_err(MemberError::Storage),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(MemberError::Kept(e)),
+            Err(e) => Err(MemberError::Storage(e)),
         }
     }
 
-    /// Keeps it: whoever is killed meanwhile finds what was there before, or this.
-    ///
-    /// # Errors
-    /// The file system's.
+    /// Saves the identity atomically: after a crash, the file holds either the old or the new contents.
     pub fn save(&self, dir: &Path) -> Result<(), MemberError> {
-        self.write(dir).map_err(MemberError::Kept)
+        self.write(dir).map_err(MemberError::Storage)
     }
 
     fn write(&self, dir: &Path) -> io::Result<()> {
-        let kept = MembershipFile {
+        let stored = MembershipFile {
             version: VERSION,
             cluster: self.cluster,
             node: self.node,
@@ -229,21 +228,21 @@ impl Membership {
             key: self.key.to_pem(),
             chain: texts(&self.chain),
             roots: texts(&self.roots),
-            authority: self.authority.as_ref().map(|a| KeptAuthority {
+            authority: self.authority.as_ref().map(|a| StoredAuthority {
                 key: a.issuer.key().to_pem(),
                 certificate: text(a.issuer.certificate()),
                 root: text(&a.root),
                 root_key: a.root_key.as_ref().map(|root| root.key().to_pem()),
                 number: a.number,
-                others: a.others.iter().map(kept_root).collect(),
-                also: a.also.as_ref().map(|der| text(der)),
+                others: a.other_roots.iter().map(stored_root).collect(),
+                also: a.cross_cert.as_ref().map(|der| text(der)),
             }),
-            vault: self.vault.as_ref().map(|v| KeptVault {
+            vault: self.vault.as_ref().map(|v| StoredVault {
                 number: v.number,
                 secret: text(&v.secret),
             }),
         };
-        let bytes = sealed::seal(serde_json::to_vec_pretty(&kept)?);
+        let bytes = checksummed::append_checksum(serde_json::to_vec_pretty(&stored)?);
         crate::replace_private(&Self::path(dir), &bytes)
     }
 }
@@ -254,8 +253,8 @@ struct Version {
 }
 
 fn read(path: &Path, sealed: &[u8]) -> io::Result<Membership> {
-    let json = sealed::unseal(path, sealed)?;
-    let Version { version } = serde_json::from_slice(json).map_err(|e| wrong(path, e))?;
+    let json = checksummed::verify_checksum(path, sealed)?;
+    let Version { version } = serde_json::from_slice(json).map_err(|e| invalid_file(path, e))?;
     if version > VERSION {
         let what = format!(
             "{} has format version {version}, but this version of Prism reads up to {VERSION}; use the version that wrote it",
@@ -263,67 +262,68 @@ fn read(path: &Path, sealed: &[u8]) -> io::Result<Membership> {
         );
         return Err(io::Error::new(io::ErrorKind::Unsupported, what));
     }
-    let kept: MembershipFile = serde_json::from_slice(json).map_err(|e| wrong(path, e))?;
-    let chain = all_bytes(path, &kept.chain)?;
-    let key = Key::from_pem(&kept.key).map_err(|e| wrong(path, e))?;
+    let stored: MembershipFile = serde_json::from_slice(json).map_err(|e| invalid_file(path, e))?;
+    let chain = decode_all(path, &stored.chain)?;
+    let key = Key::from_pem(&stored.key).map_err(|e| invalid_file(path, e))?;
     let leaf = chain
         .first()
-        .ok_or_else(|| wrong(path, "it has no certificate"))?;
-    let life = life_of(&key, leaf).map_err(|e| wrong(path, e))?;
-    let authority = kept
+        .ok_or_else(|| invalid_file(path, "it has no certificate"))?;
+    let lifetime = validity_of(&key, leaf).map_err(|e| invalid_file(path, e))?;
+    let authority = stored
         .authority
-        .map(|a| authority(path, kept.cluster, &a))
+        .map(|a| authority(path, stored.cluster, &a))
         .transpose()?;
-    let vault = kept.vault.map(|v| vaulted(path, &v)).transpose()?;
+    let vault = stored.vault.map(|v| parse_vault(path, &v)).transpose()?;
     if authority.is_some() && vault.is_some() {
-        return Err(wrong(
+        return Err(invalid_file(
             path,
             "it configures both the built-in certificate authority and Vault",
         ));
     }
     Ok(Membership {
-        cluster: kept.cluster,
-        node: kept.node,
-        role: kept.role,
+        cluster: stored.cluster,
+        node: stored.node,
+        role: stored.role,
         key,
-        life,
-        roots: all_bytes(path, &kept.roots)?,
+        lifetime,
+        roots: decode_all(path, &stored.roots)?,
         chain,
         authority,
         vault,
     })
 }
 
-fn vaulted(path: &Path, kept: &KeptVault) -> io::Result<VaultMembership> {
-    let secret = BASE64.decode(&kept.secret).ok();
+fn parse_vault(path: &Path, stored: &StoredVault) -> io::Result<VaultMembership> {
+    let secret = BASE64.decode(&stored.secret).ok();
     let secret = secret.and_then(|bytes| bytes.try_into().ok());
     Ok(VaultMembership {
-        number: kept.number,
-        secret: secret.ok_or_else(|| wrong(path, "the servers' shared secret is invalid"))?,
+        number: stored.number,
+        secret: secret
+            .ok_or_else(|| invalid_file(path, "the servers' shared secret is invalid"))?,
     })
 }
 
-fn authority(path: &Path, cluster: ClusterId, kept: &KeptAuthority) -> io::Result<Authority> {
-    let key = Key::from_pem(&kept.key).map_err(|e| wrong(path, e))?;
-    let issuer = Issuer::new(cluster, key, bytes(path, &kept.certificate)?);
-    let root = bytes(path, &kept.root)?;
-    let root_key = kept.root_key.as_ref().map(|pem| {
+fn authority(path: &Path, cluster: ClusterId, stored: &StoredAuthority) -> io::Result<Authority> {
+    let key = Key::from_pem(&stored.key).map_err(|e| invalid_file(path, e))?;
+    let issuer = Issuer::new(cluster, key, bytes(path, &stored.certificate)?);
+    let root = bytes(path, &stored.root)?;
+    let root_key = stored.root_key.as_ref().map(|pem| {
         let key = Key::from_pem(pem)?;
         Root::load(cluster, key, root.clone())
     });
-    let other = |kept: &KeptRoot| {
-        let key = Key::from_pem(&kept.key).map_err(|e| wrong(path, e))?;
-        let root = Root::load(cluster, key, bytes(path, &kept.certificate)?);
-        root.map_err(|e| wrong(path, e))
+    let other = |stored: &StoredRoot| {
+        let key = Key::from_pem(&stored.key).map_err(|e| invalid_file(path, e))?;
+        let root = Root::load(cluster, key, bytes(path, &stored.certificate)?);
+        root.map_err(|e| invalid_file(path, e))
     };
-    let others: io::Result<Vec<Root>> = kept.others.iter().map(other).collect();
-    let also = kept.also.as_ref().map(|der| bytes(path, der));
+    let others: io::Result<Vec<Root>> = stored.others.iter().map(other).collect();
+    let cross_cert = stored.also.as_ref().map(|der| bytes(path, der));
     Ok(Authority {
-        others: others?,
-        also: also.transpose()?,
-        issuer: issuer.map_err(|e| wrong(path, e))?,
-        root_key: root_key.transpose().map_err(|e| wrong(path, e))?,
+        other_roots: others?,
+        cross_cert: cross_cert.transpose()?,
+        issuer: issuer.map_err(|e| invalid_file(path, e))?,
+        root_key: root_key.transpose().map_err(|e| invalid_file(path, e))?,
         root,
-        number: kept.number,
+        number: stored.number,
     })
 }

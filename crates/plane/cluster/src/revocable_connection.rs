@@ -37,7 +37,9 @@ impl AsyncWrite for RevocableConnection {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.1.still(&self.0.peer).map_err(io::Error::other)?;
+        self.1
+            .check_not_denied(&self.0.peer)
+            .map_err(io::Error::other)?;
         Pin::new(&mut self.0.stream).poll_write(cx, bytes)
     }
 

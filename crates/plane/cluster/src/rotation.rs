@@ -7,7 +7,7 @@ use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use prism_control::{Control, LeaderState};
-use prism_pki::{Key, Pin, Role, Root, pins_in};
+use prism_pki::{Key, Pin, Role, Root, certificate_pins};
 use prism_state::{Command, RotationRecord};
 use prism_types::{NodeId, Reason, Rejection, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -15,128 +15,130 @@ use serde::{Deserialize, Serialize};
 use crate::cluster_listener::{ClusterListener, unix_now};
 use crate::{Authority, MemberError, Membership, alpn};
 
-/// What a server says that has missed a whole change of the root.
-const LEFT_BEHIND: &str = "no other node trusts this server: the root CA was rotated while it was offline or after its directory was copied. Run `prismctl peer rm NAME` on another server, then rejoin with an empty data directory. If this is the only server, run `prismctl backup` and restore into a new cluster";
+/// The error reported by a server that missed an entire CA rotation.
+const MISSED_ROTATION: &str = "no other node trusts this server: the root CA was rotated while it was offline or after its directory was copied. Run `prismctl peer rm NAME` on another server, then rejoin with an empty data directory. If this is the only server, run `prismctl backup` and restore into a new cluster";
 
-/// How often it is looked at while the root is being changed.
-pub(crate) const PACE: Duration = Duration::from_millis(500);
-/// Most workers that are asked to come again at each look.
-pub(crate) const RECALLED: usize = 50;
-/// A worker that has not come along by then is asked to come again.
-const PATIENT: Duration = Duration::from_secs(10);
+/// Polling interval during a CA rotation.
+pub(crate) const ROTATION_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum number of workers forced to reconnect per poll.
+pub(crate) const RECONNECT_BATCH: usize = 50;
+/// A worker that has been connected this long without a new certificate is forced to reconnect.
+const RECONNECT_AFTER: Duration = Duration::from_secs(10);
 
-/// What a server asks another for: the key of a root. Servers, and nobody else, are given it, as when they join.
+/// A request for a root CA key. As when joining, only servers may receive it.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct AskRoot {
+pub(crate) struct RootKeyRequest {
     pub(crate) pin: [u8; 32],
 }
 
-/// A root with its key.
+/// A root certificate and its private key.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct GivenRoot {
+pub(crate) struct RootKeyResponse {
     pub(crate) certificate: Vec<u8>,
     pub(crate) key: String,
 }
 
-impl std::fmt::Debug for GivenRoot {
+impl std::fmt::Debug for RootKeyResponse {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("GivenRoot(..)")
     }
 }
 
-/// What is seen of the change of the root.
+/// This server's in-memory view of the CA rotation.
 #[derive(Debug, Default)]
 pub(crate) struct RotationWatch {
-    /// As the cluster says.
+    /// The rotation record from the cluster state.
     pub(crate) record: Option<RotationRecord>,
-    /// Since when its last step is known here.
+    /// When this server learned of the current phase.
     since: Option<Instant>,
-    /// Who has shown a certificate of the new root, and is not noted yet.
+    /// Nodes that presented a certificate from the new root and are not yet recorded in the state.
     seen: BTreeSet<NodeId>,
-    /// Said once.
-    left_behind: bool,
-    /// Who was given a certificate of the new root that Vault signed.
-    pub(crate) given: BTreeSet<NodeId>,
-    /// When Vault was asked last for what the end of the change needs.
-    pub(crate) asked: Option<Instant>,
+    /// Whether a missed rotation has already been logged.
+    missed_rotation: bool,
+    /// Nodes to which Vault has issued a certificate from the new root.
+    pub(crate) issued: BTreeSet<NodeId>,
+    /// When this server last requested a certificate from Vault to catch up with a finished rotation.
+    pub(crate) last_vault_request: Option<Instant>,
 }
 
-/// How a server stands.
+/// A server's progress through a CA rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RotationStatus {
-    /// The root above its issuer.
+    /// The root that signed the server's issuing CA.
     pub root: Pin,
-    /// Roots whose keys it has.
+    /// The roots whose keys the server holds.
     pub keys: Vec<Pin>,
-    /// Whether its issuer has a certificate of the old root too.
-    pub both: bool,
-    /// Roots that it trusts.
+    /// Whether the issuing CA is also signed by the old root.
+    pub cross_signed: bool,
+    /// The roots that the server trusts.
     pub trusted: BTreeSet<Pin>,
 }
 
-/// What is to be done next.
+/// A server's next action in a CA rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum RotationStep {
     Nothing,
-    /// Another server has the key of this root.
+    /// Fetch this root's key from another server.
     Fetch(Pin),
-    /// A new issuer, with a certificate of either root.
-    TakeOver,
-    /// The old root goes.
-    Forget,
-    /// It was away for the whole of it.
-    LeftBehind,
+    /// Create an issuing CA signed by both roots.
+    CrossSign,
+    /// Discard the old root.
+    DropOldRoot,
+    /// The server was offline for the entire rotation.
+    Missed,
 }
 
 #[doc(hidden)]
-pub fn todo(me: &RotationStatus, rotation: &RotationRecord) -> RotationStep {
+pub fn next_step(me: &RotationStatus, rotation: &RotationRecord) -> RotationStep {
     let (old, new) = (Pin(rotation.old.pin), Pin(rotation.new.pin));
     let has = |pin: &Pin| me.keys.contains(pin);
     match rotation.ended {
         None if !has(&new) => RotationStep::Fetch(new),
         None if !has(&old) => RotationStep::Fetch(old),
-        None if me.root != new || !me.both || me.trusted != BTreeSet::from([old, new]) => {
-            RotationStep::TakeOver
+        None if me.root != new || !me.cross_signed || me.trusted != BTreeSet::from([old, new]) => {
+            RotationStep::CrossSign
         }
         None => RotationStep::Nothing,
-        Some(_) if me.root != new && has(&new) && has(&old) => RotationStep::TakeOver,
-        Some(_) if me.root != new => RotationStep::LeftBehind,
-        Some(_) if me.both || has(&old) || me.trusted != BTreeSet::from([new]) => {
-            RotationStep::Forget
+        Some(_) if me.root != new && has(&new) && has(&old) => RotationStep::CrossSign,
+        Some(_) if me.root != new => RotationStep::Missed,
+        Some(_) if me.cross_signed || has(&old) || me.trusted != BTreeSet::from([new]) => {
+            RotationStep::DropOldRoot
         }
         Some(_) => RotationStep::Nothing,
     }
 }
 
 #[doc(hidden)]
-pub fn standing(me: &Membership) -> Option<RotationStatus> {
+pub fn rotation_status(me: &Membership) -> Option<RotationStatus> {
     let authority = me.authority.as_ref()?;
-    let keys = authority.root_key.iter().chain(&authority.others);
+    let keys = authority.root_key.iter().chain(&authority.other_roots);
     Some(RotationStatus {
-        root: pins_in(std::slice::from_ref(&authority.root)).ok()?.pop()?,
+        root: certificate_pins(std::slice::from_ref(&authority.root))
+            .ok()?
+            .pop()?,
         keys: keys.map(Root::pin).collect(),
-        both: authority.also.is_some(),
-        trusted: pins_in(&me.roots).ok()?.into_iter().collect(),
+        cross_signed: authority.cross_cert.is_some(),
+        trusted: certificate_pins(&me.roots).ok()?.into_iter().collect(),
     })
 }
 
 impl Membership {
     /// See [`ClusterListener::sealing_secrets`].
     pub fn sealing_secrets(&self) -> Vec<[u8; 32]> {
-        let all = self.authority.iter();
-        let all = all.flat_map(|a| a.root_key.iter().chain(&a.others));
-        let common = self.vault.iter().map(|own| own.secret);
-        all.map(Root::sealing_secret).chain(common).collect()
+        let roots = self.authority.iter();
+        let roots = roots.flat_map(|a| a.root_key.iter().chain(&a.other_roots));
+        let shared = self.vault.iter().map(|own| own.secret);
+        roots.map(Root::sealing_secret).chain(shared).collect()
     }
 
-    /// A new issuer with certificates of both roots, and a certificate of its own beneath it.
+    /// Switches to a new issuing CA signed by both roots, and reissues this server's certificate.
     #[doc(hidden)]
-    pub fn take_over(&mut self, rotation: &RotationRecord, now: i64) -> Result<(), MemberError> {
+    pub fn cross_sign(&mut self, rotation: &RotationRecord, now: i64) -> Result<(), MemberError> {
         let (old, new) = (Pin(rotation.old.pin), Pin(rotation.new.pin));
         let node = self.node;
         if let Some(authority) = &mut self.authority {
-            authority.take_over((old, new), node, now)?;
+            authority.cross_sign((old, new), node, now)?;
         }
         self.roots = vec![
             rotation.new.certificate.clone(),
@@ -145,14 +147,18 @@ impl Membership {
         self.renew_own(now).map(drop)
     }
 
-    /// Nothing of the old root is left.
+    /// Removes the old root's key, certificate and cross-signature.
     #[doc(hidden)]
-    pub fn forget(&mut self, rotation: &RotationRecord, now: i64) -> Result<(), MemberError> {
+    pub fn drop_old_root(
+        &mut self,
+        rotation: &RotationRecord,
+        now: i64,
+    ) -> Result<(), MemberError> {
         if let Some(authority) = &mut self.authority {
-            // The key of the root that comes next may be here already.
+            // Retain other keys: the root for the next rotation may already be here.
             let old = Pin(rotation.old.pin);
-            authority.others.retain(|root| root.pin() != old);
-            authority.also = None;
+            authority.other_roots.retain(|root| root.pin() != old);
+            authority.cross_cert = None;
         }
         self.roots = vec![rotation.new.certificate.clone()];
         self.renew_own(now).map(drop)
@@ -160,8 +166,8 @@ impl Membership {
 }
 
 impl ClusterListener {
-    /// Goes on with the change of the root, if there is one. Says whether it is under way.
-    pub(crate) async fn follow_rotation(
+    /// Advances the CA rotation, if any. Returns whether it is still in progress.
+    pub(crate) async fn advance_rotation(
         &self,
         record: Option<RotationRecord>,
         (leader, dir): (Option<&Control>, &Path),
@@ -169,28 +175,30 @@ impl ClusterListener {
         let Some(rotation) = record else {
             return false;
         };
-        self.note_step(&rotation);
-        self.trust_clients(&rotation);
-        if self.is_vaulted()
-            && let Err(why) = self.step_by_vault(&rotation, dir).await
+        self.record_phase(&rotation);
+        self.update_client_roots(&rotation);
+        if self.uses_vault()
+            && let Err(why) = self.advance_vault_rotation(&rotation, dir).await
         {
             tracing::warn!(%why, "root CA rotation step failed; will retry");
         }
-        // A few steps at most, then it is looked at again.
+        // Take a few steps at most. The next poll continues.
         for _ in 0..4 {
-            let next =
-                standing(&self.me()).map_or(RotationStep::Nothing, |me| todo(&me, &rotation));
+            let next = rotation_status(&self.me())
+                .map_or(RotationStep::Nothing, |me| next_step(&me, &rotation));
             let done = match next {
                 RotationStep::Nothing => break,
-                RotationStep::LeftBehind => {
-                    self.left_behind();
+                RotationStep::Missed => {
+                    self.report_missed_rotation();
                     break;
                 }
                 RotationStep::Fetch(pin) => self.fetch_root(pin, dir).await,
-                RotationStep::TakeOver => {
-                    self.changed(dir, |me| me.take_over(&rotation, unix_now()))
+                RotationStep::CrossSign => {
+                    self.update_identity(dir, |me| me.cross_sign(&rotation, unix_now()))
                 }
-                RotationStep::Forget => self.changed(dir, |me| me.forget(&rotation, unix_now())),
+                RotationStep::DropOldRoot => {
+                    self.update_identity(dir, |me| me.drop_old_root(&rotation, unix_now()))
+                }
             };
             match done {
                 Ok(()) => tracing::info!(step = ?next, "root CA rotation step completed"),
@@ -200,15 +208,15 @@ impl ClusterListener {
                 }
             }
         }
-        self.recall(&rotation);
+        self.force_reconnects(&rotation);
         if rotation.ended.is_none() {
-            self.report(&rotation, leader).await;
+            self.report_progress(&rotation, leader).await;
         }
         rotation.ended.is_none()
     }
 
-    /// What follows from the keys of the roots that this server has, for what is kept where others read too: that of the root that it
-    /// signs beneath is the first.
+    /// Secrets derived from this server's root keys, for encrypting data that others can read. The
+    /// signing root's secret comes first.
     pub fn sealing_secrets(&self) -> Vec<[u8; 32]> {
         self.me().sealing_secrets()
     }
@@ -217,91 +225,99 @@ impl ClusterListener {
         self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note_step(&self, rotation: &RotationRecord) {
+    fn record_phase(&self, rotation: &RotationRecord) {
         let mut watch = self.watch();
         let step = |r: &RotationRecord| (r.new.pin, r.ended.is_some());
         if watch.record.as_ref().map(step) != Some(step(rotation)) {
             watch.since = Some(Instant::now());
             watch.seen.clear();
-            watch.given.clear();
-            watch.left_behind = false;
+            watch.issued.clear();
+            watch.missed_rotation = false;
         }
         watch.record = Some(rotation.clone());
     }
 
-    fn left_behind(&self) {
-        let first = !std::mem::replace(&mut self.watch().left_behind, true);
+    fn report_missed_rotation(&self) {
+        let first = !std::mem::replace(&mut self.watch().missed_rotation, true);
         if first {
-            tracing::error!("{LEFT_BEHIND}");
+            tracing::error!("{MISSED_ROTATION}");
         }
     }
 
-    /// Changes who this server is: kept first, then shown.
-    fn changed(
+    /// Modifies this server's identity, persisting it before presenting it to peers.
+    fn update_identity(
         &self,
         dir: &Path,
         change: impl FnOnce(&mut Membership) -> Result<(), MemberError>,
     ) -> Result<(), MemberError> {
         let mut me = self.me();
-        // A step that could not be kept must not look taken: on a full disk it waits, and the change with it.
+        // Test that saving works first. On a full disk, the rotation must wait rather than appear to have advanced.
         me.save(dir)?;
         change(&mut me)?;
         me.save(dir)?;
         self.trust.set_roots(&me.roots)?;
-        self.show(&me)
+        self.reload_tls(&me)
     }
 
-    /// Gets the key of a root from another server.
+    /// Fetches a root key from another server.
     async fn fetch_root(&self, pin: Pin, dir: &Path) -> Result<(), MemberError> {
-        let mut last = None;
+        let mut last_error = None;
         for server in self.other_servers() {
-            match self.ask_root(&server, pin).await {
+            match self.request_root_key(&server, pin).await {
                 Ok(Some(root)) => {
-                    return self.changed(dir, |me| {
+                    return self.update_identity(dir, |me| {
                         if let Some(authority) = &mut me.authority {
-                            authority.others.push(root);
+                            authority.other_roots.push(root);
                         }
                         Ok(())
                     });
                 }
                 Ok(None) => {}
-                Err(why) => last = Some(why),
+                Err(why) => last_error = Some(why),
             }
         }
-        let none = || {
+        let not_found = || {
             let why = format!(
                 "no reachable server has the key for root CA {pin}; start the other servers, or restart the rotation with prismctl ca rotate --again"
             );
-            MemberError::Refused(Rejection::retryable(Reason::Lost, why))
+            MemberError::Rejected(Rejection::retryable(Reason::Lost, why))
         };
-        Err(last.unwrap_or_else(none))
+        Err(last_error.unwrap_or_else(not_found))
     }
 
-    async fn ask_root(&self, server: &str, pin: Pin) -> Result<Option<Root>, MemberError> {
+    async fn request_root_key(&self, server: &str, pin: Pin) -> Result<Option<Root>, MemberError> {
         let mut dialled = self.dial(server, alpn::ROOT).await?;
-        let (address, question) = (dialled.address, AskRoot { pin: pin.0 });
-        let given: Option<GivenRoot> =
-            crate::dial::ask(address, &mut dialled.stream, &question).await?;
-        let Some(given) = given else {
+        let (address, request) = (dialled.address, RootKeyRequest { pin: pin.0 });
+        let response: Option<RootKeyResponse> =
+            crate::dial::call(address, &mut dialled.stream, &request).await?;
+        let Some(response) = response else {
             return Ok(None);
         };
-        let root = Root::load(self.cluster, Key::from_pem(&given.key)?, given.certificate)?;
+        let root = Root::load(
+            self.cluster,
+            Key::from_pem(&response.key)?,
+            response.certificate,
+        )?;
         Ok((root.pin() == pin).then_some(root))
     }
 
-    /// For another server that asks.
-    pub(crate) fn give_root(&self, asked: &AskRoot) -> Option<GivenRoot> {
+    /// Handles another server's request for a root key.
+    pub(crate) fn root_key_response(&self, request: &RootKeyRequest) -> Option<RootKeyResponse> {
         let me = self.me();
         let authority = me.authority.as_ref()?;
-        let root = authority.root_of(Pin(asked.pin))?;
-        Some(GivenRoot {
+        let root = authority.root_of(Pin(request.pin))?;
+        Some(RootKeyResponse {
             certificate: root.certificate().to_vec(),
             key: root.key().to_pem(),
         })
     }
 
-    /// Notes who shows a certificate of the new root.
-    pub(crate) fn saw(&self, id: NodeId, chain: &[rustls::pki_types::CertificateDer<'_>]) {
+    /// Records the node if its certificate chains to the new root.
+    pub(crate) fn observe_certificate(
+        &self,
+        id: NodeId,
+        chain: &[rustls::pki_types::CertificateDer<'_>],
+    ) {
         let new = {
             let watch = self.watch();
             let Some(r) = watch.record.as_ref().filter(|r| r.ended.is_none()) else {
@@ -312,25 +328,24 @@ impl ClusterListener {
             }
             r.new.certificate.clone()
         };
-        if self.trust.is_beneath(&new, chain, unix_now()) {
+        if self.trust.chains_to(&new, chain, unix_now()) {
             self.watch().seen.insert(id);
         }
     }
 
-    /// Tells the cluster who has come along, and ends the change when all have.
-    async fn report(&self, rotation: &RotationRecord, leader: Option<&Control>) {
+    /// Reports which nodes have moved to the new root, and finishes the rotation once all have.
+    async fn report_progress(&self, rotation: &RotationRecord, leader: Option<&Control>) {
         let me = self.me().node;
-        let moved = match self.is_vaulted() {
-            true => self.is_beneath_new(rotation),
-            false => {
-                standing(&self.me()).is_some_and(|s| todo(&s, rotation) == RotationStep::Nothing)
-            }
+        let moved = match self.uses_vault() {
+            true => self.chains_to_new_root(rotation),
+            false => rotation_status(&self.me())
+                .is_some_and(|s| next_step(&s, rotation) == RotationStep::Nothing),
         };
         let Some(control) = leader else {
             if moved
                 && !rotation.moved.contains(&me)
-                && let LeaderState::There(leader) = self.links.seats.now()
-                && let Err(why) = self.introduce(&leader, None).await
+                && let LeaderState::Remote(leader) = self.deps.leader_watch.current()
+                && let Err(why) = self.announce_to(&leader, None).await
             {
                 tracing::debug!(%why, "cannot notify the leader that this server has a certificate from the new root CA");
             }
@@ -341,7 +356,7 @@ impl ClusterListener {
             members.insert(me);
         }
         if !members.is_empty() {
-            let command = Command::Moved {
+            let command = Command::RecordRotatedMembers {
                 pin: rotation.new.pin,
                 members: members.iter().copied().collect(),
             };
@@ -352,10 +367,10 @@ impl ClusterListener {
                 }
             }
         }
-        let (now, vaulted) = (control.now(), self.is_vaulted());
-        let due = |s: &prism_state::State| match vaulted {
-            // Until Vault signs with the new root nobody has a certificate of it, however long that is.
-            true => s.rotating().is_some() && s.names_waiting().is_empty(),
+        let (now, uses_vault) = (control.now(), self.uses_vault());
+        let due = |s: &prism_state::State| match uses_vault {
+            // No deadline applies: nodes cannot move until Vault signs with the new root, however long that takes.
+            true => s.active_rotation().is_some() && s.unrenewed_member_names().is_empty(),
             false => s.rotation_is_due(now),
         };
         if control.read(due).await {
@@ -366,28 +381,31 @@ impl ClusterListener {
         }
     }
 
-    /// Has those come again who are connected with what was good before: workers a few at a time, so that not all come at once.
-    fn recall(&self, rotation: &RotationRecord) {
-        let (since, seen, given) = {
+    /// Forces peers that connected with outdated certificates to reconnect. Workers go in batches,
+    /// to avoid a thundering herd.
+    fn force_reconnects(&self, rotation: &RotationRecord) {
+        let (since, seen, issued) = {
             let watch = self.watch();
-            (watch.since, watch.seen.clone(), watch.given.clone())
+            (watch.since, watch.seen.clone(), watch.issued.clone())
         };
-        let vaulted = self.is_vaulted();
+        let uses_vault = self.uses_vault();
         let Some(since) = since else { return };
-        let over = rotation.ended.is_some();
-        let recalled = self.connections.recall(RECALLED, |peer, entered| {
-            let id = peer.holder.id;
-            let worker = peer.holder.role == Role::Worker;
-            let moved = rotation.moved.contains(&id) || seen.contains(&id);
-            let before = entered < since;
-            match (over, worker) {
-                (true, _) => before,
-                // It has a certificate of the new root when Vault signs with that, and no sooner.
-                (false, true) if vaulted && !given.contains(&id) => !moved && before,
-                (false, true) => !moved && (before || entered.elapsed() > PATIENT),
-                (false, false) => false,
-            }
-        });
+        let finished = rotation.ended.is_some();
+        let recalled = self
+            .connections
+            .close_matching(RECONNECT_BATCH, |peer, connected_at| {
+                let id = peer.subject.id;
+                let worker = peer.subject.role == Role::Worker;
+                let moved = rotation.moved.contains(&id) || seen.contains(&id);
+                let before = connected_at < since;
+                match (finished, worker) {
+                    (true, _) => before,
+                    // Further reconnects are useless until Vault signs with the new root.
+                    (false, true) if uses_vault && !issued.contains(&id) => !moved && before,
+                    (false, true) => !moved && (before || connected_at.elapsed() > RECONNECT_AFTER),
+                    (false, false) => false,
+                }
+            });
         if recalled > 0 {
             tracing::info!(
                 recalled,
@@ -396,13 +414,14 @@ impl ClusterListener {
         }
     }
 
-    /// A certificate of a client says only who asks; what it may is bound to its key in the state. So those of earlier roots stay good
-    /// for as long as any of them lives.
-    fn trust_clients(&self, rotation: &RotationRecord) {
+    /// Updates the roots trusted for API clients. Retired roots stay trusted until their client
+    /// certificates expire. This is safe because a certificate only identifies a client:
+    /// permissions are bound to its key in the state.
+    fn update_client_roots(&self, rotation: &RotationRecord) {
         let now = TimeMs(u64::try_from(unix_now()).unwrap_or_default() * 1000);
-        let going = Some(&rotation.old.certificate).filter(|_| rotation.ended.is_none());
+        let outgoing = Some(&rotation.old.certificate).filter(|_| rotation.ended.is_none());
         let mut roots = self.me().roots.clone();
-        for root in rotation.retired(now).map(|(root, _)| root).chain(going) {
+        for root in rotation.retired(now).map(|(root, _)| root).chain(outgoing) {
             if !roots.contains(root) {
                 roots.push(root.clone());
             }
@@ -412,51 +431,51 @@ impl ClusterListener {
         }
     }
 
-    /// Makes a root that is to take the place of the one there is, and keeps its key. Its certificate, DER.
+    /// Creates the next root CA, persists its key and returns its certificate (DER).
     ///
     /// # Errors
-    /// When it cannot be made or kept.
-    pub fn next_root(&self, dir: &Path) -> Result<Vec<u8>, MemberError> {
-        let root = Root::found(self.cluster, prism_pki::Lifetime::decade(unix_now()))?;
+    /// Fails if the root cannot be created or saved.
+    pub fn create_next_root(&self, dir: &Path) -> Result<Vec<u8>, MemberError> {
+        let root = Root::generate(self.cluster, prism_pki::Lifetime::decade(unix_now()))?;
         let certificate = root.certificate().to_vec();
         let record = self.watch().record.clone();
-        let under_way = record.is_some_and(|r| r.ended.is_none());
+        let in_progress = record.is_some_and(|r| r.ended.is_none());
         let mut me = self.me();
-        // On a full disk nothing is begun.
+        // Fail before changing anything if the disk is full.
         me.save(dir)?;
         let authority = me
             .authority
             .as_mut()
             .ok_or_else(crate::admission::no_issuer)?;
-        if !under_way {
-            // Of an attempt that did not come to anything.
-            authority.others.clear();
+        if !in_progress {
+            // Drop keys left over from an abandoned attempt.
+            authority.other_roots.clear();
         }
-        authority.others.push(root);
+        authority.other_roots.push(root);
         me.save(dir)?;
         Ok(certificate)
     }
 
-    /// Whether this server may sign for members, as the leader knows how far a change of the root is.
-    pub(crate) async fn may_sign_with(&self, control: &Control) -> Result<(), Rejection> {
+    /// Checks that this server may issue certificates, using the leader's latest rotation record.
+    pub(crate) async fn check_leader_can_sign(&self, control: &Control) -> Result<(), Rejection> {
         if let Some(rotation) = control.read(|s| s.rotation().cloned()).await {
-            self.note_step(&rotation);
+            self.record_phase(&rotation);
         }
-        self.may_sign()
+        self.check_can_sign()
     }
 
-    /// Whether this server may sign for members now: not while a change of the root has begun that it has not come along with.
-    pub(crate) fn may_sign(&self) -> Result<(), Rejection> {
+    /// Checks that this server may issue certificates. It may not while it lags behind a CA rotation.
+    pub(crate) fn check_can_sign(&self) -> Result<(), Rejection> {
         let record = self.watch().record.clone();
         let behind = record.is_some_and(|rotation| {
-            let standing = standing(&self.me());
-            let next = standing.map_or(RotationStep::Nothing, |me| todo(&me, &rotation));
-            !matches!(next, RotationStep::Nothing | RotationStep::Forget)
+            let status = rotation_status(&self.me());
+            let next = status.map_or(RotationStep::Nothing, |me| next_step(&me, &rotation));
+            !matches!(next, RotationStep::Nothing | RotationStep::DropOldRoot)
         });
-        if behind && self.watch().left_behind {
+        if behind && self.watch().missed_rotation {
             return Err(Rejection::new(
                 Reason::WrongState,
-                format!("{LEFT_BEHIND}; nothing was changed"),
+                format!("{MISSED_ROTATION}; nothing was changed"),
             ));
         }
         if behind {
@@ -468,14 +487,14 @@ impl ClusterListener {
 }
 
 impl Authority {
-    /// A root whose key is kept here.
+    /// Finds a root whose key this server holds.
     fn root_of(&self, pin: Pin) -> Option<&Root> {
-        let all = self.root_key.iter().chain(&self.others);
-        all.into_iter().find(|root| root.pin() == pin)
+        let roots = self.root_key.iter().chain(&self.other_roots);
+        roots.into_iter().find(|root| root.pin() == pin)
     }
 
-    /// A new issuer with certificates of the new root and of the old one.
-    fn take_over(
+    /// Creates an issuing CA signed by both the new and the old root.
+    fn cross_sign(
         &mut self,
         (old, new): (Pin, Pin),
         server: NodeId,
@@ -483,7 +502,7 @@ impl Authority {
     ) -> Result<(), MemberError> {
         let missing = || {
             let why = "this server is missing a root CA key";
-            MemberError::Refused(Rejection::retryable(Reason::Lost, why))
+            MemberError::Rejected(Rejection::retryable(Reason::Lost, why))
         };
         let life = prism_pki::Lifetime::year(now);
         let key = Key::generate()?;
@@ -492,20 +511,20 @@ impl Authority {
             let root = self.root_of(pin).ok_or_else(missing)?;
             Ok::<_, MemberError>(root.sign_issuer(&request, server, life)?)
         };
-        let (certificate, also) = (sign(new)?, sign(old)?);
-        let mut all: Vec<Root> = self.root_key.take().into_iter().collect();
-        all.append(&mut self.others);
-        all.retain(|root| root.pin() == new || root.pin() == old);
-        let at = all.iter().position(|root| root.pin() == new);
-        let root = all.remove(at.ok_or_else(missing)?);
-        // Whoever has it twice forgets one.
-        all.retain(|root| root.pin() == old);
-        all.truncate(1);
+        let (certificate, cross_cert) = (sign(new)?, sign(old)?);
+        let mut roots: Vec<Root> = self.root_key.take().into_iter().collect();
+        roots.append(&mut self.other_roots);
+        roots.retain(|root| root.pin() == new || root.pin() == old);
+        let at = roots.iter().position(|root| root.pin() == new);
+        let root = roots.remove(at.ok_or_else(missing)?);
+        // Drop duplicates.
+        roots.retain(|root| root.pin() == old);
+        roots.truncate(1);
         self.issuer = prism_pki::Issuer::new(root.cluster(), key, certificate)?;
         self.root = root.certificate().to_vec();
         self.root_key = Some(root);
-        self.others = all;
-        self.also = Some(also);
+        self.other_roots = roots;
+        self.cross_cert = Some(cross_cert);
         Ok(())
     }
 }

@@ -11,31 +11,32 @@ use prism_store::BoxFuture;
 use prism_types::{NodeId, Outcome, Rejection};
 use tokio::task::JoinSet;
 
-use crate::exchange::{LeaderHint, ServerDirectory, ServerToken, WhoLeads};
+use crate::exchange::{LeaderHint, LeaderQuery, ServerDirectory, ServerToken};
 use crate::{ClusterListener, MemberError, alpn};
 
-/// So long it is tried who answers at a new address.
-const ASKING: Duration = Duration::from_secs(1);
+/// Time limit for probing which server is at an address.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a server knows of where it and the others are.
+/// This server's knowledge of all server addresses.
 #[derive(Debug)]
 pub(crate) struct ServerAddresses(Mutex<KnownAddresses>);
 
 #[derive(Debug, Default)]
 struct KnownAddresses {
-    /// Of all servers, by the state.
+    /// The addresses of all servers, from the cluster state.
     addresses: Vec<String>,
-    /// When one was among them that was not before.
-    grown: Option<Instant>,
+    /// When a new address last appeared.
+    last_added: Option<Instant>,
     by_number: BTreeMap<u64, NodeId>,
-    /// Where servers were met since this one started. No commit can say so while a majority is looked for where it was.
-    met: BTreeMap<NodeId, String>,
-    /// How often this server was asked by one with its own id.
-    asked_by_itself: u64,
+    /// Addresses at which servers were seen since startup. A new address cannot be committed while
+    /// a majority is still being dialed at old addresses.
+    observed: BTreeMap<NodeId, String>,
+    /// The number of queries received from a peer with this server's own ID.
+    self_queries: u64,
 }
 
 impl ServerAddresses {
-    /// Of a server at this address that knows no other yet.
+    /// Starts with only this server's own address.
     pub(crate) fn new(address: &str) -> Self {
         Self(Mutex::new(KnownAddresses {
             addresses: vec![address.to_owned()],
@@ -48,23 +49,30 @@ impl ServerAddresses {
     }
 }
 
-/// Notes what a server says of itself.
-async fn introduced(control: &Control, id: NodeId, asked: WhoLeads) -> Result<(), Rejection> {
-    if let Some(address) = asked.address {
-        let moved = Command::MoveServer { id, address };
-        control.propose(moved, None).await?;
+/// Records the address and token that a server reported.
+async fn record_server_details(
+    control: &Control,
+    id: NodeId,
+    query: LeaderQuery,
+) -> Result<(), Rejection> {
+    if let Some(address) = query.address {
+        let command = Command::MoveServer { id, address };
+        control.propose(command, None).await?;
     }
-    match asked.token {
-        Some(token) => note_token(control, token).await,
+    match query.token {
+        Some(token) => register_admin_token(control, token).await,
         None => Ok(()),
     }
 }
 
-/// Takes an administrator's token for those who use a server, in place of its last one.
+/// Registers a server's admin token, revoking its previous one.
 ///
 /// # Errors
-/// The leader's.
-pub fn note_token(control: &Control, token: ServerToken) -> BoxFuture<'_, Result<(), Rejection>> {
+/// Returns the leader's rejection.
+pub fn register_admin_token(
+    control: &Control,
+    token: ServerToken,
+) -> BoxFuture<'_, Result<(), Rejection>> {
     Box::pin(async move {
         let named = |s: &State| -> Vec<prism_types::TokenId> {
             let same = s
@@ -95,27 +103,32 @@ pub fn note_token(control: &Control, token: ServerToken) -> BoxFuture<'_, Result
 }
 
 impl ClusterListener {
-    /// Notes where this server is, when it leads: the others find it there from then on.
+    /// Records the leader's own address in the state, so that other nodes find it there.
     ///
     /// # Errors
-    /// The leader's.
-    pub fn note_address<'a>(&'a self, leader: &'a Control) -> BoxFuture<'a, Result<(), Rejection>> {
+    /// Returns the leader's rejection.
+    pub fn record_own_address<'a>(
+        &'a self,
+        leader: &'a Control,
+    ) -> BoxFuture<'a, Result<(), Rejection>> {
         Box::pin(async move {
-            let (id, address) = (self.me().node, self.links.address.clone());
+            let (id, address) = (self.me().node, self.deps.address.clone());
             let same = |s: &State| s.server(id).is_none_or(|r| r.gone || r.address == address);
             if leader.read(same).await {
                 return Ok(());
             }
-            self.is_free_for(id, &address).await?;
-            let moved = Command::MoveServer { id, address };
-            leader.propose(moved, None).await.map(drop)
+            self.check_address_free(id, &address).await?;
+            let command = Command::MoveServer { id, address };
+            leader.propose(command, None).await.map(drop)
         })
     }
 
-    /// Refuses a new address at which another server answers, as after settings were copied. Two that have swapped theirs pass.
-    async fn is_free_for(&self, id: NodeId, address: &str) -> Result<(), Rejection> {
-        let dialled = tokio::time::timeout(ASKING, self.dial(address, alpn::WHERE)).await;
-        match dialled.map(|dialled| dialled.map(|dialled| dialled.peer.holder.id)) {
+    /// Rejects a new address at which a different server responds, as happens when settings are
+    /// copied. Two servers that swapped addresses pass.
+    async fn check_address_free(&self, id: NodeId, address: &str) -> Result<(), Rejection> {
+        let dialled =
+            tokio::time::timeout(PROBE_TIMEOUT, self.dial(address, alpn::DIRECTORY)).await;
+        match dialled.map(|dialled| dialled.map(|dialled| dialled.peer.subject.id)) {
             Ok(Ok(other)) if other != id => Err(Rejection::new(
                 prism_types::Reason::Conflict,
                 format!("{address} belongs to server {other}; check --advertise on server {id}"),
@@ -124,107 +137,112 @@ impl ClusterListener {
         }
     }
 
-    /// Where another process answers as this server, from a copy of its directory, if these servers have it elsewhere.
-    /// To be asked before this one says where it is.
-    pub fn copy_at(self: &Arc<Self>, servers: Vec<String>) -> BoxFuture<'_, Option<String>> {
+    /// Returns the address of another process running from a copy of this server's directory, if
+    /// `servers` know this server at a different address. Call this before announcing this server's
+    /// address.
+    pub fn find_duplicate(self: &Arc<Self>, servers: Vec<String>) -> BoxFuture<'_, Option<String>> {
         Box::pin(async move {
             let me = self.me().node;
-            let mut asked = self.ask_each(servers);
+            let mut queries = self.query_each(servers);
             let mut known = Vec::new();
-            while let Some(answer) = asked.join_next().await {
-                if let Ok(Some((_, id, said))) = answer
+            while let Some(response) = queries.join_next().await {
+                if let Ok(Some((_, id, directory))) = response
                     && id != me
                 {
-                    known = said.servers;
-                    // The others may be behind.
-                    if said.leads == LeaderHint::Me {
+                    known = directory.servers;
+                    // Prefer the leader's list, because followers may lag.
+                    if directory.leads == LeaderHint::Me {
                         break;
                     }
                 }
             }
-            // Whoever is cut off in a handshake counts that as a refusal.
-            asked.detach_all();
-            if known.contains(&self.links.address) {
+            // Let the other queries finish: a peer counts an aborted handshake as a rejection.
+            queries.detach_all();
+            if known.contains(&self.deps.address) {
                 return None;
             }
-            let before = self.server_addresses.known().asked_by_itself;
-            let answers = self.ask_each(known).join_all().await.into_iter();
-            let (address, ..) = answers.flatten().find(|(_, id, _)| *id == me)?;
-            // Its former address may lead here too.
-            (self.server_addresses.known().asked_by_itself == before).then_some(address)
+            let before = self.server_addresses.known().self_queries;
+            let responses = self.query_each(known).join_all().await.into_iter();
+            let (address, ..) = responses.flatten().find(|(_, id, _)| *id == me)?;
+            // The old address may also route to this process.
+            (self.server_addresses.known().self_queries == before).then_some(address)
         })
     }
 
-    /// Asks them all at once, and tells nothing: of each that answers, its address, who it is and what it says.
-    fn ask_each(
+    /// Queries all `servers` concurrently without announcing this one. Yields each responder's
+    /// address, ID and directory.
+    fn query_each(
         self: &Arc<Self>,
         servers: Vec<String>,
     ) -> JoinSet<Option<(String, NodeId, ServerDirectory)>> {
-        let ask = |address: String| {
+        let query = |address: String| {
             let this = self.clone();
-            let answer = async move {
-                let mut dialled = this.dial(&address, alpn::WHERE).await.ok()?;
-                let question = WhoLeads {
+            let response = async move {
+                let mut dialled = this.dial(&address, alpn::DIRECTORY).await.ok()?;
+                let request = LeaderQuery {
                     address: None,
                     token: None,
                 };
-                let said = crate::dial::ask_directions(&mut dialled, question).await;
-                Some((address, dialled.peer.holder.id, said.ok()?))
+                let directory = crate::dial::request_directory(&mut dialled, request).await;
+                Some((address, dialled.peer.subject.id, directory.ok()?))
             };
-            async { tokio::time::timeout(ASKING, answer).await.ok()? }
+            async { tokio::time::timeout(PROBE_TIMEOUT, response).await.ok()? }
         };
-        servers.into_iter().map(ask).collect()
+        servers.into_iter().map(query).collect()
     }
 
-    /// Asks another server who leads. If it does itself, it learns where this one is, and takes a token for those who use it.
+    /// Queries another server for the leader. If that server is the leader, it records this
+    /// server's address and admin token.
     ///
     /// # Errors
-    /// As of [`ClusterListener::dial_raft`].
-    pub fn introduce<'a>(
+    /// See [`ClusterListener::dial_raft`].
+    pub fn announce_to<'a>(
         &'a self,
         address: &'a str,
         token: Option<ServerToken>,
     ) -> BoxFuture<'a, Result<ServerDirectory, MemberError>> {
         Box::pin(async move {
-            let mut dialled = self.dial(address, alpn::WHERE).await?;
+            let mut dialled = self.dial(address, alpn::DIRECTORY).await?;
             self.server_addresses
                 .known()
-                .met
-                .insert(dialled.peer.holder.id, address.to_owned());
-            let question = WhoLeads {
-                address: Some(self.links.address.clone()),
+                .observed
+                .insert(dialled.peer.subject.id, address.to_owned());
+            let request = LeaderQuery {
+                address: Some(self.deps.address.clone()),
                 token,
             };
-            crate::dial::ask_directions(&mut dialled, question).await
+            crate::dial::request_directory(&mut dialled, request).await
         })
     }
 
-    /// Takes over which servers there are. Workers hear of them when they come, so those that came before one was added or has moved are to
-    /// come again, a few at a time; says whether any were.
+    /// Updates the list of servers. Workers learn the list only when they connect, so those that
+    /// predate a new address are forced to reconnect in batches. Returns whether any were.
     pub(crate) fn set_servers(&self, servers: &[ServerRecord], leaving: &[&ServerRecord]) -> bool {
         let mut known = self.server_addresses.known();
         if servers
             .iter()
             .any(|s| !known.addresses.contains(&s.address))
         {
-            known.grown = Some(Instant::now());
+            known.last_added = Some(Instant::now());
         }
         known.addresses = servers.iter().map(|s| s.address.clone()).collect();
         let all = servers.iter().chain(leaving.iter().copied());
         known.by_number = all.map(|s| (s.number, s.id)).collect();
-        let Some(grown) = known.grown else {
+        let Some(last_added) = known.last_added else {
             return false;
         };
-        let is_behind = |peer: &Peer, entered| peer.holder.role == Role::Worker && entered < grown;
+        let is_behind = |peer: &Peer, connected_at| {
+            peer.subject.role == Role::Worker && connected_at < last_added
+        };
         let any = self
             .connections
-            .recall(crate::rotation::RECALLED, is_behind)
+            .close_matching(crate::rotation::RECONNECT_BATCH, is_behind)
             > 0;
-        known.grown = any.then_some(grown);
+        known.last_added = any.then_some(last_added);
         any
     }
 
-    /// The node of a server.
+    /// The node ID of the server with this number.
     pub fn server(&self, number: u64) -> Option<NodeId> {
         self.server_addresses
             .known()
@@ -233,59 +251,63 @@ impl ClusterListener {
             .copied()
     }
 
-    /// Where this server has met another last.
-    pub fn moved(&self, number: u64) -> Option<String> {
+    /// The address at which the server with this number was last seen.
+    pub fn observed_address(&self, number: u64) -> Option<String> {
         let id = self.server(number)?;
-        self.server_addresses.known().met.get(&id).cloned()
+        self.server_addresses.known().observed.get(&id).cloned()
     }
 
-    /// Who leads; a server that says where it is now is found there from now on.
-    pub(crate) async fn directions(&self, peer: &Peer, mut asked: WhoLeads) -> ServerDirectory {
-        let seat = self.links.seats.now();
-        let mut again = false;
-        if peer.holder.id == self.me().node {
-            self.server_addresses.known().asked_by_itself += 1;
+    /// Handles a leader query, recording the caller's address if it is a server.
+    pub(crate) async fn handle_leader_query(
+        &self,
+        peer: &Peer,
+        mut query: LeaderQuery,
+    ) -> ServerDirectory {
+        let leader_state = self.deps.leader_watch.current();
+        let mut needs_retry = false;
+        if peer.subject.id == self.me().node {
+            self.server_addresses.known().self_queries += 1;
         }
-        if let (Some(address), Role::Server) = (&asked.address, peer.holder.role) {
+        if let (Some(address), Role::Server) = (&query.address, peer.subject.role) {
             self.server_addresses
                 .known()
-                .met
-                .insert(peer.holder.id, address.clone());
+                .observed
+                .insert(peer.subject.id, address.clone());
         }
-        if let (LeaderState::Here(control), Role::Server) = (&seat, peer.holder.role) {
-            let id = peer.holder.id;
+        if let (LeaderState::Local(control), Role::Server) = (&leader_state, peer.subject.role) {
+            let id = peer.subject.id;
 
             let is_new = |s: &State| {
                 s.server(id)
-                    .is_some_and(|r| Some(&r.address) != asked.address.as_ref())
+                    .is_some_and(|r| Some(&r.address) != query.address.as_ref())
             };
             if control.read(is_new).await
-                && let Some(address) = &asked.address
-                && let Err(why) = self.is_free_for(id, address).await
+                && let Some(address) = &query.address
+                && let Err(why) = self.check_address_free(id, address).await
             {
                 tracing::error!(%why, "rejected a server's new address; keeping the previous one");
-                asked.address = None;
+                query.address = None;
             }
-            if let Err(why) = introduced(control, id, asked).await {
+            if let Err(why) = record_server_details(control, id, query).await {
                 tracing::warn!(server = %id, %why, "cannot record the details reported by a server");
-                again = why.retryable || why.outcome == Outcome::Unknown;
+                needs_retry = why.retryable || why.outcome == Outcome::Unknown;
             }
         }
-        let leads = match seat {
-            // Whoever leads next is to be told, and would not be if this one said that it leads.
-            LeaderState::Here(_) if again => LeaderHint::Nobody,
-            LeaderState::Here(_) => LeaderHint::Me,
-            LeaderState::There(address) => LeaderHint::Other(address),
-            LeaderState::Nowhere => LeaderHint::Nobody,
+        let leads = match leader_state {
+            // Report no leader, so that the caller repeats its details to the next one.
+            LeaderState::Local(_) if needs_retry => LeaderHint::Nobody,
+            LeaderState::Local(_) => LeaderHint::Me,
+            LeaderState::Remote(address) => LeaderHint::Other(address),
+            LeaderState::Unknown => LeaderHint::Nobody,
         };
         let servers = self.server_addresses.known().addresses.clone();
         ServerDirectory { leads, servers }
     }
 
-    /// Servers, as far as this one knows, but for itself.
+    /// The known addresses of all other servers.
     pub(crate) fn other_servers(&self) -> Vec<String> {
         let known = self.server_addresses.known();
-        let others = known.addresses.iter().filter(|s| **s != self.links.address);
+        let others = known.addresses.iter().filter(|s| **s != self.deps.address);
         others.cloned().collect()
     }
 }

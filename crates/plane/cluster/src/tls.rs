@@ -3,33 +3,33 @@
 use std::sync::{Arc, PoisonError};
 
 use prism_pki::{
-    IdentityError, NotTrusted, Role, TrustStore, accept, accept_returning, accept_strangers,
+    IdentityError, NotTrusted, Role, TrustStore, accept, accept_joining, accept_returning,
 };
 use rustls::ServerConfig;
 
 use crate::connections::Connections;
 use crate::{ClusterListener, MemberError, Membership, alpn};
 
-/// What a connection may be for.
+/// The purpose of a connection, selected by ALPN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TlsPurpose {
     Join,
     JoinEtcd,
     JoinVault,
     Renew,
-    Return,
+    RenewExpired,
     Session,
-    Where,
+    Directory,
     Raft,
     Api,
     Root,
-    Cohort,
+    Bootstrap,
 }
 
 impl TlsPurpose {
     const ALL: [(Self, &[u8]); 11] = [
-        (Self::Return, alpn::RETURN),
-        (Self::Where, alpn::WHERE),
+        (Self::RenewExpired, alpn::RENEW_EXPIRED),
+        (Self::Directory, alpn::DIRECTORY),
         (Self::Raft, alpn::RAFT),
         (Self::Api, alpn::API),
         (Self::Root, alpn::ROOT),
@@ -38,22 +38,22 @@ impl TlsPurpose {
         (Self::JoinVault, alpn::JOIN_VAULT),
         (Self::Renew, alpn::RENEW),
         (Self::Session, alpn::SESSION),
-        (Self::Cohort, alpn::COHORT),
+        (Self::Bootstrap, alpn::BOOTSTRAP),
     ];
 
-    pub(crate) fn of(protocol: &[u8]) -> Option<Self> {
+    pub(crate) fn from_alpn(protocol: &[u8]) -> Option<Self> {
         let known = Self::ALL.iter().find(|(_, name)| *name == protocol);
         known.map(|(purpose, _)| *purpose)
     }
 }
 
-/// How it shows itself, for each purpose.
+/// The server's TLS configuration for each purpose.
 pub(crate) struct ServerTlsConfigs {
     join: [Arc<ServerConfig>; 3],
-    /// For what all members come for.
+    /// For protocols open to all members.
     members: [Arc<ServerConfig>; 3],
-    returning: Arc<ServerConfig>,
-    /// For what only servers come for.
+    renew_expired: Arc<ServerConfig>,
+    /// For protocols open only to servers.
     servers: [Arc<ServerConfig>; 3],
 }
 
@@ -62,17 +62,17 @@ pub(crate) fn tls_configs(
     trust: &Arc<TrustStore>,
     connections: &Arc<Connections>,
 ) -> Result<ServerTlsConfigs, MemberError> {
-    let refused = || {
+    let on_reject = || {
         let connections = Arc::clone(connections);
         Arc::new(move |why: &NotTrusted| {
             tracing::warn!(%why, "refused an untrusted connection");
-            connections.refuse(why.kind());
+            connections.count_rejection(why.kind());
         })
     };
-    let shown = (&me.key, &me.chain[..]);
+    let identity = (&me.key, &me.chain[..]);
     let mut with_root = me.chain.clone();
     with_root.extend(me.roots.iter().filter(|r| !me.chain.contains(r)).cloned());
-    let speaks = |config: Result<ServerConfig, IdentityError>, protocol: &[u8]| {
+    let with_alpn = |config: Result<ServerConfig, IdentityError>, protocol: &[u8]| {
         config.map(|mut config| {
             config.alpn_protocols = vec![protocol.to_vec()];
             Arc::new(config)
@@ -80,51 +80,58 @@ pub(crate) fn tls_configs(
     };
     let members: &'static [Role] = &[Role::Server, Role::Worker];
     let servers: &'static [Role] = &[Role::Server];
-    let face =
-        |roles, protocol: &[u8]| speaks(accept(trust.clone(), roles, shown, refused()), protocol);
-    let stranger = |protocol: &[u8]| speaks(accept_strangers((&me.key, &with_root)), protocol);
+    let mutual = |roles, protocol: &[u8]| {
+        with_alpn(
+            accept(trust.clone(), roles, identity, on_reject()),
+            protocol,
+        )
+    };
+    let anonymous = |protocol: &[u8]| with_alpn(accept_joining((&me.key, &with_root)), protocol);
     Ok(ServerTlsConfigs {
-        returning: speaks(
-            accept_returning(trust.clone(), shown, refused()),
-            alpn::RETURN,
+        renew_expired: with_alpn(
+            accept_returning(trust.clone(), identity, on_reject()),
+            alpn::RENEW_EXPIRED,
         )?,
         join: [
-            stranger(alpn::JOIN)?,
-            stranger(alpn::JOIN_ETCD)?,
-            stranger(alpn::JOIN_VAULT)?,
+            anonymous(alpn::JOIN)?,
+            anonymous(alpn::JOIN_ETCD)?,
+            anonymous(alpn::JOIN_VAULT)?,
         ],
         members: [
-            face(members, alpn::RENEW)?,
-            face(members, alpn::SESSION)?,
-            face(members, alpn::WHERE)?,
+            mutual(members, alpn::RENEW)?,
+            mutual(members, alpn::SESSION)?,
+            mutual(members, alpn::DIRECTORY)?,
         ],
         servers: [
-            face(servers, alpn::RAFT)?,
-            face(servers, alpn::API)?,
-            face(servers, alpn::ROOT)?,
+            mutual(servers, alpn::RAFT)?,
+            mutual(servers, alpn::API)?,
+            mutual(servers, alpn::ROOT)?,
         ],
     })
 }
 
 impl ClusterListener {
-    /// How it shows itself to those who come for this, if it does.
-    pub(crate) fn face(&self, purpose: TlsPurpose) -> Option<Arc<ServerConfig>> {
+    /// The TLS configuration for `purpose`, if this server supports it.
+    pub(crate) fn tls_config(&self, purpose: TlsPurpose) -> Option<Arc<ServerConfig>> {
         let tls_configs = self
             .tls_configs
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         Some(match purpose {
-            TlsPurpose::Cohort => {
-                let cohort = self.cohort.lock().unwrap_or_else(PoisonError::into_inner);
-                return cohort.clone();
+            TlsPurpose::Bootstrap => {
+                let bootstrap = self
+                    .bootstrap_tls
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner);
+                return bootstrap.clone();
             }
             TlsPurpose::Join => tls_configs.join[0].clone(),
             TlsPurpose::JoinEtcd => tls_configs.join[1].clone(),
             TlsPurpose::JoinVault => tls_configs.join[2].clone(),
             TlsPurpose::Renew => tls_configs.members[0].clone(),
-            TlsPurpose::Return => tls_configs.returning.clone(),
+            TlsPurpose::RenewExpired => tls_configs.renew_expired.clone(),
             TlsPurpose::Session => tls_configs.members[1].clone(),
-            TlsPurpose::Where => tls_configs.members[2].clone(),
+            TlsPurpose::Directory => tls_configs.members[2].clone(),
             TlsPurpose::Raft => tls_configs.servers[0].clone(),
             TlsPurpose::Api => tls_configs.servers[1].clone(),
             TlsPurpose::Root => tls_configs.servers[2].clone(),

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use prism_control::Control;
 use prism_pki::{
-    CertSubject, ClusterId, ExpectedCert, IdentityError, IssuedCert, Key, NotAsAsked, NotTrusted,
-    Pin, Role, again_in, check_authority, renew_at, requested,
+    CertMismatch, CertSubject, ClusterId, ExpectedCert, IdentityError, IssuedCert, Key, NotTrusted,
+    Pin, Role, check_authority, renew_at, renewal_retry_secs, request_pin,
 };
 use prism_state::{Command, Join};
 use prism_store::BoxFuture;
@@ -16,20 +16,20 @@ use prism_types::{NodeId, Reason, Rejection};
 use prism_vault::{Vault, VaultError};
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::refusal;
+use crate::admission::to_rejection;
 use crate::cluster_listener::{ClusterListener, unix_now};
-use crate::exchange::{GivenByVault, JoinGrant};
+use crate::exchange::{JoinGrant, VaultJoinGrant};
 use crate::{MemberError, Membership};
 
-/// For how long a certificate is asked: a day.
-const LIFE: Duration = Duration::from_secs(24 * 3600);
+/// The certificate lifetime requested from Vault.
+const CERT_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
-/// What a server keeps whose cluster has its certificates from Vault.
+/// A server's additional identity data in a cluster that uses Vault.
 #[derive(Clone, PartialEq, Eq)]
 pub struct VaultMembership {
-    /// The server's number in the configuration of the store.
+    /// The server's ID in the store's membership configuration.
     pub number: u64,
-    /// What servers seal for each other is sealed with what follows from it; every server has it.
+    /// The secret, shared by all servers, from which they derive their encryption keys.
     pub secret: [u8; 32],
 }
 
@@ -41,19 +41,19 @@ impl std::fmt::Debug for VaultMembership {
     }
 }
 
-/// What a node that asks to join takes the cluster to stand on.
+/// The backends that a joining node expects the cluster to use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClusterBackends {
-    /// An etcd keeps its state.
+    /// Whether the state is stored in etcd.
     pub(crate) on_etcd: bool,
-    /// Vault signs for it.
+    /// Whether Vault issues the certificates.
     pub(crate) by_vault: bool,
     /// The newest data format that the node reads.
     pub(crate) data_format: prism_state::DataFormat,
 }
 
-/// A server that has its certificates elsewhere would never get one.
-pub(crate) fn other_issuer(by_vault: bool) -> Rejection {
+/// Rejects a server configured with a different issuer, which could never obtain a certificate.
+pub(crate) fn issuer_mismatch(by_vault: bool) -> Rejection {
     let why = match by_vault {
         true => {
             "this cluster gets its certificates from Vault; start this server with --issuer=vault and the same mount and role as the other servers; the token was not consumed"
@@ -65,31 +65,31 @@ pub(crate) fn other_issuer(by_vault: bool) -> Rejection {
     Rejection::new(Reason::Conflict, why)
 }
 
-/// A request (PKCS #10) as Vault reads it.
-fn pem(request: &[u8]) -> String {
+/// Encodes a CSR (PKCS #10) as PEM for Vault.
+fn csr_pem(request: &[u8]) -> String {
     use base64::Engine;
     let body = base64::engine::general_purpose::STANDARD.encode(request);
     format!("-----BEGIN CERTIFICATE REQUEST-----\n{body}\n-----END CERTIFICATE REQUEST-----\n")
 }
 
-fn issuer(why: String) -> Rejection {
+fn issuer_rejection(why: String) -> Rejection {
     Rejection::retryable(Reason::Issuer, why)
 }
 
-pub(crate) fn not_signed(why: &VaultError) -> Rejection {
-    issuer(format!(
+pub(crate) fn signing_failed(why: &VaultError) -> Rejection {
+    issuer_rejection(format!(
         "no certificate was issued: {why}; nothing was changed"
     ))
 }
 
-/// What is wrong with what Vault gave.
-pub(crate) fn not_as_asked(vault: &Vault, why: &NotAsAsked) -> Rejection {
-    let next = match why {
-        NotAsAsked::NotTrusted(NotTrusted::Stranger) => {
+/// Explains why a certificate from Vault was discarded, and how to fix it.
+pub(crate) fn certificate_mismatch(vault: &Vault, why: &CertMismatch) -> Rejection {
+    let hint = match why {
+        CertMismatch::NotTrusted(NotTrusted::UnknownIssuer) => {
             "Vault signs with an issuer that this cluster does not trust; switch Vault back to the previous issuer, or trust the new one with: prismctl ca rotate"
                 .to_owned()
         }
-        NotAsAsked::NotTrusted(NotTrusted::NotYet | NotTrusted::Expired) => {
+        CertMismatch::NotTrusted(NotTrusted::NotYetValid | NotTrusted::Expired) => {
             "check the clocks of Vault and this server".to_owned()
         }
         _ => {
@@ -97,52 +97,55 @@ pub(crate) fn not_as_asked(vault: &Vault, why: &NotAsAsked) -> Rejection {
             format!("check the role: vault read {mount}/roles/{role}")
         }
     };
-    issuer(format!(
-        "no certificate was issued: Vault's certificate does not match the request and was discarded: {why}; {next}; nothing was changed"
+    issuer_rejection(format!(
+        "no certificate was issued: Vault's certificate does not match the request and was discarded: {why}; {hint}; nothing was changed"
     ))
 }
 
 fn no_vault() -> Rejection {
-    issuer("no certificate was issued: Vault is not configured on this server; start it with --issuer=vault and the --vault-* flags; nothing was changed".to_owned())
+    issuer_rejection("no certificate was issued: Vault is not configured on this server; start it with --issuer=vault and the --vault-* flags; nothing was changed".to_owned())
 }
 
-/// Has Vault sign for a member. Without roots what has signed is taken for the root, if it is an authority.
-async fn signed(
+/// Obtains and validates a member certificate from Vault. If `roots` is empty, the signing
+/// certificate becomes the root, provided it is a CA.
+async fn issue_certificate(
     vault: &Vault,
     holder: CertSubject,
     request: &[u8],
     roots: &[Vec<u8>],
 ) -> Result<IssuedCert, Rejection> {
-    let key = requested(request).map_err(|why| refusal(&why))?;
-    let given = vault.sign(&pem(request), &holder.to_string(), LIFE).await;
-    let given = given.map_err(|why| not_signed(&why))?;
+    let key = request_pin(request).map_err(|why| to_rejection(&why))?;
+    let response = vault
+        .sign(&csr_pem(request), &holder.to_string(), CERT_LIFETIME)
+        .await;
+    let response = response.map_err(|why| signing_failed(&why))?;
     let now = unix_now();
-    let wrong = |why: NotAsAsked| not_as_asked(vault, &why);
-    let first = [given.issuer];
+    let mismatch = |why: CertMismatch| certificate_mismatch(vault, &why);
+    let first = [response.issuer];
     let roots = match roots.is_empty() {
         true => {
-            check_authority(&first[0], now).map_err(wrong)?;
+            check_authority(&first[0], now).map_err(mismatch)?;
             &first
         }
         false => roots,
     };
-    let wanted = ExpectedCert {
-        holder,
+    let expected = ExpectedCert {
+        subject: holder,
         key,
         roots,
         now,
-        seconds: i64::try_from(LIFE.as_secs()).unwrap_or(i64::MAX),
+        seconds: i64::try_from(CERT_LIFETIME.as_secs()).unwrap_or(i64::MAX),
     };
-    wanted.check(&given.certificate).map_err(wrong)
+    expected.check(&response.certificate).map_err(mismatch)
 }
 
 impl Membership {
-    /// Founds a cluster of which this node is the first server, and whose certificates Vault signs. The issuer that signs the first is the
-    /// cluster's root.
+    /// Creates a cluster that uses Vault, with this node as its first server. The issuer of the
+    /// first certificate becomes the cluster's root.
     ///
     /// # Errors
-    /// When Vault is away or refuses, or what it has signed is not what was asked for.
-    pub fn found_by(
+    /// Fails if Vault is unreachable, rejects the request or returns a certificate that does not match it.
+    pub fn create_cluster_with_vault(
         vault: &Vault,
         cluster: ClusterId,
         node: NodeId,
@@ -155,9 +158,9 @@ impl Membership {
                 role,
                 id: node,
             };
-            let issued = signed(vault, holder, &key.request()?, &[]).await?;
+            let issued = issue_certificate(vault, holder, &key.request()?, &[]).await?;
             let mut secret = [0; 32];
-            getrandom::fill(&mut secret).map_err(|why| IdentityError::Make {
+            getrandom::fill(&mut secret).map_err(|why| IdentityError::Create {
                 what: "a secret",
                 why: why.to_string(),
             })?;
@@ -167,32 +170,31 @@ impl Membership {
                 role,
                 key,
                 chain: Vec::new(),
-                life: issued.life,
+                lifetime: issued.validity,
                 roots: issued.chain.get(1..).unwrap_or_default().to_vec(),
                 authority: None,
                 vault: Some(VaultMembership { number: 1, secret }),
             };
-            me.take_signed(issued);
+            me.install_vault_cert(issued);
             Ok(me)
         })
     }
 
-    /// A new certificate from Vault, if half of the life of the one there is has gone by; says whether. One that is good still is kept
-    /// when there is no other: what failed is told.
+    /// Renews the certificate through Vault once half its lifetime has passed. Returns whether it was renewed.
     ///
     /// # Errors
-    /// When there was to be one, and is none.
-    pub fn renew_by<'a>(
+    /// Fails if renewal is due and does not succeed. The current certificate is retained.
+    pub fn renew_with_vault<'a>(
         &'a mut self,
         vault: &'a Vault,
     ) -> BoxFuture<'a, Result<bool, MemberError>> {
         Box::pin(async move {
-            if unix_now() < renew_at(self.life, u32::MAX / 2) {
+            if unix_now() < renew_at(self.lifetime, u32::MAX / 2) {
                 return Ok(false);
             }
             let request = self.key.request()?;
-            let issued = signed(vault, self.holder(), &request, &self.roots).await?;
-            self.take_signed(issued);
+            let issued = issue_certificate(vault, self.holder(), &request, &self.roots).await?;
+            self.install_vault_cert(issued);
             Ok(true)
         })
     }
@@ -205,9 +207,10 @@ impl Membership {
         }
     }
 
-    /// Takes a certificate that Vault has signed. The root above it is the first from now on: it is what join tokens pin.
-    pub(crate) fn take_signed(&mut self, issued: IssuedCert) {
-        self.life = issued.life;
+    /// Installs a certificate from Vault. Its root moves to the front of `roots`, because join
+    /// tokens pin the first root.
+    pub(crate) fn install_vault_cert(&mut self, issued: IssuedCert) {
+        self.lifetime = issued.validity;
         let mut chain = issued.chain;
         if let Some(root) = chain.get(1).cloned() {
             self.roots.retain(|known| *known != root);
@@ -215,22 +218,22 @@ impl Membership {
         }
         chain.truncate(1);
         self.chain = chain;
-        self.show_roots();
+        self.append_roots_to_chain();
     }
 
-    /// Beside its certificate it shows every root that it trusts, so that workers see when there are others.
-    pub(crate) fn show_roots(&mut self) {
+    /// Appends every trusted root to the presented chain, so that workers notice when the roots change.
+    pub(crate) fn append_roots_to_chain(&mut self) {
         self.chain.truncate(1);
         self.chain.extend(self.roots.iter().cloned());
     }
 
-    /// The server's number in the configuration of the store.
+    /// The server's ID in the store's membership configuration.
     pub fn number(&self) -> u64 {
         let own = self.authority.as_ref().map(|authority| authority.number);
         own.or(self.vault.as_ref().map(|v| v.number)).unwrap_or(1)
     }
 
-    /// What join tokens pin: the root above this server's certificate, if it lets others in beneath that.
+    /// The pin for join tokens: that of this server's root, if the server can admit nodes under it.
     pub fn root_pin(&self) -> Option<Pin> {
         match (&self.authority, &self.vault) {
             (Some(authority), _) => Some(authority.root_key.as_ref()?.pin()),
@@ -241,21 +244,22 @@ impl Membership {
 }
 
 impl ClusterListener {
-    /// From whom this server has certificates, and those who come to it, when the cluster has no authority of its own. Set once, before
-    /// anybody comes.
-    pub fn issue_by(&self, vault: Arc<Vault>) {
-        let _twice = self.vault.set(vault);
+    /// Sets the Vault client that issues certificates for this server and its peers. Call this
+    /// once, before accepting connections.
+    pub fn set_vault(&self, vault: Arc<Vault>) {
+        // Only the first call takes effect.
+        let _ = self.vault.set(vault);
     }
 
-    /// Whether Vault signs for this cluster.
-    pub(crate) fn is_vaulted(&self) -> bool {
+    /// Whether Vault issues this cluster's certificates.
+    pub(crate) fn uses_vault(&self) -> bool {
         self.me().vault.is_some()
     }
 
-    /// What signs for members, for people; `None`: the cluster's own authority.
-    pub fn issuer(&self) -> Option<String> {
-        let known = self.vault.get().map(|vault| vault.place());
-        self.is_vaulted()
+    /// Describes the external issuer for display. Returns `None` for the built-in CA.
+    pub fn external_issuer(&self) -> Option<String> {
+        let known = self.vault.get().map(|vault| vault.sign_url());
+        self.uses_vault()
             .then(|| known.unwrap_or_else(|| "Vault (not configured on this server)".to_owned()))
     }
 
@@ -264,21 +268,21 @@ impl ClusterListener {
         Ok(vault)
     }
 
-    /// Has Vault sign for a member; `None`: the cluster's own authority does.
-    pub(crate) async fn sign_by_vault(
+    /// Obtains a member certificate from Vault. Returns `None` if the cluster uses the built-in CA.
+    pub(crate) async fn sign_with_vault(
         &self,
         request: &[u8],
         role: Role,
         id: NodeId,
     ) -> Result<Option<JoinGrant>, Rejection> {
-        if !self.is_vaulted() {
+        if !self.uses_vault() {
             return Ok(None);
         }
         let roots = self.me().roots.clone();
         let cluster = self.cluster;
         let holder = CertSubject { cluster, role, id };
-        let issued = signed(self.vault()?, holder, request, &roots).await?;
-        self.note_given(id, &issued);
+        let issued = issue_certificate(self.vault()?, holder, request, &roots).await?;
+        self.record_issued(id, &issued);
         Ok(Some(JoinGrant {
             cluster,
             chain: issued.chain,
@@ -287,44 +291,45 @@ impl ClusterListener {
         }))
     }
 
-    /// The certificate of a node that asks to join, before its token is used: a token that is good for nothing is refused first, and one
-    /// that is good is not used up for nothing.
-    pub(crate) async fn sign_first(
+    /// Obtains a joining node's certificate before its token is consumed. A dry run rejects an
+    /// invalid token first, and a Vault failure does not waste a valid one.
+    pub(crate) async fn sign_before_join(
         &self,
         control: &Control,
         join: &Join,
         (request, role): (&[u8], Role),
     ) -> Result<Option<JoinGrant>, Rejection> {
-        if !self.is_vaulted() {
+        if !self.uses_vault() {
             return Ok(None);
         }
-        let (now, asked) = (control.now(), Command::Join(join.clone()));
-        let would = control.read(|s| prism_state::decide(s, &asked, now).map(drop));
-        would.await?;
-        let given = self.sign_by_vault(request, role, join.node).await;
-        given.map_err(|why| Rejection {
+        let (now, command) = (control.now(), Command::Join(join.clone()));
+        let dry_run = control.read(|s| prism_state::decide(s, &command, now).map(drop));
+        dry_run.await?;
+        let grant = self.sign_with_vault(request, role, join.node).await;
+        grant.map_err(|why| Rejection {
             message: format!("{}; the token was not consumed", why.message),
             ..why
         })
     }
 
-    /// What a new server is given beside its certificate.
-    pub(crate) fn as_vaulted(
+    /// Adds the server number and shared secret to a new server's grant.
+    pub(crate) fn vault_server_grant(
         &self,
-        given: JoinGrant,
+        grant: JoinGrant,
         number: u64,
-    ) -> Result<GivenByVault, Rejection> {
+    ) -> Result<VaultJoinGrant, Rejection> {
         let me = self.me();
         let own = me.vault.as_ref().ok_or_else(no_vault)?;
-        Ok(GivenByVault {
-            given,
+        Ok(VaultJoinGrant {
+            given: grant,
             number,
             secret: own.secret,
         })
     }
 
-    /// Renews this server's own certificate in time, until it is told to stop. Apart from all else that it does: Vault may be slow.
-    pub(crate) async fn renew_by_vault(
+    /// Renews this server's certificate when due, until `stop` is cancelled. Runs apart from other
+    /// maintenance because Vault may be slow.
+    pub(crate) async fn vault_renewal_loop(
         self: Arc<Self>,
         dir: PathBuf,
         jitter: u32,
@@ -332,37 +337,37 @@ impl ClusterListener {
     ) {
         let mut failed = false;
         loop {
-            let (life, now) = (self.me().life, unix_now());
+            let (life, now) = (self.me().lifetime, unix_now());
             let left = renew_at(life, jitter).saturating_sub(now);
             let wait = match u64::try_from(left) {
-                // Clocks may be set: it is looked at often.
+                // Poll often, because the wall clock may jump.
                 Ok(left @ 1..) => left.min(2),
-                // One that lives for minutes only may be due again at once.
-                _ if failed => again_in(life, now),
+                // Back off: a certificate that lasts only minutes may be due again immediately.
+                _ if failed => renewal_retry_secs(life, now),
                 _ => 0,
             };
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(Duration::from_secs(wait)) => {}
             }
-            if unix_now() < renew_at(self.me().life, jitter) {
+            if unix_now() < renew_at(self.me().lifetime, jitter) {
                 continue;
             }
-            let renewed = self.renew_own_by_vault(&dir).await;
-            failed = renewed.is_err() || unix_now() >= renew_at(self.me().life, jitter);
+            let renewed = self.renew_own_with_vault(&dir).await;
+            failed = renewed.is_err() || unix_now() >= renew_at(self.me().lifetime, jitter);
             if let Err(why) = renewed {
                 tracing::error!(%why, "cannot renew this server's certificate; will retry");
             }
         }
     }
 
-    /// A new certificate of this server's own, kept before it is shown.
-    pub(crate) async fn renew_own_by_vault(&self, dir: &Path) -> Result<(), MemberError> {
+    /// Renews this server's certificate, persisting it before presenting it to peers.
+    pub(crate) async fn renew_own_with_vault(&self, dir: &Path) -> Result<(), MemberError> {
         let (holder, request, roots) = {
             let me = self.me();
             (me.holder(), me.key.request()?, me.roots.clone())
         };
-        let issued = signed(self.vault()?, holder, &request, &roots).await?;
+        let issued = issue_certificate(self.vault()?, holder, &request, &roots).await?;
         let mut me = self.me();
         if !issued
             .chain
@@ -370,10 +375,10 @@ impl ClusterListener {
             .is_some_and(|root| me.roots.contains(root))
         {
             let why = "no certificate was issued: the root CA was rotated during the request; nothing was changed";
-            return Err(issuer(why.to_owned()).into());
+            return Err(issuer_rejection(why.to_owned()).into());
         }
-        me.take_signed(issued);
+        me.install_vault_cert(issued);
         me.save(dir)?;
-        self.show(&me)
+        self.reload_tls(&me)
     }
 }

@@ -11,112 +11,115 @@ use prism_types::{NodeId, Reason, Rejection};
 use prism_vault::VaultError;
 
 use crate::MemberError;
-use crate::admission::refusal;
+use crate::admission::to_rejection;
 use crate::cluster_listener::{ClusterListener, unix_now};
-use crate::vault::{not_as_asked, not_signed};
+use crate::vault::{certificate_mismatch, signing_failed};
 
-/// How soon Vault is asked again for what the end of a change of the root needs.
-const AGAIN: Duration = Duration::from_secs(30);
+/// Minimum interval between requests to Vault when catching up with a finished rotation.
+const VAULT_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 impl ClusterListener {
-    /// Goes on with a change of the root. While it is under way both are trusted, whichever Vault signs with; which that is and when it
-    /// changes is said in Vault.
-    pub(crate) async fn step_by_vault(
+    /// Advances the CA rotation. Both roots are trusted while it is in progress, because Vault's
+    /// configuration decides which one signs and when that changes.
+    pub(crate) async fn advance_vault_rotation(
         &self,
         rotation: &RotationRecord,
         dir: &Path,
     ) -> Result<(), MemberError> {
         let (old, new) = (&rotation.old.certificate, &rotation.new.certificate);
         if rotation.ended.is_none() {
-            let known = self.me().roots.clone();
-            if known.len() == 2 && known.contains(old) && known.contains(new) {
+            let trusted = self.me().roots.clone();
+            if trusted.len() == 2 && trusted.contains(old) && trusted.contains(new) {
                 return Ok(());
             }
-            return self.trust_roots(dir, |first| match first == Some(new) {
+            return self.replace_roots(dir, |first| match first == Some(new) {
                 true => vec![new.clone(), old.clone()],
                 false => vec![old.clone(), new.clone()],
             });
         }
-        let known = self.me().roots.clone();
-        if known != [new.clone()] {
-            self.trust_roots(dir, |_| vec![new.clone()])?;
+        let trusted = self.me().roots.clone();
+        if trusted != [new.clone()] {
+            self.replace_roots(dir, |_| vec![new.clone()])?;
         }
-        // It was away for the whole of it.
-        if !self.is_beneath_new(rotation) && self.may_ask_again() {
-            self.renew_own_by_vault(dir).await?;
+        // This server was offline for the entire rotation.
+        if !self.chains_to_new_root(rotation) && self.claim_vault_retry() {
+            self.renew_own_with_vault(dir).await?;
         }
         Ok(())
     }
 
-    /// Whether this server's own certificate is of the new root.
-    pub(crate) fn is_beneath_new(&self, rotation: &RotationRecord) -> bool {
+    /// Whether this server's certificate chains to the new root.
+    pub(crate) fn chains_to_new_root(&self, rotation: &RotationRecord) -> bool {
         let (leaf, life) = {
             let me = self.me();
-            (me.chain.first().cloned(), me.life)
+            (me.chain.first().cloned(), me.lifetime)
         };
         let leaf: Vec<_> = leaf.into_iter().map(Into::into).collect();
-        // Whether it is good now is another question.
+        // Verify at a time within the validity period, because expiry is irrelevant here.
         let at = unix_now().clamp(life.from, life.until.max(life.from));
-        self.trust.is_beneath(&rotation.new.certificate, &leaf, at)
+        self.trust.chains_to(&rotation.new.certificate, &leaf, at)
     }
 
-    /// Trusts other roots; `roots` is told the first of those there are. Kept before it is used.
-    fn trust_roots(
+    /// Replaces the trusted roots, persisting them before use. `roots` receives the current first root.
+    fn replace_roots(
         &self,
         dir: &Path,
         roots: impl FnOnce(Option<&Vec<u8>>) -> Vec<Vec<u8>>,
     ) -> Result<(), MemberError> {
         let mut me = self.me();
-        // On a full disk the step waits.
+        // Fail before changing anything if the disk is full.
         me.save(dir)?;
         me.roots = roots(me.roots.first());
-        me.show_roots();
+        me.append_roots_to_chain();
         me.save(dir)?;
         self.trust.set_roots(&me.roots)?;
-        self.show(&me)
+        self.reload_tls(&me)
     }
 
-    fn may_ask_again(&self) -> bool {
+    fn claim_vault_retry(&self) -> bool {
         let mut watch = self.watch();
-        let soon = watch.asked.is_some_and(|at: Instant| at.elapsed() < AGAIN);
-        if !soon {
-            watch.asked = Some(Instant::now());
+        let too_soon = watch
+            .last_vault_request
+            .is_some_and(|at: Instant| at.elapsed() < VAULT_RETRY_INTERVAL);
+        if !too_soon {
+            watch.last_vault_request = Some(Instant::now());
         }
-        !soon
+        !too_soon
     }
 
-    /// Notes who was given a certificate of the new root: it is to come again and show it.
-    pub(crate) fn note_given(&self, id: NodeId, issued: &IssuedCert) {
+    /// Records that a node was issued a certificate from the new root. It must reconnect to present it.
+    pub(crate) fn record_issued(&self, id: NodeId, issued: &IssuedCert) {
         let mut watch = self.watch();
         let new = watch.record.as_ref().filter(|r| r.ended.is_none());
         if new.is_some_and(|r| issued.chain.get(1) == Some(&r.new.certificate)) {
-            watch.given.insert(id);
+            watch.issued.insert(id);
         }
     }
 
-    /// The root that is to take the place of the one there is: the issuer `next` of the mount, or its default issuer.
+    /// Fetches the next root CA: the mount's `next` issuer, or else its default issuer.
     ///
     /// # Errors
-    /// When Vault is away, or has no other issuer.
+    /// Fails if Vault is unreachable or has no new issuer.
     pub fn next_vault_root(&self) -> BoxFuture<'_, Result<Vec<u8>, Rejection>> {
         Box::pin(async move {
             let vault = self.vault()?;
-            let known = self.me().roots.clone();
-            let known = prism_pki::pins_in(&known).map_err(|why| refusal(&why))?;
+            let trusted = self.me().roots.clone();
+            let trusted =
+                prism_pki::certificate_pins(&trusted).map_err(|why| to_rejection(&why))?;
             for name in ["next", "default"] {
                 let found = match vault.issuer(name).await {
                     Ok(found) => found,
-                    // There is none of this name; Vault says so in several ways.
-                    Err(VaultError::Refused { .. }) => continue,
-                    Err(VaultError::Away {
+                    // Vault reports a missing issuer in several ways.
+                    Err(VaultError::Rejected { .. }) => continue,
+                    Err(VaultError::Unavailable {
                         status: Some(500), ..
                     }) => continue,
-                    Err(why) => return Err(not_signed(&why)),
+                    Err(why) => return Err(signing_failed(&why)),
                 };
-                let good = check_authority(&found, unix_now());
-                good.map_err(|why| not_as_asked(vault, &why))?;
-                let pin = Pin::of_certificate(&found).map_err(|why| refusal(&why))?;
-                if !known.contains(&pin) {
+                let validity = check_authority(&found, unix_now());
+                validity.map_err(|why| certificate_mismatch(vault, &why))?;
+                let pin = Pin::of_certificate(&found).map_err(|why| to_rejection(&why))?;
+                if !trusted.contains(&pin) {
                     return Ok(found);
                 }
             }
@@ -130,16 +133,17 @@ impl ClusterListener {
         })
     }
 
-    /// Whether the change of the root may be ended by hand: not while this server's own certificate is of the old one, for then Vault
-    /// signs with that, and nobody would be left.
+    /// Checks that the rotation may be finished manually.
     ///
     /// # Errors
-    /// Why not.
-    pub fn may_finish(&self) -> Result<(), Rejection> {
+    /// Fails while this server's certificate is from the old root. Vault then still signs with that
+    /// root, so finishing would lock out every node.
+    pub fn check_can_finish_rotation(&self) -> Result<(), Rejection> {
         let record = self.watch().record.clone();
-        let old = record
-            .is_some_and(|r| r.ended.is_none() && self.is_vaulted() && !self.is_beneath_new(&r));
-        if !old {
+        let on_old_root = record.is_some_and(|r| {
+            r.ended.is_none() && self.uses_vault() && !self.chains_to_new_root(&r)
+        });
+        if !on_old_root {
             return Ok(());
         }
         let mount = self.vault()?.mount();

@@ -11,10 +11,10 @@ use prism_types::{Id, NodeId};
 
 type Decide = fn(&WaitingServer, &BootstrapState, &PollRound, bool) -> BootstrapStep;
 
-/// Random numbers that follow from a seed (SplitMix64).
-struct Dice(u64);
+/// A seeded random number generator (SplitMix64).
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -32,92 +32,92 @@ impl Dice {
     }
 }
 
-/// What a server is doing, lost when it crashes.
+/// A server's in-memory state, lost when it crashes.
 #[derive(Default)]
-struct Busy {
+struct Volatile {
     view: BTreeSet<NodeId>,
-    whole: bool,
+    all_responded: bool,
     boot: u64,
-    /// Slots to ask in this round, and the answers.
-    asking: VecDeque<usize>,
-    asked: BTreeSet<usize>,
-    /// Those who have to answer.
-    named: BTreeSet<usize>,
+    /// Slots still to be polled in this round.
+    to_poll: VecDeque<usize>,
+    polled: BTreeSet<usize>,
+    /// Slots that must respond.
+    required: BTreeSet<usize>,
     round: PollRound,
-    /// Decided and not done yet.
+    /// A step that was decided but not yet executed.
     step: Option<(BootstrapStep, BootstrapState)>,
-    /// Rounds since anything was kept.
-    idle: u32,
+    /// Rounds since the persisted state last changed.
+    idle_rounds: u32,
 }
 
 struct Server {
     id: NodeId,
-    kept: BootstrapState,
-    /// What it tells of that: what was kept before it was told.
-    told: BootstrapState,
+    persisted: BootstrapState,
+    /// The state announced to peers, updated only after it is persisted.
+    announced: BootstrapState,
     cluster: Option<ClusterId>,
     up: bool,
-    busy: Busy,
+    volatile: Volatile,
 }
 
 struct World {
-    dice: Dice,
+    rng: Rng,
     decide: Decide,
-    /// Whether what is kept outlives a crash.
-    forgets: bool,
+    /// Whether a crash loses the persisted state.
+    loses_state: bool,
     expect: u16,
-    /// To whom every server was told to go.
-    names: Vec<usize>,
+    /// The peer list that every server is configured with.
+    listed: Vec<usize>,
     servers: Vec<Server>,
-    /// Who asked whom and is asked back.
+    /// For each server, the peers that polled it and are polled in return.
     callers: Vec<BTreeSet<usize>>,
-    cut: BTreeSet<(usize, usize)>,
-    /// Stopped, and to go on later as if nothing had been.
-    frozen: BTreeSet<usize>,
+    cut_links: BTreeSet<(usize, usize)>,
+    /// Paused servers, which later resume with their state intact.
+    paused: BTreeSet<usize>,
     founded: Vec<ClusterId>,
     boots: u64,
-    calm: bool,
+    healed: bool,
 }
 
 impl World {
-    fn new(seed: u64, decide: Decide, forgets: bool) -> Self {
-        let mut dice = Dice(seed);
-        let expect = 2 + dice.below(3);
-        // Often more come than are expected.
-        let slots = expect + dice.below(3);
-        let names = if dice.one_in(2) {
+    fn new(seed: u64, decide: Decide, loses_state: bool) -> Self {
+        let mut rng = Rng(seed);
+        let expect = 2 + rng.below(3);
+        // Often start more servers than expected.
+        let slots = expect + rng.below(3);
+        let listed = if rng.one_in(2) {
             vec![0]
         } else {
             (0..slots).collect()
         };
-        let survivors = match dice.below(4) {
-            0 => 1 + dice.below(slots - 1),
+        let survivors = match rng.below(4) {
+            0 => 1 + rng.below(slots - 1),
             _ => 0,
         };
         let old = ClusterId(Id(77));
         let mut world = Self {
             decide,
-            forgets,
+            loses_state,
             expect: u16::try_from(expect).unwrap(),
-            names,
+            listed,
             servers: Vec::new(),
             callers: vec![BTreeSet::new(); slots],
-            cut: BTreeSet::new(),
-            frozen: BTreeSet::new(),
+            cut_links: BTreeSet::new(),
+            paused: BTreeSet::new(),
             founded: Vec::new(),
             boots: 0,
-            calm: false,
-            dice,
+            healed: false,
+            rng,
         };
         for slot in 0..slots {
-            let id = NodeId(Id(u128::from(world.dice.next())));
+            let id = NodeId(Id(u128::from(world.rng.next())));
             world.servers.push(Server {
                 id,
-                kept: BootstrapState::default(),
-                told: BootstrapState::default(),
+                persisted: BootstrapState::default(),
+                announced: BootstrapState::default(),
                 cluster: (slot < survivors).then_some(old),
-                up: !world.dice.one_in(3),
-                busy: Busy::default(),
+                up: !world.rng.one_in(3),
+                volatile: Volatile::default(),
             });
             world.boot(slot);
         }
@@ -131,19 +131,19 @@ impl World {
         self.boots += 1;
         self.callers[slot].clear();
         let server = &mut self.servers[slot];
-        server.busy = Busy {
+        server.volatile = Volatile {
             boot: self.boots,
             view: [server.id].into(),
-            ..Busy::default()
+            ..Volatile::default()
         };
-        server.told = server.kept.clone();
+        server.announced = server.persisted.clone();
     }
 
-    fn said(&self, slot: usize) -> Option<BootstrapStatus> {
+    fn status(&self, slot: usize) -> Option<BootstrapStatus> {
         let server = &self.servers[slot];
         if !server.up
-            || self.frozen.contains(&slot)
-            || (server.kept.founds && server.cluster.is_none())
+            || self.paused.contains(&slot)
+            || (server.persisted.founds && server.cluster.is_none())
         {
             return None;
         }
@@ -153,24 +153,24 @@ impl World {
                 pin: [0; 32],
                 address: slot.to_string(),
             }),
-            None => BootstrapStatus::Waits(Box::new(self.waits(slot))),
+            None => BootstrapStatus::Waits(Box::new(self.waiting(slot))),
         })
     }
 
-    fn waits(&self, slot: usize) -> WaitingServer {
+    fn waiting(&self, slot: usize) -> WaitingServer {
         let server = &self.servers[slot];
         WaitingServer {
             id: server.id,
-            boot: server.busy.boot,
+            boot: server.volatile.boot,
             name: format!("s{slot}").parse().unwrap(),
             address: slot.to_string(),
             expect: self.expect,
-            epoch: server.told.epoch,
-            promise: server.told.promise.clone(),
-            view: server.busy.view.clone(),
-            whole: server.busy.whole,
+            epoch: server.announced.epoch,
+            promise: server.announced.promise.clone(),
+            view: server.volatile.view.clone(),
+            whole: server.volatile.all_responded,
             told: self
-                .names
+                .listed
                 .iter()
                 .chain(&self.callers[slot])
                 .map(ToString::to_string)
@@ -178,118 +178,118 @@ impl World {
         }
     }
 
-    /// A server does the next thing.
+    /// Advances one server by one action.
     fn act(&mut self, slot: usize) {
         let server = &mut self.servers[slot];
-        if !server.up || server.cluster.is_some() || self.frozen.contains(&slot) {
+        if !server.up || server.cluster.is_some() || self.paused.contains(&slot) {
             return;
         }
-        if server.kept.founds {
+        if server.persisted.founds {
             let cluster = ClusterId(Id(1000 + u128::from(self.boots)));
             server.cluster = Some(cluster);
             self.boots += 1;
             self.founded.push(cluster);
             return;
         }
-        if let Some((step, next)) = server.busy.step.take() {
-            return self.carry_out(slot, &step, next);
+        if let Some((step, next)) = server.volatile.step.take() {
+            return self.execute(slot, &step, next);
         }
-        if server.busy.asked.is_empty() {
-            let mut next: Vec<usize> = self.names.clone();
+        if server.volatile.polled.is_empty() {
+            let mut next: Vec<usize> = self.listed.clone();
             next.extend(self.callers[slot].iter());
             next.retain(|s| *s != slot);
-            server.busy.named = next.iter().copied().collect();
+            server.volatile.required = next.iter().copied().collect();
             next.extend(
                 server
-                    .kept
+                    .persisted
                     .peers
                     .iter()
                     .map(|p| p.parse::<usize>().unwrap()),
             );
-            server.busy.round = PollRound::default();
-            server.busy.asked = BTreeSet::from([slot]);
+            server.volatile.round = PollRound::default();
+            server.volatile.polled = BTreeSet::from([slot]);
             for other in next {
-                if server.busy.asked.insert(other) {
-                    server.busy.asking.push_back(other);
+                if server.volatile.polled.insert(other) {
+                    server.volatile.to_poll.push_back(other);
                 }
             }
             return;
         }
-        match server.busy.asking.pop_front() {
-            Some(other) => self.ask(slot, other),
-            None => self.close(slot),
+        match server.volatile.to_poll.pop_front() {
+            Some(other) => self.poll(slot, other),
+            None => self.finish_round(slot),
         }
     }
 
-    fn ask(&mut self, slot: usize, other: usize) {
-        let there = !self.cut.contains(&(slot, other)) && self.servers[other].up;
-        if there {
+    fn poll(&mut self, slot: usize, other: usize) {
+        let reachable = !self.cut_links.contains(&(slot, other)) && self.servers[other].up;
+        if reachable {
             self.callers[other].insert(slot);
         }
-        let said = self.said(other).filter(|_| there);
-        // The answer may be lost though the question came.
-        let said = said.filter(|_| !self.cut.contains(&(other, slot)));
+        let status = self.status(other).filter(|_| reachable);
+        // The response may be lost even though the request arrived.
+        let status = status.filter(|_| !self.cut_links.contains(&(other, slot)));
         let me = self.servers[slot].id;
-        let busy = &mut self.servers[slot].busy;
-        match said {
-            None => busy
+        let volatile = &mut self.servers[slot].volatile;
+        match status {
+            None => volatile
                 .round
-                .silent
+                .unreachable
                 .push((other.to_string(), "silent".to_owned())),
-            Some(BootstrapStatus::Belongs(belongs)) => busy.round.belongs.push(belongs),
-            Some(BootstrapStatus::Waits(waits)) => {
-                for name in &waits.told {
+            Some(BootstrapStatus::Belongs(joined)) => volatile.round.joined.push(joined),
+            Some(BootstrapStatus::Waits(waiting)) => {
+                for name in &waiting.told {
                     let name = name.parse().unwrap();
-                    busy.named.insert(name);
-                    if busy.asked.insert(name) {
-                        busy.asking.push_back(name);
+                    volatile.required.insert(name);
+                    if volatile.polled.insert(name) {
+                        volatile.to_poll.push_back(name);
                     }
                 }
-                if waits.id != me {
-                    busy.round.waits.insert(waits.id, *waits);
+                if waiting.id != me {
+                    volatile.round.waiting.insert(waiting.id, *waiting);
                 }
             }
         }
     }
 
-    /// Everybody was asked: decides. It is done later.
-    fn close(&mut self, slot: usize) {
-        let stalled = if self.calm {
-            self.servers[slot].busy.idle > 12
+    /// Decides the next step once all peers are polled. The step is executed later.
+    fn finish_round(&mut self, slot: usize) {
+        let stalled = if self.healed {
+            self.servers[slot].volatile.idle_rounds > 12
         } else {
-            self.dice.one_in(5)
+            self.rng.one_in(5)
         };
         let server = &mut self.servers[slot];
-        let mut round = std::mem::take(&mut server.busy.round);
-        let named = |at: &str| server.busy.named.contains(&at.parse().unwrap());
-        round.silent.retain(|(at, _)| named(at));
-        server.busy.asked.clear();
-        server.busy.view = round.waits.keys().copied().chain([server.id]).collect();
-        server.busy.whole = round.silent.is_empty() && round.strangers.is_empty();
-        server.busy.idle += 1;
-        let kept = server.kept.clone();
-        let step = (self.decide)(&self.waits(slot), &kept, &round, stalled);
-        let next = kept.after(self.servers[slot].id, &step, &round);
-        self.servers[slot].busy.step = Some((step, next));
+        let mut round = std::mem::take(&mut server.volatile.round);
+        let required = |at: &str| server.volatile.required.contains(&at.parse().unwrap());
+        round.unreachable.retain(|(at, _)| required(at));
+        server.volatile.polled.clear();
+        server.volatile.view = round.waiting.keys().copied().chain([server.id]).collect();
+        server.volatile.all_responded = round.unreachable.is_empty() && round.foreign.is_empty();
+        server.volatile.idle_rounds += 1;
+        let persisted = server.persisted.clone();
+        let step = (self.decide)(&self.waiting(slot), &persisted, &round, stalled);
+        let next = persisted.after(self.servers[slot].id, &step, &round);
+        self.servers[slot].volatile.step = Some((step, next));
     }
 
-    fn carry_out(&mut self, slot: usize, step: &BootstrapStep, next: BootstrapState) {
+    fn execute(&mut self, slot: usize, step: &BootstrapStep, next: BootstrapState) {
         let server = &mut self.servers[slot];
-        if next != server.kept {
-            server.busy.idle = 0;
-            server.kept = next;
-            // Now and then it crashes between keeping and telling.
-            if self.dice.one_in(20) && !self.calm {
+        if next != server.persisted {
+            server.volatile.idle_rounds = 0;
+            server.persisted = next;
+            // Sometimes crash between persisting and announcing.
+            if self.rng.one_in(20) && !self.healed {
                 return self.crash(slot);
             }
             let server = &mut self.servers[slot];
-            server.told = server.kept.clone();
+            server.announced = server.persisted.clone();
         }
-        if let BootstrapStep::Join(belongs) = step {
-            let by: usize = belongs.address.parse().unwrap();
-            let reached = self.servers[by].up && !self.cut.contains(&(slot, by));
-            if reached && self.servers[by].cluster == Some(belongs.cluster) {
-                self.servers[slot].cluster = Some(belongs.cluster);
+        if let BootstrapStep::Join(joined) = step {
+            let via: usize = joined.address.parse().unwrap();
+            let reached = self.servers[via].up && !self.cut_links.contains(&(slot, via));
+            if reached && self.servers[via].cluster == Some(joined.cluster) {
+                self.servers[slot].cluster = Some(joined.cluster);
             }
         }
     }
@@ -297,41 +297,41 @@ impl World {
     fn crash(&mut self, slot: usize) {
         let server = &mut self.servers[slot];
         server.up = false;
-        if self.forgets && !server.kept.founds {
-            server.kept = BootstrapState::default();
+        if self.loses_state && !server.persisted.founds {
+            server.persisted = BootstrapState::default();
         }
     }
 
     fn step(&mut self) {
         let slots = self.servers.len();
-        let slot = self.dice.below(slots);
-        match self.dice.below(60) {
+        let slot = self.rng.below(slots);
+        match self.rng.below(60) {
             0 if self.servers[slot].up => self.crash(slot),
             1..=3 if !self.servers[slot].up => {
                 self.servers[slot].up = true;
                 self.boot(slot);
             }
             4 => {
-                let pair = (slot, self.dice.below(slots));
-                if !self.cut.remove(&pair) {
-                    self.cut.insert(pair);
+                let pair = (slot, self.rng.below(slots));
+                if !self.cut_links.remove(&pair) {
+                    self.cut_links.insert(pair);
                 }
             }
-            5 => self.cut.clear(),
+            5 => self.cut_links.clear(),
             7 => {
-                self.frozen.insert(slot);
+                self.paused.insert(slot);
             }
             8 | 9 => {
-                self.frozen.remove(&slot);
+                self.paused.remove(&slot);
             }
-            // A disk is lost, of one that has not founded.
-            6 if self.dice.one_in(12) => {
-                // One that is named by all and names nobody could not be told of a cluster any more.
-                let named = slot == 0 && self.names.len() == 1;
+            // A server that has not created a cluster loses its disk.
+            6 if self.rng.one_in(12) => {
+                // Spare the only listed server: it lists no peers, so it could never rediscover a cluster.
+                let only_listed = slot == 0 && self.listed.len() == 1;
                 let server = &mut self.servers[slot];
-                if server.cluster.is_none() && !server.kept.founds && !named {
-                    server.id = NodeId(Id(u128::from(self.dice.next())));
-                    server.kept = BootstrapState::default();
+                if server.cluster.is_none() && !server.persisted.founds && !only_listed {
+                    server.id = NodeId(Id(u128::from(self.rng.next())));
+                    server.persisted = BootstrapState::default();
                     self.boot(slot);
                 }
             }
@@ -339,7 +339,7 @@ impl World {
         }
     }
 
-    /// What must hold at every moment.
+    /// Checks the invariant that at most one cluster exists.
     fn check(&self) -> Result<(), String> {
         let clusters: BTreeSet<ClusterId> = self.servers.iter().filter_map(|s| s.cluster).collect();
         if self.founded.len() > 1 || clusters.len() > 1 {
@@ -348,19 +348,22 @@ impl World {
         Ok(())
     }
 
-    /// Whether a server waits for a founder that is lost: nobody can know what that one did.
+    /// Whether a server is waiting for a lost founder, whose decision cannot be known.
     fn orphaned(&self) -> bool {
         let ids: BTreeSet<NodeId> = self.servers.iter().map(|s| s.id).collect();
-        let promises = self.servers.iter().filter_map(|s| s.kept.promise.as_ref());
+        let promises = self
+            .servers
+            .iter()
+            .filter_map(|s| s.persisted.promise.as_ref());
         let mut founders = promises.filter_map(|p| p.set.first());
         founders.any(|f| !ids.contains(f))
     }
 
-    /// Everything works again: there is one cluster, and all are in it.
-    fn settle(&mut self) -> Result<(), String> {
-        self.calm = true;
-        self.cut.clear();
-        self.frozen.clear();
+    /// Heals all faults and checks that every server ends up in one cluster.
+    fn heal_and_converge(&mut self) -> Result<(), String> {
+        self.healed = true;
+        self.cut_links.clear();
+        self.paused.clear();
         for slot in 0..self.servers.len() {
             if !self.servers[slot].up {
                 self.servers[slot].up = true;
@@ -368,7 +371,7 @@ impl World {
             }
         }
         for _ in 0..4_000 {
-            let slot = self.dice.below(self.servers.len());
+            let slot = self.rng.below(self.servers.len());
             self.act(slot);
             self.check()?;
             if self.servers.iter().all(|s| s.cluster.is_some()) {
@@ -382,25 +385,25 @@ impl World {
         let states: Vec<_> = self
             .servers
             .iter()
-            .map(|s| (s.id, &s.kept, s.cluster))
+            .map(|s| (s.id, &s.persisted, s.cluster))
             .collect();
         Err(format!("it does not come to an end: {states:?}"))
     }
 }
 
-fn run(seed: u64, decide: Decide, forgets: bool) -> Result<bool, String> {
-    let mut world = World::new(seed, decide, forgets);
+fn run(seed: u64, decide: Decide, loses_state: bool) -> Result<bool, String> {
+    let mut world = World::new(seed, decide, loses_state);
     let fresh = world.founded.is_empty();
     for _ in 0..400 {
         world.step();
         world.check()?;
     }
-    world.settle()?;
+    world.heal_and_converge()?;
     Ok(fresh && !world.founded.is_empty())
 }
 
 #[test]
-fn ten_thousand_races_found_one_cluster_at_most_and_come_to_an_end() {
+fn ten_thousand_races_terminate_with_at_most_one_cluster() {
     let mut founded = 0;
     for seed in 0..10_000 {
         match run(seed, decide, false) {
@@ -408,73 +411,83 @@ fn ten_thousand_races_found_one_cluster_at_most_and_come_to_an_end() {
             Err(why) => panic!("seed {seed}: {why}"),
         }
     }
-    // A run in which nothing is founded shows nothing.
+    // Runs that create no cluster prove nothing.
     assert!(founded > 2_000, "only {founded} founded");
 }
 
-/// Whether a planted fault shows, as more than one cluster.
-fn found_by(bug: Decide, forgets: bool) -> bool {
-    let shows = |why: String| why.contains("more than one");
-    (0..10_000).any(|seed| run(seed, bug, forgets).is_err_and(shows))
+/// Whether an injected bug produces more than one cluster for some seed.
+fn detects(bug: Decide, loses_state: bool) -> bool {
+    let is_split = |why: String| why.contains("more than one");
+    (0..10_000).any(|seed| run(seed, bug, loses_state).is_err_and(is_split))
 }
 
 #[test]
-fn planted_faults_are_found() {
-    let hasty: Decide = |me, kept, round, stalled| match decide(me, kept, round, stalled) {
-        BootstrapStep::Promise(p) if p.set.first() == Some(&me.id) => BootstrapStep::Found,
-        other => other,
-    };
+fn injected_bugs_are_detected() {
+    let skips_promises: Decide =
+        |me, persisted, round, stalled| match decide(me, persisted, round, stalled) {
+            BootstrapStep::Promise(p) if p.set.first() == Some(&me.id) => {
+                BootstrapStep::CreateCluster
+            }
+            other => other,
+        };
     assert!(
-        found_by(hasty, false),
+        detects(skips_promises, false),
         "founds before the others have promised"
     );
-    let deaf: Decide = |me, kept, round, stalled| {
+    let ignores_unreachable: Decide = |me, persisted, round, stalled| {
         let mut round = round.clone();
-        round.belongs.clear();
-        round.silent.clear();
-        let mut told = me.clone();
-        told.whole = true;
-        told.expect = u16::try_from(round.waits.len() + 1).unwrap();
-        round.waits.values_mut().for_each(|w| {
-            w.expect = told.expect;
+        round.joined.clear();
+        round.unreachable.clear();
+        let mut announced = me.clone();
+        announced.whole = true;
+        announced.expect = u16::try_from(round.waiting.len() + 1).unwrap();
+        round.waiting.values_mut().for_each(|w| {
+            w.expect = announced.expect;
             w.whole = true;
         });
-        decide(&told, kept, &round, stalled)
-    };
-    assert!(found_by(deaf, false), "does not care who is silent");
-    let fickle: Decide = |me, kept, round, stalled| match decide(me, kept, round, stalled) {
-        BootstrapStep::Wait(_) if kept.promise.is_some() && stalled => BootstrapStep::Release,
-        other => other,
+        decide(&announced, persisted, &round, stalled)
     };
     assert!(
-        found_by(fickle, false),
+        detects(ignores_unreachable, false),
+        "does not care who is silent"
+    );
+    let releases_early: Decide =
+        |me, persisted, round, stalled| match decide(me, persisted, round, stalled) {
+            BootstrapStep::Wait(_) if persisted.promise.is_some() && stalled => {
+                BootstrapStep::Release
+            }
+            other => other,
+        };
+    assert!(
+        detects(releases_early, false),
         "gives another's promise up by itself"
     );
-    assert!(found_by(decide, true), "forgets its promise in a crash");
+    assert!(detects(decide, true), "forgets its promise in a crash");
 }
 
 #[test]
-fn strangers_copies_and_other_numbers_hold_everything_up() {
+fn foreign_duplicate_or_mismatched_servers_block_bootstrap() {
     let server = |n: u64| {
         let name = format!("s{n}").parse().unwrap();
-        let mut waits = WaitingServer::new(NodeId::new(1, u128::from(n)), name, format!("h{n}:1"));
-        waits.expect = 2;
-        waits.whole = true;
-        waits.view = [NodeId::new(1, 1), NodeId::new(1, 2)].into();
-        waits
+        let mut waiting =
+            WaitingServer::new(NodeId::new(1, u128::from(n)), name, format!("h{n}:1"));
+        waiting.expect = 2;
+        waiting.whole = true;
+        waiting.view = [NodeId::new(1, 1), NodeId::new(1, 2)].into();
+        waiting
     };
     let (me, other) = (server(1), server(2));
     let good = PollRound {
-        waits: BTreeMap::from([(other.id, other.clone())]),
+        waiting: BTreeMap::from([(other.id, other.clone())]),
         ..PollRound::default()
     };
-    let kept = BootstrapState::default();
+    let persisted = BootstrapState::default();
     assert!(matches!(
-        decide(&me, &kept, &good, false),
+        decide(&me, &persisted, &good, false),
         BootstrapStep::Promise(_)
     ));
     let cluster = |n| ClusterId(Id(n));
-    let belongs = |n| JoinedServer {
+    let joined = |n| JoinedServer {
         cluster: cluster(n),
         pin: [0; 32],
         address: "h:1".to_owned(),
@@ -482,18 +495,18 @@ fn strangers_copies_and_other_numbers_hold_everything_up() {
     let with = |change: fn(&mut PollRound)| {
         let mut round = good.clone();
         change(&mut round);
-        decide(&me, &kept, &round, true)
+        decide(&me, &persisted, &round, true)
     };
     assert!(matches!(
-        with(|r| r.twice = Some(NodeId::new(1, 2))),
+        with(|r| r.duplicate_id = Some(NodeId::new(1, 2))),
         BootstrapStep::Wait(_)
     ));
     assert!(matches!(
-        with(|r| r.silent.push(("h".into(), "x".into()))),
+        with(|r| r.unreachable.push(("h".into(), "x".into()))),
         BootstrapStep::Wait(_)
     ));
     assert!(matches!(
-        with(|r| r.strangers.push(("h".into(), ClusterId(Id(3))))),
+        with(|r| r.foreign.push(("h".into(), ClusterId(Id(3))))),
         BootstrapStep::Stop(_)
     ));
     for change in [
@@ -505,21 +518,21 @@ fn strangers_copies_and_other_numbers_hold_everything_up() {
         },
     ] {
         let mut round = good.clone();
-        change(round.waits.values_mut().next().unwrap());
+        change(round.waiting.values_mut().next().unwrap());
         assert!(matches!(
-            decide(&me, &kept, &round, true),
+            decide(&me, &persisted, &round, true),
             BootstrapStep::Wait(_)
         ));
     }
     let mut two = good.clone();
-    two.belongs = vec![belongs(3), belongs(3)];
+    two.joined = vec![joined(3), joined(3)];
     assert_eq!(
-        decide(&me, &kept, &two, false),
-        BootstrapStep::Join(belongs(3))
+        decide(&me, &persisted, &two, false),
+        BootstrapStep::Join(joined(3))
     );
-    two.belongs.push(belongs(4));
+    two.joined.push(joined(4));
     assert!(matches!(
-        decide(&me, &kept, &two, false),
+        decide(&me, &persisted, &two, false),
         BootstrapStep::Stop(_)
     ));
 }

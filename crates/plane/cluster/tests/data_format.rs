@@ -10,7 +10,7 @@ use prism_store_kit::FakeStore;
 use prism_types::DATA_FORMAT;
 use tokio_util::sync::CancellationToken;
 
-use crate::kit::{hello, nobody, node, until};
+use crate::kit::{disconnected_rpc, hello, node, until};
 
 /// Starts server 1 as the leader of a legacy store with `count` servers.
 async fn legacy_cluster(count: u64, removed: Option<u64>) -> (Control, Leader) {
@@ -36,7 +36,7 @@ async fn legacy_cluster(count: u64, removed: Option<u64>) -> (Control, Leader) {
 
 async fn connect(control: &Control, n: u128, data_format: u32) -> WorkerEnd {
     let (end, worker) = pair();
-    let (served, service) = (control.clone(), nobody().await);
+    let (served, service) = (control.clone(), disconnected_rpc().await);
     tokio::spawn(async move { served.serve_worker(end, service).await });
     let mut greeting = Box::new(hello(n));
     greeting.facts.data_format = data_format;

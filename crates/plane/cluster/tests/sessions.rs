@@ -11,7 +11,7 @@ use prism_state::{Command, DenyTarget};
 use prism_types::{NodeState, Reason};
 
 #[tokio::test]
-async fn a_worker_joins_comes_and_is_a_node_with_its_tokens_labels() {
+async fn a_joined_worker_registers_with_its_tokens_labels() {
     let c = cluster().await;
     let token = c
         .token(|t| {
@@ -19,128 +19,130 @@ async fn a_worker_joins_comes_and_is_a_node_with_its_tokens_labels() {
         })
         .await;
     let me = c.join(&token, 7).await.unwrap();
-    let mut said = hello(7);
-    said.labels.insert("zone".into(), "b".into());
-    let session = c.session(&me, said).await;
-    assert!(c.is_there(7).await);
+    let mut greeting = hello(7);
+    greeting.labels.insert("zone".into(), "b".into());
+    let session = c.session(&me, greeting).await;
+    assert!(c.wait_connected(7).await);
     let labels = |s: &prism_state::State| s.node(node(7)).unwrap().record().labels.clone();
     let labels = c.control.read(labels).await;
     assert_eq!(labels.get("zone").map(String::as_str), Some("a"));
-    assert!(session.beat().await);
+    assert!(session.heartbeat().await);
     assert_eq!(c.listener.counts().connected, 1);
-    // Its end is noticed there.
+    // The server notices the disconnect.
     drop(session.worker);
-    session.carried.abort();
+    session.transport.abort();
     assert!(until(|| async { c.control.node(node(7)).is_none() }).await);
     assert!(until(|| async { c.listener.counts().connected == 0 }).await);
 }
 
-/// Its lease ran out, and its connection did not break: the leader's disk was full for a while, say, or the node's loop was stuck.
+/// The lease expires while the connection stays open, for example because the leader's disk was
+/// full or the node's loop was stuck.
 #[tokio::test]
-async fn a_node_whose_work_was_given_away_has_to_greet_again() {
+async fn an_offline_node_must_open_a_new_session() {
     let c = cluster().await;
     let me = c.member(7).await;
     let session = c.session(&me, hello(7)).await;
-    assert!(c.is_there(7).await);
-    let gone = Command::SetNodeState {
+    assert!(c.wait_connected(7).await);
+    let set_offline = Command::SetNodeState {
         id: node(7),
         state: NodeState::Offline,
     };
-    let early = c.control.propose(gone, None).await.unwrap_err();
+    let early = c.control.propose(set_offline, None).await.unwrap_err();
     assert!(early.message.contains("last seen"), "{early}");
     let state = |s: &prism_state::State| s.node(node(7)).unwrap().record().state;
-    let given_up = async {
+    let offline = async {
         while c.control.read(state).await != NodeState::Offline {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
     let limit = Duration::from_secs(120);
-    tokio::time::timeout(limit, given_up).await.unwrap();
-    let _beaten_or_over = session.beat().await;
-    session.end().await;
+    tokio::time::timeout(limit, offline).await.unwrap();
+    // The session may already be closed.
+    let _ = session.heartbeat().await;
+    session.wait_closed().await;
     assert_eq!(c.control.read(state).await, NodeState::Offline);
     let again = c.session(&me, hello(7)).await;
-    assert!(c.is_there(7).await);
+    assert!(c.wait_connected(7).await);
     assert_eq!(c.control.read(state).await, NodeState::Healthy);
-    assert!(again.beat().await);
+    assert!(again.heartbeat().await);
 }
 
 #[tokio::test]
-async fn nobody_speaks_for_another() {
+async fn a_member_cannot_impersonate_another() {
     let c = cluster().await;
     let me = c.member(7).await;
     let _other = c.member(8).await;
     let mut renamed = hello(7);
     renamed.name = "w8".parse().unwrap();
-    for said in [hello(8), renamed, hello(kit::SERVER)] {
-        c.session(&me, said).await.end().await;
+    for greeting in [hello(8), renamed, hello(kit::SERVER)] {
+        c.session(&me, greeting).await.wait_closed().await;
     }
     assert!(c.control.node(node(8)).is_none() && c.control.node(node(7)).is_none());
     let nodes = c.control.read(|s| s.nodes().count()).await;
     assert_eq!(nodes, 0, "nothing was registered");
-    // In the middle of a session neither.
+    // Changing identity in mid-session is rejected too.
     let session = c.session(&me, hello(7)).await;
-    assert!(c.is_there(7).await);
+    assert!(c.wait_connected(7).await);
     let other = prism_protocol::ToControl::Hello(Box::new(hello(8)));
     session.worker.to_control.send(other).await.unwrap();
-    session.end().await;
+    session.wait_closed().await;
     let nodes = c.control.read(|s| s.nodes().count()).await;
     assert_eq!(nodes, 1);
 }
 
 #[tokio::test]
-async fn who_comes_again_takes_the_place_of_its_session_before() {
+async fn a_new_session_replaces_the_previous_one() {
     let c = cluster().await;
     let me = c.member(7).await;
     let first = c.session(&me, hello(7)).await;
-    assert!(c.is_there(7).await);
+    assert!(c.wait_connected(7).await);
     let second = c.session(&me, hello(7)).await;
-    first.end().await;
-    // The end of the first does not end the second.
+    first.wait_closed().await;
+    // Closing the first session leaves the second open.
     assert!(until(|| async { c.listener.counts().connected == 1 }).await);
-    assert!(c.is_there(7).await && second.beat().await);
-    assert!(!second.carried.is_finished());
+    assert!(c.wait_connected(7).await && second.heartbeat().await);
+    assert!(!second.transport.is_finished());
 }
 
 #[tokio::test]
-async fn who_is_kept_out_goes_at_once_and_comes_again_when_allowed() {
+async fn a_denied_node_is_disconnected_until_it_is_allowed() {
     let c = cluster().await;
     let (me, other) = (c.member(7).await, c.member(8).await);
     let session = c.session(&me, hello(7)).await;
-    let stays = c.session(&other, hello(8)).await;
-    assert!(c.is_there(7).await && c.is_there(8).await);
-    let whom = DenyTarget::Node(node(7));
-    let began = Instant::now();
+    let other_session = c.session(&other, hello(8)).await;
+    assert!(c.wait_connected(7).await && c.wait_connected(8).await);
+    let target = DenyTarget::Node(node(7));
+    let started = Instant::now();
     c.propose(Command::Deny {
-        whom,
+        target,
         why: "stolen".into(),
     })
     .await;
-    session.end().await;
-    assert!(began.elapsed() < Duration::from_secs(5));
+    session.wait_closed().await;
+    assert!(started.elapsed() < Duration::from_secs(5));
     assert!(until(|| async { c.control.node(node(7)).is_none() }).await);
-    assert_eq!(c.listener.counts().refused.get("denied"), Some(&1));
-    // The handshake's end is told with the first word after it.
+    assert_eq!(c.listener.counts().rejected.get("denied"), Some(&1));
+    // The client sees the rejection only on its first read after the handshake.
     if let Ok(dialled) = c.dial(&me).await {
         let (far, _worker) = prism_protocol::pair();
-        prism_transport::carry_worker(dialled.stream, far, kit::nobody().await).await;
+        prism_transport::relay_worker(dialled.stream, far, kit::disconnected_rpc().await).await;
     }
-    assert!(until(|| async { c.listener.counts().refused.get("denied") == Some(&2) }).await);
+    assert!(until(|| async { c.listener.counts().rejected.get("denied") == Some(&2) }).await);
     let mut me = me;
     let trust = me.trust().unwrap();
     renew(c.address, &mut me, trust).await.unwrap_err();
     let token = c.token(|_| {}).await;
     let why = c.join(&token, 7).await.unwrap_err();
-    assert!(matches!(why, MemberError::Refused(r) if r.reason == Reason::Forbidden));
-    assert!(stays.beat().await && c.is_there(8).await);
-    c.propose(Command::Allow { whom }).await;
+    assert!(matches!(why, MemberError::Rejected(r) if r.reason == Reason::Forbidden));
+    assert!(other_session.heartbeat().await && c.wait_connected(8).await);
+    c.propose(Command::Allow { target }).await;
     assert!(
         until(|| async {
             let session = c.session(&me, hello(7)).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
-            let there = c.control.node(node(7)).is_some();
-            session.carried.abort();
-            there
+            let connected = c.control.node(node(7)).is_some();
+            session.transport.abort();
+            connected
         })
         .await
     );
@@ -153,19 +155,19 @@ async fn certificates_are_renewed_for_the_key_that_joined_and_no_other() {
     let (before, trust) = (me.chain.clone(), me.trust().unwrap());
     renew(c.address, &mut me, trust.clone()).await.unwrap();
     assert_ne!(me.chain, before);
-    let Lifetime { from, until: ends } = me.life;
+    let Lifetime { from, until: ends } = me.lifetime;
     assert!(ends - from > 23 * 3600 && from <= kit::now());
-    let _stays = c.session(&me, hello(7)).await;
-    assert!(c.is_there(7).await);
+    let _session = c.session(&me, hello(7)).await;
+    assert!(c.wait_connected(7).await);
     let mut other = c.member(8).await;
-    // A member that was removed.
+    // A removed member cannot renew.
     c.propose(Command::RemoveMember { id: node(8) }).await;
     assert!(
         until(|| async {
-            let mut gone = c.listener.counts().refused;
-            gone.retain(|why, _| *why == "denied");
+            let mut denied = c.listener.counts().rejected;
+            denied.retain(|why, _| *why == "denied");
             let _refused = c.dial(&other).await;
-            !gone.is_empty()
+            !denied.is_empty()
         })
         .await
     );
@@ -175,7 +177,7 @@ async fn certificates_are_renewed_for_the_key_that_joined_and_no_other() {
 }
 
 #[tokio::test]
-async fn one_of_another_version_is_refused_with_what_both_speak() {
+async fn an_incompatible_peer_is_rejected_with_the_supported_versions() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let c = cluster().await;
     let me = c.member(7).await;
@@ -183,24 +185,25 @@ async fn one_of_another_version_is_refused_with_what_both_speak() {
         let mut dialled = c.dial(&me).await.unwrap();
         let greeting = [&b"PRSM"[..], &min.to_le_bytes(), &max.to_le_bytes()].concat();
         dialled.stream.write_all(&greeting).await.unwrap();
-        // What is spoken here comes in any case, and then the end.
-        let mut said = Vec::new();
-        let _ended = dialled.stream.read_to_end(&mut said).await;
-        assert_eq!(said[..8], *b"PRSM\x03\0\x0a\0");
+        // The server always sends its supported versions before closing.
+        let mut received = Vec::new();
+        let _ = dialled.stream.read_to_end(&mut received).await;
+        assert_eq!(received[..8], *b"PRSM\x03\0\x0a\0");
     }
-    assert_eq!(c.listener.counts().refused.get("version"), Some(&2));
+    assert_eq!(c.listener.counts().rejected.get("version"), Some(&2));
     assert!(c.control.node(node(7)).is_none());
-    // One that speaks ours among others is let in: the newest that is common to both counts.
+    // A peer with an overlapping version range is accepted. The newest common version is used.
     let mut dialled = c.dial(&me).await.unwrap();
     dialled.stream.write_all(b"PRSM\x02\0\x03\0").await.unwrap();
-    let mut said = [0; 8];
-    dialled.stream.read_exact(&mut said).await.unwrap();
-    assert_eq!(c.listener.counts().refused.get("version"), Some(&2));
+    let mut received = [0; 8];
+    dialled.stream.read_exact(&mut received).await.unwrap();
+    assert_eq!(c.listener.counts().rejected.get("version"), Some(&2));
 }
 
-/// Whoever is told who leads takes it that the leader knows of it: one whose leadership ended under way does not say that it leads.
+/// A server assumes that whichever peer claims leadership has recorded its details. A peer that
+/// lost leadership during the request must therefore not claim it.
 #[tokio::test]
-async fn what_was_not_noted_is_not_said_to_be() {
+async fn a_server_that_cannot_record_peer_details_does_not_claim_leadership() {
     let c = cluster().await;
     let own = prism_cluster::ServerToken {
         id: prism_types::TokenId::new(1, 77),
@@ -209,16 +212,20 @@ async fn what_was_not_noted_is_not_said_to_be() {
     };
     let known = |s: &prism_state::State| s.token(own.id).is_some();
     let at = c.address.to_string();
-    let said = c.listener.introduce(&at, Some(own.clone())).await.unwrap();
-    assert_eq!(said.leads, prism_cluster::LeaderHint::Me);
+    let directory = c
+        .listener
+        .announce_to(&at, Some(own.clone()))
+        .await
+        .unwrap();
+    assert_eq!(directory.leads, prism_cluster::LeaderHint::Me);
     assert!(c.control.read(known).await);
-    // It decides no more, and nobody has said so yet.
+    // Stop the leader without updating the leader watch.
     let other = prism_cluster::ServerToken {
         id: prism_types::TokenId::new(1, 78),
         hash: [8; 32],
         ..own
     };
-    c.lead_ends().await;
-    let said = c.listener.introduce(&at, Some(other)).await.unwrap();
-    assert_eq!(said.leads, prism_cluster::LeaderHint::Nobody);
+    c.stop_leader().await;
+    let directory = c.listener.announce_to(&at, Some(other)).await.unwrap();
+    assert_eq!(directory.leads, prism_cluster::LeaderHint::Nobody);
 }

@@ -13,17 +13,17 @@ use prism_types::{Millis, Reason, TokenId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-fn refused(done: Result<prism_cluster::Membership, MemberError>) -> (Reason, String) {
-    match done {
-        Err(MemberError::Refused(why)) => (why.reason, why.message),
+fn expect_rejection(result: Result<prism_cluster::Membership, MemberError>) -> (Reason, String) {
+    match result {
+        Err(MemberError::Rejected(why)) => (why.reason, why.message),
         other => panic!("not refused: {other:?}"),
     }
 }
 
 #[tokio::test]
-async fn tokens_let_in_whom_they_are_for_and_say_why_not() {
+async fn tokens_admit_only_matching_nodes_and_explain_rejections() {
     let c = cluster().await;
-    let (good, named, placed) = (
+    let (good, named, restricted) = (
         c.token(|_| {}).await,
         c.token(|t| t.name = Some("w5".parse().unwrap())).await,
         c.token(|t| t.from = vec!["10.0.0.0/8".parse().unwrap()])
@@ -45,7 +45,7 @@ async fn tokens_let_in_whom_they_are_for_and_say_why_not() {
         ..good
     };
     use Reason::{Forbidden, Unauthenticated};
-    for (what, token, reason, says) in [
+    for (what, token, reason, expected) in [
         (
             "a wrong secret",
             guessed,
@@ -69,32 +69,32 @@ async fn tokens_let_in_whom_they_are_for_and_say_why_not() {
         ("another's token", named, Forbidden, "for node w5"),
         (
             "a token for elsewhere",
-            placed,
+            restricted,
             Forbidden,
             "cannot be used from address",
         ),
     ] {
-        let (found, message) = refused(c.join(&token, 4).await);
+        let (found, message) = expect_rejection(c.join(&token, 4).await);
         assert_eq!(found, reason, "{what}: {message}");
-        assert!(message.contains(says), "{what}: {message}");
+        assert!(message.contains(expected), "{what}: {message}");
     }
-    assert_eq!(c.listener.counts().refused.get("join"), Some(&7));
+    assert_eq!(c.listener.counts().rejected.get("join"), Some(&7));
     c.join(&named, 5).await.unwrap();
     c.join(&good, 6).await.unwrap();
-    let (reason, message) = refused(c.join(&good, 7).await);
+    let (reason, message) = expect_rejection(c.join(&good, 7).await);
     assert_eq!(reason, Unauthenticated, "{message}");
     assert!(message.contains("used up"), "{message}");
 }
 
 #[tokio::test]
-async fn a_server_that_takes_the_state_to_be_in_an_etcd_is_told_that_it_is_not() {
+async fn an_etcd_server_cannot_join_a_raft_cluster() {
     let c = cluster().await;
     let token = c.token(|t| t.role = prism_state::MemberRole::Server).await;
     let mut who = joining(4);
     who.server = Some("127.0.0.1:9".to_owned());
     who.on_etcd = true;
     let key = || Key::generate().unwrap();
-    let (reason, message) = refused(join(c.address, &token, &who, key()).await);
+    let (reason, message) = expect_rejection(join(c.address, &token, &who, key()).await);
     assert_eq!(reason, Reason::Conflict, "{message}");
     assert!(message.contains("without --store=etcd"), "{message}");
     who.on_etcd = false;
@@ -104,7 +104,7 @@ async fn a_server_that_takes_the_state_to_be_in_an_etcd_is_told_that_it_is_not()
         Some(2),
         "not used up"
     );
-    // To a worker it is the same.
+    // The store does not matter to workers.
     let token = c.token(|_| {}).await;
     let mut worker = joining(5);
     worker.on_etcd = true;
@@ -112,7 +112,7 @@ async fn a_server_that_takes_the_state_to_be_in_an_etcd_is_told_that_it_is_not()
 }
 
 #[tokio::test]
-async fn an_answer_that_was_lost_is_given_again_to_the_same_key_only() {
+async fn a_join_can_be_retried_only_with_the_same_key() {
     let c = cluster().await;
     let token = c.token(|_| {}).await;
     let key = Key::generate().unwrap();
@@ -120,14 +120,14 @@ async fn an_answer_that_was_lost_is_given_again_to_the_same_key_only() {
     let first = join(c.address, &token, &joining(7), key).await.unwrap();
     let second = join(c.address, &token, &joining(7), again).await.unwrap();
     assert_eq!(first.key.pin(), second.key.pin());
-    let (reason, _) = refused(c.join(&token, 7).await);
+    let (reason, _) = expect_rejection(c.join(&token, 7).await);
     assert_eq!(reason, Reason::Conflict, "a copy, with a key of its own");
-    let _stays = c.session(&second, hello(7)).await;
-    assert!(c.is_there(7).await);
+    let _session = c.session(&second, hello(7)).await;
+    assert!(c.wait_connected(7).await);
 }
 
 #[tokio::test]
-async fn a_token_for_one_lets_one_in_however_many_ask_at_once() {
+async fn concurrent_joins_respect_the_tokens_use_limit() {
     let c = Arc::new(cluster().await);
     let token = c.token(|t| t.uses = 3).await;
     let all: Vec<_> = (10..30)
@@ -136,16 +136,16 @@ async fn a_token_for_one_lets_one_in_however_many_ask_at_once() {
             tokio::spawn(async move { c.join(&token, n).await.is_ok() })
         })
         .collect();
-    let mut let_in = 0;
+    let mut admitted = 0;
     for one in all {
-        let_in += usize::from(one.await.unwrap());
+        admitted += usize::from(one.await.unwrap());
     }
-    assert_eq!(let_in, 3);
+    assert_eq!(admitted, 3);
     assert_eq!(c.control.read(|s| s.members().count()).await, 4);
 }
 
 #[tokio::test]
-async fn nothing_is_said_to_a_server_of_another_cluster() {
+async fn nothing_is_sent_to_a_server_of_another_cluster() {
     let (c, other) = (cluster().await, cluster().await);
     let token = c.token(|_| {}).await;
     let key = || Key::generate().unwrap();
@@ -163,19 +163,19 @@ async fn nothing_is_said_to_a_server_of_another_cluster() {
         matches!(why, Err(MemberError::NotTrusted { .. })),
         "{why:?}"
     );
-    // The secret is still good: nobody has seen it.
+    // The token is still valid, because its secret was never sent.
     join(c.address, &token, &joining(7), key()).await.unwrap();
-    // Members of one are strangers to the other, at both ends.
+    // Neither side trusts a member of the other cluster.
     let me = c.member(8).await;
     let why = prism_cluster::dial_session(other.address, &me, me.trust().unwrap()).await;
     assert!(matches!(why, Err(MemberError::NotTrusted { .. })));
-    let theirs = prism_pki::TrustStore::new(me.cluster, &[other_root(&other).await]).unwrap();
-    let dialled = prism_cluster::dial_session(other.address, &me, Arc::new(theirs)).await;
+    let other_trust = prism_pki::TrustStore::new(me.cluster, &[other_root(&other).await]).unwrap();
+    let dialled = prism_cluster::dial_session(other.address, &me, Arc::new(other_trust)).await;
     if let Ok(dialled) = dialled {
         let (far, _worker) = prism_protocol::pair();
-        prism_transport::carry_worker(dialled.stream, far, kit::nobody().await).await;
+        prism_transport::relay_worker(dialled.stream, far, kit::disconnected_rpc().await).await;
     }
-    assert!(until(|| async { !other.listener.counts().refused.is_empty() }).await);
+    assert!(until(|| async { !other.listener.counts().rejected.is_empty() }).await);
     assert_eq!(other.listener.counts().connected, 0);
 }
 
@@ -184,9 +184,9 @@ async fn other_root(other: &Cluster) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn noise_is_refused_and_counted_and_members_come_meanwhile() {
+async fn garbage_is_rejected_and_counted_and_members_still_connect() {
     let c = cluster().await;
-    let hello_of_a_browser = b"\x16\x03\x01\x00\x05\x01\x00\x00\x01\x03".to_vec();
+    let browser_hello = b"\x16\x03\x01\x00\x05\x01\x00\x00\x01\x03".to_vec();
     let mut noise: Vec<Vec<u8>> = vec![
         Vec::new(),
         b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(),
@@ -195,7 +195,7 @@ async fn noise_is_refused_and_counted_and_members_come_meanwhile() {
         vec![0; 5],
         vec![0xff; 70_000],
         b"\x16\x03\x01\xff\xff".to_vec(),
-        hello_of_a_browser,
+        browser_hello,
     ];
     let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
     for length in 1..40 {
@@ -205,7 +205,7 @@ async fn noise_is_refused_and_counted_and_members_come_meanwhile() {
         });
         let mut bytes: Vec<u8> = bytes.collect();
         if length % 2 == 0 {
-            // As a handshake begins.
+            // The start of a TLS handshake.
             bytes.splice(0..0, *b"\x16\x03\x01\x00\x80\x01");
         }
         noise.push(bytes);
@@ -213,44 +213,45 @@ async fn noise_is_refused_and_counted_and_members_come_meanwhile() {
     let count = noise.len();
     for bytes in noise {
         let mut stream = TcpStream::connect(c.address).await.unwrap();
-        let _cut_off = stream.write_all(&bytes).await;
-        let _cut_off = stream.shutdown().await;
+        let _ = stream.write_all(&bytes).await;
+        let _ = stream.shutdown().await;
         let mut rest = Vec::new();
         let read = stream.read_to_end(&mut rest);
         let read = tokio::time::timeout(Duration::from_secs(20), read).await;
-        let _closed_or_reset = read.unwrap();
-        // At most an alert.
+        // Either a close or a reset is fine.
+        let _ = read.unwrap();
+        // The response is at most a TLS alert.
         assert!(rest.len() < 100, "{} bytes", rest.len());
     }
     let all = u64::try_from(count).unwrap();
-    let refused = || c.listener.counts().refused.values().sum::<u64>();
+    let rejected = || c.listener.counts().rejected.values().sum::<u64>();
     assert!(
-        until(|| async { refused() == all }).await,
+        until(|| async { rejected() == all }).await,
         "{:?}",
         c.listener.counts()
     );
     let me = c.member(7).await;
-    let _stays = c.session(&me, hello(7)).await;
-    assert!(c.is_there(7).await);
+    let _session = c.session(&me, hello(7)).await;
+    assert!(c.wait_connected(7).await);
 }
 
 #[tokio::test]
-async fn those_who_say_nothing_keep_nobody_out() {
+async fn idle_connections_do_not_lock_out_members() {
     let c = cluster().await;
-    let mut silent = Vec::new();
-    for _ in 0..3 * kit::UNKNOWN_HERE {
-        silent.push(TcpStream::connect(c.address).await.unwrap());
+    let mut idle = Vec::new();
+    for _ in 0..3 * kit::TEST_HANDSHAKES_MAX {
+        idle.push(TcpStream::connect(c.address).await.unwrap());
     }
     let me = c.member(7).await;
-    let _stays = c.session(&me, hello(7)).await;
-    assert!(c.is_there(7).await);
-    let gone = c.listener.counts().refused.get("too_many").copied();
+    let _session = c.session(&me, hello(7)).await;
+    assert!(c.wait_connected(7).await);
+    let evicted = c.listener.counts().rejected.get("too_many").copied();
     assert!(
-        gone >= Some(2 * u64::try_from(kit::UNKNOWN_HERE).unwrap()),
-        "{gone:?}"
+        evicted >= Some(2 * u64::try_from(kit::TEST_HANDSHAKES_MAX).unwrap()),
+        "{evicted:?}"
     );
-    // The first of them was sent away.
+    // The oldest idle connection was evicted.
     let mut byte = [0];
-    let end = tokio::time::timeout(Duration::from_secs(20), silent[0].read(&mut byte)).await;
+    let end = tokio::time::timeout(Duration::from_secs(20), idle[0].read(&mut byte)).await;
     assert!(matches!(end, Ok(Ok(0) | Err(_))));
 }

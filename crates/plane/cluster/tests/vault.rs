@@ -6,37 +6,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_cluster::{
-    ClusterListener, JoiningNode, MemberError, Membership, dial_session, join, renew, who_leads,
+    ClusterListener, JoiningNode, MemberError, Membership, dial_session, join, query_leader, renew,
 };
 use prism_pki::{ClusterId, JoinSecret, JoinToken, Key, Role};
 use prism_state::{Command, MemberRole};
 use prism_types::{Id, Reason, TokenId};
 use prism_vault::{Config, Vault};
-use prism_vault_kit::{MOUNT, ROLE, SigningMode, StandIn};
+use prism_vault_kit::{FakeVault, MOUNT, ROLE, SigningMode};
 
-use kit::{Cluster, SERVER, UNKNOWN_HERE, cluster_of, joining, node, now};
+use kit::{Cluster, SERVER, TEST_HANDSHAKES_MAX, cluster_of, joining, node, now};
 
 const TOKEN: &str = "hvs.members";
 
-struct Site {
+struct VaultCluster {
     cluster: Cluster,
     vault: Arc<Vault>,
-    // What the Vault's client reads.
+    // Holds the Vault client's token and CA files.
     _dir: tempfile::TempDir,
 }
 
-impl std::ops::Deref for Site {
+impl std::ops::Deref for VaultCluster {
     type Target = Cluster;
     fn deref(&self) -> &Cluster {
         &self.cluster
     }
 }
 
-fn vault_of(dir: &tempfile::TempDir, stand_in: &StandIn) -> Arc<Vault> {
+fn vault_client(dir: &tempfile::TempDir, mock: &FakeVault) -> Arc<Vault> {
     std::fs::write(dir.path().join("token"), TOKEN).unwrap();
-    std::fs::write(dir.path().join("ca.pem"), stand_in.web()).unwrap();
+    std::fs::write(dir.path().join("ca.pem"), mock.tls_ca_pem()).unwrap();
     let config = Config {
-        address: stand_in.url(),
+        address: mock.url(),
         mount: MOUNT.to_owned(),
         role: ROLE.to_owned(),
         token_file: dir.path().join("token"),
@@ -50,20 +50,20 @@ fn cluster() -> ClusterId {
     ClusterId(Id::new(1, 9))
 }
 
-async fn site(stand_in: &StandIn) -> Site {
+async fn vault_cluster(mock: &FakeVault) -> VaultCluster {
     let dir = tempfile::tempdir().unwrap();
-    let vault = vault_of(&dir, stand_in);
-    let me = Membership::found_by(&vault, cluster(), node(SERVER)).await;
-    let issue = |listener: &ClusterListener| listener.issue_by(vault.clone());
-    let cluster = cluster_of(me.unwrap(), UNKNOWN_HERE, issue).await;
-    Site {
+    let vault = vault_client(&dir, mock);
+    let me = Membership::create_cluster_with_vault(&vault, cluster(), node(SERVER)).await;
+    let issue = |listener: &ClusterListener| listener.set_vault(vault.clone());
+    let cluster = cluster_of(me.unwrap(), TEST_HANDSHAKES_MAX, issue).await;
+    VaultCluster {
         cluster,
         vault,
         _dir: dir,
     }
 }
 
-impl Site {
+impl VaultCluster {
     async fn token(&self, role: MemberRole) -> JoinToken {
         let token = self.cluster.token(|record| record.role = role).await;
         // The root may have changed since the cluster was founded.
@@ -96,11 +96,11 @@ fn server(n: u128) -> JoiningNode {
     }
 }
 
-/// How no Vault should answer, and what is said of it.
-fn hostile() -> Vec<(SigningMode, &'static str)> {
+/// Vault misbehaviors, each with a substring of the expected error.
+fn misbehaviors() -> Vec<(SigningMode, &'static str)> {
     let uri = |role: &str, n: u128| format!("spiffe://{}/{role}/{}", cluster(), node(n));
     let other = format!("spiffe://{}/worker/{}", ClusterId(Id::new(1, 8)), node(7));
-    let named = |all: &[String]| SigningMode::Named(all.to_vec());
+    let named = |all: &[String]| SigningMode::WrongNames(all.to_vec());
     let name = "must name only";
     vec![
         (SigningMode::WrongKey, "public key does not match"),
@@ -110,17 +110,20 @@ fn hostile() -> Vec<(SigningMode, &'static str)> {
         (named(&[uri("worker", 7), uri("server", 1)]), name),
         (named(&[uri("worker", 7).to_uppercase()]), name),
         (named(&[]), name),
-        (SigningMode::NamedBeside("w7.example.org".to_owned()), name),
-        (SigningMode::Authority, "authority"),
-        (SigningMode::Longer(3600), "were requested"),
-        (SigningMode::Longer(365 * 24 * 3600), "were requested"),
-        (SigningMode::Over, "expired"),
-        (SigningMode::NotYet, "not yet valid"),
-        (SigningMode::NoClient, "other nodes would reject it"),
+        (SigningMode::ExtraDnsName("w7.example.org".to_owned()), name),
+        (SigningMode::CaCertificate, "authority"),
+        (SigningMode::LongerLifetime(3600), "were requested"),
+        (
+            SigningMode::LongerLifetime(365 * 24 * 3600),
+            "were requested",
+        ),
+        (SigningMode::Expired, "expired"),
+        (SigningMode::NotYetValid, "not yet valid"),
+        (SigningMode::NoClientAuth, "other nodes would reject it"),
         (SigningMode::WrongChain, "prismctl ca rotate"),
         (SigningMode::WrongSigner, "prismctl ca rotate"),
-        (SigningMode::Giant(1 << 20), "131072"),
-        (SigningMode::SendOn, "not followed"),
+        (SigningMode::HugeBody(1 << 20), "131072"),
+        (SigningMode::Redirect, "not followed"),
         (
             SigningMode::Slow(Duration::from_secs(12)),
             "within 6 seconds",
@@ -133,25 +136,25 @@ fn hostile() -> Vec<(SigningMode, &'static str)> {
             SigningMode::Refuse(503, vec!["Vault is sealed".to_owned()]),
             "sealed",
         ),
-        (SigningMode::Says("{\"data\":".to_owned()), "cannot parse"),
+        (SigningMode::Body("{\"data\":".to_owned()), "cannot parse"),
     ]
 }
 
 #[tokio::test]
-async fn what_vault_should_not_have_signed_is_given_to_nobody_and_uses_no_token_up() {
-    let stand_in = StandIn::start(TOKEN);
-    let s = site(&stand_in).await;
+async fn bad_vault_certificates_are_discarded_without_consuming_the_token() {
+    let mock = FakeVault::start(TOKEN);
+    let s = vault_cluster(&mock).await;
     let token = s.token(MemberRole::Worker).await;
-    for (manner, says) in hostile() {
-        stand_in.behave(manner.clone());
+    for (mode, expected) in misbehaviors() {
+        mock.set_mode(mode.clone());
         let why = s.try_join(&token, &joining(7)).await.unwrap_err();
-        let MemberError::Refused(why) = why else {
-            panic!("{manner:?}: {why}");
+        let MemberError::Rejected(why) = why else {
+            panic!("{mode:?}: {why}");
         };
-        assert_eq!(why.reason, Reason::Issuer, "{manner:?}: {why}");
+        assert_eq!(why.reason, Reason::Issuer, "{mode:?}: {why}");
         assert!(
-            why.retryable && why.message.contains(says),
-            "{manner:?}: {why}"
+            why.retryable && why.message.contains(expected),
+            "{mode:?}: {why}"
         );
         assert!(
             why.message
@@ -159,60 +162,60 @@ async fn what_vault_should_not_have_signed_is_given_to_nobody_and_uses_no_token_
             "{why}"
         );
         assert!(!why.message.contains(TOKEN), "{why}");
-        assert_eq!(s.uses(&token).await, 1, "{manner:?}");
+        assert_eq!(s.uses(&token).await, 1, "{mode:?}");
         let known = s.control.read(|s| s.member(node(7)).is_some()).await;
-        assert!(!known, "{manner:?}");
+        assert!(!known, "{mode:?}");
     }
-    // Nobody who has no good token has Vault sign anything.
-    stand_in.behave(SigningMode::Well);
-    let before = stand_in.asked().len();
+    // An invalid token causes no request to Vault.
+    mock.set_mode(SigningMode::Normal);
+    let before = mock.requests().len();
     let mut wrong = token;
     wrong.secret = JoinSecret::generate().unwrap();
     let why = s.try_join(&wrong, &joining(7)).await.unwrap_err();
-    assert!(matches!(why, MemberError::Refused(w) if w.reason == Reason::Unauthenticated));
-    assert_eq!(stand_in.asked().len(), before);
-    // And the good one is good still.
+    assert!(matches!(why, MemberError::Rejected(w) if w.reason == Reason::Unauthenticated));
+    assert_eq!(mock.requests().len(), before);
+    // The valid token is still usable.
     let mut me = s.try_join(&token, &joining(7)).await.unwrap();
     assert_eq!((s.uses(&token).await, me.role), (0, Role::Worker));
-    // A renewal is looked at in the same way, and what there is stays.
+    // Renewals are validated in the same way, and a failure leaves the current certificate in place.
     let trust = me.trust().unwrap();
     let (chain, roots) = (me.chain.clone(), me.roots.clone());
-    for (manner, says) in hostile() {
-        if matches!(manner, SigningMode::Slow(_)) {
+    for (mode, expected) in misbehaviors() {
+        if matches!(mode, SigningMode::Slow(_)) {
             continue;
         }
-        stand_in.behave(manner.clone());
+        mock.set_mode(mode.clone());
         let why = renew(s.address, &mut me, trust.clone()).await.unwrap_err();
-        assert!(why.to_string().contains(says), "{manner:?}: {why}");
+        assert!(why.to_string().contains(expected), "{mode:?}: {why}");
         assert_eq!((&me.chain, &me.roots), (&chain, &roots));
     }
     assert!(dial_session(s.address, &me, trust.clone()).await.is_ok());
-    stand_in.behave(SigningMode::Well);
+    mock.set_mode(SigningMode::Normal);
     renew(s.address, &mut me, trust.clone()).await.unwrap();
     assert_ne!(me.chain[0], chain[0]);
     let dialled = dial_session(s.address, &me, trust).await.unwrap();
-    assert!(!dialled.differs, "nothing is being changed");
+    assert!(!dialled.roots_differ, "nothing is being changed");
 }
 
 #[tokio::test]
-async fn founding_takes_what_vault_signs_with_for_the_root_and_nothing_that_is_none() {
-    let (dir, stand_in) = (tempfile::tempdir().unwrap(), StandIn::start(TOKEN));
-    let vault = vault_of(&dir, &stand_in);
-    for (manner, says) in hostile() {
-        let says = match &manner {
+async fn a_new_cluster_adopts_vaults_issuer_as_root_only_if_valid() {
+    let (dir, mock) = (tempfile::tempdir().unwrap(), FakeVault::start(TOKEN));
+    let vault = vault_client(&dir, &mock);
+    for (mode, expected) in misbehaviors() {
+        let expected = match &mode {
             SigningMode::Slow(_) => continue,
-            // There is no other root yet.
+            // There is no trusted root to compare with yet.
             SigningMode::WrongChain => continue,
             SigningMode::WrongSigner => "does not chain to a root CA",
-            _ => says,
+            _ => expected,
         };
-        stand_in.behave(manner.clone());
-        let why = Membership::found_by(&vault, cluster(), node(1)).await;
+        mock.set_mode(mode.clone());
+        let why = Membership::create_cluster_with_vault(&vault, cluster(), node(1)).await;
         let why = why.unwrap_err().to_string();
-        assert!(why.contains(says), "{manner:?}: {why}");
+        assert!(why.contains(expected), "{mode:?}: {why}");
     }
-    stand_in.behave(SigningMode::Well);
-    let mut me = Membership::found_by(&vault, cluster(), node(1))
+    mock.set_mode(SigningMode::Normal);
+    let mut me = Membership::create_cluster_with_vault(&vault, cluster(), node(1))
         .await
         .unwrap();
     let hex: String = me
@@ -222,27 +225,27 @@ async fn founding_takes_what_vault_signs_with_for_the_root_and_nothing_that_is_n
         .iter()
         .map(|b| format!("{b:02x}"))
         .collect();
-    assert_eq!(hex, stand_in.pin(0));
+    assert_eq!(hex, mock.pin(0));
     assert!(me.authority.is_none(), "no key of an authority is here");
     assert_eq!(me.sealing_secrets().len(), 1);
-    assert!(me.life.until <= now() + 24 * 3600 + 1);
+    assert!(me.lifetime.until <= now() + 24 * 3600 + 1);
     me.save(dir.path()).unwrap();
-    let kept = std::fs::read_to_string(dir.path().join("identity.json")).unwrap();
-    assert_eq!(kept.matches("PRIVATE KEY").count(), 2, "one key, its own");
-    let back = Membership::load(dir.path()).unwrap().unwrap();
-    assert_eq!((&back.vault, &back.chain), (&me.vault, &me.chain));
-    assert!(!format!("{:?}", back.vault).contains("secret"));
-    // Half of its life has to be over before it asks for another.
-    assert!(!me.renew_by(&vault).await.unwrap());
-    stand_in.lives(60, 600);
-    me.life.until = now() + 10;
-    assert!(me.renew_by(&vault).await.unwrap());
+    let stored = std::fs::read_to_string(dir.path().join("identity.json")).unwrap();
+    assert_eq!(stored.matches("PRIVATE KEY").count(), 2, "one key, its own");
+    let loaded = Membership::load(dir.path()).unwrap().unwrap();
+    assert_eq!((&loaded.vault, &loaded.chain), (&me.vault, &me.chain));
+    assert!(!format!("{:?}", loaded.vault).contains("secret"));
+    // Renewal waits until half the lifetime has passed.
+    assert!(!me.renew_with_vault(&vault).await.unwrap());
+    mock.set_lifetimes(60, 600);
+    me.lifetime.until = now() + 10;
+    assert!(me.renew_with_vault(&vault).await.unwrap());
 }
 
 #[tokio::test]
-async fn a_server_joins_by_vault_where_vault_signs_and_nowhere_else() {
-    let stand_in = StandIn::start(TOKEN);
-    let s = site(&stand_in).await;
+async fn a_joining_server_must_match_the_clusters_issuer() {
+    let mock = FakeVault::start(TOKEN);
+    let s = vault_cluster(&mock).await;
     let token = s.token(MemberRole::Server).await;
     let plain = JoiningNode {
         by_vault: false,
@@ -252,80 +255,88 @@ async fn a_server_joins_by_vault_where_vault_signs_and_nowhere_else() {
         on_etcd: true,
         ..server(2)
     };
-    for (who, says) in [(plain, "--issuer=vault"), (etcd, "--store=etcd")] {
+    for (who, expected) in [(plain, "--issuer=vault"), (etcd, "--store=etcd")] {
         let why = s.try_join(&token, &who).await.unwrap_err().to_string();
-        assert!(why.contains(says) && why.contains("not consumed"), "{why}");
+        assert!(
+            why.contains(expected) && why.contains("not consumed"),
+            "{why}"
+        );
     }
-    stand_in.behave(SigningMode::NoClient);
+    mock.set_mode(SigningMode::NoClientAuth);
     assert!(s.try_join(&token, &server(2)).await.is_err());
-    stand_in.behave(SigningMode::Well);
+    mock.set_mode(SigningMode::Normal);
     let me = s.try_join(&token, &server(2)).await.unwrap();
     assert_eq!((me.number(), me.role), (2, Role::Server));
     assert_eq!(me.sealing_secrets(), s.listener.sealing_secrets());
     assert_eq!(me.root_pin(), Some(token.pin));
-    let said = who_leads(s.address, &me, me.trust().unwrap())
+    let directory = query_leader(s.address, &me, me.trust().unwrap())
         .await
         .unwrap();
-    assert_eq!(said.leads, prism_cluster::LeaderHint::Me);
-    // The other way round.
+    assert_eq!(directory.leads, prism_cluster::LeaderHint::Me);
+    // A server configured for Vault cannot join a cluster with the built-in CA.
     let c = kit::cluster().await;
     let token = c.token(|t| t.role = MemberRole::Server).await;
     let key = Key::generate().unwrap();
     let why = join(c.address, &token, &server(2), key).await.unwrap_err();
     assert!(why.to_string().contains("without --issuer=vault"), "{why}");
-    assert!(s.listener.issuer().unwrap().contains("/v1/prism/sign/"));
-    assert_eq!(c.listener.issuer(), None);
-    // No certificates for people.
+    assert!(
+        s.listener
+            .external_issuer()
+            .unwrap()
+            .contains("/v1/prism/sign/")
+    );
+    assert_eq!(c.listener.external_issuer(), None);
+    // Client certificates are unsupported with Vault.
     let why = s.listener.sign_client(b"", TokenId::new(1, 1), now() + 60);
     assert_eq!(why.unwrap_err().reason, Reason::Unsupported);
 }
 
 #[tokio::test]
 async fn a_new_root_is_trusted_beside_the_old_before_vault_signs_with_it() {
-    let stand_in = StandIn::start(TOKEN);
-    let s = site(&stand_in).await;
+    let mock = FakeVault::start(TOKEN);
+    let s = vault_cluster(&mock).await;
     let token = s.token(MemberRole::Worker).await;
     let mut me = s.try_join(&token, &joining(7)).await.unwrap();
     let trust = me.trust().unwrap();
     let none = s.listener.next_vault_root().await.unwrap_err();
     assert!(none.message.contains("root/rotate"), "{none}");
-    stand_in.rotate();
+    mock.rotate();
     let new = s.listener.next_vault_root().await.unwrap();
     let record = |certificate: Vec<u8>| {
         let pin = prism_pki::Pin::of_certificate(&certificate).unwrap().0;
         Box::new(prism_state::RootRecord { certificate, pin })
     };
     let old = s.listener.root().unwrap();
-    let begin = Command::Rotate {
+    let rotate = Command::Rotate {
         old: record(old.clone()),
         new: record(new.clone()),
-        again: false,
+        restart: false,
     };
-    s.control.propose(begin, None).await.unwrap();
+    s.control.propose(rotate, None).await.unwrap();
     let both = || async { s.listener.roots().len() == 2 };
     assert!(kit::until(both).await);
     assert_eq!(s.listener.roots(), [old.clone(), new.clone()]);
     assert!(
-        s.listener.may_finish().is_err(),
+        s.listener.check_can_finish_rotation().is_err(),
         "Vault signs with the old one"
     );
-    // Whoever comes sees it, renews, and sees no difference any more, although Vault signs with the old one.
+    // A connecting node notices the new root and renews once, although Vault still signs with the old root.
     let dialled = dial_session(s.address, &me, trust.clone()).await.unwrap();
-    assert!(dialled.differs);
+    assert!(dialled.roots_differ);
     renew(s.address, &mut me, trust.clone()).await.unwrap();
     assert_eq!(me.roots.len(), 2);
     let dialled = dial_session(s.address, &me, trust.clone()).await.unwrap();
-    assert!(!dialled.differs);
-    // A join token made meanwhile is good.
+    assert!(!dialled.roots_differ);
+    // A join token created during the rotation is valid.
     let late = s.token(MemberRole::Worker).await;
     assert!(s.try_join(&late, &joining(8)).await.is_ok());
-    stand_in.replace();
+    mock.replace();
     renew(s.address, &mut me, trust.clone()).await.unwrap();
     assert_eq!(me.chain[1], new);
-    // The server's own follows when it is due.
+    // The server's own certificate switches roots at its next renewal.
     let mut own = s.server();
-    own.life.until = now();
-    assert!(own.renew_by(&s.vault).await.unwrap());
+    own.lifetime.until = now();
+    assert!(own.renew_with_vault(&s.vault).await.unwrap());
     assert_eq!(own.roots, [new, old]);
     let ended = s.control.read(|s| s.rotation().unwrap().ended).await;
     assert_eq!(ended, None, "not before the server has shown its own");

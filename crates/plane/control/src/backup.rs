@@ -10,21 +10,23 @@ use prism_types::{Reason, Rejection};
 use crate::blobs::live_roots;
 use crate::{Control, blob_backup, program_backup};
 
-/// Items read at once.
-const PAGE: usize = 256;
+/// Number of items read from the store per page.
+const PAGE_SIZE: usize = 256;
 
-fn unread(why: &StoreError) -> Rejection {
+fn read_failed(why: &StoreError) -> Rejection {
     let why = format!("cannot read the cluster state for a backup: {why}; try again");
     Rejection::retryable(Reason::NotLeader, why)
 }
 
 impl Control {
-    /// Writes a backup to a sink that takes it as fast as a disk: what is replaced meanwhile stays in memory until it is done. Nothing in
-    /// it lets anybody in: tokens, join tokens, members and keys are left out. Also returns a warning if
-    /// agents' program files are unavailable.
+    /// Writes a backup to `sink`, which should be as fast as a disk: values overwritten during the
+    /// backup stay in memory until it finishes.
+    ///
+    /// The backup contains no credentials: tokens, join tokens, members and keys are omitted. Also
+    /// returns a warning if agents' program files are unavailable.
     ///
     /// # Errors
-    /// When the sink does not take it, or this server leads no more.
+    /// Fails if writing fails or this server is no longer the leader.
     pub async fn backup<W>(
         &self,
         sink: W,
@@ -49,11 +51,11 @@ impl Control {
                 )
             })
             .await;
-        let pin = pin.map_err(|why| unread(&why))?;
+        let pin = pin.map_err(|why| read_failed(&why))?;
         let _suspension = (!roots.is_empty()).then_some(suspension);
-        // What was pinned is the truth: another server may lead by now.
+        // Confirm that the snapshot is authoritative, because another server may have become leader.
         self.confirm().await?;
-        let head = BackupHeader {
+        let header = BackupHeader {
             cluster: cluster.to_string(),
             revision: pin.revision.0,
             made_ms: ms,
@@ -61,14 +63,14 @@ impl Control {
         };
         let control = self.clone();
         let written = prism_spawn::blocking(move || {
-            let mut writer = Writer::new(sink, head).map_err(unwritten)?;
+            let mut writer = Writer::new(sink, header).map_err(write_failed)?;
             copy(pin, &mut writer)?;
             blob_backup::export(&blobs, &roots, &mut writer)?;
             let missing = program_backup::export(&control, trees, &mut writer)?;
             writer
                 .finish()
                 .map(|done| (done, missing))
-                .map_err(unwritten)
+                .map_err(write_failed)
         });
         let ((summary, sink), missing) = written.await.unwrap_or_else(|_| {
             let why = "the backup failed with an internal error; nothing was changed";
@@ -81,7 +83,7 @@ impl Control {
     }
 }
 
-pub(crate) fn unwritten(why: std::io::Error) -> Rejection {
+pub(crate) fn write_failed(why: std::io::Error) -> Rejection {
     let why = format!("the backup cannot be written: {why}; nothing was changed");
     Rejection::retryable(Reason::Pressure, why)
 }
@@ -90,12 +92,14 @@ fn copy<W: Write>(pin: SnapshotPin, writer: &mut Writer<W>) -> Result<(), Reject
     for prefix in BACKUP_PREFIXES {
         let mut range = KeyRange::prefix(*prefix);
         loop {
-            let page = pin.range(&range, PAGE).map_err(|why| unread(&why))?;
+            let page = pin
+                .range(&range, PAGE_SIZE)
+                .map_err(|why| read_failed(&why))?;
             if let Some(last) = page.items.last() {
                 range = range.after(&last.key);
             }
             for item in &page.items {
-                writer.put(&item.key, &item.value).map_err(unwritten)?;
+                writer.put(&item.key, &item.value).map_err(write_failed)?;
             }
             if !page.more {
                 break;

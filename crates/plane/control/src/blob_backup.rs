@@ -10,7 +10,7 @@ use prism_blobs::{
 use prism_types::{Name, Rejection};
 use tokio::runtime::Handle;
 
-use crate::backup::unwritten;
+use crate::backup::write_failed;
 use crate::restore::invalid;
 
 /// Sorts after every key of the store.
@@ -55,7 +55,7 @@ pub(crate) fn export<W: Write>(
                 match found {
                     Ok(object) => writer
                         .put(key(namespace, object.id).as_bytes(), &object.data)
-                        .map_err(unwritten)?,
+                        .map_err(write_failed)?,
                     Err(error @ BlobError::Lost(_)) => lost = Some(error),
                     Err(error) => return Err(error.into()),
                 }

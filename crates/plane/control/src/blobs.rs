@@ -87,7 +87,12 @@ impl BlobCluster for LeaderCluster {
             let (mut connected, mut offline) = (Vec::new(), Vec::new());
             // A standalone server has no member record.
             if members.is_empty() {
-                connected.extend(sessions.iter().find(|(_, s)| !s.bound).map(|(id, _)| *id));
+                connected.extend(
+                    sessions
+                        .iter()
+                        .find(|(_, s)| !s.is_remote)
+                        .map(|(id, _)| *id),
+                );
             }
             for (id, name) in members {
                 match sessions.get(&id) {
@@ -95,7 +100,7 @@ impl BlobCluster for LeaderCluster {
                     None => offline.push(name),
                 }
             }
-            connected.sort_by_key(|id| sessions.get(id).map(|s| s.bound));
+            connected.sort_by_key(|id| sessions.get(id).map(|s| s.is_remote));
             ServerSet {
                 connected,
                 offline,

@@ -132,7 +132,7 @@ impl Control {
             .get(&node)
             .is_some_and(|s| s.live.facts.borrowed);
         if is_borrowed {
-            self.tell(node, ToWorker::Left);
+            self.send_to_worker(node, ToWorker::Left);
         }
     }
 
@@ -146,7 +146,7 @@ impl Control {
         {
             // The pool may have removed the machine first.
             Err(why) if why.reason != Reason::NotFound => return Err(why),
-            _ => self.tell(node, ToWorker::Left),
+            _ => self.send_to_worker(node, ToWorker::Left),
         }
         Ok(())
     }

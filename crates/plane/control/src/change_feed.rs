@@ -94,7 +94,7 @@ impl Control {
             if *changed > seen
                 && namespace
                     .as_ref()
-                    .is_none_or(|name| visibility.looks_in(name))
+                    .is_none_or(|name| visibility.searches(name))
             {
                 nouns.insert(*noun);
             }

@@ -23,11 +23,11 @@ use crate::session::WorkerLink;
 use crate::steps::SessionTable;
 use crate::waits::{ChangeWaiter, WaitRegistry};
 
-/// What the loop is asked.
+/// A proposal queued for the leader loop, with its reply channel.
 pub(crate) struct Request {
     pub(crate) proposal: Proposal,
     pub(crate) trace: Option<TraceContext>,
-    pub(crate) answer: oneshot::Sender<Result<Reply, Rejection>>,
+    pub(crate) reply_to: oneshot::Sender<Result<Reply, Rejection>>,
 }
 
 impl AsRef<Proposal> for Request {
@@ -36,22 +36,22 @@ impl AsRef<Proposal> for Request {
     }
 }
 
-/// What the loop, the sessions and the handles share.
+/// State shared by the leader loop, the sessions and the handles.
 pub(crate) struct ControlShared {
     pub(crate) state: RwLock<State>,
     pub(crate) store: Arc<dyn Store>,
-    /// Whether this leader decides no more: what it holds may never have been committed.
-    pub(crate) over: AtomicBool,
-    /// Of the leadership that decides here.
+    /// Whether this leader has stopped. Its in-memory state may then contain uncommitted changes.
+    pub(crate) stopped: AtomicBool,
+    /// The fencing token of this leadership term.
     pub(crate) fence: Fence,
     pub(crate) requests: mpsc::Sender<Request>,
-    pub(crate) restores: mpsc::Sender<crate::restore::Job>,
+    pub(crate) restores: mpsc::Sender<crate::restore::RestoreRequest>,
     pub(crate) changed: watch::Sender<u64>,
     pub(crate) waits: Arc<WaitRegistry>,
     pub(crate) holds: crate::retention::RetentionHolds,
     pub(crate) admission: watch::Sender<u64>,
     pub(crate) sessions: Mutex<SessionTable<WorkerLink>>,
-    pub(crate) poke: Notify,
+    pub(crate) wake_leader: Notify,
     /// The images and trees of all retained revisions. `None` until they are first collected.
     pub(crate) retained: watch::Sender<Option<Arc<RetainedInputs>>>,
     pub(crate) revisions_changed: Notify,
@@ -67,7 +67,7 @@ pub(crate) struct ControlShared {
     pub(crate) activity: Mutex<crate::activity::ActivityLog>,
     pub(crate) change_feed: Mutex<crate::change_feed::ChangeFeed>,
     pub(crate) clock: Clock,
-    pub(crate) numbers: Counters,
+    pub(crate) counters: Counters,
     pub(crate) traces: TraceTable,
 }
 
@@ -80,14 +80,14 @@ pub(crate) struct Counters {
     pub(crate) commit_us: AtomicU64,
 }
 
-/// What the loop has done since it started.
+/// Counters of the leader loop since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LoopStats {
     /// Commits; each is one write to disk.
     pub rounds: u64,
-    /// Commands carried out.
+    /// Commands applied.
     pub commands: u64,
-    /// Commands refused.
+    /// Commands rejected.
     pub rejected: u64,
     /// Bytes of keys and values committed.
     pub bytes: u64,
@@ -98,15 +98,15 @@ pub struct LoopStats {
 /// A node with a live session.
 #[derive(Clone, Debug)]
 pub struct LiveNode {
-    /// Its latest measurements.
+    /// The node's latest resource measurements.
     pub readings: Readings,
-    /// What it is.
+    /// The node's self-reported properties.
     pub facts: NodeFacts,
-    /// Session since.
+    /// When the session opened.
     pub since: TimeMs,
-    /// Last word from it.
+    /// When the last message from the node arrived.
     pub last_heartbeat: TimeMs,
-    /// Time to it and back; `None` for a node of this process, and until it was measured.
+    /// Round-trip time. `None` for an in-process node, and until first measured.
     pub round_trip: Option<Duration>,
 }
 
@@ -123,10 +123,11 @@ impl std::fmt::Debug for Control {
 }
 
 impl Control {
-    /// Decides, commits, answers: an answer means that it is durable.
+    /// Proposes a command and waits for its commit. A successful reply means that the change is durable.
     ///
     /// # Errors
-    /// The rejection, with its reason. When the loop has stopped: `not_leader`, and what became of the request is not known.
+    /// Returns the command's rejection. If the leader loop has stopped, returns `not_leader`, and
+    /// the outcome may be unknown.
     pub fn propose(
         &self,
         command: Command,
@@ -135,10 +136,10 @@ impl Control {
         self.propose_for(command, key, None)
     }
 
-    /// The same for somebody, who is kept in an audit event with what changes.
+    /// Like [`Control::propose`], but records `origin` and the change in an audit event.
     ///
     /// # Errors
-    /// As [`Control::propose`].
+    /// See [`Control::propose`].
     pub fn propose_for(
         &self,
         command: Command,
@@ -154,17 +155,21 @@ impl Control {
             let mut span = Span::child("commit");
             let reply = self.send(proposal).await?.await;
             reply
-                .unwrap_or_else(|_| Err(stopped()))
+                .unwrap_or_else(|_| Err(stopped_in_flight()))
                 .inspect_err(|rejection| span.fail(rejection.reason.as_str()))
         })
     }
 
-    /// Has an audit event kept of a change that went to a node: waits for a place in the queue and not for the commit, so that
-    /// no exec pays for one.
+    /// Queues an audit event for an operation sent directly to a node. Waits only for queue space,
+    /// so that an exec does not pay for a commit.
     ///
     /// # Errors
-    /// When the loop has stopped.
-    pub fn note(&self, command: Command, origin: Origin) -> BoxFuture<'_, Result<(), Rejection>> {
+    /// Fails if the leader loop has stopped.
+    pub fn record_audit(
+        &self,
+        command: Command,
+        origin: Origin,
+    ) -> BoxFuture<'_, Result<(), Rejection>> {
         Box::pin(async move {
             let proposal = Proposal {
                 command,
@@ -175,48 +180,50 @@ impl Control {
         })
     }
 
-    /// Queues a proposal; the answer comes later. Proposals of one sender keep their order.
+    /// Queues a proposal and returns the receiver for its reply. Each sender's proposals stay in order.
     pub(crate) async fn send(
         &self,
         proposal: Proposal,
     ) -> Result<oneshot::Receiver<Result<Reply, Rejection>>, Rejection> {
-        let (answer, receiver) = oneshot::channel();
+        let (reply_to, receiver) = oneshot::channel();
         self.shared
             .requests
             .send(Request {
                 proposal,
                 trace: trace::current(),
-                answer,
+                reply_to,
             })
             .await
-            .map_err(|_| gone())?;
+            .map_err(|_| already_stopped())?;
         Ok(receiver)
     }
 
-    /// Whether what was read before this call is the truth: another server may lead by now. To be asked before an answer is given.
+    /// Confirms that this server is still the leader, so that earlier reads are not stale. Call
+    /// this before responding.
     ///
     /// # Errors
-    /// `not_leader`: the answer is not to be given.
+    /// `not_leader` if the data that was read must not be returned.
     pub fn confirm(&self) -> BoxFuture<'_, Result<(), Rejection>> {
         Box::pin(async move {
-            let refuse = |why: &dyn std::fmt::Display| {
+            let not_leader = |why: &dyn std::fmt::Display| {
                 Rejection::retryable(
                     Reason::NotLeader,
                     format!("this server may no longer be the leader ({why}); retry the request"),
                 )
             };
-            let held = self.shared.store.confirm(self.shared.fence).await;
-            held.map_err(|why| refuse(&why))?;
-            // Set before the state is given up that a commit has failed for; whoever has read it since sees this too.
-            if self.shared.over.load(Ordering::SeqCst) {
-                return Err(refuse(&"its leader loop has stopped"));
+            let confirmed = self.shared.store.confirm(self.shared.fence).await;
+            confirmed.map_err(|why| not_leader(&why))?;
+            // After a failed commit, this flag is set before the state is unlocked, so any reader
+            // of that state sees it.
+            if self.shared.stopped.load(Ordering::SeqCst) {
+                return Err(not_leader(&"its leader loop has stopped"));
             }
             Ok(())
         })
     }
 
-    /// Whether this is a handle on the same leader.
-    pub fn is(&self, other: &Self) -> bool {
+    /// Whether both handles refer to the same leader.
+    pub fn same_leader(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
@@ -228,30 +235,30 @@ impl Control {
     /// For waiting until the record of one job, instance, workload or agent changes. A change of a
     /// workload's instance also counts for the workload.
     pub fn await_change(&self, id: Id) -> ChangeWaiter {
-        self.shared.waits.begin(id)
+        self.shared.waits.subscribe(id)
     }
 
-    /// Grows with every commit: for those who wait for any change.
+    /// A counter that increments on every commit, for waiting on any change.
     pub fn changed(&self) -> watch::Receiver<u64> {
         self.shared.changed.subscribe()
     }
 
-    /// Grows when somebody is kept out or let in again, or a member comes or goes.
+    /// A counter that increments when the denylist or the membership changes.
     pub fn admission_changed(&self) -> watch::Receiver<u64> {
         self.shared.admission.subscribe()
     }
 
-    /// The store, for what the state does not keep in memory: results, events, contents of files.
+    /// The store, for data that is not held in memory: results, events and file contents.
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.shared.store
     }
 
-    /// A node that has a session.
+    /// The RPC client of a node, if the node has a session.
     pub fn node(&self, id: NodeId) -> Option<Arc<dyn NodeRpc>> {
         self.sessions().get(&id).map(|s| s.link.service.clone())
     }
 
-    /// What a node with a session measured last.
+    /// The latest measurements of a node, if it has a session.
     pub fn readings(&self, id: NodeId) -> Option<LiveNode> {
         self.sessions().get(&id).map(|s| LiveNode {
             round_trip: s.link.service.round_trip(),
@@ -261,13 +268,13 @@ impl Control {
         })
     }
 
-    /// When a node was last heard of; `None` if not since this server leads.
-    pub fn last_heard(&self, id: NodeId) -> Option<TimeMs> {
+    /// When a node was last seen. `None` if it has not been seen in this leadership term.
+    pub fn last_seen(&self, id: NodeId) -> Option<TimeMs> {
         let contact = self.sessions().last_contact(id);
         contact.map(|at| self.shared.clock.shown(at))
     }
 
-    /// The time that leases go by, and that sessions keep.
+    /// The monotonic time used for leases and sessions.
     pub(crate) fn steady(&self) -> TimeMs {
         self.shared.clock.steady()
     }
@@ -279,8 +286,8 @@ impl Control {
             .expect("no holder of this lock panics")
     }
 
-    /// A node is there, although it has no session yet.
-    pub fn note_there(&self, node: NodeId) {
+    /// Records contact with a node whose session is not open yet.
+    pub fn record_contact(&self, node: NodeId) {
         self.sessions().record_contact(node, self.steady());
     }
 
@@ -292,10 +299,10 @@ impl Control {
             .collect()
     }
 
-    /// Why a job or instance waits, or where it runs, node by node.
+    /// Explains, node by node, why a job or instance is pending or where it runs.
     ///
     /// # Errors
-    /// `not_found` when there is no such thing.
+    /// `not_found` if no job or instance matches `subject`.
     pub fn explain<'a>(
         &'a self,
         subject: &'a str,
@@ -331,25 +338,25 @@ impl Control {
             .await
     }
 
-    /// The time that decisions are made with.
+    /// The current time, as used for decisions.
     pub fn now(&self) -> TimeMs {
         self.shared.clock.now()
     }
 
-    /// What a new id is made of: the time in milliseconds and 80 bits of entropy.
+    /// Returns the parts of a new ID: the time in milliseconds and random bits, of which 80 are used.
     ///
     /// # Panics
-    /// When the kernel gives no random bytes, which it never does after boot.
-    pub fn mint(&self) -> (u64, u128) {
+    /// If `getrandom` fails, which does not happen after boot.
+    pub fn new_id_parts(&self) -> (u64, u128) {
         let mut entropy = [0u8; 16];
         let n = rustix::rand::getrandom(&mut entropy, rustix::rand::GetRandomFlags::empty());
         assert_eq!(n, Ok(entropy.len()), "the kernel gives random bytes");
         (self.shared.clock.for_ids().0, u128::from_le_bytes(entropy))
     }
 
-    /// What the loop has done since it started.
-    pub fn numbers(&self) -> LoopStats {
-        let n = &self.shared.numbers;
+    /// The leader loop's counters since it started.
+    pub fn loop_stats(&self) -> LoopStats {
+        let n = &self.shared.counters;
         let get = |c: &AtomicU64| c.load(Ordering::Relaxed);
         LoopStats {
             rounds: get(&n.rounds),
@@ -361,16 +368,16 @@ impl Control {
     }
 }
 
-/// The loop had ended before the request was handed over.
-pub(crate) fn gone() -> Rejection {
+/// The rejection for a request that arrived after the leader loop stopped.
+pub(crate) fn already_stopped() -> Rejection {
     Rejection::retryable(
         Reason::NotLeader,
         "this server no longer accepts changes; nothing was changed: restart prismd and retry the request",
     )
 }
 
-/// The loop ended while it had the request.
-pub(crate) fn stopped() -> Rejection {
+/// The rejection for a request that was in flight when the leader loop stopped.
+pub(crate) fn stopped_in_flight() -> Rejection {
     Rejection::unknown(
         Reason::NotLeader,
         "this server stopped before responding; the request may or may not have been applied: retry it with the same idempotency key",

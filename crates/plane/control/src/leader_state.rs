@@ -7,98 +7,104 @@ use tokio::sync::watch;
 
 use crate::Control;
 
-/// Who leads.
+/// Which server is the leader.
 #[derive(Clone, Debug)]
 pub enum LeaderState {
-    /// This server.
-    Here(Control),
-    /// Another, to which members come at this address.
-    There(String),
-    /// Nobody, as far as this server knows.
-    Nowhere,
+    /// This server is the leader.
+    Local(Control),
+    /// The server at this cluster address is the leader.
+    Remote(String),
+    /// No leader is known.
+    Unknown,
 }
 
-/// Follows who leads. Cheap to clone.
+/// Watches for changes of leader. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct LeaderWatch {
-    seat: watch::Receiver<LeaderState>,
-    /// For a seat that never changes.
-    _kept: Option<Arc<watch::Sender<LeaderState>>>,
+    receiver: watch::Receiver<LeaderState>,
+    /// Holds the channel open when the leader never changes.
+    _sender: Option<Arc<watch::Sender<LeaderState>>>,
 }
 
 impl LeaderWatch {
-    /// What tells who leads, and those who follow it.
+    /// Creates a watch and the sender that updates it.
     pub fn new() -> (watch::Sender<LeaderState>, Self) {
-        let (sender, seat) = watch::channel(LeaderState::Nowhere);
-        (sender, Self { seat, _kept: None })
+        let (sender, receiver) = watch::channel(LeaderState::Unknown);
+        (
+            sender,
+            Self {
+                receiver,
+                _sender: None,
+            },
+        )
     }
 
-    /// A server that leads for ever.
+    /// Creates a watch in which this server is always the leader.
     pub fn fixed(control: Control) -> Self {
-        let (sender, seat) = watch::channel(LeaderState::Here(control));
+        let (sender, receiver) = watch::channel(LeaderState::Local(control));
         Self {
-            seat,
-            _kept: Some(Arc::new(sender)),
+            receiver,
+            _sender: Some(Arc::new(sender)),
         }
     }
 
-    /// Who leads now.
-    pub fn now(&self) -> LeaderState {
-        self.seat.borrow().clone()
+    /// The current leader.
+    pub fn current(&self) -> LeaderState {
+        self.receiver.borrow().clone()
     }
 
-    /// The leader, if it is this server.
-    pub fn here(&self) -> Option<Control> {
-        match &*self.seat.borrow() {
-            LeaderState::Here(control) => Some(control.clone()),
+    /// The control handle, if this server is the leader.
+    pub fn local(&self) -> Option<Control> {
+        match &*self.receiver.borrow() {
+            LeaderState::Local(control) => Some(control.clone()),
             _ => None,
         }
     }
 
-    /// Who leads now, and from when on [`LeaderWatch::changed`] counts.
-    pub fn look(&mut self) -> LeaderState {
-        self.seat.borrow_and_update().clone()
+    /// Returns the current leader and marks it as seen for [`LeaderWatch::changed`].
+    pub fn observe(&mut self) -> LeaderState {
+        self.receiver.borrow_and_update().clone()
     }
 
-    /// Waits for a change since the last [`LeaderWatch::look`]; for ever once nobody tells of any more.
+    /// Waits for a change since the last [`LeaderWatch::observe`]. Never completes once the sender is dropped.
     pub async fn changed(&mut self) {
-        if self.seat.changed().await.is_err() {
+        if self.receiver.changed().await.is_err() {
             std::future::pending().await
         }
     }
 
-    /// Waits until this server leads.
+    /// Waits until this server is the leader.
     pub async fn control(&mut self) -> Control {
         loop {
-            if let LeaderState::Here(control) = self.look() {
+            if let LeaderState::Local(control) = self.observe() {
                 return control;
             }
             self.changed().await;
         }
     }
 
-    /// Waits until another than the server at this address leads.
-    pub async fn moved_from(&self, leader: &str) {
-        let mut seats = self.clone();
+    /// Waits until a server other than the one at `leader` is the leader.
+    pub async fn wait_replaced(&self, leader: &str) {
+        let mut watcher = self.clone();
         loop {
-            match seats.look() {
-                LeaderState::Nowhere => {}
-                LeaderState::There(now) if now == leader => {}
-                LeaderState::Here(_) | LeaderState::There(_) => return,
+            match watcher.observe() {
+                LeaderState::Unknown => {}
+                LeaderState::Remote(current) if current == leader => {}
+                LeaderState::Local(_) | LeaderState::Remote(_) => return,
             }
-            seats.changed().await;
+            watcher.changed().await;
         }
     }
 
-    /// Waits until this leader leads no more.
-    pub async fn over(&self, control: &Control) {
-        let mut seats = self.clone();
+    /// Waits until the leadership term of `control` ends.
+    pub async fn wait_deposed(&self, control: &Control) {
+        let mut watcher = self.clone();
         loop {
-            match seats.look() {
-                LeaderState::Here(now) if now.is(control) => {}
+            match watcher.observe() {
+                LeaderState::Local(current) if current.same_leader(control) => {}
                 _ => return,
             }
-            seats.changed().await;
+            watcher.changed().await;
         }
     }
 }

@@ -4,7 +4,6 @@
 
 #![forbid(unsafe_code)]
 
-mod act;
 mod activity;
 mod agent_calls;
 mod agent_handover;
@@ -41,6 +40,7 @@ mod traces;
 mod transitions;
 mod volume_removal;
 mod waits;
+mod worker_messages;
 mod worker_requests;
 
 pub use activity::{
@@ -56,7 +56,7 @@ pub use certificates::{
 pub use clock::Clock;
 pub use error::ControlError;
 pub use handle::{Control, LiveNode, LoopStats};
-pub use leader::{Leader, admission, frozen, open, servers};
+pub use leader::{Leader, load_admission, load_servers, open, open_read_only};
 pub use leader_state::{LeaderState, LeaderWatch};
 pub use restore::{RestoreOutcome, Source};
 pub use results::{results_page, sweep_rows};

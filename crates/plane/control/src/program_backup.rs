@@ -12,7 +12,7 @@ use prism_types::{Name, Reason, Rejection};
 use tokio::runtime::Handle;
 
 use crate::Control;
-use crate::backup::unwritten;
+use crate::backup::write_failed;
 use crate::restore::invalid;
 
 pub(crate) const PREFIX: &str = "~programs/";
@@ -91,7 +91,7 @@ fn call(control: &Control, call: DataCall) -> Result<DataAnswer, Rejection> {
     let own = control
         .sessions()
         .iter()
-        .find(|(_, session)| !session.bound)
+        .find(|(_, session)| !session.is_remote)
         .map(|(_, session)| session.link.service.clone());
     let own = own.ok_or_else(|| {
         Rejection::retryable(
@@ -182,7 +182,7 @@ pub(crate) fn export<W: Write>(
                 let value = data.split_to(piece.length as usize);
                 writer
                     .put(key(namespace, piece).as_bytes(), &value)
-                    .map_err(unwritten)?;
+                    .map_err(write_failed)?;
             }
         }
     }

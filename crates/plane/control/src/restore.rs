@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use prism_backup::{BackupError, BackupHeader, Item, Reader};
 use prism_state::{
-    BACKUP_PREFIXES, BackupOf, KeyValue, Origin, RESTORED_FIRST, RestoredRecords, State,
+    BACKUP_PREFIXES, BackupSource, KeyValue, Origin, RESTORED_FIRST, RestoredRecords, State,
     decode_blob, decode_results,
 };
 use prism_store::{Batch, BoxFuture, KeyRange, MAX_BATCH_BYTES, Store, StoreError};
@@ -17,53 +17,53 @@ use prism_types::{Fence, Reason, Rejection, TimeMs};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use crate::handle::{gone, stopped};
+use crate::handle::{already_stopped, stopped_in_flight};
 use crate::leader::Leader;
 use crate::program_backup::{self, Digests};
 use crate::{Control, ControlError, blob_backup};
 
-/// Says that a restore is under way.
+/// The key that marks a restore as in progress.
 const MARKER: &str = "restoring";
-/// Bytes of a batch on the way.
-const BATCH: usize = 4 << 20;
-/// Keys that are removed at once.
-const REMOVED: usize = 4096;
-/// Most bytes of events; a cluster keeps a bounded number of short ones.
-const EVENTS: usize = 256 << 20;
+/// Target size of each intermediate commit, in bytes.
+const BATCH_BYTES: usize = 4 << 20;
+/// Number of keys deleted per commit.
+const DELETE_BATCH_KEYS: usize = 4096;
+/// Maximum total size of the events, in bytes. A cluster retains a bounded number of small events.
+const EVENT_BYTES_MAX: usize = 256 << 20;
 
-/// A backup that can be read twice.
+/// A seekable backup, which a restore reads more than once.
 pub trait Source: Read + Seek + Send {}
 
 impl<T: Read + Seek + Send> Source for T {}
 
-/// What came of a restore.
+/// The summary of a completed restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreOutcome {
-    /// What it was a backup of.
-    pub head: BackupHeader,
-    /// Jobs.
+    /// The backup's header.
+    pub header: BackupHeader,
+    /// The number of jobs restored.
     pub jobs: u32,
-    /// Tasks that were on nodes, and are tried again.
+    /// The number of tasks that were on nodes and will be retried.
     pub retried: u32,
-    /// Sandboxes that ran, and are over.
+    /// The number of sandboxes that were running and are now finished.
     pub ended: u32,
-    /// Events.
+    /// The number of events restored.
     pub events: u32,
     /// Data that the backup refers to but does not contain, and other risks.
     pub warnings: Vec<String>,
 }
 
-/// A restore that waits for the loop.
-pub(crate) struct Job {
+/// A restore queued for the leader loop.
+pub(crate) struct RestoreRequest {
     backup: VerifiedBackup,
     origin: Option<Origin>,
-    answer: oneshot::Sender<Result<RestoreOutcome, Rejection>>,
+    reply_to: oneshot::Sender<Result<RestoreOutcome, Rejection>>,
 }
 
-/// A backup that was read once, to its end.
+/// A backup that has been read and validated in full.
 struct VerifiedBackup {
     source: Box<dyn Source>,
-    head: BackupHeader,
+    header: BackupHeader,
     state: State,
     events: BTreeMap<Vec<u8>, Vec<u8>>,
     warnings: Vec<String>,
@@ -76,7 +76,7 @@ pub(crate) fn invalid(why: impl std::fmt::Display) -> Rejection {
     )
 }
 
-fn defect() -> Rejection {
+fn internal_error() -> Rejection {
     let why = "loading the state in the backup caused an internal error; nothing was changed";
     Rejection::new(Reason::Internal, why)
 }
@@ -88,18 +88,22 @@ fn is_payload(key: &[u8]) -> bool {
 /// A new server answers requests before its node, which stores agents' files, has connected.
 async fn wait_for_own_node(control: &Control) {
     for _ in 0..300 {
-        if control.sessions().iter().any(|(_, session)| !session.bound) {
+        if control
+            .sessions()
+            .iter()
+            .any(|(_, session)| !session.is_remote)
+        {
             return;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
-/// Reads all of it, and keeps what is not to be read again. Stores the agent data of a valid backup.
+/// Validates the whole backup, retaining the parts that are not read again. Stores the agent data of a valid backup.
 fn load(mut source: Box<dyn Source>, control: &Control) -> Result<VerifiedBackup, Rejection> {
     source.rewind().map_err(invalid)?;
     let mut reader = Reader::open(&mut source).map_err(invalid)?;
-    let head = reader.head().clone();
+    let header = reader.head().clone();
     let (mut state, mut events, mut bytes) = (Vec::new(), BTreeMap::new(), 0usize);
     let (mut has_objects, mut files) = (false, Digests::new());
     while let Some(Item { key, value }) = reader.next().map_err(invalid)? {
@@ -120,14 +124,14 @@ fn load(mut source: Box<dyn Source>, control: &Control) -> Result<VerifiedBackup
             let shown: String = String::from_utf8_lossy(&key).chars().take(100).collect();
             return Err(invalid(format!("it contains the unexpected key {shown:?}")));
         }
-        if key.len() + value.len() > MAX_BATCH_BYTES - BATCH {
+        if key.len() + value.len() > MAX_BATCH_BYTES - BATCH_BYTES {
             return Err(invalid(
                 "it contains a value that exceeds the store's size limit",
             ));
         }
         if key.starts_with(b"events/") {
             bytes += key.len() + value.len();
-            if bytes > EVENTS {
+            if bytes > EVENT_BYTES_MAX {
                 return Err(invalid("its events exceed the size limit of the event log"));
             }
             prism_state::decode_event(&key, &value).map_err(invalid)?;
@@ -155,19 +159,19 @@ fn load(mut source: Box<dyn Source>, control: &Control) -> Result<VerifiedBackup
     Ok(VerifiedBackup {
         warnings: crate::backup_gaps::restore_warnings(&state, &files),
         source,
-        head,
+        header,
         state,
         events,
     })
 }
 
 impl Control {
-    /// Makes a backup's state that of this cluster, which has nothing in it. Afterwards this handle answers no more: the leader starts
-    /// anew with what was restored.
+    /// Restores a backup into this cluster, which must be empty. This handle then stops working,
+    /// because the leader restarts with the restored state.
     ///
     /// # Errors
-    /// When the backup is none, is damaged or newer, or the cluster is not empty: nothing is changed then. When this server stops
-    /// meanwhile, the cluster is empty afterwards, or whole.
+    /// Fails without changes if the backup is invalid, corrupt or too new, or if the cluster is not
+    /// empty. If this server stops midway, the cluster ends up either empty or fully restored.
     pub fn restore(
         &self,
         source: Box<dyn Source>,
@@ -176,25 +180,28 @@ impl Control {
         Box::pin(async move {
             self.read(prism_state::is_restorable).await?;
             let (blobs, control) = (self.blobs(), self.clone());
-            // Nothing names the restored agent data until the last commit.
+            // Nothing references the restored agent data until the last commit.
             let _suspension = blobs.suspend_collection().await;
             let backup = prism_spawn::blocking(move || load(source, &control));
-            let backup = backup.await.unwrap_or_else(|_| Err(defect()))?;
-            let (answer, done) = oneshot::channel();
-            let job = Job {
+            let backup = backup.await.unwrap_or_else(|_| Err(internal_error()))?;
+            let (reply_to, result) = oneshot::channel();
+            let request = RestoreRequest {
                 backup,
                 origin,
-                answer,
+                reply_to,
             };
-            let sent = self.shared.restores.send(job).await;
-            sent.map_err(|_| gone())?;
-            done.await.unwrap_or_else(|_| Err(stopped()))
+            let sent = self.shared.restores.send(request).await;
+            sent.map_err(|_| already_stopped())?;
+            result.await.unwrap_or_else(|_| Err(stopped_in_flight()))
         })
     }
 }
 
-/// Removes what a restore that broke off has left.
-pub(crate) async fn sweep(store: &dyn Store, fence: Fence) -> Result<(), ControlError> {
+/// Removes the partial data of an interrupted restore.
+pub(crate) async fn clean_up_interrupted(
+    store: &dyn Store,
+    fence: Fence,
+) -> Result<(), ControlError> {
     let marker = store.get(MARKER.as_bytes(), None).await;
     if marker.map_err(ControlError::Store)?.is_none() {
         return Ok(());
@@ -205,7 +212,7 @@ pub(crate) async fn sweep(store: &dyn Store, fence: Fence) -> Result<(), Control
     for prefix in RESTORED_FIRST {
         let range = KeyRange::prefix(*prefix);
         loop {
-            let page = store.range(range.clone(), None, REMOVED).await;
+            let page = store.range(range.clone(), None, DELETE_BATCH_KEYS).await;
             let page = page.map_err(ControlError::Store)?;
             let mut batch = Batch::new();
             batch.deletes.extend(page.items.into_iter().map(|i| i.key));
@@ -219,8 +226,8 @@ pub(crate) async fn sweep(store: &dyn Store, fence: Fence) -> Result<(), Control
 }
 
 async fn commit(store: &dyn Store, fence: Fence, batch: Batch) -> Result<(), ControlError> {
-    let done = store.commit(fence, batch).await;
-    done.map(drop).map_err(ControlError::Store)
+    let result = store.commit(fence, batch).await;
+    result.map(drop).map_err(ControlError::Store)
 }
 
 fn add(batch: &mut Batch, (key, value): KeyValue) {
@@ -230,12 +237,12 @@ fn add(batch: &mut Batch, (key, value): KeyValue) {
     }
 }
 
-/// The next results and files of a backup, as a batch; an empty one is the end.
-fn payload(
+/// Reads the next batch of results and files. An empty batch marks the end.
+fn next_payload_batch(
     mut reader: Reader<Box<dyn Source>>,
 ) -> Result<(Batch, Reader<Box<dyn Source>>), BackupError> {
     let (mut batch, mut bytes) = (Batch::new(), 0);
-    while bytes < BATCH {
+    while bytes < BATCH_BYTES {
         let Some(Item { key, value }) = reader.next()? else {
             break;
         };
@@ -248,71 +255,72 @@ fn payload(
 }
 
 impl Leader {
-    /// Restores, and answers. What is refused changes nothing, and this leader goes on; otherwise it ends.
-    pub(crate) async fn restore(&mut self, job: Job) -> Result<(), ControlError> {
-        let Job {
+    /// Performs a restore and replies. A rejected restore changes nothing and the leader continues.
+    /// Otherwise the leader stops.
+    pub(crate) async fn restore(&mut self, request: RestoreRequest) -> Result<(), ControlError> {
+        let RestoreRequest {
             backup,
             origin,
-            answer,
-        } = job;
+            reply_to,
+        } = request;
         let VerifiedBackup {
             source,
-            head,
+            header,
             state,
             events,
             warnings,
         } = backup;
-        let made = self.made(state, events, &head, origin).await;
-        let made = made.and_then(|made| {
-            let bytes: usize = made.last.iter().map(pair_bytes).sum();
-            match bytes + BATCH > MAX_BATCH_BYTES {
+        let records = self.records(state, events, &header, origin).await;
+        let records = records.and_then(|records| {
+            let bytes: usize = records.last.iter().map(pair_bytes).sum();
+            match bytes + BATCH_BYTES > MAX_BATCH_BYTES {
                 true => Err(invalid(
                     "it has too many tokens, events and keys to write in one transaction",
                 )),
-                false => Ok(made),
+                false => Ok(records),
             }
         });
-        let made = match made {
-            Ok(made) => made,
+        let records = match records {
+            Ok(records) => records,
             Err(why) => {
-                // Whoever asked may be gone.
-                let _gone = answer.send(Err(why));
+                // The caller may have stopped waiting.
+                let _ = reply_to.send(Err(why));
                 return Ok(());
             }
         };
         let outcome = RestoreOutcome {
-            head,
-            jobs: made.jobs,
-            retried: made.retried,
-            ended: made.ended,
-            events: made.events,
+            header,
+            jobs: records.jobs,
+            retried: records.retried,
+            ended: records.ended,
+            events: records.events,
             warnings,
         };
-        let written = self.write(source, made).await;
-        // What is in memory is not what is stored, whatever came of it.
-        self.control.shared.over.store(true, Ordering::SeqCst);
+        let written = self.write(source, records).await;
+        // Whatever the result, the in-memory state no longer matches the store.
+        self.control.shared.stopped.store(true, Ordering::SeqCst);
         match written {
             Ok(()) => {
-                let _gone = answer.send(Ok(outcome));
+                let _ = reply_to.send(Ok(outcome));
                 Err(ControlError::Replaced)
             }
             Err(RestoreFailure::Source(why)) => {
-                let _gone = answer.send(Err(invalid(why)));
+                let _ = reply_to.send(Err(invalid(why)));
                 Err(ControlError::Replaced)
             }
             Err(RestoreFailure::Store(why)) => {
-                let _gone = answer.send(Err(stopped()));
+                let _ = reply_to.send(Err(stopped_in_flight()));
                 Err(why)
             }
         }
     }
 
-    /// What is to be written, made where a defect harms nobody.
-    async fn made(
+    /// Builds the records to write, on a blocking thread where a panic cannot take down the leader.
+    async fn records(
         &self,
         state: State,
         events: BTreeMap<Vec<u8>, Vec<u8>>,
-        head: &BackupHeader,
+        header: &BackupHeader,
         origin: Option<Origin>,
     ) -> Result<RestoredRecords, Rejection> {
         let own = self.control.read(|own| {
@@ -321,42 +329,42 @@ impl Leader {
         });
         let (own, now) = (own.await?, self.control.now());
         let now: TimeMs = now.max(state.latest_time());
-        let of = BackupOf {
-            cluster: head.cluster.chars().take(100).collect(),
-            revision: head.revision,
+        let of = BackupSource {
+            cluster: header.cluster.chars().take(100).collect(),
+            revision: header.revision,
         };
-        let made = prism_spawn::blocking(move || {
+        let records = prism_spawn::blocking(move || {
             prism_state::restore(state, events, &own, &of, origin.as_ref(), now)
         });
-        made.await.unwrap_or_else(|_| Err(defect()))
+        records.await.unwrap_or_else(|_| Err(internal_error()))
     }
 
     async fn write(
         &self,
         source: Box<dyn Source>,
-        made: RestoredRecords,
+        records: RestoredRecords,
     ) -> Result<(), RestoreFailure> {
         let (store, fence) = (&*self.control.shared.store, self.leadership.fence);
         commit(store, fence, Batch::new().put(MARKER, "1")).await?;
         let mut batch = Batch::new();
         let mut bytes = 0;
-        for pair in made.first {
+        for pair in records.first {
             bytes += pair_bytes(&pair);
             add(&mut batch, pair);
-            if bytes > BATCH {
+            if bytes > BATCH_BYTES {
                 bytes = 0;
                 commit(store, fence, std::mem::take(&mut batch)).await?;
             }
         }
         commit(store, fence, batch).await?;
-        let begin = move || {
+        let open = move || {
             let mut source = source;
             source.rewind()?;
             Reader::open(source)
         };
-        let mut reader = blocking(begin).await?;
+        let mut reader = blocking(open).await?;
         loop {
-            let (batch, next) = blocking(move || payload(reader)).await?;
+            let (batch, next) = blocking(move || next_payload_batch(reader)).await?;
             if batch.is_empty() {
                 break;
             }
@@ -364,7 +372,7 @@ impl Leader {
             reader = next;
         }
         let mut last = Batch::new().delete(MARKER);
-        for pair in made.last {
+        for pair in records.last {
             add(&mut last, pair);
         }
         Ok(commit(store, fence, last).await?)
@@ -375,7 +383,7 @@ fn pair_bytes((key, value): &KeyValue) -> usize {
     key.len() + value.as_ref().map_or(0, Vec::len)
 }
 
-/// Why it is not written.
+/// Why writing the restored state failed.
 enum RestoreFailure {
     Source(BackupError),
     Store(ControlError),
@@ -396,9 +404,9 @@ impl From<ControlError> for RestoreFailure {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, RestoreFailure> {
-    let done = prism_spawn::blocking(work).await;
-    let done = done.unwrap_or_else(|e| Err(std::io::Error::other(e).into()));
-    done.map_err(RestoreFailure::Source)
+    let result = prism_spawn::blocking(work).await;
+    let result = result.unwrap_or_else(|e| Err(std::io::Error::other(e).into()));
+    result.map_err(RestoreFailure::Source)
 }
 
 impl From<StoreError> for RestoreFailure {

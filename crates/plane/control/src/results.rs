@@ -7,17 +7,17 @@ use prism_types::{JobId, Reason, TaskState};
 
 use crate::Control;
 
-/// Batches read at once.
-const PAGE: usize = 256;
+/// Number of result batches read per page.
+const PAGE_SIZE: usize = 256;
 
-/// Results, and where the next page of them starts if there is one.
+/// A page of results and the cursor of the next page, if any.
 pub type ResultsPage = (Vec<ResultRecord>, Option<Vec<u8>>);
 
-/// One page of a job's results from `cursor` on (a key; `None`: from the start), ordered by block of tasks, and where the
-/// next page starts. Results that do not count (of attempts that were superseded) are left out.
+/// Returns one page of a job's results, ordered by task block, and the next cursor. `cursor` is a
+/// store key, or `None` for the first page. Results of superseded attempts are omitted.
 ///
 /// # Errors
-/// When the store cannot be read, or a stored batch is damaged (told as [`StoreError::Stopped`] with its key).
+/// Fails if the store cannot be read. A corrupt batch is reported as [`StoreError::Stopped`], with its key.
 pub fn results_page(
     control: &Control,
     job: JobId,
@@ -28,8 +28,8 @@ pub fn results_page(
         if let Some(cursor) = cursor {
             range.start = cursor.into();
         }
-        let page = control.store().range(range, None, PAGE).await?;
-        let next = (page.items.len() >= PAGE).then(|| {
+        let page = control.store().range(range, None, PAGE_SIZE).await?;
+        let next = (page.items.len() >= PAGE_SIZE).then(|| {
             page.items.last().map(|last| {
                 let mut key = last.key.as_bytes().to_vec();
                 key.push(0);
@@ -42,26 +42,26 @@ pub fn results_page(
                 .map_err(|e| StoreError::Stopped(format!("a stored result cannot be read: {e}")))?;
             records.extend(batch);
         }
-        let counting = control
+        let final_results = control
             .read(|state| {
                 let Some(job) = state.job(job) else {
                     return Vec::new();
                 };
-                let counts = |r: &ResultRecord| {
+                let is_final_attempt = |r: &ResultRecord| {
                     job.cell(r.index)
                         .is_some_and(|c| c.state.is_final() && c.attempt == r.attempt)
                 };
-                records.into_iter().filter(counts).collect()
+                records.into_iter().filter(is_final_attempt).collect()
             })
             .await;
-        Ok((counting, next.flatten()))
+        Ok((final_results, next.flatten()))
     })
 }
 
-/// The beams of a sweep that are over, in order, as rows.
+/// Returns a row for each finished beam (trial) of a sweep, in index order.
 ///
 /// # Errors
-/// As [`results_page`].
+/// See [`results_page`].
 pub fn sweep_rows(
     control: &Control,
     job: JobId,
@@ -82,7 +82,7 @@ pub fn sweep_rows(
         loop {
             let (records, next) = results_page(control, job, cursor).await?;
             for record in records {
-                let chosen = match sweep.learns() {
+                let chosen = match sweep.is_adaptive() {
                     true => {
                         control
                             .read(|s| s.job(job)?.chosen(record.index).cloned())
@@ -123,7 +123,7 @@ fn beam_status(record: &ResultRecord) -> &'static str {
     }
 }
 
-/// `results.json` for the aggregate of a sweep: every beam that is over, as a JSON array.
+/// Builds `results.json` for a sweep's aggregate: a JSON array of all finished beams.
 pub(crate) async fn aggregate_input(control: &Control, job: JobId) -> Result<Vec<u8>, StoreError> {
     let rows = sweep_rows(control, job).await?;
     let rows: Vec<String> = rows.iter().map(prism_spec::row_json).collect();

@@ -65,7 +65,7 @@ impl Control {
             .sessions()
             .get(&node)
             .filter(|s| s.is_current())
-            .map(|s| (Arc::clone(&s.link.service), !s.bound));
+            .map(|s| (Arc::clone(&s.link.service), !s.is_remote));
         let Some((service, is_local)) = session else {
             return;
         };

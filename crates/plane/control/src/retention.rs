@@ -133,7 +133,7 @@ impl RetentionSweeper {
         let mut has_removed = false;
         loop {
             let expiry = Expiry {
-                room: room_for_jobs(self.memory),
+                budget: room_for_jobs(self.memory),
                 in_use: holds.current(),
                 by_age: self.trusts(control.now()),
             };

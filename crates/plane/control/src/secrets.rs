@@ -113,7 +113,7 @@ impl Control {
         // One of an earlier version could not load the state any more.
         if servers
             .iter()
-            .any(|id| self.node(*id).is_some_and(|node| !node.stages()))
+            .any(|id| self.node(*id).is_some_and(|node| !node.supports_staging()))
         {
             return Err(Rejection::new(
                 Reason::Unsupported,

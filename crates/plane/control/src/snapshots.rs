@@ -14,18 +14,18 @@ use prism_types::{Millis, Name, NodeId, NodeState, Reason, Rejection, TimeMs};
 
 use crate::Control;
 
-/// How long a node may take to say which snapshots it has.
-const NODE_WAIT: Duration = Duration::from_secs(5);
-/// How often it is asked meanwhile whether it is connected.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+/// Time limit for a node to list its snapshots.
+const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Polling interval while waiting for a node to connect.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A snapshot, and where it is.
+/// A snapshot and the node that has it.
 pub struct LocatedSnapshot {
-    /// It.
+    /// The snapshot.
     pub snapshot: Snapshot,
-    /// Its node.
-    pub on: NodeId,
-    /// The way to that.
+    /// The node's ID.
+    pub node_id: NodeId,
+    /// The node's RPC client.
     pub node: Arc<dyn NodeRpc>,
     /// Whether the node found the snapshot in the bucket, not on its own disk.
     pub from_bucket: bool,
@@ -33,22 +33,26 @@ pub struct LocatedSnapshot {
 
 impl std::fmt::Debug for LocatedSnapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "snapshot {} on {}", self.snapshot.info.id, self.on)
+        write!(f, "snapshot {} on {}", self.snapshot.info.id, self.node_id)
     }
 }
 
-/// Whose it is. Nobody's, if its namespace is gone, or if it is of an earlier release and its sandbox is forgotten.
-pub fn snapshot_namespace<'a>(state: &'a State, of: &Snapshot) -> Option<&'a NamespaceRecord> {
-    let sandbox = of.info.sandbox;
-    let name = of.origin.as_ref().map(|origin| &origin.namespace);
+/// The namespace that owns a snapshot. `None` if the namespace was deleted, or if the snapshot is
+/// from an earlier release and its sandbox record is gone.
+pub fn snapshot_namespace<'a>(
+    state: &'a State,
+    snapshot: &Snapshot,
+) -> Option<&'a NamespaceRecord> {
+    let sandbox = snapshot.info.sandbox;
+    let name = snapshot.origin.as_ref().map(|origin| &origin.namespace);
     let name = name.or_else(|| Some(&state.sandbox(sandbox)?.spec.namespace))?;
     state.namespace(name).filter(|n| n.is_older_than(sandbox.0))
 }
 
-/// All that one node has.
+/// Lists all snapshots on one node.
 ///
 /// # Errors
-/// The node's.
+/// Returns the node's error.
 pub async fn snapshots_of(node: &dyn NodeRpc) -> Result<Vec<Snapshot>, NodeError> {
     match node.snapshot_call(SnapshotCall::List).await {
         Err(e) if e.reason == Reason::Unsupported => {
@@ -59,7 +63,7 @@ pub async fn snapshots_of(node: &dyn NodeRpc) -> Result<Vec<Snapshot>, NodeError
     }
 }
 
-/// The ages that hold anywhere, the shortest first.
+/// The distinct retention ages in effect across all namespaces, shortest first.
 pub(crate) fn ages(state: &State, now: TimeMs) -> BTreeSet<Millis> {
     let names = state.namespaces().map(|(record, _)| Some(&record.name));
     let limits = names.chain([None]).map(|name| state.limits(name, now));
@@ -67,8 +71,8 @@ pub(crate) fn ages(state: &State, now: TimeMs) -> BTreeSet<Millis> {
 }
 
 impl Control {
-    /// A node that is not offline is waited for: just after a server's start none is connected yet.
-    async fn connected(&self, id: NodeId) -> Option<Arc<dyn NodeRpc>> {
+    /// Waits for a node to connect, unless it is offline. No node is connected right after the server starts.
+    async fn wait_connected(&self, id: NodeId) -> Option<Arc<dyn NodeRpc>> {
         loop {
             if let Some(node) = self.node(id) {
                 return Some(node);
@@ -77,20 +81,20 @@ impl Control {
             if self.read(state).await? == NodeState::Offline {
                 return None;
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Tells the state what the snapshots take of those namespaces whose quota limits the disk.
+    /// Records the disk usage of snapshots for each namespace that has a disk quota.
     ///
     /// # Errors
-    /// When this server leads no more.
-    pub async fn count_snapshots(&self) -> Result<(), Rejection> {
+    /// Fails if this server is no longer the leader.
+    pub async fn update_snapshot_usage(&self) -> Result<(), Rejection> {
         let is_any_limited = |s: &State| s.namespaces().any(|(n, _)| n.quota.disk.is_some());
         if !self.read(is_any_limited).await {
             return Ok(());
         }
-        // Those of a node that is away count again when it is back.
+        // The snapshots of an unreachable node count again once it reconnects.
         let (all, _) = self.snapshots(None).await;
         let changed = |state: &State| -> Vec<Command> {
             let mut sums: BTreeMap<&Name, u64> = BTreeMap::new();
@@ -113,13 +117,17 @@ impl Control {
         Ok(())
     }
 
-    /// Keeps when and why a snapshot was removed, for those who ask for it.
+    /// Records when and why a snapshot was removed, so that later lookups can explain it.
     ///
     /// # Errors
-    /// When this server leads no more.
-    pub async fn note_removed(&self, snapshot: &Snapshot, why: String) -> Result<(), Rejection> {
-        let whose = |s: &State| Some(snapshot_namespace(s, snapshot)?.name.clone());
-        if let (Some(namespace), Ok(id)) = (self.read(whose).await, snapshot.info.id.parse()) {
+    /// Fails if this server is no longer the leader.
+    pub async fn record_snapshot_removal(
+        &self,
+        snapshot: &Snapshot,
+        why: String,
+    ) -> Result<(), Rejection> {
+        let owner = |s: &State| Some(snapshot_namespace(s, snapshot)?.name.clone());
+        if let (Some(namespace), Ok(id)) = (self.read(owner).await, snapshot.info.id.parse()) {
             let record = RemovedRecord {
                 id,
                 kind: RemovedKind::Snapshot,
@@ -130,7 +138,7 @@ impl Control {
                 why,
             };
             self.propose(
-                Command::NoteRemoved(snapshot.info.sandbox, Box::new(record)),
+                Command::RecordSnapshotRemoval(snapshot.info.sandbox, Box::new(record)),
                 None,
             )
             .await?;
@@ -138,17 +146,18 @@ impl Control {
         Ok(())
     }
 
-    /// Removes those that were unused for as long as their namespace keeps things, and that no sandbox has come from which is still there.
+    /// Removes snapshots that have been unused for their namespace's retention age, unless an
+    /// existing sandbox was created from them.
     pub(crate) async fn expire_snapshots(&self, ages: BTreeSet<Millis>) {
         for age in ages {
             for LocatedSnapshot { snapshot, node, .. } in self.snapshots(Some(age)).await.0 {
                 let id = &snapshot.info.id;
                 let is_due = |s: &State| {
                     let namespace = snapshot_namespace(s, &snapshot).map(|n| &n.name);
-                    let mut there = s.instances().filter(|b| !b.state.is_final() || b.is_kept());
+                    let mut existing = s.instances().filter(|b| !b.state.is_final() || b.is_kept());
                     s.limits(namespace, self.now()).age == Some(age)
                         && !namespace.is_some_and(|name| s.is_template_snapshot(name, id))
-                        && !there.any(|b| b.spec.snapshot() == Some(id.as_str()))
+                        && !existing.any(|b| b.spec.snapshot() == Some(id.as_str()))
                 };
                 if self.read(is_due).await
                     && node
@@ -158,13 +167,15 @@ impl Control {
                 {
                     let why = format!(
                         "by the retention policy: it was not used for {}",
-                        age.in_days()
+                        age.to_exact_string()
                     );
                     tracing::info!(snapshot = id, "removed {why}");
-                    let _leads_no_more = self.note_removed(&snapshot, why).await;
+                    // Fails only if this server is no longer the leader.
+                    let _ = self.record_snapshot_removal(&snapshot, why).await;
                 }
             }
         }
-        let _leads_no_more = self.count_snapshots().await;
+        // Fails only if this server is no longer the leader.
+        let _ = self.update_snapshot_usage().await;
     }
 }

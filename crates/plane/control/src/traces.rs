@@ -37,7 +37,7 @@ impl Control {
         if let Some(link) =
             origin.and_then(|origin| schedule_span(origin, node, "prism.job.id", job.0))
         {
-            self.tell(node, ToWorker::Traces(vec![link]));
+            self.send_to_worker(node, ToWorker::Traces(vec![link]));
         }
     }
 
@@ -54,7 +54,7 @@ impl Control {
             })
             .await;
         if !links.is_empty() {
-            self.tell(node, ToWorker::Traces(links));
+            self.send_to_worker(node, ToWorker::Traces(links));
         }
     }
 

@@ -8,7 +8,7 @@ use prism_types::Id;
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
-/// Who waits for what.
+/// The waiters for each object ID.
 #[derive(Debug, Default)]
 pub struct WaitRegistry(Mutex<HashMap<Id, WaitEntry>>);
 
@@ -25,27 +25,27 @@ impl WaitRegistry {
         self.0.lock().expect("no holder of this lock panics")
     }
 
-    /// Wakes all that wait for this one.
+    /// Wakes all waiters for `id`.
     pub fn changed(&self, id: Id) {
-        if let Some(waited) = self.lock().get(&id) {
-            waited.wake.notify_waiters();
+        if let Some(entry) = self.lock().get(&id) {
+            entry.wake.notify_waiters();
         }
     }
 
     #[doc(hidden)]
-    pub fn begin(self: &Arc<Self>, id: Id) -> ChangeWaiter {
-        let mut all = self.lock();
-        let waited = all.entry(id).or_default();
-        waited.by += 1;
+    pub fn subscribe(self: &Arc<Self>, id: Id) -> ChangeWaiter {
+        let mut entries = self.lock();
+        let entry = entries.entry(id).or_default();
+        entry.by += 1;
         ChangeWaiter {
             id,
-            wake: waited.wake.clone(),
+            wake: entry.wake.clone(),
             waits: self.clone(),
         }
     }
 }
 
-/// Wakes whoever waits for one sandbox or job; see [`crate::Control::await_change`].
+/// A subscription to the changes of one object. See [`crate::Control::await_change`].
 #[derive(Debug)]
 pub struct ChangeWaiter {
     id: Id,
@@ -54,8 +54,8 @@ pub struct ChangeWaiter {
 }
 
 impl ChangeWaiter {
-    /// Ends with the next change of it that is committed after this call: so call it, look, and only
-    /// then wait.
+    /// Completes at the first change committed after this call. To avoid missing one, call this,
+    /// then read the state, then await.
     pub fn change(&self) -> OwnedNotified {
         self.wake.clone().notified_owned()
     }
@@ -63,11 +63,11 @@ impl ChangeWaiter {
 
 impl Drop for ChangeWaiter {
     fn drop(&mut self) {
-        let mut all = self.waits.lock();
-        if let Some(waited) = all.get_mut(&self.id) {
-            waited.by -= 1;
-            if waited.by == 0 {
-                all.remove(&self.id);
+        let mut entries = self.waits.lock();
+        if let Some(entry) = entries.get_mut(&self.id) {
+            entry.by -= 1;
+            if entry.by == 0 {
+                entries.remove(&self.id);
             }
         }
     }

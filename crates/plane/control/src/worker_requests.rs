@@ -41,13 +41,13 @@ impl Control {
         let mut all: Vec<_> = self
             .sessions()
             .iter()
-            .filter(|(_, s)| s.link.service.stages() && !s.live.facts.borrowed)
+            .filter(|(_, s)| s.link.service.supports_staging() && !s.live.facts.borrowed)
             .map(|(id, s)| {
                 (
-                    s.bound,
+                    s.is_remote,
                     DataNode {
                         id: *id,
-                        is_server: !s.bound,
+                        is_server: !s.is_remote,
                         service: s.link.service.clone(),
                     },
                 )
@@ -103,7 +103,7 @@ impl Control {
             ))
         };
         for call in self.read(holds).await.unwrap_or_default() {
-            let Some(server) = self.node(node).filter(|server| server.stages()) else {
+            let Some(server) = self.node(node).filter(|server| server.supports_staging()) else {
                 return;
             };
             let _its_tasks_say_so = server.data(call).await;
@@ -173,7 +173,7 @@ impl Control {
             return;
         };
         let Ok(turn) = turn else {
-            return self.tell(
+            return self.send_to_worker(
                 node,
                 ToWorker::Given(
                     number,
@@ -206,7 +206,7 @@ impl Control {
                 }
             };
             drop(turn);
-            control.tell(node, ToWorker::Given(number, answer));
+            control.send_to_worker(node, ToWorker::Given(number, answer));
         });
     }
 

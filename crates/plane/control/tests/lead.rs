@@ -23,30 +23,32 @@ fn token(n: u128) -> Command {
 }
 
 #[tokio::test]
-async fn what_was_not_committed_is_told_nobody() {
+async fn uncommitted_state_is_never_exposed() {
     let store = Arc::new(FakeStore::default());
     let (control, leader) = prism_control::open(store.clone()).await.expect("it leads");
-    let led = tokio::spawn(leader.run(CancellationToken::new()));
+    let running = tokio::spawn(leader.run(CancellationToken::new()));
     control.propose(token(1), None).await.expect("committed");
     control.confirm().await.expect("it leads");
-    // As of a server whose lead lapses for a moment: it knows of no other.
+    // Simulate a brief loss of leadership with no other leader known.
     let leader = "nobody does".to_owned();
     store.refuse_commits(0, StoreError::NotLeader { leader });
-    let refused = control.propose(token(2), None).await.expect_err("lost");
-    assert_eq!(refused.outcome, Outcome::Unknown, "{refused}");
-    assert!(led.await.expect("no panic").is_err());
+    let rejection = control.propose(token(2), None).await.expect_err("lost");
+    assert_eq!(rejection.outcome, Outcome::Unknown, "{rejection}");
+    assert!(running.await.expect("no panic").is_err());
     // The store knows of no other leader, and the state may hold the second token.
     store.take_commits();
     assert!(store.status().leader);
     assert!(control.confirm().await.is_err());
-    // What another knows without leading is what was committed, and it decides nothing.
-    let known = prism_control::frozen(store).await.expect("it reads");
-    assert_eq!(known.read(|s| s.tokens().count()).await, 1);
-    assert!(known.propose(token(3), None).await.is_err());
+    // A read-only handle sees only committed state and accepts no proposals.
+    let read_only = prism_control::open_read_only(store)
+        .await
+        .expect("it reads");
+    assert_eq!(read_only.read(|s| s.tokens().count()).await, 1);
+    assert!(read_only.propose(token(3), None).await.is_err());
 }
 
 #[tokio::test]
-async fn what_the_store_refused_is_said_to_be_undone_and_why() {
+async fn a_rejected_commit_is_reported_as_not_applied_with_its_cause() {
     let (why, advice) = ("it is full".to_owned(), "make room".to_owned());
     let cases = [
         (
@@ -58,32 +60,40 @@ async fn what_the_store_refused_is_said_to_be_undone_and_why() {
         ),
         (StoreError::Unavailable { why, advice }, Reason::NotLeader),
     ];
-    for (refusal, reason) in cases {
+    for (store_error, reason) in cases {
         let store = Arc::new(FakeStore::default());
         let (control, leader) = prism_control::open(store.clone()).await.expect("it leads");
         let cluster = Id::new(7, 7);
-        let led = tokio::spawn(leader.founding(cluster).run(CancellationToken::new()));
+        let running = tokio::spawn(
+            leader
+                .with_cluster_id(cluster)
+                .run(CancellationToken::new()),
+        );
         control.propose(token(1), None).await.expect("committed");
         assert_eq!(control.read(|s| s.cluster()).await, Some(cluster));
-        store.refuse_commits(0, refusal.clone());
-        let refused = control.propose(token(2), None).await.expect_err("refused");
+        store.refuse_commits(0, store_error.clone());
+        let rejection = control.propose(token(2), None).await.expect_err("refused");
         assert_eq!(
-            (refused.outcome, refused.reason, refused.retryable),
+            (rejection.outcome, rejection.reason, rejection.retryable),
             (Outcome::NotApplied, reason, true)
         );
-        for words in ["it is full", "nothing was changed", "make room"] {
-            assert!(refused.message.contains(words), "{refused}");
+        for expected in ["it is full", "nothing was changed", "make room"] {
+            assert!(rejection.message.contains(expected), "{rejection}");
         }
         assert!(control.confirm().await.is_err(), "it decides no more");
-        let ended = led.await.expect("no panic").expect_err("it ended");
+        let ended = running.await.expect("no panic").expect_err("it ended");
         assert!(
-            matches!(&ended, ControlError::Store(was) if *was == refusal),
+            matches!(&ended, ControlError::Store(cause) if *cause == store_error),
             "{ended}"
         );
-        // There is room again: whoever leads next goes on.
+        // Once the store accepts writes again, the next leader continues.
         store.take_commits();
         let (control, leader) = prism_control::open(store).await.expect("it leads");
-        tokio::spawn(leader.founding(Id::new(8, 8)).run(CancellationToken::new()));
+        tokio::spawn(
+            leader
+                .with_cluster_id(Id::new(8, 8))
+                .run(CancellationToken::new()),
+        );
         control.propose(token(2), None).await.expect("committed");
         assert_eq!(
             control.read(|s| s.cluster()).await,
@@ -94,25 +104,25 @@ async fn what_the_store_refused_is_said_to_be_undone_and_why() {
 }
 
 #[tokio::test]
-async fn who_waits_for_the_leader_hears_when_it_comes_and_goes() {
+async fn the_leader_watch_reports_gained_and_lost_leadership() {
     let store = Arc::new(FakeStore::default());
     let (control, _leader) = prism_control::open(store).await.expect("it leads");
-    let (seat, mut seats) = LeaderWatch::new();
-    assert!(seats.here().is_none());
-    let waits = tokio::spawn({
-        let mut seats = seats.clone();
-        async move { seats.control().await }
+    let (leader_tx, mut leader_watch) = LeaderWatch::new();
+    assert!(leader_watch.local().is_none());
+    let elected = tokio::spawn({
+        let mut leader_watch = leader_watch.clone();
+        async move { leader_watch.control().await }
     });
-    seat.send_replace(LeaderState::There("10.0.0.1:1".to_owned()));
-    seat.send_replace(LeaderState::Here(control.clone()));
-    assert!(waits.await.expect("no panic").is(&control));
-    assert!(matches!(seats.look(), LeaderState::Here(now) if now.is(&control)));
-    let over = tokio::spawn({
-        let (seats, control) = (seats.clone(), control.clone());
-        async move { seats.over(&control).await }
+    leader_tx.send_replace(LeaderState::Remote("10.0.0.1:1".to_owned()));
+    leader_tx.send_replace(LeaderState::Local(control.clone()));
+    assert!(elected.await.expect("no panic").same_leader(&control));
+    assert!(matches!(leader_watch.observe(), LeaderState::Local(now) if now.same_leader(&control)));
+    let deposed = tokio::spawn({
+        let (leader_watch, control) = (leader_watch.clone(), control.clone());
+        async move { leader_watch.wait_deposed(&control).await }
     });
-    seat.send_replace(LeaderState::Nowhere);
-    over.await.expect("no panic");
-    seats.changed().await;
-    assert!(matches!(seats.now(), LeaderState::Nowhere));
+    leader_tx.send_replace(LeaderState::Unknown);
+    deposed.await.expect("no panic");
+    leader_watch.changed().await;
+    assert!(matches!(leader_watch.current(), LeaderState::Unknown));
 }

@@ -15,10 +15,10 @@ use prism_store_kit::FakeStore;
 use prism_types::{Bytes, JobId, Labels, MilliCpu, Reason, Rejection, Resources, TokenId};
 use tokio_util::sync::CancellationToken;
 
-/// More than half of what is written at once.
+/// A file size above half of a restore batch, in bytes.
 const FILE: usize = (5 << 20) / 2;
 
-/// A job with a file of so many bytes.
+/// A job with one file of the given size.
 fn job(n: u64, bytes: usize) -> Command {
     let spec = JobSpec {
         name: format!("j{n}").parse().unwrap(),
@@ -86,8 +86,8 @@ fn token(n: u128) -> Command {
     }
 }
 
-/// A leader that runs until the end of the test, or until it ends by itself.
-async fn led(store: Arc<dyn Store>) -> Control {
+/// Starts a leader that runs until the test ends or the leader stops itself.
+async fn start_leader(store: Arc<dyn Store>) -> Control {
     let (control, leader) = prism_control::open(store).await.unwrap();
     tokio::spawn(leader.run(CancellationToken::new()));
     while control.read(|s| s.cluster().is_none()).await {
@@ -96,19 +96,19 @@ async fn led(store: Arc<dyn Store>) -> Control {
     control
 }
 
-async fn taken(control: &Control) -> Vec<u8> {
+async fn take_backup(control: &Control) -> Vec<u8> {
     let (summary, bytes, _) = control.backup(Vec::new(), "test").await.unwrap();
     assert_eq!(summary.size, bytes.len() as u64);
     bytes
 }
 
-async fn old() -> (Control, Vec<u8>) {
-    let control = led(Arc::new(FakeStore::default())).await;
+async fn cluster_with_backup() -> (Control, Vec<u8>) {
+    let control = start_leader(Arc::new(FakeStore::default())).await;
     for n in 0..3 {
         control.propose(job(n, FILE), None).await.unwrap();
     }
     control.propose(token(9), None).await.unwrap();
-    let bytes = taken(&control).await;
+    let bytes = take_backup(&control).await;
     (control, bytes)
 }
 
@@ -118,16 +118,16 @@ async fn restore(control: &Control, bytes: &[u8]) -> Result<RestoreOutcome, Reje
         .await
 }
 
-async fn everything(store: &dyn Store) -> Vec<(Vec<u8>, Vec<u8>)> {
+async fn dump_store(store: &dyn Store) -> Vec<(Vec<u8>, Vec<u8>)> {
     let page = store.range(KeyRange::all(), None, 1_000_000).await.unwrap();
     let items = page.items.into_iter();
     items.map(|i| (i.key.to_vec(), i.value.to_vec())).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_is_of_one_moment_while_writes_go_on() {
-    let control = led(Arc::new(FakeStore::default())).await;
-    // So many writes beside each backup: without a bound they outrun it, and each takes longer than the last.
+async fn a_backup_is_consistent_during_concurrent_writes() {
+    let control = start_leader(Arc::new(FakeStore::default())).await;
+    // Bound the writes per backup. Otherwise they outrun the backups, and each takes longer than the last.
     let (burst, allowed) = (50, Arc::new(tokio::sync::Semaphore::new(0)));
     let writes = tokio::spawn({
         let (control, allowed) = (control.clone(), allowed.clone());
@@ -141,11 +141,11 @@ async fn a_backup_is_of_one_moment_while_writes_go_on() {
         }
     });
     let (mut last, mut seen) = (0, BTreeSet::from([0]));
-    // Only backups that find more jobs count: on a busy machine many can be over before the next write.
+    // Count only backups that see new jobs. On a busy machine, many can finish between two writes.
     while seen.len() <= 8 {
         assert!(!writes.is_finished(), "the writes broke off");
         allowed.add_permits(burst - allowed.available_permits());
-        let bytes = taken(&control).await;
+        let bytes = take_backup(&control).await;
         let mut reader = Reader::open(&bytes[..]).unwrap();
         let revision = reader.head().revision;
         assert!(revision >= last);
@@ -156,7 +156,7 @@ async fn a_backup_is_of_one_moment_while_writes_go_on() {
             blobs += usize::from(item.key.starts_with(b"blobs/"));
             state.push((item.key, item.value));
         }
-        // Each job was committed with its file: a backup that mixes moments has one without the other.
+        // Each job is committed with its file, so an inconsistent backup would have one without the other.
         let state = State::load(state).unwrap();
         assert_eq!(state.jobs().count(), blobs);
         seen.insert(blobs);
@@ -166,38 +166,38 @@ async fn a_backup_is_of_one_moment_while_writes_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wherever_a_restore_breaks_off_the_cluster_is_empty_or_whole() {
-    let (_old, bytes) = old().await;
-    let mut whole = 0;
+async fn an_interrupted_restore_is_all_or_nothing() {
+    let (_old, bytes) = cluster_with_backup().await;
+    let mut completed = 0;
     for commits in 0..30 {
         let inner = FakeStore::default();
-        let own = led(Arc::new(inner.clone())).await;
+        let own = start_leader(Arc::new(inner.clone())).await;
         own.propose(token(1), None).await.unwrap();
         let cluster = own.read(State::cluster).await;
-        let before = everything(&inner).await;
-        let fragile = inner.beside();
-        fragile.refuse_commits(commits, StoreError::Stopped("broke".into()));
-        let control = led(Arc::new(fragile)).await;
-        let done = restore(&control, &bytes).await;
-        let again = led(Arc::new(inner.clone())).await;
+        let before = dump_store(&inner).await;
+        let failing = inner.beside();
+        failing.refuse_commits(commits, StoreError::Stopped("broke".into()));
+        let control = start_leader(Arc::new(failing)).await;
+        let outcome = restore(&control, &bytes).await;
+        let again = start_leader(Arc::new(inner.clone())).await;
         assert_eq!(again.read(State::cluster).await, cluster);
         assert_eq!(again.read(|s| s.tokens().count()).await, 1);
         let jobs = again.read(|s| s.jobs().count()).await;
-        match done {
-            Ok(done) => {
-                assert_eq!((done.jobs, jobs), (3, 3));
-                whole += 1;
+        match outcome {
+            Ok(outcome) => {
+                assert_eq!((outcome.jobs, jobs), (3, 3));
+                completed += 1;
             }
             Err(why) => {
                 assert_eq!(jobs, 0, "{commits}: {why}");
                 assert_eq!(
-                    everything(&inner).await,
+                    dump_store(&inner).await,
                     before,
                     "{commits}: nothing is left"
                 );
             }
         }
-        if whole > 2 {
+        if completed > 2 {
             assert!(commits > 5, "it takes several commits");
             return;
         }
@@ -206,39 +206,39 @@ async fn wherever_a_restore_breaks_off_the_cluster_is_empty_or_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_restored_answers_and_goes_on() {
-    let (old, bytes) = old().await;
+async fn a_restored_cluster_serves_reads_and_writes() {
+    let (original, bytes) = cluster_with_backup().await;
     let store = FakeStore::default();
-    let control = led(Arc::new(store.clone())).await;
-    let done = restore(&control, &bytes).await.unwrap();
-    assert_eq!(done.jobs, 3);
-    // The leader of before answers no more: what it has in memory is not what is stored.
+    let control = start_leader(Arc::new(store.clone())).await;
+    let outcome = restore(&control, &bytes).await.unwrap();
+    assert_eq!(outcome.jobs, 3);
+    // The old leader stops responding, because its in-memory state no longer matches the store.
     assert!(control.confirm().await.is_err());
     assert!(control.propose(token(3), None).await.is_err());
-    let new = led(Arc::new(store.clone())).await;
+    let new = start_leader(Arc::new(store.clone())).await;
     let ids = |s: &State| s.jobs().map(prism_state::Job::id).collect::<Vec<_>>();
-    assert_eq!(new.read(ids).await, old.read(ids).await);
+    assert_eq!(new.read(ids).await, original.read(ids).await);
     for n in 0..3 {
         let key = prism_state::blob_key(&format!("{n:064x}"));
-        let there = store.get(key.as_bytes(), None).await.unwrap();
-        assert_eq!(there.unwrap().value.len(), FILE + 1);
+        let stored = store.get(key.as_bytes(), None).await.unwrap();
+        assert_eq!(stored.unwrap().value.len(), FILE + 1);
     }
     new.propose(job(10, FILE), None).await.unwrap();
     let why = restore(&new, &bytes).await.unwrap_err();
     assert_eq!(why.reason, Reason::Conflict);
-    // And what it holds can be taken again.
-    let again = taken(&new).await;
+    // The restored state can be backed up again.
+    let again = take_backup(&new).await;
     assert!(Reader::open(&again[..]).unwrap().check().unwrap().items > 9);
 }
 
-fn made(items: &[(&str, &[u8])]) -> Vec<u8> {
-    let head = BackupHeader {
+fn backup_of(items: &[(&str, &[u8])]) -> Vec<u8> {
+    let header = BackupHeader {
         cluster: "x".into(),
         revision: 1,
         made_ms: 1,
         prism: "test".into(),
     };
-    let mut writer = Writer::new(Vec::new(), head).unwrap();
+    let mut writer = Writer::new(Vec::new(), header).unwrap();
     for (key, value) in items {
         writer.put(key.as_bytes(), value).unwrap();
     }
@@ -248,44 +248,53 @@ fn made(items: &[(&str, &[u8])]) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hostile_backups_are_refused_and_change_nothing() {
     let store = FakeStore::default();
-    let control = led(Arc::new(store.clone())).await;
-    let before = everything(&store).await;
+    let control = start_leader(Arc::new(store.clone())).await;
+    let before = dump_store(&store).await;
     let id = JobId::new(5, 5).to_string();
     let (jobs, specs) = (format!("jobs/{id}"), format!("specs/{id}"));
     let mut cases: Vec<(&str, Vec<u8>)> = vec![
         (
             "a token",
-            made(&[("tokens/01k8z3v6m0000000000000000a", b"x")]),
+            backup_of(&[("tokens/01k8z3v6m0000000000000000a", b"x")]),
         ),
         (
             "a member",
-            made(&[("members/01k8z3v6m0000000000000000a", b"x")]),
+            backup_of(&[("members/01k8z3v6m0000000000000000a", b"x")]),
         ),
         (
             "a server",
-            made(&[("servers/01k8z3v6m0000000000000000a", b"x")]),
+            backup_of(&[("servers/01k8z3v6m0000000000000000a", b"x")]),
         ),
         (
             "a join token",
-            made(&[("joins/01k8z3v6m0000000000000000a", b"x")]),
+            backup_of(&[("joins/01k8z3v6m0000000000000000a", b"x")]),
         ),
-        ("the marker", made(&[("restoring", b"1")])),
-        ("another key", made(&[("zebra", b"1")])),
-        ("meta of nonsense", made(&[("meta", b"\x01\xff\xff")])),
-        ("more than meta", made(&[("meta", b""), ("metatron", b"")])),
-        ("a job without a spec", made(&[(&jobs, b"\x01")])),
-        ("a spec without a job", made(&[(&specs, b"\x01\x01\x02")])),
-        ("results of nonsense", made(&[("results/x", b"\x09")])),
-        ("a file of nothing", made(&[("blobs/x", b"")])),
-        ("an event of nonsense", made(&[("events/x", b"\x01\x02")])),
-        ("a node of nonsense", made(&[("nodes/x", b"\x01")])),
+        ("the marker", backup_of(&[("restoring", b"1")])),
+        ("another key", backup_of(&[("zebra", b"1")])),
+        ("meta of nonsense", backup_of(&[("meta", b"\x01\xff\xff")])),
+        (
+            "more than meta",
+            backup_of(&[("meta", b""), ("metatron", b"")]),
+        ),
+        ("a job without a spec", backup_of(&[(&jobs, b"\x01")])),
+        (
+            "a spec without a job",
+            backup_of(&[(&specs, b"\x01\x01\x02")]),
+        ),
+        ("results of nonsense", backup_of(&[("results/x", b"\x09")])),
+        ("a file of nothing", backup_of(&[("blobs/x", b"")])),
+        (
+            "an event of nonsense",
+            backup_of(&[("events/x", b"\x01\x02")]),
+        ),
+        ("a node of nonsense", backup_of(&[("nodes/x", b"\x01")])),
         ("nothing", Vec::new()),
         ("a program", b"\x7fELF".to_vec()),
     ];
-    // A small one, of which each part is looked at.
-    let small = led(Arc::new(FakeStore::default())).await;
+    // Use a small backup so that the corruptions reach every part of it.
+    let small = start_leader(Arc::new(FakeStore::default())).await;
     small.propose(job(0, 100), None).await.unwrap();
-    let good = taken(&small).await;
+    let good = take_backup(&small).await;
     for part in 0..200 {
         let mut bad = good.clone();
         let at = bad.len() * part / 200;
@@ -300,7 +309,7 @@ async fn hostile_backups_are_refused_and_change_nothing() {
         assert_eq!(why.reason, Reason::Invalid, "{what}: {why}");
         assert!(why.message.contains("nothing was changed"), "{what}: {why}");
     }
-    assert_eq!(everything(&store).await, before);
+    assert_eq!(dump_store(&store).await, before);
     control.confirm().await.unwrap();
     assert!(
         restore(&control, &good).await.is_ok(),

@@ -7,51 +7,52 @@ use std::time::Duration;
 
 use prism_types::NodeId;
 
-/// A server that consensus has heard of within this time is there.
-pub const THERE: Duration = Duration::from_secs(3);
+/// A server counts as online if Raft has had contact with it within this time.
+pub const ONLINE_THRESHOLD: Duration = Duration::from_secs(3);
 
 /// A server, as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObservedServer {
-    /// Which.
+    /// The server's ID.
     pub id: NodeId,
-    /// Whether it is the leader itself.
-    pub me: bool,
-    /// Whether it votes.
+    /// Whether this is the leader itself.
+    pub is_self: bool,
+    /// Whether the server is a Raft voter.
     pub voter: bool,
-    /// For how long consensus has not heard of it; since this leader leads, if it never has.
-    pub silent: Duration,
-    /// For how long gossip has had it as gone; `None`: it is there, or nothing is known of it.
-    pub gone: Option<Duration>,
-    /// Whether gossip says that it answers.
+    /// Time since the last Raft contact, or since the leader's election if there was none.
+    pub since_contact: Duration,
+    /// How long gossip has reported the server as offline. `None` if it is online or unknown.
+    pub offline_for: Option<Duration>,
+    /// Whether gossip reports the server as alive.
     pub alive: bool,
-    /// Whether its machine has the files of a stopped sandbox.
+    /// Whether the node holds the files of a stopped sandbox.
     pub has_files: bool,
 }
 
-/// What the leader sees.
+/// The leader's view of the servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AutopilotView {
-    /// Every server of the configuration.
+    /// Every server in the Raft configuration.
     pub servers: Vec<ObservedServer>,
-    /// For how long this server has led.
-    pub leads: Duration,
-    /// Whether the configuration is what the members say: nobody is coming, going or moving.
+    /// How long this server has been the leader.
+    pub leader_for: Duration,
+    /// Whether the Raft configuration matches the member records, so that no server is joining,
+    /// leaving or changing address.
     pub settled: bool,
-    /// A server that is gone for so long is taken out; `None`: never.
+    /// How long a server must be offline before it is removed. `None` disables removal.
     pub limit: Option<Duration>,
 }
 
-/// What follows.
+/// The decision about offline servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AutopilotPlan {
-    /// Whom to take out now.
+    /// The server to remove now.
     pub retire: Option<NodeId>,
-    /// Why the others that are gone stay.
-    pub stays: BTreeMap<NodeId, String>,
+    /// The reason for retaining each other offline server.
+    pub retained: BTreeMap<NodeId, String>,
 }
 
-fn text(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     match time.as_secs() {
         s if s >= 2 * 3600 => format!("{} h", s / 3600),
         s if s >= 120 => format!("{} min", s / 60),
@@ -59,69 +60,77 @@ fn text(time: Duration) -> String {
     }
 }
 
-/// Why a server that is gone stays; `None`: it goes.
-fn kept(sight: &AutopilotView, one: &ObservedServer) -> Option<String> {
-    let Some(limit) = sight.limit else {
+/// Returns the reason to retain an offline server, or `None` if it can be removed.
+fn reason_to_retain(view: &AutopilotView, server: &ObservedServer) -> Option<String> {
+    let Some(limit) = view.limit else {
         return Some("automatic removal is disabled (--remove-gone-after=never)".to_owned());
     };
-    let Some(gone) = one.gone else {
+    let Some(offline_for) = server.offline_for else {
         return Some("gossip does not report it as offline".to_owned());
     };
-    if one.has_files {
+    if server.has_files {
         return Some(
             "it holds the files of a stopped sandbox, which prismctl peer rm would abandon"
                 .to_owned(),
         );
     }
-    if !sight.settled {
+    if !view.settled {
         return Some("a server membership change is in progress".to_owned());
     }
-    let stay = |s: &&ObservedServer| s.voter && s.id != one.id;
-    let there = |s: &&ObservedServer| s.me || (s.alive && s.silent < THERE);
-    let voters = sight.servers.iter().filter(stay).count();
-    let up = sight.servers.iter().filter(stay).filter(there).count();
-    // One more than a majority: the next loss must not be the last.
+    let remains = |s: &&ObservedServer| s.voter && s.id != server.id;
+    let is_online =
+        |s: &&ObservedServer| s.is_self || (s.alive && s.since_contact < ONLINE_THRESHOLD);
+    let voters = view.servers.iter().filter(remains).count();
+    let up = view
+        .servers
+        .iter()
+        .filter(remains)
+        .filter(is_online)
+        .count();
+    // Require one more than a majority, so that the cluster survives the next failure.
     let needed = voters / 2 + 2;
-    if one.voter && up < needed {
+    if server.voter && up < needed {
         return Some(format!(
             "removing it would leave {up} of {voters} servers online, and {needed} are needed to tolerate another failure; let another server join first"
         ));
     }
-    // One that does not vote counts for nothing, but its end is decided as everything is.
+    // A non-voter does not affect the quorum, but committing its removal still needs one.
     if up < voters / 2 + 1 {
         return Some(format!("only {up} of {voters} servers are online"));
     }
-    let both = gone.min(one.silent);
-    if both < limit {
-        let (both, limit) = (text(both), text(limit));
+    let downtime = offline_for.min(server.since_contact);
+    if downtime < limit {
+        let (downtime, limit) = (format_duration(downtime), format_duration(limit));
         return Some(format!(
-            "it has been offline for {both} and will be removed after {limit}"
+            "it has been offline for {downtime} and will be removed after {limit}"
         ));
     }
-    if sight.leads < limit {
-        let (leads, limit) = (text(sight.leads), text(limit));
+    if view.leader_for < limit {
+        let (leader_for, limit) = (format_duration(view.leader_for), format_duration(limit));
         return Some(format!(
-            "the leader was elected only {leads} ago and removes no servers in its first {limit}"
+            "the leader was elected only {leader_for} ago and removes no servers in its first {limit}"
         ));
     }
     None
 }
 
-/// Whom to take out, and why not the others that are gone.
-pub fn judge(sight: &AutopilotView) -> AutopilotPlan {
-    let mut verdict = AutopilotPlan::default();
-    let away = |s: &&ObservedServer| !s.me && (s.gone.is_some() || s.silent >= THERE);
-    for one in sight.servers.iter().filter(away) {
-        match kept(sight, one) {
-            None if verdict.retire.is_none() => verdict.retire = Some(one.id),
+/// Chooses a server to remove, and explains why the other offline servers remain.
+pub fn plan_removal(view: &AutopilotView) -> AutopilotPlan {
+    let mut plan = AutopilotPlan::default();
+    let is_offline = |s: &&ObservedServer| {
+        !s.is_self && (s.offline_for.is_some() || s.since_contact >= ONLINE_THRESHOLD)
+    };
+    for server in view.servers.iter().filter(is_offline) {
+        match reason_to_retain(view, server) {
+            None if plan.retire.is_none() => plan.retire = Some(server.id),
             None => {
                 let why = "another server will be removed first".to_owned();
-                verdict.stays.insert(one.id, why);
+                plan.retained.insert(server.id, why);
             }
             Some(why) => {
-                verdict.stays.insert(one.id, why);
+                plan.retained.insert(server.id, why);
             }
         }
     }
-    verdict
+    plan
 }

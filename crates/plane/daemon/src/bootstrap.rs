@@ -11,145 +11,147 @@ use prism_cluster::bootstrap::{
 };
 use prism_cluster::{MemberError, Membership};
 use prism_control::LeaderWatch;
-use prism_pki::{CommonToken, Pin};
-use prism_runtime::sealed;
+use prism_pki::{BootstrapToken, Pin};
+use prism_runtime::checksummed;
 use prism_state::{Command, JoinTokenRecord, MemberRole};
 use prism_types::{Labels, Millis, Reason, TimeMs};
 use tokio::net::TcpListener;
 
 use crate::error::NodeError;
 use crate::identity::Identity;
-use crate::joining::{JoiningServer, enter, joining_key};
+use crate::joining::{JoiningServer, join_cluster, joining_key};
 use crate::{JoinConfig, NodeConfig};
 
-/// What is kept until this server is a member, or has founded.
+/// Holds the bootstrap state until this server has joined or created a cluster.
 pub const FILE: &str = "cohort.json";
-/// Between two rounds of asking.
-const PAUSE: Duration = Duration::from_millis(300);
-/// A promise that has not come about for so long is given up by its founder.
-const STALLED: Duration = Duration::from_secs(20);
-/// So many rounds in turn have to say that this server can't go on: one that founds is not all there for a moment.
-const SURE: u32 = 5;
-/// How often it is said again what is waited for.
-const SAY: Duration = Duration::from_secs(60);
-/// For how long the others of a cluster that was founded may join by the common token.
-const GOOD: Millis = Millis(24 * 3_600_000);
+/// Delay between polling rounds.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The founder releases a promise that stays unfulfilled for this long.
+const PROMISE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Number of consecutive `Stop` decisions needed to abort. A server that is creating the cluster
+/// briefly looks foreign.
+const STOP_CONFIRMATIONS: u32 = 5;
+/// How often an unchanged reason for waiting is logged again.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// How long the bootstrap token admits the other servers after the cluster is created.
+const JOIN_TOKEN_TTL: Millis = Millis(24 * 3_600_000);
 
-/// Servers that are to found a cluster together.
+/// The settings of `--bootstrap-expect`.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpectConfig {
-    /// How many, this one among them; 1 to 7.
+    /// The number of servers, including this one: 1 to 7.
     pub servers: u16,
-    /// What they have in common; `None` when its file is gone, as it may be once this server is a member.
-    pub token: Option<CommonToken>,
+    /// The shared bootstrap token. `None` if its file is missing, which is allowed once this server is a member.
+    pub token: Option<BootstrapToken>,
 }
 
-/// What came of it.
+/// The result of bootstrapping.
 pub(crate) enum BootstrapOutcome {
-    /// This server founds.
-    Founds,
-    /// It has joined.
+    /// This server must create the cluster.
+    Founder,
+    /// This server joined an existing cluster.
     Joined(Box<Membership>),
 }
 
-fn broken(data: &Path, e: io::Error) -> NodeError {
+fn state_file_error(data: &Path, e: io::Error) -> NodeError {
     NodeError::Directory(data.join(FILE).display().to_string(), e)
 }
 
-/// What a directory says of an attempt to found a cluster.
+/// Loads the saved bootstrap state, if any.
 pub fn load(data: &Path) -> Result<Option<BootstrapState>, NodeError> {
     let path = data.join(FILE);
     let read = || match fs::read(&path) {
         Ok(bytes) => {
-            let json = sealed::unseal(&path, &bytes)?;
+            let json = checksummed::verify_checksum(&path, &bytes)?;
             let invalid = |e| io::Error::new(io::ErrorKind::InvalidData, e);
             serde_json::from_slice(json).map(Some).map_err(invalid)
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(e),
     };
-    read().map_err(|e| broken(data, e))
+    read().map_err(|e| state_file_error(data, e))
 }
 
-/// Whether this directory is of a server that has decided to found a cluster.
-pub fn founds(data: &Path) -> Result<bool, NodeError> {
-    Ok(load(data)?.is_some_and(|kept| kept.founds))
+/// Whether this directory's server has decided to create a cluster.
+pub fn is_founder(data: &Path) -> Result<bool, NodeError> {
+    Ok(load(data)?.is_some_and(|state| state.founds))
 }
 
-/// Keeps it: on disk before anybody is told.
-pub fn save(data: &Path, kept: &BootstrapState) -> Result<(), NodeError> {
+/// Persists the bootstrap state. Call this before announcing the state to peers.
+pub fn save(data: &Path, state: &BootstrapState) -> Result<(), NodeError> {
     let write = || {
-        let bytes = sealed::seal(serde_json::to_vec_pretty(kept)?);
+        let bytes = checksummed::append_checksum(serde_json::to_vec_pretty(state)?);
         prism_cluster::replace_private(&data.join(FILE), &bytes)
     };
-    write().map_err(|e| broken(data, e))
+    write().map_err(|e| state_file_error(data, e))
 }
 
 /// Deletes the saved bootstrap state, if any.
-pub fn forget(data: &Path) -> Result<(), NodeError> {
+pub fn remove_state(data: &Path) -> Result<(), NodeError> {
     match fs::remove_file(data.join(FILE)) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(broken(data, e)),
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(state_file_error(data, e)),
         _ => Ok(()),
     }
 }
 
-/// Waits until this server founds a cluster or has joined one. Whoever comes to `listener` meanwhile is told how far it is.
-pub(crate) async fn gather(
+/// Waits until this server is chosen to create a cluster or has joined one. Meanwhile, serves its
+/// bootstrap status on `listener`.
+pub(crate) async fn run(
     config: &NodeConfig,
     expect: ExpectConfig,
     listener: &TcpListener,
-    (own, address): (&Identity, &str),
+    (identity, address): (&Identity, &str),
 ) -> Result<BootstrapOutcome, NodeError> {
     let data = &config.data_dir;
-    let kept = load(data)?.unwrap_or_default();
-    if kept.founds {
-        return Ok(BootstrapOutcome::Founds);
+    let state = load(data)?.unwrap_or_default();
+    if state.founds {
+        return Ok(BootstrapOutcome::Founder);
     }
     let token = expect.token.ok_or(NodeError::NoToken)?;
-    let mut me = WaitingServer::new(own.id, own.name.clone(), address.to_owned());
+    let mut me = WaitingServer::new(identity.id, identity.name.clone(), address.to_owned());
     me.expect = expect.servers;
     me.told = config
         .join
         .as_ref()
         .map_or_else(Vec::new, |j| j.servers.clone());
-    let cohort = BootstrapServer::new(&token, me).map_err(NodeError::Member)?;
-    cohort.tell(&kept);
+    let server = BootstrapServer::new(&token, me).map_err(NodeError::Member)?;
+    server.announce(&state);
     tracing::info!(
         servers = expect.servers,
         token = token.label(),
         "waiting for the other servers"
     );
     tokio::select! {
-        () = cohort.serve(listener) => Err(NodeError::NoServer),
-        outcome = drive(config, &token, kept, &cohort, own) => outcome,
+        () = server.serve(listener) => Err(NodeError::NoServer),
+        outcome = drive(config, &token, state, &server, identity) => outcome,
     }
 }
 
 async fn drive(
     config: &NodeConfig,
-    token: &CommonToken,
-    mut kept: BootstrapState,
-    cohort: &BootstrapServer,
-    own: &Identity,
+    token: &BootstrapToken,
+    mut state: BootstrapState,
+    server: &BootstrapServer,
+    identity: &Identity,
 ) -> Result<BootstrapOutcome, NodeError> {
     let data = &config.data_dir;
-    let (mut since, mut said) = (Instant::now(), (String::new(), Instant::now()));
-    let mut say = |why: String| {
-        if said.0 != why || said.1.elapsed() > SAY {
+    let (mut since, mut last_logged) = (Instant::now(), (String::new(), Instant::now()));
+    let mut log_waiting = |why: String| {
+        if last_logged.0 != why || last_logged.1.elapsed() > LOG_INTERVAL {
             tracing::info!("no cluster yet: {why}");
-            said = (why, Instant::now());
+            last_logged = (why, Instant::now());
         }
     };
     let mut stops = 0;
     loop {
-        let round = cohort.ask_all().await;
-        let me = cohort.me();
-        let step = decide(&me, &kept, &round, since.elapsed() > STALLED);
-        let next = kept.after(own.id, &step, &round);
-        if next != kept {
+        let round = server.poll_peers().await;
+        let me = server.me();
+        let step = decide(&me, &state, &round, since.elapsed() > PROMISE_TIMEOUT);
+        let next = state.after(identity.id, &step, &round);
+        if next != state {
             save(data, &next)?;
-            cohort.tell(&next);
-            kept = next;
+            server.announce(&next);
+            state = next;
             since = Instant::now();
         }
         stops = match step {
@@ -157,66 +159,68 @@ async fn drive(
             _ => 0,
         };
         match step {
-            BootstrapStep::Found => return Ok(BootstrapOutcome::Founds),
-            BootstrapStep::Wait(why) => say(why.to_string()),
-            BootstrapStep::Stop(why) if stops < SURE => say(why.to_string()),
+            BootstrapStep::CreateCluster => return Ok(BootstrapOutcome::Founder),
+            BootstrapStep::Wait(why) => log_waiting(why.to_string()),
+            BootstrapStep::Stop(why) if stops < STOP_CONFIRMATIONS => log_waiting(why.to_string()),
             BootstrapStep::Stop(why) => {
                 return Err(NodeError::Foreign(why.to_string()));
             }
-            BootstrapStep::Join(belongs) => {
-                match joined(config, token, &belongs, own, &me.address).await {
+            BootstrapStep::Join(peer) => {
+                match join_existing(config, token, &peer, identity, &me.address).await {
                     Ok(me) => return Ok(BootstrapOutcome::Joined(Box::new(me))),
-                    Err(NodeError::Member(MemberError::Refused(why))) if !why.retryable => {
-                        return Err(NodeError::Member(MemberError::Refused(why)));
+                    Err(NodeError::Member(MemberError::Rejected(why))) if !why.retryable => {
+                        return Err(NodeError::Member(MemberError::Rejected(why)));
                     }
                     Err(why @ NodeError::Directory(..)) => return Err(why),
-                    Err(why) => say(format!(
+                    Err(why) => log_waiting(format!(
                         "cluster {} exists, but this server cannot join it: {why}",
-                        belongs.cluster
+                        peer.cluster
                     )),
                 }
             }
             BootstrapStep::Promise(_) | BootstrapStep::Release => continue,
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Joins the cluster that another has founded.
-async fn joined(
+/// Joins the cluster that another server created.
+async fn join_existing(
     config: &NodeConfig,
-    token: &CommonToken,
-    belongs: &JoinedServer,
-    own: &Identity,
+    token: &BootstrapToken,
+    peer: &JoinedServer,
+    identity: &Identity,
     address: &str,
 ) -> Result<Membership, NodeError> {
     let data = &config.data_dir;
     let joining = JoinConfig {
-        servers: vec![belongs.address.clone()],
-        token: Some(token.join(Pin(belongs.pin))),
+        servers: vec![peer.address.clone()],
+        token: Some(token.join_token(Pin(peer.pin))),
     };
     let key = joining_key(data)?;
-    let serves = JoiningServer {
+    let as_server = JoiningServer {
         address: address.to_owned(),
         on_etcd: false,
         by_vault: config.vault.is_some(),
     };
-    let me = enter(data, &joining, own, &key, Some(serves)).await?;
-    let _only_a_copy = fs::remove_file(data.join("joining.key"));
-    forget(data)?;
+    let me = join_cluster(data, &joining, identity, &key, Some(as_server)).await?;
+    // The key is now stored in the identity file.
+    let _ = fs::remove_file(data.join("joining.key"));
+    remove_state(data)?;
     Ok(me)
 }
 
-/// Lets the others join by the common token, once this server has founded. It is done again at each start until it is known to be done.
-pub(crate) async fn admit(
+/// Registers the bootstrap token as a join token once this server has created the cluster. Repeated
+/// at each start until it is known to have succeeded.
+pub(crate) async fn register_join_token(
     data: &Path,
     expect: Option<ExpectConfig>,
-    seats: &LeaderWatch,
+    leader_watch: &LeaderWatch,
 ) -> Result<(), NodeError> {
-    if !founds(data)? {
+    if !is_founder(data)? {
         return Ok(());
     }
-    let Some(control) = seats.here() else {
+    let Some(control) = leader_watch.local() else {
         return Ok(());
     };
     let Some((token, uses)) = expect.and_then(|e| Some((e.token?, e.servers.saturating_sub(1))))
@@ -224,7 +228,7 @@ pub(crate) async fn admit(
         return Ok(());
     };
     if uses > 0 {
-        let (id, secret) = token.joins();
+        let (id, secret) = token.join_credentials();
         let record = JoinTokenRecord {
             id,
             hash: secret.hash(),
@@ -234,15 +238,15 @@ pub(crate) async fn admit(
             from: Vec::new(),
             uses: u32::from(uses),
             created: TimeMs(0),
-            expires: control.now().after(GOOD),
+            expires: control.now().after(JOIN_TOKEN_TTL),
         };
         match control
             .propose(Command::CreateJoinToken(record), None)
             .await
         {
-            Err(why) if why.reason != Reason::Conflict => return Err(NodeError::Refused(why)),
+            Err(why) if why.reason != Reason::Conflict => return Err(NodeError::Rejected(why)),
             _ => {}
         }
     }
-    forget(data)
+    remove_state(data)
 }

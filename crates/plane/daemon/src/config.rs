@@ -11,52 +11,54 @@ use crate::{ClusterTimeouts, ExpectConfig, JoinConfig, TlsFiles};
 /// Settings of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Everything of the node is in here; private to its user.
+    /// The directory that holds all of the node's data. Only its owner can access it.
     pub data_dir: PathBuf,
-    /// Its name; `None`: the one it had, or the host's.
+    /// The node's name. Defaults to its previous name, or else the host name.
     pub name: Option<Name>,
-    /// Its labels.
+    /// The node's labels.
     pub labels: Labels,
-    /// Where the API listens. Port 0: any free one.
+    /// The API's listen address. Port 0 selects a free port.
     pub api: SocketAddr,
-    /// Whether it is served with TLS; off loopback it is in any case.
+    /// Whether the API uses TLS. It always does on non-loopback addresses.
     pub api_tls: bool,
-    /// What it shows then; `None`: a certificate of the cluster's own authority.
+    /// The API certificate. `None` uses one from the cluster's CA.
     pub tls: Option<TlsFiles>,
     /// Address of the gRPC node service, which only servers offer.
     pub grpc: Option<SocketAddr>,
-    /// Where members come to, if they may; a server that joins others listens in any case.
+    /// The listen address for cluster connections, if any. A server that joins others always listens.
     pub serf: Option<SocketAddr>,
-    /// Where the others reach that, `HOST`, `ADDRESS` or `HOST:PORT`; `None`: it is found out.
+    /// The advertised cluster address: `HOST`, `ADDRESS` or `HOST:PORT`. `None` detects it.
     pub advertise: Option<String>,
-    /// A server that is to join others; `None`: it is the first of its cluster, or what it was.
+    /// The cluster to join. With `None`, the server creates a cluster or resumes its existing one.
     pub join: Option<JoinConfig>,
-    /// The etcd that keeps the cluster's state; `None`: the servers do. Its name and address are set by the node.
+    /// The etcd that stores the cluster state, or `None` for the built-in store. The node fills in
+    /// the name and address fields.
     pub etcd: Option<prism_etcd::Config>,
-    /// The Vault that signs for the cluster's members; `None`: its own authority does.
+    /// The Vault that issues member certificates, or `None` for the built-in CA.
     pub vault: Option<prism_vault::Config>,
     /// The Vault from which secrets can be read. Its mount and role are unused.
     pub secrets_vault: Option<prism_vault::Config>,
-    /// Others with which it founds a cluster, unless it is of one or hears of one; they are among those that it joins.
+    /// Bootstraps a cluster with the servers in `join`, unless this server already belongs to a
+    /// cluster or discovers one.
     pub expect: Option<ExpectConfig>,
-    /// Whether it does not start while any server of `join` can't be reached or is of another cluster.
+    /// Whether startup fails if any server in `join` is unreachable or belongs to another cluster.
     pub strict_join: bool,
     /// Whether this server is announced on the local network by multicast DNS, in clear text: the cluster's id, its name and its port.
     pub announce_mdns: bool,
-    /// A server that gossip and consensus have not heard of for so long is taken out of the cluster, as long as the rest stays safe;
-    /// `None`: never.
+    /// Removes a server that both gossip and Raft report offline for this long, if that is safe.
+    /// `None` disables removal.
     pub remove_gone_after: Option<Duration>,
-    /// A worker that is away for so long is forgotten; `None`: never.
+    /// Removes a worker that has been offline for this long. `None` disables removal.
     pub forget_workers_after: Option<Duration>,
     /// Failure detection times.
     pub timeouts: ClusterTimeouts,
-    /// What it was told of keeping finished work; the cluster remembers it.
+    /// The configured retention policy for finished work, which the cluster persists.
     pub retention: prism_state::Retention,
-    /// Whether sandboxes have their files in memory where the data directory can carry none.
+    /// Whether sandbox files are held in memory when the data directory cannot host them.
     pub sandboxes_in_memory: bool,
-    /// Whether plain, unisolated tasks may run here.
+    /// Whether unsandboxed tasks may run on this node.
     pub allow_plain: bool,
-    /// Pages of these origins may ask the API.
+    /// The web origins allowed to call the API.
     pub cors_origins: Vec<crate::CorsOrigin>,
     /// Volumes, devices, registries and bucket.
     pub offers: prism_worker::OfferConfig,
@@ -71,27 +73,27 @@ pub struct NodeConfig {
     pub extension: Option<std::sync::Arc<dyn crate::NodeExtension>>,
     /// Additional drivers. They override the built-in drivers of the same kinds.
     pub extra_drivers: Vec<std::sync::Arc<dyn prism_driver::Driver>>,
-    /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
+    /// The directory for images, file contents and persistent volumes, if shared with this user's other nodes.
     pub cache_dir: Option<PathBuf>,
-    /// Whether tasks run as plain processes where no sandbox can be made.
-    pub plain_instead: bool,
-    /// Whether it is there for one run and gone after it: then nothing is made ahead.
-    pub is_brief: bool,
-    /// What it offers; `None`: what the machine has.
+    /// Whether tasks fall back to unsandboxed processes when no sandbox can be created.
+    pub unsandboxed_fallback: bool,
+    /// Whether the node exists for a single run. If so, nothing is created in advance.
+    pub is_ephemeral: bool,
+    /// The resources that the node offers. Defaults to those of the machine.
     pub capacity: Option<Resources>,
-    /// What it offers in place of that from when this is set; it only grows.
+    /// Overrides `capacity` once set. The value only grows.
     pub granted: tokio::sync::watch::Sender<Option<Resources>>,
-    /// Share of memory in use above which nothing new is started.
+    /// The fraction of memory in use above which no new work starts.
     pub pressure_threshold: f64,
-    /// The same of the disk.
+    /// The fraction of disk space in use above which no new work starts.
     pub pressure_disk: f64,
-    /// Whether everything that runs ends with the node (an embedded node and `dev`), or goes on (a service).
+    /// Whether running work stops with the node (embedded nodes and `dev`) or outlives it (a service).
     pub runs_end_with_node: bool,
     /// Set by [`crate::run_borrowed`].
     pub borrowed: Option<prism_worker::BorrowedConfig>,
     /// Whether the node is the main process of a container.
     pub is_container_main: bool,
-    /// The name of the first server's own token; `None`, and for every other server: `server-NAME`.
+    /// The name of the first server's admin token. With `None`, and on all other servers, it is `server-NAME`.
     pub token_name: Option<&'static str>,
 }
 
@@ -101,8 +103,8 @@ impl NodeConfig {
         self.api_tls || self.grpc.is_some()
     }
 
-    /// Defaults for a node with this directory, which may be relative: the processes that it starts have other working directories,
-    /// so it is made absolute here.
+    /// Returns the defaults for a node in `data_dir`. The path is made absolute, because child
+    /// processes have other working directories.
     pub fn new(data_dir: PathBuf) -> Self {
         Self {
             data_dir: std::path::absolute(&data_dir).unwrap_or(data_dir),
@@ -135,8 +137,8 @@ impl NodeConfig {
             extension: None,
             extra_drivers: Vec::new(),
             cache_dir: None,
-            plain_instead: false,
-            is_brief: false,
+            unsandboxed_fallback: false,
+            is_ephemeral: false,
             capacity: None,
             granted: tokio::sync::watch::Sender::default(),
             pressure_threshold: 0.8,

@@ -6,40 +6,41 @@ use prism_pki::Pin;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// How often the pin is looked at.
-const LOOK: Duration = Duration::from_millis(250);
+/// How often the pin is checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// See the module.
+/// The token and pin that local clients use to reach the API.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     /// An administrator's token.
     pub token: String,
-    /// What is pinned, if the API is served with TLS.
+    /// The certificate pin, if the API uses TLS.
     pub pin: Option<Pin>,
 }
 
-/// Answers the pin of now.
+/// Returns the current pin.
 pub(crate) type PinSource = Box<dyn Fn() -> Option<Pin> + Send + Sync>;
 
-/// Sets the pin, and gives what keeps it true until it is told to stop.
+/// Sets the pin, and returns a future that keeps it current until `stop` is cancelled.
 pub(crate) fn follow_pin(
     credentials: watch::Sender<Credentials>,
     source: PinSource,
     stop: CancellationToken,
 ) -> impl Future<Output = ()> {
-    let set = move || {
+    let refresh = move || {
         let pin = source();
-        credentials
-            .send_if_modified(|now| pin.is_some() && std::mem::replace(&mut now.pin, pin) != pin);
+        credentials.send_if_modified(|current| {
+            pin.is_some() && std::mem::replace(&mut current.pin, pin) != pin
+        });
     };
-    set();
+    refresh();
     async move {
         while stop
-            .run_until_cancelled(tokio::time::sleep(LOOK))
+            .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
             .await
             .is_some()
         {
-            set();
+            refresh();
         }
     }
 }

@@ -6,7 +6,7 @@ use prism_runtime::RuntimeError;
 use prism_sandbox::FileOp;
 use prism_store::BoxFuture;
 use prism_types::Resources;
-use prism_worker::PlainInstead;
+use prism_worker::UnsandboxedFallback;
 
 use crate::node::standalone;
 use crate::{Node, NodeConfig, NodeError};
@@ -14,29 +14,29 @@ use crate::{Node, NodeConfig, NodeError};
 /// Settings of an embedded node.
 #[derive(Clone, Debug)]
 pub struct EmbedConfig {
-    /// Its directory.
+    /// The node's data directory.
     pub data_dir: PathBuf,
-    /// What of this machine it may count on.
+    /// The share of this machine's resources that the node may use.
     pub capacity: Resources,
-    /// The port of its API; 0 for any that is free.
+    /// The API port. 0 selects a free one.
     pub port: u16,
-    /// What it shares with the nodes of other runs.
+    /// The cache shared with the nodes of other runs.
     pub cache_dir: PathBuf,
-    /// Its registries.
+    /// Registry settings.
     pub offers: prism_worker::OfferConfig,
-    /// Its microVM driver.
+    /// Settings of the microVM driver.
     pub guests: crate::GuestSettings,
 }
 
-/// An embedded node that runs.
+/// A running embedded node.
 #[derive(Debug)]
 pub struct EmbeddedNode {
-    /// Where its API is, such as `http://127.0.0.1:40123`.
+    /// The API's URL, such as `http://127.0.0.1:40123`.
     pub api_url: String,
-    /// A token for it.
+    /// An API token.
     pub token: String,
-    /// Which of its tasks run as plain processes, because no sandbox can be made for them.
-    pub plain: PlainInstead,
+    /// Which tasks run unsandboxed because no sandbox can be created for them.
+    pub plain: UnsandboxedFallback,
     granted: tokio::sync::watch::Sender<Option<Resources>>,
     node: Node,
 }
@@ -49,15 +49,15 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, Nod
     Box::pin(async move {
         let mut settings = NodeConfig::new(config.data_dir.clone());
         settings.api.set_port(config.port);
-        settings.plain_instead = true;
+        settings.unsandboxed_fallback = true;
         settings.cache_dir = Some(config.cache_dir);
         settings.offers = config.offers;
         settings.guests = config.guests;
         // A resumed run may have tasks that need microVMs.
         settings.guests.microvm |= config.data_dir.join(crate::guests::MICROVM_DIR).exists();
-        settings.is_brief = true;
+        settings.is_ephemeral = true;
         settings.allow_plain = true;
-        // Whoever runs a file of their own on their own machine decides what it is busy with.
+        // Disable the pressure limits: users decide how heavily to load their own machine.
         settings.pressure_threshold = 1.0;
         settings.pressure_disk = 1.0;
         settings.capacity = Some(config.capacity);
@@ -65,10 +65,10 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, Nod
         let node = standalone::start(&settings).await?;
         node.ready().await;
         if config.capacity == Resources::default() {
-            node.reported().await;
+            node.wait_for_old_tasks().await;
         }
-        let asked = prism_spawn::blocking(move || (node.lacking(), node));
-        let (plain, node) = asked.await.expect("asking the runtime does not panic");
+        let probe = prism_spawn::blocking(move || (node.unsandboxed_tasks(), node));
+        let (plain, node) = probe.await.expect("asking the runtime does not panic");
         Ok(EmbeddedNode {
             api_url: format!("http://{}", node.api),
             token: node.token(),
@@ -80,33 +80,35 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, Nod
 }
 
 impl EmbeddedNode {
-    /// Gives it more of the machine, within a heartbeat.
+    /// Raises the node's capacity. Takes effect within one heartbeat.
     pub fn grant(&self, capacity: Resources) {
         self.granted.send_replace(Some(capacity));
     }
 
-    /// Ends it in order and leaves nothing running; what was not finished goes on at the next start.
+    /// Shuts down gracefully, leaving nothing running. Unfinished work resumes at the next start.
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         self.node.stop()
     }
 }
 
-/// What a node with this directory could not end since this was last asked, a line for each task.
+/// Lists the tasks that the node in `data` has failed to kill since the last call, one per line.
 pub fn take_survivors(data: &std::path::Path) -> String {
     prism_sandbox::take_survivors(&data.join("supervisor"))
 }
 
-/// Removes the files of the tasks of a node that has ended with all its work over. Answers, for people, what this account may not remove.
+/// Removes the task files of a stopped node whose work has all finished. Returns a message about
+/// any that this user may not remove.
 pub fn remove_scratch(data: &std::path::Path) -> Option<String> {
     let scratch = data.join("worker/scratch");
-    let _nothing_to_do_if_empty = std::fs::read_dir(&scratch).ok()?.next()?;
+    // Return early if the directory is missing or empty.
+    let _first_entry = std::fs::read_dir(&scratch).ok()?.next()?;
     match FileOp::Discard(scratch).run() {
         Err(RuntimeError::Unsupported(why)) => Some(why),
         _ => None,
     }
 }
 
-/// Whether what a node with this directory began still runs, though the node may be gone.
+/// Whether work started by the node in `data` is still running, even if the node has exited.
 pub fn still_runs(data: &std::path::Path) -> bool {
     prism_sandbox::still_runs(&data.join("supervisor"))
 }

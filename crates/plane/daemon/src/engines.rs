@@ -8,7 +8,7 @@ use prism_driver_native::{EventRouter, NativeConfig, NativeDriver};
 use prism_runtime::{EventSink, Runtime};
 use prism_sandbox::ProcessRuntime;
 use prism_types::NodeId;
-use prism_worker::PlainInstead;
+use prism_worker::UnsandboxedFallback;
 
 use crate::guests::GuestDrivers;
 use crate::host_files::EngineFiles;
@@ -51,11 +51,12 @@ pub(crate) fn open(
             "this node keeps the previous release's supervisor for its running work, and cannot run `process` workloads; restart prismd when the node is idle"
         );
     }
-    let lacks_disks = prism_worker::lacking(&capabilities) == PlainInstead::WithDisk;
+    let lacks_disks =
+        prism_worker::unsandboxable_tasks(&capabilities) == UnsandboxedFallback::WithDisk;
     let native = NativeConfig {
         data_dir: config.data_dir.join("worker"),
         in_memory: config.sandboxes_in_memory && lacks_disks,
-        precreate_disks: !config.is_brief,
+        precreate_disks: !config.is_ephemeral,
     };
     let native = NativeDriver::open(native, runtime.clone(), files.clone(), router.clone())?;
     let mut drivers: Vec<Arc<dyn Driver>> = vec![Arc::new(native)];
@@ -87,7 +88,7 @@ fn open_supervisor(config: &NodeConfig, sink: EventSink) -> DriverResult<Arc<Pro
     ProcessRuntime::retire_idle(&dir);
     let mut settings = prism_sandbox::Config::new(dir, sink);
     if !config.runs_end_with_node {
-        settings.stay = prism_sandbox::RunLifetime::Longer;
+        settings.run_lifetime = prism_sandbox::RunLifetime::Longer;
     }
     ProcessRuntime::open(settings)
 }

@@ -11,21 +11,21 @@ use prism_runtime::RuntimeError;
 use prism_types::{Fault, Reason, Rejection};
 use prism_worker::WorkerError;
 
-/// What to do with a server that was taken out.
-pub const JOIN_ANEW: &str = "on a server of the cluster, run: prismctl server join-token --role server; then start this server with an empty data directory and --token-file FILE";
+/// Advice for a server that was removed from its cluster.
+pub const REJOIN_ADVICE: &str = "on a server of the cluster, run: prismctl server join-token --role server; then start this server with an empty data directory and --token-file FILE";
 
-const AS_IT_SAYS: &str = "follow the instructions above, then restart prismd";
+const FOLLOW_INSTRUCTIONS: &str = "follow the instructions above, then restart prismd";
 
-/// Why a node does not start.
+/// Why a node cannot start.
 #[derive(Debug)]
 pub enum NodeError {
-    /// The directory cannot be used.
+    /// The data directory cannot be used.
     Directory(String, io::Error),
-    /// The store does not open.
+    /// The store cannot be opened.
     Store(prism_raft::OpenError),
-    /// The leader does not start.
+    /// The leader failed to start.
     Control(ControlError),
-    /// The worker does not start.
+    /// The worker failed to start.
     Worker(prism_worker::WorkerError),
     /// The engine's files cannot be used.
     Files(RuntimeError),
@@ -33,61 +33,61 @@ pub enum NodeError {
     Listen(SocketAddr, io::Error),
     /// The gRPC address cannot be listened on.
     Grpc(SocketAddr, io::Error),
-    /// The leader refused what a node needs.
-    Refused(Rejection),
-    /// The address for members cannot be listened on.
+    /// The leader rejected a request needed for startup.
+    Rejected(Rejection),
+    /// The cluster address cannot be listened on.
     Serf(SocketAddr, io::Error),
-    /// What goes wrong between members.
+    /// Communication with another node failed.
     Member(MemberError),
-    /// The directory is another node's.
+    /// The data directory belongs to another node.
     Foreign(String),
-    /// It is to join others, and its directory has a cluster that was used.
+    /// The server should join a cluster, but its directory holds one that has been used.
     OwnCluster(String),
     /// Another process has the directory open.
     InUse(String, Option<u32>),
-    /// It is no member, and has nothing to join with.
+    /// The node is not a member and has no join token.
     NoToken,
-    /// One of several servers does not know where to listen for the others.
+    /// A server of a multi-server cluster has no cluster listen address.
     NoSerf(String),
-    /// One of several servers has the first name, and is started with the second.
+    /// A server of a multi-server cluster was started under a different name: `(old, new)`.
     Renamed(prism_types::Name, prism_types::Name),
-    /// It is told of no server.
+    /// No server to join was specified or discovered.
     NoServer,
-    /// The servers have no leader now.
+    /// The cluster currently has no leader.
     NoLeader,
-    /// A server's name leads nowhere.
-    Unknown(String, io::Error),
-    /// The directory is of one of several servers, and says no more who it is.
+    /// A server's host name cannot be resolved.
+    Unresolved(String, io::Error),
+    /// The directory belongs to a multi-server cluster, but its identity file is missing.
     NoIdentity(String),
-    /// A directory that has lost its part of the cluster's state.
-    StoreGone(String),
-    /// It cannot be said where the others reach it.
+    /// The directory has lost its replica of the cluster state.
+    StoreMissing(String),
+    /// The advertised address cannot be determined.
     Advertise(String),
     /// A `--proxy-*` setting has no effect, because the node does not listen for other nodes.
     ProxyUnused(String),
-    /// The etcd that is to keep the state cannot be used.
+    /// The etcd store cannot be used.
     Etcd(prism_etcd::OpenError),
-    /// The directory was used with the other store.
-    OtherStore(String),
-    /// What lies in etcd is not the state of this directory's cluster.
+    /// The directory was used with a different store backend.
+    StoreMismatch(String),
+    /// The state in etcd does not belong to this directory's cluster.
     ForeignState(String),
-    /// Nobody gives it the lead without which it cannot start.
-    NoLead {
-        /// Beneath which the state lies.
+    /// The server must become the leader to start, but cannot.
+    CannotLead {
+        /// The etcd key prefix of the cluster state.
         prefix: String,
-        /// Why.
+        /// Why leadership could not be acquired.
         why: String,
     },
     /// The certificate for the API cannot be used.
     TlsFiles(io::Error),
-    /// The cluster goes on without it.
-    TakenOut(String),
+    /// This server was removed from the cluster.
+    Removed(String),
     /// A newer version wrote the directory.
     Newer(String),
-    /// How Vault is asked cannot be as it was told.
+    /// The Vault configuration is unusable.
     Vault(prism_vault::VaultError),
-    /// A server that it was told of is not there, and it is to be strict about that.
-    Strict(String, String),
+    /// A listed server failed the `--strict-join` check.
+    StrictJoin(String, String),
 }
 
 impl std::fmt::Display for NodeError {
@@ -109,7 +109,7 @@ impl std::fmt::Display for NodeError {
                 "cannot listen on {address}: {e}; nothing was started; choose another address with --api"
             ),
             Self::Grpc(address, e) => write!(f, "cannot listen for gRPC on {address}: {e}; nothing was started"),
-            Self::Refused(e) => write!(f, "{e}"),
+            Self::Rejected(e) => write!(f, "{e}"),
             Self::Serf(address, e) => write!(
                 f,
                 "cannot listen for other nodes on {address}: {e}; nothing was started; choose another address with --serf"
@@ -132,23 +132,23 @@ impl std::fmt::Display for NodeError {
             Self::Renamed(was, now) => write!(f, "this server joined as {was} but was started as {now}; nothing was started"),
             Self::NoLeader => f.write_str("the cluster currently has no leader"),
             Self::NoServer => f.write_str("no server to join was specified or discovered"),
-            Self::Unknown(server, e) => write!(f, "cannot resolve {server}: {e}"),
+            Self::Unresolved(server, e) => write!(f, "cannot resolve {server}: {e}"),
             Self::NoIdentity(data) => write!(
                 f,
                 "{data} belongs to a server in a multi-server cluster, but its identity.json is missing; nothing was started"
             ),
-            Self::StoreGone(data) => write!(
+            Self::StoreMissing(data) => write!(
                 f,
                 "{data} belongs to a cluster server, but its store is missing; resuming without its Raft votes and log could lose committed data; nothing was started"
             ),
-            Self::Advertise(why) | Self::ProxyUnused(why) | Self::TakenOut(why) | Self::Newer(why) => f.write_str(why),
+            Self::Advertise(why) | Self::ProxyUnused(why) | Self::Removed(why) | Self::Newer(why) => f.write_str(why),
             Self::Etcd(e) => write!(f, "{e}"),
-            Self::OtherStore(what) => write!(
+            Self::StoreMismatch(what) => write!(
                 f,
                 "{what}; nothing was started; to change stores, back up the cluster and restore it into a new one"
             ),
             Self::ForeignState(what) => write!(f, "{what}; nothing was started"),
-            Self::NoLead { prefix, why } => write!(
+            Self::CannotLead { prefix, why } => write!(
                 f,
                 "this server must become the leader to start, but cannot acquire leadership under {prefix} in etcd ({why}); nothing was started"
             ),
@@ -157,7 +157,7 @@ impl std::fmt::Display for NodeError {
                 "cannot use the API certificate: {e}; nothing was started"
             ),
             Self::Vault(e) => write!(f, "{e}; nothing was started"),
-            Self::Strict(server, why) => write!(
+            Self::StrictJoin(server, why) => write!(
                 f,
                 "--strict-join requires {server} to be a reachable server of this cluster: {why}; nothing was started"
             ),
@@ -178,7 +178,7 @@ macro_rules! data_dir {
 }
 
 impl NodeError {
-    /// The code of the page about it.
+    /// The error code, which identifies the error's documentation page.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Directory(_, e) if e.kind() == io::ErrorKind::InvalidData => Fault::DataDamaged,
@@ -193,7 +193,7 @@ impl NodeError {
             Self::Control(ControlError::Corrupt(_)) | Self::Worker(WorkerError::Damaged(_)) => {
                 Fault::DataDamaged
             }
-            Self::Control(ControlError::TakenOut(_)) | Self::TakenOut(_) => Fault::DataForeign,
+            Self::Control(ControlError::Removed(_)) | Self::Removed(_) => Fault::DataForeign,
             Self::Control(_) => Fault::DiskFailed,
             Self::Vault(prism_vault::VaultError::File { .. }) => Fault::File,
             Self::Vault(_) => Fault::Usage,
@@ -205,8 +205,8 @@ impl NodeError {
             Self::InUse(..) => Fault::DataInUse,
             Self::NoToken | Self::NoServer | Self::NoSerf(_) => Fault::Usage,
 
-            Self::Unknown(..) | Self::NoLeader | Self::Strict(..) => Fault::Unreachable,
-            Self::NoIdentity(_) | Self::StoreGone(_) => Fault::DataDamaged,
+            Self::Unresolved(..) | Self::NoLeader | Self::StrictJoin(..) => Fault::Unreachable,
+            Self::NoIdentity(_) | Self::StoreMissing(_) => Fault::DataDamaged,
             Self::Advertise(_) | Self::ProxyUnused(_) => Fault::Usage,
             Self::Etcd(e) => match e {
                 Config { .. } | Tls { .. } => Fault::Usage,
@@ -215,8 +215,8 @@ impl NodeError {
                 }
                 _ => Fault::Etcd,
             },
-            Self::OtherStore(_) | Self::ForeignState(_) => Fault::DataForeign,
-            Self::NoLead { .. } => Fault::Etcd,
+            Self::StoreMismatch(_) | Self::ForeignState(_) => Fault::DataForeign,
+            Self::CannotLead { .. } => Fault::Etcd,
             Self::TlsFiles(_) => Fault::File,
             Self::Worker(WorkerError::Runtime(e)) | Self::Files(e) => {
                 return match e {
@@ -224,7 +224,7 @@ impl NodeError {
                     _ => Reason::Internal.as_code(),
                 };
             }
-            Self::Refused(e) => return e.reason.as_code(),
+            Self::Rejected(e) => return e.reason.as_code(),
         }
         .as_code()
     }
@@ -255,57 +255,59 @@ impl NodeError {
             Self::Store(OpenError::Locked { .. }) | Self::InUse(..) => {
                 data_dir!("run prismctl info, or use another directory", recovery)
             }
-            Self::TakenOut(_) | Self::Control(ControlError::TakenOut(_)) => JOIN_ANEW,
+            Self::Removed(_) | Self::Control(ControlError::Removed(_)) => REJOIN_ADVICE,
             Self::Store(_) | Self::Control(_) | Self::Worker(WorkerError::Damaged(_)) => {
                 data_dir!(
                     "restore the data directory, or start with an empty one",
                     recovery
                 )
             }
-            Self::Listen(_, e) => other_address(e),
+            Self::Listen(_, e) => listen_advice(e),
             Self::Grpc(..) => "choose another address with --grpc",
             Self::Worker(WorkerError::Runtime(_)) | Self::Files(_) => "prismctl doctor",
-            Self::Refused(_) => "restart the node",
+            Self::Rejected(_) => "restart the node",
             Self::Serf(_, e) if e.kind() == io::ErrorKind::AddrInUse => {
                 "use a free port: --serf 0.0.0.0:0"
             }
             Self::Serf(..) | Self::NoSerf(_) => "set the cluster address: --serf 0.0.0.0:4200",
             Self::NoIdentity(_) => "restore identity.json from a copy",
-            Self::StoreGone(_) => {
+            Self::StoreMissing(_) => {
                 "run `prismctl peer rm NAME` on another server, then rejoin with an empty data directory. If this is the only server, put the store back or restore a backup into a new directory"
             }
             Self::Etcd(prism_etcd::OpenError::Foreign { .. }) | Self::ForeignState(_) => {
                 "use a data directory and prefix from the same cluster: --data-dir DIR --etcd-prefix /PREFIX/"
             }
             Self::Etcd(Config { .. } | Tls { .. }) => "check the --etcd-* flags: prismd --help",
-            Self::Etcd(_) | Self::NoLead { .. } => {
+            Self::Etcd(_) | Self::CannotLead { .. } => {
                 "check etcd with `etcdctl endpoint health`, then restart prismd"
             }
-            Self::OtherStore(_) => {
+            Self::StoreMismatch(_) => {
                 data_dir!("use the original --store, or another directory", recovery)
             }
             Self::TlsFiles(_) => "check that --tls-cert and --tls-key are matching PEM files",
             Self::Vault(_) => "check the --vault-* flags: prismd --help",
-            Self::Member(MemberError::Refused(why)) if why.reason == Reason::Issuer => {
+            Self::Member(MemberError::Rejected(why)) if why.reason == Reason::Issuer => {
                 "check Vault, the PKI role and this server's Vault token, then restart prismd"
             }
-            Self::Strict(..) => "start that server first, or omit --strict-join",
+            Self::StrictJoin(..) => "start that server first, or omit --strict-join",
             Self::Advertise(_) => "set an address that other nodes can reach: --advertise ADDRESS",
-            Self::Member(MemberError::Kept(_)) | Self::Foreign(_) => {
+            Self::Member(MemberError::Storage(_)) | Self::Foreign(_) => {
                 data_dir!("use another directory", recovery)
             }
             Self::Member(MemberError::Unreachable { .. })
             | Self::NoServer
             | Self::NoLeader
-            | Self::Unknown(..) => {
+            | Self::Unresolved(..) => {
                 "check that a server is running with --serf, and pass that address: --join HOST:PORT"
             }
-            Self::Member(MemberError::OtherProtocol { .. }) => {
+            Self::Member(MemberError::UnsupportedProtocol { .. }) => {
                 "set --join to the address on the `members` line of the server's startup banner"
             }
             Self::Renamed(..) => "omit --name; the node name need not match the host name",
-            Self::Member(MemberError::Refused(why)) if why.reason == Reason::Conflict => AS_IT_SAYS,
-            Self::OwnCluster(_) | Self::ProxyUnused(_) => AS_IT_SAYS,
+            Self::Member(MemberError::Rejected(why)) if why.reason == Reason::Conflict => {
+                FOLLOW_INSTRUCTIONS
+            }
+            Self::OwnCluster(_) | Self::ProxyUnused(_) => FOLLOW_INSTRUCTIONS,
             Self::Member(_) | Self::NoToken => {
                 "on a server, run: prismctl server join-token; then start this node with --token-file FILE"
             }
@@ -313,8 +315,8 @@ impl NodeError {
     }
 }
 
-/// What to do where the API cannot listen.
-fn other_address(e: &io::Error) -> &'static str {
+/// Advice for when the API cannot bind its address.
+fn listen_advice(e: &io::Error) -> &'static str {
     match e.kind() {
         io::ErrorKind::AddrNotAvailable => {
             "set --api, or `api` in the configuration file, to an address of this machine (see `ip address`)"

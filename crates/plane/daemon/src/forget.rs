@@ -18,10 +18,12 @@ pub(crate) async fn long_gone(
     let after = after.map(|time| Millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
     let look = async || {
         tokio::time::sleep(LOOK).await;
-        let Some(control) = seats.here() else { return };
+        let Some(control) = seats.local() else { return };
         let any = control.read(|s| s.long_gone(after, control.now()).next().is_some());
         if any.await
-            && let Err(why) = control.propose(Command::ForgetGone { after }, None).await
+            && let Err(why) = control
+                .propose(Command::PruneOfflineNodes { after }, None)
+                .await
         {
             tracing::warn!(%why, "cannot remove long-offline workers; will retry");
         }

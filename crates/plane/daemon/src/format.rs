@@ -13,18 +13,18 @@ const VERSION: u32 = prism_types::DATA_FORMAT;
 /// The first word of the format file.
 pub const NAME: &str = "prism-data";
 
-/// What only servers keep in theirs.
-pub const OF_SERVERS: &[&str] = &["add-context", "port", "stored", "token"];
+/// File names that only servers use in their data directory.
+pub const SERVER_FILES: &[&str] = &["add-context", "port", "stored", "token"];
 
 /// The format file of a data directory.
 pub fn path(data: &Path) -> std::path::PathBuf {
     data.join("format")
 }
 
-/// The number in a directory, if it has one.
+/// Reads the directory's format version, if it has one.
 ///
 /// # Errors
-/// When it is of a newer version, damaged, or cannot be read.
+/// Fails if the version is too new, or the file is corrupt or unreadable.
 pub fn read(data: &Path) -> Result<Option<u32>, NodeError> {
     let path = path(data);
     let failed = |e| NodeError::Directory(data.display().to_string(), e);
@@ -54,10 +54,10 @@ pub fn read(data: &Path) -> Result<Option<u32>, NodeError> {
     }
 }
 
-/// A file, or a folder with something in it, of a name that a node uses, in a directory that no node has used.
-fn of_somebody_else(data: &Path, more: &[&'static str]) -> Option<&'static str> {
-    let signs = ["node.json", "store/format", "supervisor/supervisor.lock"];
-    let was_used = signs.iter().any(|sign| data.join(sign).exists());
+/// In a directory that no node has used, finds a file or non-empty subdirectory whose name a node would use.
+fn foreign_entry(data: &Path, extra_names: &[&'static str]) -> Option<&'static str> {
+    let markers = ["node.json", "store/format", "supervisor/supervisor.lock"];
+    let was_used = markers.iter().any(|marker| data.join(marker).exists());
     let has_files = |name: &&str| {
         let mut entries = fs::read_dir(data.join(name))
             .into_iter()
@@ -68,21 +68,22 @@ fn of_somebody_else(data: &Path, more: &[&'static str]) -> Option<&'static str> 
     let names = ["images", "network.json", "store", "supervisor", "worker"];
     names
         .iter()
-        .chain(more)
+        .chain(extra_names)
         .copied()
         .find(has_files)
         .filter(|_| !was_used)
 }
 
-/// Checks a directory that is to be used from now on, and writes the version into one that has none.
+/// Validates a data directory before use, and writes the version file if it is missing.
 ///
 /// # Errors
-/// As of [`read`], when somebody else has something there under a name that nodes use or one of `more`, or when it cannot be written.
-pub fn check(data: &Path, more: &[&'static str]) -> Result<(), NodeError> {
+/// Fails like [`read`], if the directory is not writable, or if it has foreign entries whose names
+/// nodes use or `extra_names` lists.
+pub fn check(data: &Path, extra_names: &[&'static str]) -> Result<(), NodeError> {
     if read(data)?.is_some() {
         return Ok(());
     }
-    if let Some(name) = of_somebody_else(data, more) {
+    if let Some(name) = foreign_entry(data, extra_names) {
         return Err(NodeError::Foreign(format!(
             "{0} contains `{name}`, which Prism did not create and would overwrite; use a dedicated directory, such as {0}/prism",
             data.display()
@@ -93,7 +94,7 @@ pub fn check(data: &Path, more: &[&'static str]) -> Result<(), NodeError> {
 
 /// Makes earlier releases refuse the directory, whose journals they would report as damaged. Call it
 /// with the directory locked, before the journals are opened.
-pub fn raise(data: &Path) -> Result<(), NodeError> {
+pub fn raise_version(data: &Path) -> Result<(), NodeError> {
     match read(data)? {
         Some(VERSION) => Ok(()),
         _ => write_version(data),

@@ -7,7 +7,7 @@ use prism_state::{Command, DataFormat, State};
 /// to upgrade it. A new cluster need not wait here: its API opens after its first token is committed.
 pub(crate) async fn await_first_round(seats: &LeaderWatch) {
     let is_older = |s: &State| s.cluster().is_some() && s.data_format() < DataFormat::CURRENT;
-    if let Some(control) = seats.here()
+    if let Some(control) = seats.local()
         && control.read(is_older).await
     {
         // Proposals are answered after the first round. The leader task reports its own failures.

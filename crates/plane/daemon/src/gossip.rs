@@ -23,39 +23,39 @@ use crate::autopilot::{self, AutopilotView, ObservedServer};
 use crate::joining::resolve;
 use crate::server_events::ServerEvents;
 
-/// How often it is looked at what has changed.
-const LOOK: Duration = Duration::from_secs(1);
-/// How soon a start that failed is tried again.
-const AGAIN: Duration = Duration::from_secs(5);
-/// How long a goodbye may take.
-const GOODBYE: Duration = Duration::from_millis(500);
-/// How long all may take to say which keys they have.
-const REPORT: Duration = Duration::from_secs(2);
+/// How often the state is polled for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before retrying a failed start.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Time limit for announcing that this server is leaving.
+const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time limit for all servers to report their keys.
+const KEY_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What gossip is started with.
+/// Settings for starting gossip.
 pub(crate) struct GossipSetup {
     pub(crate) cluster: Id,
-    /// What the keys are sealed with in the state, asked each time, for the root may be changed: the first now, and what others may still
-    /// seal with.
+    /// Returns the secrets that encrypt the gossip keys in the state. Called on each use, because
+    /// the root CA may rotate. The first is current; other servers may still use the rest.
     pub(crate) secrets: Box<dyn Fn() -> Vec<[u8; 32]> + Send + Sync>,
     pub(crate) id: NodeId,
     pub(crate) name: Name,
     pub(crate) number: u64,
     pub(crate) labels: Labels,
-    /// Where members come to, over TCP: gossip has the same number of UDP.
-    pub(crate) listens: SocketAddr,
-    /// Where the others reach that.
+    /// The cluster's TCP listen address. Gossip uses the same port over UDP.
+    pub(crate) listen: SocketAddr,
+    /// This server's advertised address.
     pub(crate) address: String,
-    /// After how long a server that is gone is taken out.
+    /// How long a server must be offline before it is removed.
     pub(crate) remove_gone_after: Option<Duration>,
 }
 
-/// This server's gossip, from before it runs until it has ended.
+/// Manages this server's gossip from before it starts until it stops.
 pub(crate) struct GossipService {
-    setting: GossipSetup,
+    setup: GossipSetup,
     running: tokio::sync::RwLock<Option<Gossip>>,
-    /// Why those that are gone are not taken out, as the leader judged last.
-    stays: Mutex<BTreeMap<NodeId, String>>,
+    /// The leader's latest reasons for not removing each offline server.
+    retained: Mutex<BTreeMap<NodeId, String>>,
 }
 
 impl std::fmt::Debug for GossipService {
@@ -64,11 +64,11 @@ impl std::fmt::Debug for GossipService {
     }
 }
 
-fn refused(why: impl ToString) -> Rejection {
+fn invalid(why: impl ToString) -> Rejection {
     Rejection::new(Reason::Invalid, why.to_string())
 }
 
-/// What a node says of itself beside its name. Labels are the cluster's to know; here is only whether they are the same.
+/// The tags that a node gossips. Labels live in the cluster state, so only their digest is sent, for comparison.
 fn tags(labels: &Labels) -> Tags {
     let mut digest = Sha256::new();
     for (key, value) in labels {
@@ -88,35 +88,35 @@ fn tags(labels: &Labels) -> Tags {
         ("labels", sum),
     ];
     let tags = tags.map(|(key, value)| (key.to_owned(), value));
-    // These are few and short.
+    // These tags are too few and short to exceed the limits.
     Tags::new(tags.into()).unwrap_or_default()
 }
 
 impl GossipService {
-    pub(crate) fn new(setting: GossipSetup) -> Arc<Self> {
+    pub(crate) fn new(setup: GossipSetup) -> Arc<Self> {
         Arc::new(Self {
-            setting,
+            setup,
             running: tokio::sync::RwLock::default(),
-            stays: Mutex::default(),
+            retained: Mutex::default(),
         })
     }
 
-    fn stays(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
-        self.stays.lock().unwrap_or_else(PoisonError::into_inner)
+    fn retained(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
+        self.retained.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All that are known.
+    /// All members known to gossip.
     async fn members(&self) -> Vec<Member> {
         match &*self.running.read().await {
-            Some(gossip) => gossip.look().await.unwrap_or_default(),
+            Some(gossip) => gossip.fetch_members().await.unwrap_or_default(),
             None => Vec::new(),
         }
     }
 
     fn record(&self, revision: u64, ring: &KeyRing) -> Result<GossipRecord, Rejection> {
         let no_secret = || Rejection::new(Reason::Internal, "this server has no root CA key");
-        let secret = (self.setting.secrets)().into_iter().next();
-        let sealed = seal_ring(ring, self.setting.cluster, &secret.ok_or_else(no_secret)?);
+        let secret = (self.setup.secrets)().into_iter().next();
+        let sealed = seal_ring(ring, self.setup.cluster, &secret.ok_or_else(no_secret)?);
         let sealed = sealed.map_err(|why| Rejection::new(Reason::Internal, why.to_string()))?;
         Ok(GossipRecord {
             revision,
@@ -125,44 +125,46 @@ impl GossipService {
         })
     }
 
-    /// The ring of a record, and whether it is sealed with what is to be sealed with now.
-    fn opened(&self, record: &GossipRecord) -> Option<(KeyRing, bool)> {
-        let secrets = (self.setting.secrets)().into_iter().enumerate();
+    /// Decrypts a record's key ring. The flag is whether it was encrypted with the current secret.
+    fn decrypt_ring(&self, record: &GossipRecord) -> Option<(KeyRing, bool)> {
+        let secrets = (self.setup.secrets)().into_iter().enumerate();
         let mut open = secrets.map(|(at, secret)| {
-            let ring = open_ring(&record.sealed, self.setting.cluster, &secret).ok()?;
+            let ring = open_ring(&record.sealed, self.setup.cluster, &secret).ok()?;
             Some((ring, at == 0))
         });
-        open.find_map(|opened| opened)
+        open.find_map(|decrypt_ring| decrypt_ring)
     }
 
-    /// The ring of a record.
+    /// Decrypts a record's key ring.
     fn ring(&self, record: &GossipRecord) -> Option<KeyRing> {
-        self.opened(record).map(|(ring, _)| ring)
+        self.decrypt_ring(record).map(|(ring, _)| ring)
     }
 
-    /// Begins, with this ring.
+    /// Starts gossip with `ring`.
     async fn start(&self, ring: KeyRing) -> Result<(), String> {
-        let own = &self.setting;
-        let advertise = resolve(&own.address).await.map_err(|why| why.to_string())?;
-        let fits = |a: &&SocketAddr| own.listens.is_ipv6() || a.is_ipv4();
-        let who = MemberIdentity {
-            id: own.id,
-            name: own.name.clone(),
+        let setup = &self.setup;
+        let advertise = resolve(&setup.address)
+            .await
+            .map_err(|why| why.to_string())?;
+        let fits = |a: &&SocketAddr| setup.listen.is_ipv6() || a.is_ipv4();
+        let identity = MemberIdentity {
+            id: setup.id,
+            name: setup.name.clone(),
             addresses: Vec::new(),
-            raft: own.number,
+            raft: setup.number,
             roles: "server".parse().into_iter().collect(),
         };
-        let mut config = Config::new(own.cluster, who, ring);
-        config.tags = tags(&own.labels);
-        config.bind = own.listens;
+        let mut config = Config::new(setup.cluster, identity, ring);
+        config.tags = tags(&setup.labels);
+        config.bind = setup.listen;
         config.advertise = advertise.iter().find(fits).copied();
         let gossip = Gossip::start(config).await.map_err(|why| why.to_string())?;
         *self.running.write().await = Some(gossip);
         Ok(())
     }
 
-    /// Runs with the ring that the cluster has.
-    async fn follow(&self, ring: KeyRing) -> Result<(), String> {
+    /// Applies the cluster's key ring, starting gossip if needed.
+    async fn apply_ring(&self, ring: KeyRing) -> Result<(), String> {
         if let Some(gossip) = &*self.running.read().await {
             if gossip.keyring().ring() == ring {
                 return Ok(());
@@ -174,14 +176,18 @@ impl GossipService {
         self.start(ring).await
     }
 
-    /// Looks for the servers that the cluster has and gossip does not know.
-    async fn seek(&self, servers: &[ServerRecord], told: &mut BTreeSet<String>) {
+    /// Contacts the cluster's servers that gossip does not know yet.
+    async fn contact_new_servers(
+        &self,
+        servers: &[ServerRecord],
+        contacted: &mut BTreeSet<String>,
+    ) {
         let running = self.running.read().await;
         let Some(gossip) = &*running else { return };
-        let known = gossip.members();
+        let members = gossip.members();
         for server in servers {
-            let there = known.iter().any(|m| m.id == server.id);
-            if there || server.id == self.setting.id || !told.insert(server.address.clone()) {
+            let is_known = members.iter().any(|m| m.id == server.id);
+            if is_known || server.id == self.setup.id || !contacted.insert(server.address.clone()) {
                 continue;
             }
             if let Ok(addresses) = resolve(&server.address).await
@@ -192,10 +198,10 @@ impl GossipService {
         }
     }
 
-    /// Says goodbye, so that the others know that it was stopped.
-    async fn end(&self) {
+    /// Leaves gossip gracefully, so that peers know that this server was stopped on purpose.
+    async fn leave(&self) {
         if let Some(gossip) = self.running.write().await.take()
-            && let Err(why) = gossip.leave(GOODBYE).await
+            && let Err(why) = gossip.leave(LEAVE_TIMEOUT).await
         {
             tracing::debug!(%why, "gossip had already stopped");
         }
@@ -210,7 +216,7 @@ impl prism_gateway::Gossip for GossipService {
     fn hints(&self) -> BoxFuture<'_, Vec<GossipHint>> {
         Box::pin(async {
             let members = self.members().await;
-            let stays = self.stays();
+            let retained = self.retained();
             let hint = |m: Member| GossipHint {
                 id: m.id,
                 state: match m.state {
@@ -220,7 +226,7 @@ impl prism_gateway::Gossip for GossipService {
                     MemberState::Left => HintState::Left,
                 },
                 round_trip: m.round_trip,
-                stays: stays.get(&m.id).cloned(),
+                retained_reason: retained.get(&m.id).cloned(),
             };
             members.into_iter().map(hint).collect()
         })
@@ -231,14 +237,14 @@ impl prism_gateway::Gossip for GossipService {
             let running = self.running.read().await;
             let gossip = running.as_ref()?;
             let (counts, ring) = (gossip.counts(), gossip.keyring().ring());
-            let refused = DropReason::NAMES.into_iter().zip(counts.refused);
+            let dropped = DropReason::NAMES.into_iter().zip(counts.dropped);
             Some(GossipStats {
                 keys: ring.ids().into_iter().map(key_name).collect(),
                 sent: (counts.sent, counts.sent_bytes),
                 received: (counts.received, counts.received_bytes),
                 unsent: counts.unsent,
-                refused: refused.collect(),
-                held_up: counts.held_up,
+                rejected: dropped.collect(),
+                stalls: counts.stalls,
                 refuted: counts.refuted,
             })
         })
@@ -250,8 +256,8 @@ impl prism_gateway::Gossip for GossipService {
                 Some(gossip) => gossip.keyring(),
                 None => return Vec::new(),
             };
-            let answers = keyring.report(REPORT).await.unwrap_or_default();
-            let keys = answers.into_iter().filter_map(|a| match a.outcome {
+            let responses = keyring.report(KEY_REPORT_TIMEOUT).await.unwrap_or_default();
+            let keys = responses.into_iter().filter_map(|a| match a.outcome {
                 QueryOutcome::Keys(keys) => Some((a.id, keys.into_iter().map(key_name).collect())),
                 _ => None,
             });
@@ -259,8 +265,12 @@ impl prism_gateway::Gossip for GossipService {
         })
     }
 
-    fn changed(&self, now: &GossipRecord, change: KeyChange) -> Result<GossipRecord, Rejection> {
-        let ring = self.ring(now).ok_or_else(|| {
+    fn apply_key_change(
+        &self,
+        current: &GossipRecord,
+        change: KeyChange,
+    ) -> Result<GossipRecord, Rejection> {
+        let ring = self.ring(current).ok_or_else(|| {
             let why = "this server cannot read the cluster's gossip keys and will generate new ones shortly";
             Rejection::retryable(Reason::WrongState, why)
         });
@@ -268,119 +278,129 @@ impl prism_gateway::Gossip for GossipService {
         match change {
             KeyChange::Install(given) => {
                 let key: GossipKey = match given {
-                    Some(text) => text.trim().parse().map_err(refused)?,
-                    None => GossipKey::generate().map_err(refused)?,
+                    Some(text) => text.trim().parse().map_err(invalid)?,
+                    None => GossipKey::generate().map_err(invalid)?,
                 };
                 let id = key.id();
-                let new = ring.install(key).map_err(refused)?;
+                let new = ring.install(key).map_err(invalid)?;
                 if !new {
                     let why = format!("key {id} is already installed");
                     return Err(Rejection::new(Reason::Conflict, why));
                 }
             }
             KeyChange::Use(id) => {
-                ring.use_key(KeyId(id)).map_err(refused)?;
+                ring.use_key(KeyId(id)).map_err(invalid)?;
             }
             KeyChange::Remove(id) => {
-                ring.remove(KeyId(id)).map_err(refused)?;
+                ring.remove(KeyId(id)).map_err(invalid)?;
             }
         }
-        self.record(now.revision + 1, &ring)
+        self.record(current.revision + 1, &ring)
     }
 }
 
-/// What of the state gossip has to do with.
-fn known(state: &State) -> (Option<GossipRecord>, Vec<ServerRecord>) {
+/// Extracts the gossip keys and the servers from the state.
+fn keys_and_servers(state: &State) -> (Option<GossipRecord>, Vec<ServerRecord>) {
     (state.gossip().cloned(), state.servers().cloned().collect())
 }
 
-/// What the leader remembers from one look to the next.
+/// Leader-only state carried between polls.
 #[derive(Default)]
 struct LeaderMemory {
     since: Option<Instant>,
     events: ServerEvents,
 }
 
-/// The servers as consensus and gossip see them, for the rule.
-fn sight(
+/// Combines the Raft and gossip views of the servers for the autopilot.
+fn autopilot_view(
     store: &RaftStore,
     servers: &[ServerRecord],
     (members, with_files): (&[Member], &[NodeId]),
-    leads: Duration,
+    leader_for: Duration,
     limit: Option<Duration>,
 ) -> AutopilotView {
-    let standing = store.standing().borrow().clone();
+    let raft_status = store.raft_status().borrow().clone();
     let progress = store.progress();
     let unix = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
-    let settled = standing.servers.len() == servers.len()
+    let settled = raft_status.servers.len() == servers.len()
         && servers.iter().all(|want| {
             let is = |s: &&prism_raft::Server| s.number == want.number;
-            let found = standing.servers.iter().find(is);
+            let found = raft_status.servers.iter().find(is);
             found.is_some_and(|s| s.address == want.address)
         });
-    let seen = standing.servers.iter().filter_map(|server| {
+    let observed = raft_status.servers.iter().filter_map(|server| {
         let record = servers.iter().find(|s| s.number == server.number)?;
         let member = members.iter().find(|m| m.id == record.id);
-        let heard = progress.iter().find(|p| p.number == server.number);
+        let contact = progress.iter().find(|p| p.number == server.number);
         let me = server.number == store.number();
-        let away = |m: &&Member| matches!(m.state, MemberState::Down | MemberState::Left);
+        let is_offline = |m: &&Member| matches!(m.state, MemberState::Down | MemberState::Left);
         Some(ObservedServer {
             id: record.id,
-            me,
+            is_self: me,
             voter: server.voter,
-            silent: match heard.and_then(|p| p.heard) {
+            since_contact: match contact.and_then(|p| p.last_contact) {
                 _ if me => Duration::ZERO,
-                Some(heard) => heard,
-                None => leads,
+                Some(contact) => contact,
+                None => leader_for,
             },
-            gone: member.filter(away).map(|m| unix.saturating_sub(m.since)),
+            offline_for: member
+                .filter(is_offline)
+                .map(|m| unix.saturating_sub(m.since)),
             alive: member.is_some_and(|m| m.state == MemberState::Alive),
             has_files: with_files.contains(&record.id),
         })
     });
     AutopilotView {
-        servers: seen.collect(),
-        leads,
+        servers: observed.collect(),
+        leader_for,
         settled,
         limit,
     }
 }
 
-/// Until it is told to stop: follows the keys, looks for servers, and tells what it hears while this server leads.
-pub(crate) async fn keep(
+/// Runs until `stop` is cancelled: applies key changes, contacts new servers and, on the leader,
+/// records server events.
+pub(crate) async fn run(
     gossip_service: Arc<GossipService>,
     store: Arc<RaftStore>,
-    mut seats: LeaderWatch,
+    mut leader_watch: LeaderWatch,
     stop: CancellationToken,
 ) {
-    let (mut lead, mut told) = (LeaderMemory::default(), BTreeSet::new());
-    let mut quiet = false;
+    let (mut memory, mut contacted) = (LeaderMemory::default(), BTreeSet::new());
+    let mut failing = false;
     loop {
-        let here = match seats.look() {
-            LeaderState::Here(control) => Some(control),
+        let leader = match leader_watch.observe() {
+            LeaderState::Local(control) => Some(control),
             _ => None,
         };
-        let done = look(&gossip_service, &store, here.as_ref(), &mut lead, &mut told).await;
+        let done = poll_once(
+            &gossip_service,
+            &store,
+            leader.as_ref(),
+            &mut memory,
+            &mut contacted,
+        )
+        .await;
         if let Err(why) = &done
-            && !quiet
+            && !failing
         {
             tracing::warn!(%why, "gossip is not running on this server yet; will retry");
         }
-        quiet = done.is_err();
-        let wait = if quiet { AGAIN } else { LOOK };
+        failing = done.is_err();
+        let wait = if failing { RETRY_DELAY } else { POLL_INTERVAL };
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
-            () = seats.changed() => {}
+            () = leader_watch.changed() => {}
             () = stop.cancelled() => break,
         }
     }
-    gossip_service.end().await;
+    gossip_service.leave().await;
 }
 
-/// Has the cluster keep these keys, sealed as they are to be now.
-async fn reseal(
+/// Stores `ring` in the cluster state, encrypted with the current secret.
+async fn store_ring(
     gossip_service: &GossipService,
     control: &Control,
     revision: u64,
@@ -393,72 +413,78 @@ async fn reseal(
     proposed.map(drop).map_err(|why| why.message)
 }
 
-async fn look(
+async fn poll_once(
     gossip_service: &GossipService,
     store: &Arc<RaftStore>,
-    here: Option<&Control>,
-    lead: &mut LeaderMemory,
-    told: &mut BTreeSet<String>,
+    leader: Option<&Control>,
+    memory: &mut LeaderMemory,
+    contacted: &mut BTreeSet<String>,
 ) -> Result<(), String> {
-    let (record, servers) = match here {
-        Some(control) => control.read(known).await,
+    let (record, servers) = match leader {
+        Some(control) => control.read(keys_and_servers).await,
         None => {
-            let state = prism_control::servers(&**store).await;
-            known(&state.map_err(|why| why.to_string())?)
+            let state = prism_control::load_servers(&**store).await;
+            keys_and_servers(&state.map_err(|why| why.to_string())?)
         }
     };
-    let opened = record.as_ref().and_then(|r| gossip_service.opened(r));
-    match (opened, here) {
+    let decrypted = record.as_ref().and_then(|r| gossip_service.decrypt_ring(r));
+    match (decrypted, leader) {
         (Some((ring, true)), _) | (Some((ring, false)), None) => {
-            gossip_service.follow(ring).await?
+            gossip_service.apply_ring(ring).await?
         }
-        // The root was changed: the same keys, for whoever has the new one.
+        // The root CA was rotated, so re-encrypt the same keys for servers that have the new one.
         (Some((ring, false)), Some(control)) => {
             let revision = record.map_or(0, |r| r.revision) + 1;
-            reseal(gossip_service, control, revision, &ring).await?;
+            store_ring(gossip_service, control, revision, &ring).await?;
             tracing::info!("re-encrypted the gossip keys for the new root CA");
-            gossip_service.follow(ring).await?;
+            gossip_service.apply_ring(ring).await?;
         }
-        // The first leader makes them; and anew, when none of the secrets fits: what runs goes on with what it has.
+        // The first leader generates the keys. They are also rewritten if no secret decrypts them,
+        // reusing the running ring if there is one.
         (None, Some(control)) => {
             let running = gossip_service.running.read().await;
-            let kept = running.as_ref().map(|gossip| gossip.keyring().ring());
+            let current = running.as_ref().map(|gossip| gossip.keyring().ring());
             drop(running);
-            let ring = match kept {
+            let ring = match current {
                 Some(ring) => ring,
                 None => KeyRing::new(GossipKey::generate().map_err(|why| why.to_string())?),
             };
             let revision = record.map_or(0, |r| r.revision) + 1;
-            reseal(gossip_service, control, revision, &ring).await?;
-            gossip_service.follow(ring).await?;
+            store_ring(gossip_service, control, revision, &ring).await?;
+            gossip_service.apply_ring(ring).await?;
         }
-        // Nothing has come from the leader yet.
+        // The keys have not been replicated from the leader yet.
         (None, None) => return Ok(()),
     }
-    gossip_service.seek(&servers, told).await;
-    let Some(control) = here else {
-        *lead = LeaderMemory::default();
-        gossip_service.stays().clear();
+    gossip_service
+        .contact_new_servers(&servers, contacted)
+        .await;
+    let Some(control) = leader else {
+        *memory = LeaderMemory::default();
+        gossip_service.retained().clear();
         return Ok(());
     };
-    let since = *lead.since.get_or_insert_with(Instant::now);
+    let since = *memory.since.get_or_insert_with(Instant::now);
     let members = gossip_service.members().await;
-    lead.events.tell(control, &servers, &members).await;
-    let limit = gossip_service.setting.remove_gone_after;
+    memory
+        .events
+        .record_changes(control, &servers, &members)
+        .await;
+    let limit = gossip_service.setup.remove_gone_after;
     let ids = servers.iter().map(|server| server.id);
     let with_files: Vec<NodeId> = control
         .read(|s| ids.filter(|id| s.has_parked(*id)).collect())
         .await;
-    let seen = sight(
+    let view = autopilot_view(
         store,
         &servers,
         (&members, &with_files),
         since.elapsed(),
         limit,
     );
-    let verdict = autopilot::judge(&seen);
-    *gossip_service.stays() = verdict.stays;
-    if let Some(id) = verdict.retire {
+    let plan = autopilot::plan_removal(&view);
+    *gossip_service.retained() = plan.retained;
+    if let Some(id) = plan.retire {
         let why = format!(
             "it was offline for more than {} s, and the remaining servers have a quorum",
             limit.unwrap_or_default().as_secs()

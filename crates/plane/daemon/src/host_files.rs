@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 
 use prism_image::{ImageError, ImageStore, Limits};
 use prism_runtime::{
-    Entry, HostFiles, ImageInfo, LayerOp, LayerReport, OpenedChannel, PULLED, Runtime,
+    Entry, HostFiles, ImageInfo, LayerOp, LayerReport, OpenedChannel, PULLED_PREFIX, Runtime,
     RuntimeError, SnapshotSize,
 };
 use prism_sandbox::{FileOp, FileOutcome, Helpers, image_error};
 use prism_types::{Bytes, Endpoint, RunId};
 
-/// So long a count of a sandbox's files is gone by, as the supervisor does: many small uploads do not each walk them all.
-const COUNT_HOLDS: Duration = Duration::from_secs(1);
+/// How long a sandbox's measured disk usage is cached, as in the supervisor. This avoids a
+/// directory walk for each small upload.
+const USAGE_CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// Files of sandboxes, snapshots and images of the process engine.
 #[derive(Debug)]
@@ -25,8 +26,8 @@ pub struct EngineFiles {
     max_image_size: Bytes,
     helpers: Helpers,
     runtime: OnceLock<RuntimeHandle>,
-    /// By scratch directory: when it was counted, and the bytes that are left.
-    room: Mutex<BTreeMap<PathBuf, (Instant, u64)>>,
+    /// For each scratch directory, when its usage was measured and how many bytes remain.
+    free_space: Mutex<BTreeMap<PathBuf, (Instant, u64)>>,
 }
 
 /// The runtime that knows where the roots of running sandboxes are.
@@ -50,7 +51,7 @@ impl EngineFiles {
             max_image_size: Bytes(Limits::IMAGE.bytes_max),
             helpers: Helpers::default(),
             runtime: OnceLock::new(),
-            room: Mutex::default(),
+            free_space: Mutex::default(),
         })
     }
 
@@ -59,9 +60,9 @@ impl EngineFiles {
         self
     }
 
-    /// Names the runtime whose sandboxes these are; once.
+    /// Sets the runtime that owns the sandboxes. Only the first call takes effect.
     pub fn attach(&self, runtime: Arc<dyn Runtime>) {
-        let _already_attached = self.runtime.set(RuntimeHandle(runtime));
+        let _ = self.runtime.set(RuntimeHandle(runtime));
     }
 
     fn runtime(&self) -> Result<&dyn Runtime, RuntimeError> {
@@ -76,13 +77,14 @@ impl EngineFiles {
     }
 
     fn run(&self, op: &FileOp<'_>) -> Result<FileOutcome, RuntimeError> {
-        self.helpers.run(self.runtime()?.users().as_deref(), op)
+        self.helpers
+            .run(self.runtime()?.user_namespace().as_deref(), op)
     }
 }
 
-/// What only a helper of another version could answer.
-fn unexpected<T>(done: &FileOutcome) -> Result<T, RuntimeError> {
-    let why = format!("unexpected response to a file operation: {done:?}");
+/// The error for a mismatched outcome, which only a helper of another version could return.
+fn unexpected<T>(outcome: &FileOutcome) -> Result<T, RuntimeError> {
+    let why = format!("unexpected response to a file operation: {outcome:?}");
     Err(RuntimeError::Unavailable(why))
 }
 
@@ -96,16 +98,17 @@ impl HostFiles for EngineFiles {
         prism_sandbox::open_channel(&self.root(id)?, to, disk)
     }
 
-    fn fresh(&self, to: &Path) -> bool {
-        let made = prism_sandbox::fresh(to);
-        made.inspect_err(|e| tracing::debug!(error = %e, "cannot pre-create a scratch directory"))
+    fn prepare_scratch(&self, to: &Path) -> bool {
+        let created = prism_sandbox::create_empty(to);
+        created
+            .inspect_err(|e| tracing::debug!(error = %e, "cannot pre-create a scratch directory"))
             .is_ok()
     }
 
     fn recycle(&self, scratch: &Path, to: &Path) -> bool {
         let (scratch, to) = (scratch.to_owned(), to.to_owned());
         match self.run(&FileOp::Recycle { scratch, to }) {
-            Ok(done) => matches!(done, FileOutcome::Recycled(true)),
+            Ok(outcome) => matches!(outcome, FileOutcome::Recycled(true)),
             Err(e) => {
                 tracing::debug!(error = %e, "cannot reuse a scratch directory");
                 false
@@ -138,31 +141,39 @@ impl HostFiles for EngineFiles {
 
     fn disk_used(&self, (scratch, limit): (PathBuf, u64)) -> Option<u64> {
         match self.run(&FileOp::Room(scratch, limit)).ok()? {
-            FileOutcome::Room(room) => Some(limit.saturating_sub(room)),
+            FileOutcome::Room(free_space) => Some(limit.saturating_sub(free_space)),
             _ => None,
         }
     }
 
-    fn take_room(&self, (scratch, limit): (PathBuf, u64), bytes: u64) -> Result<(), RuntimeError> {
-        let counts = || self.room.lock().unwrap_or_else(PoisonError::into_inner);
+    fn reserve_space(
+        &self,
+        (scratch, limit): (PathBuf, u64),
+        bytes: u64,
+    ) -> Result<(), RuntimeError> {
+        let cache = || {
+            self.free_space
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
         {
-            let mut counts = counts();
-            counts.retain(|_, (at, _)| at.elapsed() < COUNT_HOLDS);
-            if let Some((_, left)) = counts.get_mut(&scratch).filter(|(_, left)| *left >= bytes) {
+            let mut cache = cache();
+            cache.retain(|_, (at, _)| at.elapsed() < USAGE_CACHE_TTL);
+            if let Some((_, left)) = cache.get_mut(&scratch).filter(|(_, left)| *left >= bytes) {
                 *left -= bytes;
                 return Ok(());
             }
         }
-        let room = match self.run(&FileOp::Room(scratch.clone(), limit))? {
-            FileOutcome::Room(room) => room,
+        let free_space = match self.run(&FileOp::Room(scratch.clone(), limit))? {
+            FileOutcome::Room(free_space) => free_space,
             other => return unexpected(&other),
         };
-        let left = room.checked_sub(bytes).ok_or_else(|| {
+        let left = free_space.checked_sub(bytes).ok_or_else(|| {
             RuntimeError::Invalid(format!(
-                "not enough space on the sandbox's disk: {room} of {limit} bytes are free"
+                "not enough space on the sandbox's disk: {free_space} of {limit} bytes are free"
             ))
         })?;
-        counts().insert(scratch, (Instant::now(), left));
+        cache().insert(scratch, (Instant::now(), left));
         Ok(())
     }
 
@@ -214,10 +225,10 @@ impl HostFiles for EngineFiles {
     }
 
     fn layer(&self, op: LayerOp) -> Result<LayerReport, RuntimeError> {
-        match self
-            .helpers
-            .run_as_root(self.runtime()?.users().as_deref(), &FileOp::Layer(op))?
-        {
+        match self.helpers.run_as_root(
+            self.runtime()?.user_namespace().as_deref(),
+            &FileOp::Layer(op),
+        )? {
             FileOutcome::Layer(report) => Ok(report),
             other => unexpected(&other),
         }
@@ -253,10 +264,10 @@ impl HostFiles for EngineFiles {
         self.run(&FileOp::Reclaim(scratch.to_owned())).map(drop)
     }
 
-    fn taken(&self, dir: &Path) -> Result<u64, RuntimeError> {
-        const ANY: u64 = 1 << 60;
-        match self.run(&FileOp::Room(dir.to_owned(), ANY))? {
-            FileOutcome::Room(room) => Ok(ANY - room),
+    fn dir_usage(&self, dir: &Path) -> Result<u64, RuntimeError> {
+        const UNLIMITED: u64 = 1 << 60;
+        match self.run(&FileOp::Room(dir.to_owned(), UNLIMITED))? {
+            FileOutcome::Room(free_space) => Ok(UNLIMITED - free_space),
             other => unexpected(&other),
         }
     }
@@ -265,7 +276,7 @@ impl HostFiles for EngineFiles {
         let list = self.images.names().map_err(image_error)?;
         Ok(list
             .into_iter()
-            .filter(|name| !name.starts_with(PULLED))
+            .filter(|name| !name.starts_with(PULLED_PREFIX))
             .collect())
     }
 
@@ -278,7 +289,10 @@ impl HostFiles for EngineFiles {
 
     fn image(&self, name: &str) -> Result<ImageInfo, RuntimeError> {
         let pulled = name.split_once("@sha256:").and_then(|(_, digest)| {
-            let mut found = self.images.resolve(&format!("{PULLED}{digest}")).ok()?;
+            let mut found = self
+                .images
+                .resolve(&format!("{PULLED_PREFIX}{digest}"))
+                .ok()?;
             found.digest = format!("sha256:{digest}");
             Some(found)
         });

@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use prism_faults::point;
-use prism_runtime::sealed;
+use prism_runtime::checksummed;
 use prism_types::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// What is kept of a node.
+/// A node's persisted ID and name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Identity {
@@ -17,8 +17,8 @@ pub(crate) struct Identity {
     pub(crate) name: Name,
 }
 
-/// Who a directory's node is, if it is any.
-pub(crate) fn kept(dir: &Path) -> io::Result<Option<Identity>> {
+/// Reads the identity stored in `dir`, if any.
+pub(crate) fn read_stored(dir: &Path) -> io::Result<Option<Identity>> {
     let path = dir.join("node.json");
     match fs::read(&path) {
         Ok(bytes) => read(&path, &bytes).map(Some).map_err(|e| {
@@ -35,34 +35,34 @@ pub(crate) fn kept(dir: &Path) -> io::Result<Option<Identity>> {
 /// # Errors
 /// If `node.json` is unreadable or damaged.
 pub fn stored_node_id(data: &Path) -> io::Result<Option<NodeId>> {
-    Ok(kept(data)?.map(|identity| identity.id))
+    Ok(read_stored(data)?.map(|identity| identity.id))
 }
 
-/// Reads the identity of a directory, or makes one. A given name replaces the kept one.
+/// Loads the identity in `dir`, creating one if needed. `name`, if set, replaces the stored name.
 pub(crate) fn load(dir: &Path, name: Option<&Name>, fresh: NodeId) -> io::Result<Identity> {
     let path = dir.join("node.json");
-    let kept = kept(dir)?;
+    let stored = read_stored(dir)?;
     let wanted = Identity {
-        id: kept.as_ref().map_or(fresh, |k| k.id),
+        id: stored.as_ref().map_or(fresh, |k| k.id),
         name: name
             .cloned()
-            .or_else(|| kept.as_ref().map(|k| k.name.clone()))
+            .or_else(|| stored.as_ref().map(|k| k.name.clone()))
             .unwrap_or_else(host_name),
     };
-    if kept.as_ref() != Some(&wanted) {
+    if stored.as_ref() != Some(&wanted) {
         write(dir, &path, &wanted)?;
     }
     Ok(wanted)
 }
 
 fn read(path: &Path, bytes: &[u8]) -> io::Result<Identity> {
-    serde_json::from_slice(sealed::unseal(path, bytes)?).map_err(|e| {
+    serde_json::from_slice(checksummed::verify_checksum(path, bytes)?).map_err(|e| {
         let lines = bytes.split_inclusive(|b| *b == b'\n');
         let before: usize = lines
             .take(e.line().saturating_sub(1))
             .map(<[u8]>::len)
             .sum();
-        sealed::damaged(path, before + e.column(), &e.to_string())
+        checksummed::damaged(path, before + e.column(), &e.to_string())
     })
 }
 
@@ -70,7 +70,9 @@ fn write(dir: &Path, path: &Path, identity: &Identity) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
     point!("node.identity.before_write")?;
     let mut file = fs::File::create(&temporary)?;
-    file.write_all(&sealed::seal(serde_json::to_vec_pretty(identity)?))?;
+    file.write_all(&checksummed::append_checksum(serde_json::to_vec_pretty(
+        identity,
+    )?))?;
     point!("node.identity.before_sync")?;
     file.sync_all()?;
     point!("node.identity.before_rename")?;
@@ -80,7 +82,7 @@ fn write(dir: &Path, path: &Path, identity: &Identity) -> io::Result<()> {
     point!("node.identity.after")
 }
 
-/// The host's name as far as it is a name of ours.
+/// The host name, converted to a valid node name.
 fn host_name() -> Name {
     let host = rustix::system::uname()
         .nodename()

@@ -15,48 +15,51 @@ use crate::error::NodeError;
 use crate::store_backend::StoreBackend;
 use crate::{Credentials, members, own_token, peer_dialer};
 
-/// How long a start waits for a leader when there may be another, and how often it looks.
-const SETTLE: Duration = Duration::from_secs(10);
-const LOOK: Duration = Duration::from_millis(200);
+/// How long startup waits for a leader in a multi-server cluster, and how often it polls.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Who tells, and whom.
+/// Announces this server to the leader.
 pub(crate) struct ServerAnnouncer {
-    pub(crate) seats: LeaderWatch,
+    pub(crate) leader_watch: LeaderWatch,
     pub(crate) store: StoreBackend,
     pub(crate) listener: Option<Arc<ClusterListener>>,
-    /// Servers that it was told of.
+    /// The configured addresses of other servers.
     pub(crate) peers: Vec<String>,
-    /// The token's name: it takes the place of the one of the same name before.
+    /// The admin token's name. A new token replaces the previous one of that name.
     pub(crate) name: String,
-    /// Where it is kept.
+    /// The data directory, where the token is stored.
     pub(crate) data: PathBuf,
-    /// Where it is given out.
+    /// Publishes the token to local clients.
     pub(crate) credentials: watch::Sender<Credentials>,
 }
 
 impl ServerAnnouncer {
-    /// Goes on with the token of the start before, or makes one: one that was revoked stays so. When nobody leads for a while the token is
-    /// given out, and the task that is answered settles it with whoever leads later.
-    pub(crate) async fn make(
+    /// Reuses the previous start's token or creates one. A revoked token stays revoked.
+    ///
+    /// If no leader appears in time, the token is published anyway, and the returned task registers
+    /// it with a later leader.
+    pub(crate) async fn announce(
         mut self,
         stop: CancellationToken,
     ) -> Result<Option<JoinHandle<()>>, NodeError> {
         let mut new = None;
         match own_token::kept(&self.data) {
-            Some(text) => self.credentials.send_modify(|now| now.token = text),
+            Some(text) => self.credentials.send_modify(|current| current.token = text),
             None => new = Some(self.new_token()),
         }
-        let end = Instant::now() + SETTLE;
-        while !self.told(&mut new).await? {
-            if Instant::now() > end {
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        while !self.try_register(&mut new).await? {
+            if Instant::now() > deadline {
                 tracing::warn!(
                     "the cluster has no leader yet; this server will serve requests once one is elected. If other servers have new addresses, list them in --join"
                 );
                 return Ok(Some(prism_spawn::task(async move {
-                    stop.run_until_cancelled(self.later(new)).await;
+                    stop.run_until_cancelled(self.retry_until_registered(new))
+                        .await;
                 })));
             }
-            let _changed = tokio::time::timeout(LOOK, self.seats.changed()).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL, self.leader_watch.changed()).await;
         }
         Ok(None)
     }
@@ -65,7 +68,8 @@ impl ServerAnnouncer {
         let (id, secret) = members::token_parts();
         let token = prism_gateway::new_token(id, secret);
         own_token::keep(&self.data, &token.text);
-        self.credentials.send_modify(|now| now.token = token.text);
+        self.credentials
+            .send_modify(|current| current.token = token.text);
         ServerToken {
             id,
             name: self.name.clone(),
@@ -73,50 +77,52 @@ impl ServerAnnouncer {
         }
     }
 
-    async fn later(mut self, mut new: Option<ServerToken>) {
+    async fn retry_until_registered(mut self, mut new: Option<ServerToken>) {
         loop {
-            match self.told(&mut new).await {
+            match self.try_register(&mut new).await {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(why) => {
                     return tracing::error!(%why, "the leader rejected this server's administrator token; restart prismd to create another");
                 }
             }
-            let _changed = tokio::time::timeout(LOOK * 5, self.seats.changed()).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL * 5, self.leader_watch.changed()).await;
         }
     }
 
-    /// Whether the leader knows. `new`: the token, if it was made at this start.
-    async fn told(&mut self, new: &mut Option<ServerToken>) -> Result<bool, NodeError> {
+    /// Tries to register with the leader, and returns whether that succeeded. `new` holds the token
+    /// if it was created at this start.
+    async fn try_register(&mut self, new: &mut Option<ServerToken>) -> Result<bool, NodeError> {
         let text = self.credentials.borrow().token.clone();
-        let seat = self.seats.look();
-        if let LeaderState::Here(control) = &seat {
+        let leader_state = self.leader_watch.observe();
+        if let LeaderState::Local(control) = &leader_state {
             if own_token::is_good_here(&text, control).await {
                 return Ok(true);
             }
             let token = new.get_or_insert_with(|| self.new_token()).clone();
-            return match prism_cluster::note_token(control, token).await {
-                // Another leads by now, or may later.
+            return match prism_cluster::register_admin_token(control, token).await {
+                // Another server is the leader now, or may be later.
                 Err(why)
                     if matches!(why.reason, Reason::NotLeader | Reason::Pressure)
                         && (self.listener.is_some() || !self.store.is_alone()) =>
                 {
                     Ok(false)
                 }
-                noted => noted.map(|()| true).map_err(NodeError::Refused),
+                result => result.map(|()| true).map_err(NodeError::Rejected),
             };
         }
         let Some(listener) = &self.listener else {
             return Ok(false);
         };
-        let servers = match seat {
-            LeaderState::There(leader) => vec![leader],
-            // Whoever has just joined, or has moved, hears of the leader when that calls; the others may know.
-            _ => self.store.others(self.peers.iter()),
+        let servers = match leader_state {
+            LeaderState::Remote(leader) => vec![leader],
+            // A server that just joined or moved learns the leader only when the leader contacts
+            // it, so query the other servers.
+            _ => self.store.other_addresses(self.peers.iter()),
         };
-        let Some(leader) = peer_dialer::introduce(listener, servers)
+        let Some(leader) = peer_dialer::announce_to_leader(listener, servers)
             .await
-            .map_err(NodeError::TakenOut)?
+            .map_err(NodeError::Removed)?
         else {
             return Ok(false);
         };
@@ -126,7 +132,7 @@ impl ServerAnnouncer {
                 known => return Ok(known.is_some()),
             }
         }
-        let said = listener.introduce(&leader, new.clone()).await;
-        Ok(said.is_ok_and(|said| said.leads == LeaderHint::Me))
+        let directory = listener.announce_to(&leader, new.clone()).await;
+        Ok(directory.is_ok_and(|directory| directory.leads == LeaderHint::Me))
     }
 }

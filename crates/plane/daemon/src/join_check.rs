@@ -10,7 +10,7 @@ use crate::NodeConfig;
 use crate::error::NodeError;
 use crate::joining::resolve;
 
-/// The roots of the cluster that is meant: of the one that it belongs to, or of the one that its token names.
+/// The root pins of the intended cluster: the one that the node belongs to, or else the one in its join token.
 fn pins(config: &NodeConfig, me: Option<&Membership>) -> Vec<Pin> {
     match me {
         Some(me) => {
@@ -24,13 +24,13 @@ fn pins(config: &NodeConfig, me: Option<&Membership>) -> Vec<Pin> {
     }
 }
 
-/// Why a server is not what it should be; an address of this node itself is.
-async fn wrong(server: &str, pins: &[Pin], own: &[SocketAddr]) -> Option<String> {
+/// Probes a server and describes the problem, if any. This node's own addresses always pass.
+async fn find_problem(server: &str, pins: &[Pin], own: &[SocketAddr]) -> Option<String> {
     let addresses = match resolve(server).await {
         Ok(addresses) => addresses,
         Err(why) => return Some(why.to_string()),
     };
-    let mut last = "its host name resolves to no address".to_owned();
+    let mut last_error = "its host name resolves to no address".to_owned();
     for address in addresses {
         if own.contains(&address) {
             return None;
@@ -39,19 +39,19 @@ async fn wrong(server: &str, pins: &[Pin], own: &[SocketAddr]) -> Option<String>
             match probe(address, *pin).await {
                 Ok(()) => return None,
                 Err(MemberError::NotTrusted { .. }) => {
-                    last = "it belongs to another cluster".to_owned();
+                    last_error = "it belongs to another cluster".to_owned();
                 }
-                Err(why) => last = why.to_string(),
+                Err(why) => last_error = why.to_string(),
             }
         }
     }
-    Some(last)
+    Some(last_error)
 }
 
-/// Looks at all of them: what is wrong with one ends the start if this node is strict, and is said in the log otherwise.
+/// Probes every server in `--join`. Without `--strict-join`, failures are only logged.
 ///
 /// # Errors
-/// See above; nothing was started.
+/// With `--strict-join`, returns the first failure. Nothing has been started then.
 pub(crate) async fn check(
     config: &NodeConfig,
     me: Option<&Membership>,
@@ -69,27 +69,27 @@ pub(crate) async fn check(
         Some(own) => resolve(own).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    let mut looking = tokio::task::JoinSet::new();
+    let mut probes = tokio::task::JoinSet::new();
     for server in servers {
         let (pins, own) = (pins.clone(), own.clone());
-        looking.spawn(async move {
-            let why = wrong(&server, &pins, &own).await;
+        probes.spawn(async move {
+            let why = find_problem(&server, &pins, &own).await;
             (server, why)
         });
     }
     if !config.strict_join {
         prism_spawn::task(async move {
-            while let Some(looked) = looking.join_next().await {
-                if let Ok((server, Some(why))) = looked {
+            while let Some(result) = probes.join_next().await {
+                if let Ok((server, Some(why))) = result {
                     tracing::warn!(%server, %why, "a server in --join is unreachable or belongs to another cluster; continuing without it");
                 }
             }
         });
         return Ok(());
     }
-    while let Some(looked) = looking.join_next().await {
-        if let Ok((server, Some(why))) = looked {
-            return Err(NodeError::Strict(server, why));
+    while let Some(result) = probes.join_next().await {
+        if let Ok((server, Some(why))) = result {
+            return Err(NodeError::StrictJoin(server, why));
         }
     }
     Ok(())

@@ -14,16 +14,16 @@ use crate::error::NodeError;
 use crate::identity::Identity;
 use crate::lan;
 
-/// How a node comes to its cluster.
+/// Settings for joining a cluster.
 #[derive(Clone, Debug)]
 pub struct JoinConfig {
-    /// Servers, `HOST:PORT`; any of them will do.
+    /// Server addresses, `HOST:PORT`. Any one is sufficient.
     pub servers: Vec<String>,
-    /// What it joins with; needed once.
+    /// The join token, needed only for the first join.
     pub token: Option<JoinToken>,
 }
 
-/// Keeps a second node out of a directory.
+/// Locks the data directory against use by a second node.
 pub(crate) fn lock(data: &Path) -> Result<File, NodeError> {
     let path = data.join("node.lock");
     let file = fs::OpenOptions::new()
@@ -36,7 +36,8 @@ pub(crate) fn lock(data: &Path) -> Result<File, NodeError> {
     match file.try_lock() {
         Ok(()) => {
             let pid = format!("{:<10}", std::process::id());
-            let _only_for_a_message = io::Write::write_all(&mut &file, pid.as_bytes());
+            // The PID is used only in error messages.
+            let _ = io::Write::write_all(&mut &file, pid.as_bytes());
             Ok(file)
         }
         Err(fs::TryLockError::WouldBlock) => {
@@ -58,7 +59,8 @@ pub(crate) fn fresh_id() -> NodeId {
     NodeId::new(ms, u128::from_le_bytes(entropy))
 }
 
-/// The key that this node joins with: kept before it is used, so that it is the same when the answer to a join was lost.
+/// Loads or creates the key for joining. It is persisted before use, so that a retry after a lost
+/// response uses the same key.
 pub(crate) fn joining_key(data: &Path) -> Result<Key, NodeError> {
     let path = data.join("joining.key");
     let failed = |e| NodeError::Directory(path.display().to_string(), e);
@@ -72,50 +74,50 @@ pub(crate) fn joining_key(data: &Path) -> Result<Key, NodeError> {
     Ok(key)
 }
 
-/// What a server says of itself when it joins.
+/// The details that a server reports when it joins.
 pub(crate) struct JoiningServer {
-    /// Where the others reach it, `HOST:PORT`.
+    /// The advertised address, `HOST:PORT`.
     pub(crate) address: String,
-    /// Whether an etcd keeps its state.
+    /// Whether the server stores the state in etcd.
     pub(crate) on_etcd: bool,
-    /// Whether it asks Vault for certificates.
+    /// Whether the server gets its certificates from Vault.
     pub(crate) by_vault: bool,
 }
 
-/// Joins: tries each server in turn, and says of the last why not.
-pub(crate) async fn enter(
+/// Tries to join through each server in turn. If all fail, returns the last error.
+pub(crate) async fn join_cluster(
     data: &Path,
     joining: &JoinConfig,
-    own: &Identity,
+    identity: &Identity,
     key: &Key,
     server: Option<JoiningServer>,
 ) -> Result<Membership, NodeError> {
     let token = joining.token.ok_or(NodeError::NoToken)?;
-    let who = JoiningNode {
-        node: own.id,
-        name: own.name.clone(),
+    let node = JoiningNode {
+        node: identity.id,
+        name: identity.name.clone(),
         on_etcd: server.as_ref().is_some_and(|s| s.on_etcd),
         by_vault: server.as_ref().is_some_and(|s| s.by_vault),
         server: server.map(|s| s.address),
     };
-    let mut last = None;
+    let mut last_error = None;
     for server in &joining.servers {
         let found = resolve(server).await.map_err(|e| {
-            last.get_or_insert(e);
+            last_error.get_or_insert(e);
         });
         for address in found.unwrap_or_default() {
             let key = Key::from_pem(&key.to_pem()).map_err(|e| NodeError::Member(e.into()))?;
-            match join(address, &token, &who, key).await {
+            match join(address, &token, &node, key).await {
                 Ok(me) => {
                     me.save(data).map_err(NodeError::Member)?;
                     return Ok(me);
                 }
-                Err(e @ MemberError::Refused(_)) => return Err(NodeError::Member(e)),
-                Err(e) => last = Some(NodeError::Member(e)),
+                Err(e @ MemberError::Rejected(_)) => return Err(NodeError::Member(e)),
+                Err(e) => last_error = Some(NodeError::Member(e)),
             }
         }
     }
-    Err(last.unwrap_or(NodeError::NoServer))
+    Err(last_error.unwrap_or(NodeError::NoServer))
 }
 
 pub(crate) async fn resolve(server: &str) -> Result<Vec<SocketAddr>, NodeError> {
@@ -123,6 +125,6 @@ pub(crate) async fn resolve(server: &str) -> Result<Vec<SocketAddr>, NodeError> 
         return Ok(lan::search().await);
     }
     let found = tokio::net::lookup_host(server).await;
-    let found = found.map_err(|e| NodeError::Unknown(server.to_owned(), e))?;
+    let found = found.map_err(|e| NodeError::Unresolved(server.to_owned(), e))?;
     Ok(found.collect())
 }

@@ -7,17 +7,16 @@ use std::time::Duration;
 use prism_gossip::mdns::{Announcement, announce, find};
 use prism_types::{Id, Name};
 
-/// What `--join` says instead of a server.
+/// The `--join` value that selects mDNS discovery.
 pub(crate) const MDNS: &str = "mdns";
-/// How long one search takes, and how often it is made when nobody answers.
-const SEARCH: Duration = Duration::from_secs(2);
-const SEARCHES: usize = 3;
+/// The duration of one search, and the number of attempts while no server responds.
+const SEARCH_DURATION: Duration = Duration::from_secs(2);
+const SEARCH_ATTEMPTS: usize = 3;
 
-/// Where servers say that they are.
+/// Discovers the addresses that servers announce.
 pub(crate) async fn search() -> Vec<SocketAddr> {
-    for _ in 0..SEARCHES {
-        // It blocks.
-        let found = prism_spawn::blocking(|| find(SEARCH)).await;
+    for _ in 0..SEARCH_ATTEMPTS {
+        let found = prism_spawn::blocking(|| find(SEARCH_DURATION)).await;
         match found {
             Ok(Ok(found)) if !found.is_empty() => {
                 for server in &found {
@@ -38,8 +37,8 @@ pub(crate) async fn search() -> Vec<SocketAddr> {
     Vec::new()
 }
 
-/// Announces this server for as long as the answer is kept; what does not work is said in the log.
-pub(crate) fn tell(cluster: Id, name: &Name, port: u16) -> Option<Announcement> {
+/// Announces this server until the returned value is dropped. Failures are logged.
+pub(crate) fn start_announcing(cluster: Id, name: &Name, port: u16) -> Option<Announcement> {
     match announce(cluster, name, port) {
         Ok(announcement) => Some(announcement),
         Err(why) => {

@@ -7,8 +7,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::store_backend::{ElectionState, ElectionWatch, StoreBackend};
 
-/// Whether another server leads now, or what keeps the state is away or full, so that it is no failure to lead no more.
-pub(crate) fn lost(error: &StoreError) -> bool {
+/// Whether the error is a non-fatal loss of leadership: another server leads, or the store is unavailable or full.
+pub(crate) fn is_leadership_loss(error: &StoreError) -> bool {
     matches!(
         error,
         StoreError::NotLeader { .. }
@@ -19,45 +19,46 @@ pub(crate) fn lost(error: &StoreError) -> bool {
     )
 }
 
-/// Leads whenever it is this server's turn, until it is told to stop. `first` is a leadership that was taken already.
+/// Runs the leader loop whenever this server is elected, until `stop` is cancelled. `first` is a
+/// leadership that was already acquired.
 ///
 /// # Errors
-/// When it had to stop; every answer that was given is durable.
+/// Returns the fatal error that forced a stop. Every acknowledged change is durable.
 pub(crate) async fn lead(
     store_backend: StoreBackend,
     first: Option<(Control, Leader)>,
-    seat: watch::Sender<LeaderState>,
+    leader_tx: watch::Sender<LeaderState>,
     server_id: prism_types::NodeId,
     node_lease: prism_types::Millis,
     stop: CancellationToken,
 ) -> Result<(), ControlError> {
-    let mut turns = store_backend.turns();
-    let mut taken = first;
+    let mut elections = store_backend.elections();
+    let mut acquired = first;
     loop {
-        let (control, leader) = match taken.take() {
-            Some(taken) => taken,
-            None => match turn(&store_backend, &mut turns, &seat, &stop).await? {
-                Some(taken) => taken,
+        let (control, leader) = match acquired.take() {
+            Some(acquired) => acquired,
+            None => match wait_elected(&store_backend, &mut elections, &leader_tx, &stop).await? {
+                Some(acquired) => acquired,
                 None => return Ok(()),
             },
         };
         let mut leader = leader.with_node_lease(node_lease).with_server_id(server_id);
         // Requests must not see the data format from before the first round.
-        let mut ended = leader.initialise().await;
-        if ended.is_ok() {
-            seat.send_replace(LeaderState::Here(control));
-            ended = leader.run(stop.clone()).await;
+        let mut result = leader.initialise().await;
+        if result.is_ok() {
+            leader_tx.send_replace(LeaderState::Local(control));
+            result = leader.run(stop.clone()).await;
         }
-        if let Err(why) = &ended {
-            // Before it is seen that nobody leads: whoever asks is told why.
-            store_backend.lost(why);
+        if let Err(why) = &result {
+            // Record the cause before publishing that there is no leader, so that rejected requests can report it.
+            store_backend.record_leadership_loss(why);
         }
-        seat.send_replace(LeaderState::Nowhere);
-        match ended {
+        leader_tx.send_replace(LeaderState::Unknown);
+        match result {
             Ok(()) => return Ok(()),
-            // What it has decided on was replaced by a backup: it begins anew with that.
+            // A backup was restored, so restart with the new state.
             Err(ControlError::Replaced) if !stop.is_cancelled() => {}
-            Err(ControlError::Store(why)) if lost(&why) && !stop.is_cancelled() => {
+            Err(ControlError::Store(why)) if is_leadership_loss(&why) && !stop.is_cancelled() => {
                 tracing::warn!(%why, "this server is no longer the leader");
             }
             Err(why) => return Err(why),
@@ -65,68 +66,70 @@ pub(crate) async fn lead(
     }
 }
 
-/// Waits for this server's turn, and tells meanwhile who leads; `None` when it is told to stop.
-async fn turn(
+/// Waits until this server is elected, publishing the current leader meanwhile. Returns `None` on shutdown.
+async fn wait_elected(
     store_backend: &StoreBackend,
-    turns: &mut ElectionWatch,
-    seat: &watch::Sender<LeaderState>,
+    elections: &mut ElectionWatch,
+    leader_tx: &watch::Sender<LeaderState>,
     stop: &CancellationToken,
 ) -> Result<Option<(Control, Leader)>, ControlError> {
-    let mut last_refusal = String::new();
+    let mut last_error = String::new();
     loop {
-        let told = match turns.look() {
-            ElectionState::Mine => {
-                // Whoever led before does not any more.
-                seat.send_if_modified(|was| {
-                    let other = matches!(was, LeaderState::There(_));
+        let observed = match elections.observe() {
+            ElectionState::Elected => {
+                // Clear the previous leader's address.
+                leader_tx.send_if_modified(|previous| {
+                    let other = matches!(previous, LeaderState::Remote(_));
                     if other {
-                        *was = LeaderState::Nowhere;
+                        *previous = LeaderState::Unknown;
                     }
                     other
                 });
                 let opened = tokio::select! {
-                    opened = store_backend.take() => opened,
+                    opened = store_backend.acquire_leadership() => opened,
                     () = stop.cancelled() => return Ok(None),
                 };
                 let why = match opened {
-                    Ok(taken) => {
+                    Ok(acquired) => {
                         tracing::info!(
                             term = store_backend.store().status().fence.0,
                             "this server is now the leader"
                         );
-                        return Ok(Some(taken));
+                        return Ok(Some(acquired));
                     }
-                    Err(ControlError::Store(why)) if lost(&why) => ControlError::Store(why),
+                    Err(ControlError::Store(why)) if is_leadership_loss(&why) => {
+                        ControlError::Store(why)
+                    }
                     Err(why) => return Err(why),
                 };
-                let refusal = why.to_string();
-                if refusal != last_refusal {
+                let message = why.to_string();
+                if message != last_error {
                     tracing::info!(
-                        why = refusal,
+                        why = message,
                         "this server cannot become the leader yet; will retry"
                     );
-                    last_refusal = refusal;
+                    last_error = message;
                 }
                 tokio::select! {
-                    () = tokio::time::sleep(store_backend.lost(&why)) => {}
+                    () = tokio::time::sleep(store_backend.record_leadership_loss(&why)) => {}
                     () = stop.cancelled() => return Ok(None),
                 }
                 continue;
             }
-            ElectionState::Other(address) => LeaderState::There(address),
-            ElectionState::Nobody => LeaderState::Nowhere,
+            ElectionState::Other(address) => LeaderState::Remote(address),
+            ElectionState::Unknown => LeaderState::Unknown,
         };
-        seat.send_if_modified(|was| {
-            let same = match (&*was, &told) {
-                (LeaderState::There(was), LeaderState::There(now)) => was == now,
-                (LeaderState::Nowhere, LeaderState::Nowhere) => true,
+        leader_tx.send_if_modified(|previous| {
+            let same = match (&*previous, &observed) {
+                (LeaderState::Remote(previous), LeaderState::Remote(now)) => previous == now,
+                (LeaderState::Unknown, LeaderState::Unknown) => true,
                 _ => false,
             };
-            *was = told;
+            *previous = observed;
             !same
         });
         tokio::select! {
-            more = turns.changed() => if !more { return Ok(None) },
+            more = elections.changed() => if !more { return Ok(None) },
             () = stop.cancelled() => return Ok(None),
         }
     }

@@ -23,47 +23,47 @@ use crate::bootstrap::{self, BootstrapOutcome};
 use crate::error::NodeError;
 use crate::gossip::{GossipService, GossipSetup};
 use crate::identity::{self, Identity};
-use crate::joining::{JoiningServer, enter, fresh_id, joining_key, lock, resolve};
+use crate::joining::{JoiningServer, fresh_id, join_cluster, joining_key, lock, resolve};
 use crate::saved_addresses::{self, SavedAddresses};
 use crate::services::ClusterExposure;
 use crate::store_backend::StoreBackend;
 use crate::{JoinConfig, NodeConfig, advertise, join_check, lan};
 
-/// Where a server that joins others listens, unless it is told.
-const SERF: ([u8; 4], u16) = ([0, 0, 0, 0], 4200);
-/// How long the first commit of a cluster may take.
-const BEGIN: Duration = Duration::from_secs(10);
-/// How long an answer at a server's former address is waited for.
-const PROBE_WAIT: Duration = Duration::from_secs(1);
-/// Says that a directory has had a store.
-const STORED: &str = "stored";
+/// The default cluster listen address of a joining server.
+const DEFAULT_CLUSTER_ADDRESS: ([u8; 4], u16) = ([0, 0, 0, 0], 4200);
+/// Time limit for a new cluster's first commit.
+const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for probing a server's former address.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Marker file that records that the directory has held a store.
+const STORE_MARKER: &str = "stored";
 
-/// A server before its store is open.
+/// A server's startup state, created before its store is opened.
 pub(crate) struct StartingServer {
-    /// Who it is, if it is a member yet.
+    /// The cluster identity, if the server is already a member.
     pub(crate) me: Option<Membership>,
-    /// Whether an empty store begins a cluster.
-    pub(crate) founds: bool,
-    /// Where the others reach it, if it listens.
+    /// Whether an empty store starts a new cluster.
+    pub(crate) is_founder: bool,
+    /// The advertised address, if the server accepts cluster connections.
     pub(crate) advertised: Option<String>,
-    /// Servers that it was told of.
+    /// The configured addresses of other servers.
     pub(crate) peers: Vec<String>,
     pub(crate) lock: Option<fs::File>,
-    /// Whether it needs an authority although nobody comes to it.
-    signs: bool,
+    /// Whether the server needs a CA even without a cluster listener.
+    needs_ca: bool,
     listener: Option<TcpListener>,
-    /// Who this node is, once that was read.
-    pub(crate) own: Option<Identity>,
-    /// Where it listens.
-    listens: Option<SocketAddr>,
-    /// For the next start, once this one has the directory.
-    pub(crate) remembered: SavedAddresses,
-    /// What signs for members, if that is not the cluster's own authority.
+    /// The node's ID and name, once loaded.
+    pub(crate) node_identity: Option<Identity>,
+    /// The bound address of the cluster listener.
+    listen_address: Option<SocketAddr>,
+    /// Addresses to save for the next start, once this process owns the directory.
+    pub(crate) saved_addresses: SavedAddresses,
+    /// Issues member certificates in place of the built-in CA, if set.
     pub(crate) vault: Option<Arc<Vault>>,
 }
 
-/// What signs for a cluster is what it was founded with.
-fn same_issuer(data: &Path, me: &Membership, by_vault: bool) -> Result<(), NodeError> {
+/// Checks that the configured issuer is the one that the cluster was created with.
+fn check_issuer(data: &Path, me: &Membership, by_vault: bool) -> Result<(), NodeError> {
     let data = data.display();
     match (me.vault.is_some(), by_vault) {
         (true, false) => Err(NodeError::Foreign(format!(
@@ -76,68 +76,68 @@ fn same_issuer(data: &Path, me: &Membership, by_vault: bool) -> Result<(), NodeE
     }
 }
 
-/// What a directory says of who it is.
-pub(crate) fn kept(data: &Path) -> Result<Option<Membership>, NodeError> {
-    let kept = Membership::load(data).map_err(NodeError::Member)?;
-    match kept {
+/// Loads the directory's cluster identity, checking that it is a server's and that its store exists.
+pub(crate) fn stored_membership(data: &Path) -> Result<Option<Membership>, NodeError> {
+    let stored_membership = Membership::load(data).map_err(NodeError::Member)?;
+    match stored_membership {
         Some(me) if me.role != Role::Server => Err(NodeError::Foreign(format!(
             "{} is the directory of a {}, but this node was started as a server",
             data.display(),
             me.role
         ))),
-        Some(_) if data.join(STORED).exists() && !data.join("store/format").exists() => {
-            Err(NodeError::StoreGone(data.display().to_string()))
+        Some(_) if data.join(STORE_MARKER).exists() && !data.join("store/format").exists() => {
+            Err(NodeError::StoreMissing(data.display().to_string()))
         }
-        kept => Ok(kept),
+        stored_membership => Ok(stored_membership),
     }
 }
 
-/// Listens for members, if this server is to, and joins others if it has not yet.
+/// Binds the cluster listener, if one is configured, and joins the cluster if necessary.
 pub(crate) async fn prepare(
     config: &NodeConfig,
-    kept: Option<Membership>,
+    membership: Option<Membership>,
 ) -> Result<StartingServer, NodeError> {
     let data = &config.data_dir;
-    let joins = config.join.as_ref().filter(|_| kept.is_none());
-    // One that has decided to found goes on with that.
-    let founding = kept.is_none() && config.expect.is_some() && bootstrap::founds(data)?;
-    if let Some(me) = &kept {
-        same_issuer(data, me, config.vault.is_some())?;
+    let joins = config.join.as_ref().filter(|_| membership.is_none());
+    // A server that already decided to create the cluster resumes doing so.
+    let founding = membership.is_none() && config.expect.is_some() && bootstrap::is_founder(data)?;
+    if let Some(me) = &membership {
+        check_issuer(data, me, config.vault.is_some())?;
     }
     let vault = config.vault.clone().map(Vault::new).transpose();
     let vault = vault.map_err(NodeError::Vault)?.map(Arc::new);
-    let mut opening = StartingServer {
-        founds: kept.is_none() && (config.join.is_none() || founding),
-        me: kept,
+    let mut starting = StartingServer {
+        is_founder: membership.is_none() && (config.join.is_none() || founding),
+        me: membership,
         advertised: None,
         peers: config
             .join
             .as_ref()
             .map_or_else(Vec::new, |j| j.servers.clone()),
         lock: None,
-        signs: (config.api_tls && config.tls.is_none()) || config.grpc.is_some(),
+        needs_ca: (config.api_tls && config.tls.is_none()) || config.grpc.is_some(),
         listener: None,
-        own: None,
-        listens: None,
-        remembered: SavedAddresses::default(),
+        node_identity: None,
+        listen_address: None,
+        saved_addresses: SavedAddresses::default(),
         vault,
     };
 
-    // Before any port is asked for, which whoever has the directory has too.
-    opening.lock = Some(lock(data)?);
+    // Lock before binding, because a process that holds the directory also holds its ports.
+    starting.lock = Some(lock(data)?);
     if let Some(join) = joins.filter(|_| data.join("store").exists() && !founding) {
         if join.token.is_none() && config.expect.is_none_or(|e| e.token.is_none()) {
             return Err(NodeError::NoToken);
         }
         crate::unused::put_aside(data).await?;
     }
-    if let Some(place) = opening.place(config) {
-        opening.listen(config, place).await?;
+    if let Some(addresses) = starting.addresses(config) {
+        starting.listen(config, addresses).await?;
     }
-    Ok(opening)
+    Ok(starting)
 }
 
-/// What a token is made of: its public half, and its secret.
+/// Generates a token's public ID and secret.
 pub(crate) fn token_parts() -> (TokenId, [u8; 32]) {
     let mut bytes = [0; 48];
     let n = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
@@ -149,46 +149,48 @@ pub(crate) fn token_parts() -> (TokenId, [u8; 32]) {
     (TokenId::new(ms, u128::from_le_bytes(entropy)), secret)
 }
 
-/// The id of the cluster, which the leader's first commit gives it.
-async fn begun(control: &Control) -> Result<ClusterId, NodeError> {
+/// Waits for the cluster ID, which the leader's first commit assigns.
+async fn wait_for_cluster_id(control: &Control) -> Result<ClusterId, NodeError> {
     let mut changed = control.changed();
-    let given = async {
+    let assigned = async {
         loop {
             if let Some(cluster) = control.read(|s| s.cluster()).await {
                 return ClusterId(cluster);
             }
-            // Whoever tells of changes is held by this handle.
-            let _told = changed.changed().await;
+            // This cannot fail, because `control` holds the sender.
+            let _ = changed.changed().await;
         }
     };
-    let late = |_| {
+    let timed_out = |_| {
         let why = "the cluster has no ID yet; restart prismd";
-        NodeError::Refused(Rejection::retryable(Reason::Internal, why))
+        NodeError::Rejected(Rejection::retryable(Reason::Internal, why))
     };
-    tokio::time::timeout(BEGIN, given).await.map_err(late)
+    tokio::time::timeout(FIRST_COMMIT_TIMEOUT, assigned)
+        .await
+        .map_err(timed_out)
 }
 
-/// Where a server listens for members.
+/// The addresses of a server's cluster listener.
 struct ListenAddresses {
     serf: SocketAddr,
-    /// That of the start before.
+    /// The port used at the previous start.
     port: Option<u16>,
     advertise: Option<String>,
 }
 
 impl StartingServer {
-    /// Where it is told; a member that is not told listens where it did.
-    fn place(&self, config: &NodeConfig) -> Option<ListenAddresses> {
+    /// Returns the configured addresses. An existing member defaults to those it used before.
+    fn addresses(&self, config: &NodeConfig) -> Option<ListenAddresses> {
         let before = self
             .me
             .as_ref()
             .map(|_| SavedAddresses::load(&config.data_dir))
             .unwrap_or_default();
         let store_knows = self.me.is_some() && config.etcd.is_none();
-        let usual =
-            (!store_knows && (config.join.is_some() || self.number() > 1)).then(|| SERF.into());
+        let default = (!store_knows && (config.join.is_some() || self.number() > 1))
+            .then(|| DEFAULT_CLUSTER_ADDRESS.into());
         Some(ListenAddresses {
-            serf: config.serf.or(before.serf).or(usual)?,
+            serf: config.serf.or(before.serf).or(default)?,
             port: before.serf.map(|at| at.port()),
             advertise: config
                 .advertise
@@ -197,43 +199,50 @@ impl StartingServer {
         })
     }
 
-    /// Listens for members, and joins if it is none yet.
+    /// Binds the cluster listener, and joins the cluster if this server is not a member yet.
     async fn listen(
         &mut self,
         config: &NodeConfig,
-        place: ListenAddresses,
+        addresses: ListenAddresses,
     ) -> Result<(), NodeError> {
         let ListenAddresses {
             serf,
             port,
             advertise,
-        } = place;
+        } = addresses;
         let listening = saved_addresses::listen(serf, port).await;
-        let (listener, listens) = listening.map_err(|e| NodeError::Serf(serf, e))?;
-        let mut found: Vec<SocketAddr> = Vec::new();
+        let (listener, listen_address) = listening.map_err(|e| NodeError::Serf(serf, e))?;
+        let mut peer_addresses: Vec<SocketAddr> = Vec::new();
         for server in &self.peers {
-            found.extend(resolve(server).await.unwrap_or_default());
+            peer_addresses.extend(resolve(server).await.unwrap_or_default());
         }
         let before = SavedAddresses::load(&config.data_dir);
         if self.peers.is_empty() && self.me.is_some() {
-            // Only to be asked who leads: they may be gone, and say nothing of where this one is.
+            // Use the saved peers only to find the leader. They may be gone, so they must not
+            // affect the advertised address.
             self.peers = before.told;
         }
         let before = before.chosen.map(|at| at.ip());
-        let (address, why) = advertise::choose(advertise.as_deref(), listens, &found, before)
-            .map_err(NodeError::Advertise)?;
+        let (address, why) = advertise::choose(
+            advertise.as_deref(),
+            listen_address,
+            &peer_addresses,
+            before,
+        )
+        .map_err(NodeError::Advertise)?;
         tracing::info!(%address, %why, "advertising this address to other nodes");
         join_check::check(config, self.me.as_ref(), Some(&address)).await?;
         if let Some(joining) = config.join.as_ref().filter(|_| self.me.is_none()) {
-            self.come(config, joining, &listener, &address).await?;
+            self.join_or_bootstrap(config, joining, &listener, &address)
+                .await?;
         }
-        let is_chosen = advertise.is_none() && listens.ip().is_unspecified();
+        let is_chosen = advertise.is_none() && listen_address.ip().is_unspecified();
         let chosen = address.parse().ok().filter(|_| is_chosen);
         self.advertised = Some(address);
         self.listener = Some(listener);
-        self.listens = Some(listens);
-        self.remembered = SavedAddresses {
-            serf: Some(listens),
+        self.listen_address = Some(listen_address);
+        self.saved_addresses = SavedAddresses {
+            serf: Some(listen_address),
             advertise,
             chosen,
             told: self.peers.clone(),
@@ -242,7 +251,8 @@ impl StartingServer {
         Ok(())
     }
 
-    /// A member that was told nothing and remembers nothing, as after an upgrade, listens where its store says that the others look for it.
+    /// Listens at the address in the Raft configuration if a member has no configured or saved
+    /// address, as after an upgrade.
     pub(crate) async fn listen_as_stored(
         &mut self,
         config: &NodeConfig,
@@ -254,15 +264,16 @@ impl StartingServer {
         if !store.has_others() && self.number() == 1 && config.join.is_none() {
             return Ok(());
         }
-        let servers = raft.standing().borrow().servers.clone();
-        let own = servers
+        let servers = raft.raft_status().borrow().servers.clone();
+        let own_entry = servers
             .iter()
             .find(|s| s.number == self.number() && config.advertise.is_none());
-        let serf = match own.and_then(|own| own.address.parse::<SocketAddr>().ok()) {
-            Some(at) if at.ip().is_loopback() || at.is_ipv6() => at,
-            Some(at) => (SERF.0, at.port()).into(),
-            None => SERF.into(),
-        };
+        let serf =
+            match own_entry.and_then(|own_entry| own_entry.address.parse::<SocketAddr>().ok()) {
+                Some(at) if at.ip().is_loopback() || at.is_ipv6() => at,
+                Some(at) => (DEFAULT_CLUSTER_ADDRESS.0, at.port()).into(),
+                None => DEFAULT_CLUSTER_ADDRESS.into(),
+            };
         self.listen(
             config,
             ListenAddresses {
@@ -274,41 +285,49 @@ impl StartingServer {
         .await
     }
 
-    /// Whether it has what one of several servers needs, if it is one; and if it is the only one, whether it does not run already.
-    pub(crate) async fn fits(&self, data: &Path, store: &StoreBackend) -> Result<(), NodeError> {
+    /// Checks that a server with peers has an identity and a listener, and that a lone server is
+    /// not already running elsewhere.
+    pub(crate) async fn check_can_start(
+        &self,
+        data: &Path,
+        store: &StoreBackend,
+    ) -> Result<(), NodeError> {
         let data = data.display().to_string();
         if self.me.is_none() && store.has_others() {
             return Err(NodeError::NoIdentity(data));
         }
-        if self.listener.is_none() && !store.others(std::iter::empty()).is_empty() {
+        if self.listener.is_none() && !store.other_addresses(std::iter::empty()).is_empty() {
             return Err(NodeError::NoSerf(data));
         }
         match self.answering_original(store).await {
-            Some(address) => Err(crate::peer_dialer::runs_at(&address)),
+            Some(address) => Err(crate::peer_dialer::already_running(&address)),
             None => Ok(()),
         }
     }
 
-    /// The former address of a cluster's only server, if that cluster answers there. This process answers nobody yet.
+    /// Returns a lone server's former address if its cluster still responds there. This process is
+    /// not serving yet, so the responder is another one.
     async fn answering_original(&self, store: &StoreBackend) -> Option<String> {
         let (StoreBackend::Raft(raft), true) = (store, store.is_alone()) else {
             return None;
         };
-        let former = raft.standing().borrow().servers.first()?.address.clone();
+        let former = raft.raft_status().borrow().servers.first()?.address.clone();
         if former.is_empty() || self.advertised.as_ref()? == &former {
             return None;
         }
-        let pin = prism_pki::pins_in(&self.me.as_ref()?.roots).ok()?.pop()?;
-        let answer = async {
+        let pin = prism_pki::certificate_pins(&self.me.as_ref()?.roots)
+            .ok()?
+            .pop()?;
+        let probe = async {
             let address = *resolve(&former).await.ok()?.first()?;
             prism_cluster::probe(address, pin).await.ok()
         };
-        tokio::time::timeout(PROBE_WAIT, answer).await.ok()??;
+        tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok()??;
         Some(former)
     }
 
-    /// Joins others for the first time, or founds a cluster together with them.
-    async fn come(
+    /// Joins a cluster for the first time, or bootstraps one with the other servers.
+    async fn join_or_bootstrap(
         &mut self,
         config: &NodeConfig,
         joining: &JoinConfig,
@@ -316,45 +335,46 @@ impl StartingServer {
         address: &str,
     ) -> Result<(), NodeError> {
         let data = &config.data_dir;
-        let own = identity::load(data, config.name.as_ref(), fresh_id())
+        let node_identity = identity::load(data, config.name.as_ref(), fresh_id())
             .map_err(|e| NodeError::Directory(data.display().to_string(), e))?;
         match config.expect {
             Some(expect) => {
-                match bootstrap::gather(config, expect, listener, (&own, address)).await? {
-                    BootstrapOutcome::Founds => self.founds = true,
+                match bootstrap::run(config, expect, listener, (&node_identity, address)).await? {
+                    BootstrapOutcome::Founder => self.is_founder = true,
                     BootstrapOutcome::Joined(me) => self.me = Some(*me),
                 }
             }
             None => {
                 let key = joining_key(data)?;
-                let serves = JoiningServer {
+                let as_server = JoiningServer {
                     address: address.to_owned(),
                     on_etcd: config.etcd.is_some(),
                     by_vault: config.vault.is_some(),
                 };
-                let me = enter(data, joining, &own, &key, Some(serves)).await?;
-                let _only_a_copy = fs::remove_file(data.join("joining.key"));
+                let me = join_cluster(data, joining, &node_identity, &key, Some(as_server)).await?;
+                // The key is now stored in the identity file.
+                let _ = fs::remove_file(data.join("joining.key"));
                 self.me = Some(me);
             }
         }
-        self.own = Some(own);
+        self.node_identity = Some(node_identity);
         Ok(())
     }
 
     /// The cluster listener's addresses, from which the tunnel listener takes its defaults.
     pub(crate) fn exposure(&self) -> ClusterExposure<'_> {
-        match (self.listens, self.advertised.as_deref()) {
+        match (self.listen_address, self.advertised.as_deref()) {
             (Some(listen), Some(advertised)) => ClusterExposure::Server { listen, advertised },
             _ => ClusterExposure::Standalone,
         }
     }
 
-    /// Its number in the configuration of the store.
+    /// The server's ID in the store's membership configuration.
     pub(crate) fn number(&self) -> u64 {
         self.me.as_ref().map_or(1, Membership::number)
     }
 
-    /// Who this node is. Only a server that is alone takes another name.
+    /// Loads the node's ID and name. Only a lone server may be renamed.
     pub(crate) fn identity(
         &mut self,
         data: &Path,
@@ -362,7 +382,7 @@ impl StartingServer {
         is_alone: bool,
     ) -> Result<Identity, NodeError> {
         let directory = |e| NodeError::Directory(data.display().to_string(), e);
-        let before = identity::kept(data).map_err(directory)?;
+        let before = identity::read_stored(data).map_err(directory)?;
         if let (Some(me), Some(before), Some(name)) = (&self.me, &before, name)
             && me.node == before.id
             && before.name != *name
@@ -370,35 +390,36 @@ impl StartingServer {
         {
             return Err(NodeError::Renamed(before.name.clone(), name.clone()));
         }
-        let own = match self.own.take() {
-            Some(own) => own,
+        let node_identity = match self.node_identity.take() {
+            Some(node_identity) => node_identity,
             None => identity::load(data, name, fresh_id()).map_err(directory)?,
         };
         match &self.me {
-            Some(me) if me.node != own.id => Err(NodeError::Foreign(format!(
+            Some(me) if me.node != node_identity.id => Err(NodeError::Foreign(format!(
                 "{} belongs to {} {}, but this is server {}",
                 data.join("identity.json").display(),
                 me.role,
                 me.node,
-                own.id
+                node_identity.id
             ))),
-            _ => Ok(own),
+            _ => Ok(node_identity),
         }
     }
 
-    /// Founds the authority of a new cluster, if it listens for members for the first time. It is kept before it is told to the cluster,
-    /// so that a crash in between is made good by the next start.
-    pub(crate) async fn found(
+    /// Creates a new cluster's CA on first use, or renews the server's certificate. The identity is
+    /// saved before it is registered in the state, so the next start recovers from a crash in
+    /// between.
+    pub(crate) async fn init_cluster(
         &mut self,
         data: &Path,
-        seats: &LeaderWatch,
-        own: &Identity,
+        leader_watch: &LeaderWatch,
+        node_identity: &Identity,
     ) -> Result<(), NodeError> {
         if let Some(me) = &mut self.me {
-            // It may have been off for longer than its certificate is good.
+            // The certificate may have expired while the server was offline.
             match &self.vault {
                 Some(vault) => {
-                    if let Err(why) = me.renew_by(vault).await {
+                    if let Err(why) = me.renew_with_vault(vault).await {
                         tracing::error!(%why, "cannot renew this server's certificate; will retry");
                     }
                 }
@@ -408,13 +429,13 @@ impl StartingServer {
                 tracing::warn!(%why, "cannot save the new certificate; using it anyway");
             }
         }
-        let Some(control) = seats
-            .here()
-            .filter(|_| self.advertised.is_some() || self.signs)
+        let Some(control) = leader_watch
+            .local()
+            .filter(|_| self.advertised.is_some() || self.needs_ca)
         else {
             return Ok(());
         };
-        let cluster = begun(&control).await?;
+        let cluster = wait_for_cluster_id(&control).await?;
         let me = match &mut self.me {
             Some(me) if me.cluster != cluster => {
                 return Err(NodeError::Foreign(format!(
@@ -426,8 +447,11 @@ impl StartingServer {
             Some(me) => me,
             none => {
                 let me = match &self.vault {
-                    Some(vault) => Membership::found_by(vault, cluster, own.id).await,
-                    None => Membership::found(cluster, own.id, unix_now()),
+                    Some(vault) => {
+                        Membership::create_cluster_with_vault(vault, cluster, node_identity.id)
+                            .await
+                    }
+                    None => Membership::create_cluster(cluster, node_identity.id, unix_now()),
                 };
                 let me = me.map_err(NodeError::Member)?;
                 me.save(data).map_err(NodeError::Member)?;
@@ -435,27 +459,27 @@ impl StartingServer {
             }
         };
         let Some(address) = self.advertised.clone() else {
-            // It signs for its API alone: nobody comes to it.
+            // The CA serves only the API, because there is no cluster listener.
             return Ok(());
         };
         let member = MemberRecord {
             id: me.node,
             role: MemberRole::Server,
-            name: own.name.clone(),
+            name: node_identity.name.clone(),
             key: me.key.pin().0,
             labels: prism_types::Labels::new(),
             token: None,
             joined: TimeMs(0),
         };
-        let found = Command::Found { member, address };
+        let init_cluster = Command::AddFirstServer { member, address };
         control
-            .propose(found, None)
+            .propose(init_cluster, None)
             .await
-            .map_err(NodeError::Refused)?;
+            .map_err(NodeError::Rejected)?;
         Ok(())
     }
 
-    /// How others join by this server, if they can.
+    /// The endpoint through which other nodes can join, if any.
     pub(crate) fn joining(&self) -> Result<Option<JoinEndpoint>, NodeError> {
         let (Some(me), Some(address)) = (&self.me, &self.advertised) else {
             return Ok(None);
@@ -463,7 +487,7 @@ impl StartingServer {
         let pin = me.root_pin().ok_or_else(|| {
             let why =
                 "this server does not have its cluster's root certificate; restore its identity.json";
-            NodeError::Refused(Rejection::new(Reason::Lost, why))
+            NodeError::Rejected(Rejection::new(Reason::Lost, why))
         })?;
         Ok(Some(JoinEndpoint {
             pin,
@@ -471,45 +495,49 @@ impl StartingServer {
         }))
     }
 
-    /// This server's gossip, if it is a member, listens, and has what servers seal with.
+    /// Creates the gossip service if this server is a listening member and has the encryption secrets.
     pub(crate) fn gossip(
         &self,
         config: &NodeConfig,
-        own: &Identity,
-        desk: &Arc<crate::api::AuthorityHandle>,
+        node_identity: &Identity,
+        authority: &Arc<crate::api::AuthorityHandle>,
     ) -> Option<Arc<GossipService>> {
         let me = self.me.as_ref()?;
         let first = me.sealing_secrets();
         if first.is_empty() {
             return None;
         }
-        let desk = desk.clone();
+        let authority = authority.clone();
         Some(GossipService::new(GossipSetup {
             cluster: me.cluster.0,
-            secrets: Box::new(move || desk.sealing_secrets().unwrap_or_else(|| first.clone())),
+            secrets: Box::new(move || authority.sealing_secrets().unwrap_or_else(|| first.clone())),
             id: me.node,
-            name: own.name.clone(),
+            name: node_identity.name.clone(),
             number: self.number(),
             labels: config.labels.clone(),
-            listens: self.listens?,
+            listen: self.listen_address?,
             address: self.advertised.clone()?,
             remove_gone_after: config.remove_gone_after,
         }))
     }
 
-    /// Announces this server on the local network, if it is a member, listens, and is told to.
-    pub(crate) fn announce(&self, config: &NodeConfig, own: &Identity) -> Option<Announcement> {
-        let (me, listens) = (self.me.as_ref()?, self.listens?);
-        config
-            .announce_mdns
-            .then(|| lan::tell(me.cluster.0, &own.name, listens.port()))?
+    /// Announces this server over mDNS if that is enabled and the server is a listening member.
+    pub(crate) fn announce(
+        &self,
+        config: &NodeConfig,
+        node_identity: &Identity,
+    ) -> Option<Announcement> {
+        let (me, listen_address) = (self.me.as_ref()?, self.listen_address?);
+        config.announce_mdns.then(|| {
+            lan::start_announcing(me.cluster.0, &node_identity.name, listen_address.port())
+        })?
     }
 
-    /// Opens the door to the others, if it is a member and listens.
-    pub(crate) async fn open(
+    /// Starts accepting cluster connections if this server is a member with a bound listener.
+    pub(crate) async fn start_listener(
         &mut self,
         tasks: &mut Vec<JoinHandle<()>>,
-        seats: &LeaderWatch,
+        leader_watch: &LeaderWatch,
         store: &StoreBackend,
         gateway: &Gateway,
         data: &Path,
@@ -522,13 +550,13 @@ impl StartingServer {
         let Some(me) = self.me.take() else {
             return Ok(None);
         };
-        let raft = store.replicates();
+        let raft = store.replication_handler();
         if raft.is_some() {
-            fs::write(data.join(STORED), "").map_err(directory)?;
+            fs::write(data.join(STORE_MARKER), "").map_err(directory)?;
         }
         let api = gateway.clone();
-        let links = ListenerDeps {
-            seats: seats.clone(),
+        let deps = ListenerDeps {
+            leader_watch: leader_watch.clone(),
             store: store.store(),
             address,
             on_etcd: raft.is_none(),
@@ -536,24 +564,27 @@ impl StartingServer {
             api: Some(Arc::new(move |stream| {
                 let gateway = api.clone();
                 Box::pin(async move {
-                    gateway.answer(stream).await;
+                    gateway.serve_forwarded(stream).await;
                     Ok(())
                 })
             })),
         };
-        let listener = ClusterListener::new(links, me).map_err(NodeError::Member)?;
+        let listener = ClusterListener::new(deps, me).map_err(NodeError::Member)?;
         if let Some(vault) = &self.vault {
-            listener.issue_by(vault.clone());
+            listener.set_vault(vault.clone());
         }
-        self.remembered.save(data);
+        self.saved_addresses.save(data);
         if let StoreBackend::Raft(store) = store {
-            let standing = store.standing();
-            listener.follow_configuration(move |number| {
-                standing.borrow().with_leaving().any(|s| s.number == number)
+            let raft_status = store.raft_status();
+            listener.set_store_member_check(move |number| {
+                raft_status
+                    .borrow()
+                    .with_leaving()
+                    .any(|s| s.number == number)
             });
         }
-        // Nobody who was removed comes in between.
-        listener.settle(data).await;
+        // Load the denylist first, so that no removed node can connect in between.
+        listener.sync_trust(data).await;
         let serve = prism_cluster::serve(
             socket,
             listener.clone(),
@@ -561,8 +592,10 @@ impl StartingServer {
             stop.clone(),
             close.clone(),
         );
-        let tend = listener.clone().tend(data.to_owned(), stop.clone());
-        tasks.push(prism_spawn::task(tend));
+        let maintenance = listener
+            .clone()
+            .run_maintenance(data.to_owned(), stop.clone());
+        tasks.push(prism_spawn::task(maintenance));
         // The port outlives `tasks`, because handing over leadership needs it.
         prism_spawn::task(serve);
         Ok(Some(listener))
@@ -570,28 +603,28 @@ impl StartingServer {
 }
 
 impl NodeError {
-    /// The code of the page about what went wrong between members.
+    /// Maps a cluster communication error to its documented error code.
     pub(crate) fn member_code(error: &MemberError) -> &'static str {
         use prism_types::Fault;
         match error {
-            MemberError::Unreachable { .. } | MemberError::Unknown(..) => {
+            MemberError::Unreachable { .. } | MemberError::Unresolved(..) => {
                 Fault::Unreachable.as_code()
             }
-            MemberError::Protocol { .. } | MemberError::OtherProtocol { .. } => {
+            MemberError::Protocol { .. } | MemberError::UnsupportedProtocol { .. } => {
                 Fault::NotPrism.as_code()
             }
-            MemberError::NotTrusted { .. } | MemberError::KeptOut { .. } => {
+            MemberError::NotTrusted { .. } | MemberError::Blocked { .. } => {
                 Reason::Unauthenticated.as_code()
             }
-            MemberError::Refused(why) => why.reason.as_code(),
+            MemberError::Rejected(why) => why.reason.as_code(),
             MemberError::Identity(_) => Reason::Internal.as_code(),
-            MemberError::Kept(e) if e.kind() == std::io::ErrorKind::InvalidData => {
+            MemberError::Storage(e) if e.kind() == std::io::ErrorKind::InvalidData => {
                 Fault::DataDamaged.as_code()
             }
-            MemberError::Kept(e) if e.kind() == std::io::ErrorKind::Unsupported => {
+            MemberError::Storage(e) if e.kind() == std::io::ErrorKind::Unsupported => {
                 Fault::DataForeign.as_code()
             }
-            MemberError::Kept(_) => Fault::DataDir.as_code(),
+            MemberError::Storage(_) => Fault::DataDir.as_code(),
         }
     }
 }

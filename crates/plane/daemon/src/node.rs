@@ -19,7 +19,7 @@ use prism_runtime::Runtime;
 use prism_sandbox::ProcessRuntime;
 use prism_store::BoxFuture;
 use prism_types::{Bytes, NodeId};
-use prism_worker::{PlainInstead, Worker};
+use prism_worker::{UnsandboxedFallback, Worker};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -42,26 +42,26 @@ use crate::{
     retention, saved_addresses, session,
 };
 
-/// How long the parts of a node may take to stop.
-pub(crate) const STOP_WAIT: Duration = Duration::from_secs(10);
-/// So long a leader that is to stop may wait for its last commit, which never comes without a majority.
-const LAST_COMMIT: Duration = Duration::from_secs(3);
-/// After so long work that ends with the node is asked to, whatever else has not stopped.
-const WORK_FIRST: Duration = Duration::from_secs(1);
+/// Time limit for a node's components to stop.
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a stopping leader waits for its last commit, which never completes without a quorum.
+const LAST_COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this delay, work that ends with the node is stopped even if other components are still running.
+const STOP_WORK_AFTER: Duration = Duration::from_secs(1);
 /// The exit status of a process in which a part of the node panicked.
 const EXIT_PANIC: i32 = 70;
-/// Logs kept on a node.
+/// Maximum total size of the logs retained on a node.
 const LOGS_TOTAL: Bytes = Bytes(4 << 30);
 
-/// Held by a part without which the node only seems to live. When that part panics, the process ends as it does when the disk
-/// fails: the next start reads back what is true.
+/// Exits the process if the essential component that holds this guard panics, since the node would
+/// only appear alive. As after a disk failure, the next start recovers from the persisted state.
 pub(crate) struct PanicGuard(pub(crate) &'static str);
 
 impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             // A closed stderr must not keep the process alive.
-            let _said = writeln!(
+            let _ = writeln!(
                 io::stderr(),
                 "error: {} has panicked, which is a bug in Prism; the node is exiting; acknowledged changes are on disk and running work continues\n  next: restart the node\n  more: prismctl explain PRISM-I001",
                 self.0
@@ -71,29 +71,29 @@ impl Drop for PanicGuard {
     }
 }
 
-/// A node that runs.
+/// A running node.
 #[derive(Debug)]
 pub struct Node {
-    /// Where its API is.
+    /// The API's address.
     pub api: SocketAddr,
-    /// Whether that is with TLS.
+    /// Whether the API uses TLS.
     pub tls: bool,
     /// Address of the gRPC node service, if it is enabled.
     pub grpc: Option<SocketAddr>,
-    /// Where members come to, if they may.
+    /// The advertised cluster address, if other nodes can connect.
     pub serf: Option<String>,
-    /// The same, if nobody named it and it was picked among the machine's addresses.
+    /// The advertised address, if it was detected rather than configured.
     pub guessed_address: Option<SocketAddr>,
-    /// What those who use it from here need.
+    /// Credentials for clients on this machine.
     pub credentials: watch::Receiver<Credentials>,
-    /// Its name.
+    /// The node's name.
     pub name: prism_types::Name,
-    /// Its id.
+    /// The node's ID.
     pub id: NodeId,
-    seats: LeaderWatch,
+    leader_watch: LeaderWatch,
     store: StoreBackend,
     runtime: Arc<ProcessRuntime>,
-    runs_end: bool,
+    stops_work: bool,
     extension: Option<Arc<dyn crate::NodeExtension>>,
     data_dir: PathBuf,
     stop_serving: CancellationToken,
@@ -104,22 +104,23 @@ pub struct Node {
     _announced: Option<Announcement>,
 }
 
-/// Starts a node and waits until it takes work. A server that has joined others waits until one of them leads, for a moment.
+/// Starts a node and waits until it accepts work. A server of a multi-server cluster waits briefly for a leader.
 ///
 /// # Errors
-/// When a part of it does not start; nothing is left running.
+/// Fails if a component cannot start. Nothing is left running.
 pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
     Box::pin(async move {
         let data = &config.data_dir;
         crate::mount_check::check(&config.data_dir)?;
         prepare_directory(&config)?;
-        let kept =
-            crate::unused::kept_unless_joining_another(&config, members::kept(data)?).await?;
-        let mut opening = members::prepare(&config, kept).await?;
-        let peer_dialer = PeerDialer::new(&opening.peers);
-        let store = StoreBackend::open(&config, &mut opening, &peer_dialer).await?;
+        let membership =
+            crate::unused::kept_unless_joining_another(&config, members::stored_membership(data)?)
+                .await?;
+        let mut starting = members::prepare(&config, membership).await?;
+        let peer_dialer = PeerDialer::new(&starting.peers);
+        let store = StoreBackend::open(&config, &mut starting, &peer_dialer).await?;
         crate::permissions::close_own_folders(data);
-        match start_on(&config, store.clone(), peer_dialer, opening).await {
+        match start_on(&config, store.clone(), peer_dialer, starting).await {
             Ok(node) => Ok(node),
             Err(e) => {
                 if config.runs_end_with_node {
@@ -142,14 +143,14 @@ fn prepare_directory(config: &NodeConfig) -> Result<(), NodeError> {
         .and_then(|()| private.create(data))
         .and_then(|()| point!("node.dir.after_make"))
         .map_err(directory)?;
-    format::check(data, format::OF_SERVERS)?;
+    format::check(data, format::SERVER_FILES)?;
     prism_sandbox::drop_default_acl(data);
-    store_backend::fits(data, config)
+    store_backend::check_backend(data, config)
 }
 
-/// What a node consists of while it is put together.
+/// The components of a node that is being started.
 struct NodeParts {
-    seats: LeaderWatch,
+    leader_watch: LeaderWatch,
     stop_serving: CancellationToken,
     stop_leading: CancellationToken,
     leading: JoinHandle<Result<(), ControlError>>,
@@ -181,10 +182,10 @@ impl NodeParts {
             credentials,
             name: identity.name,
             id: identity.id,
-            seats: self.seats,
+            leader_watch: self.leader_watch,
             store,
             runtime,
-            runs_end: config.runs_end_with_node,
+            stops_work: config.runs_end_with_node,
             extension: config.extension.clone(),
             data_dir: config.data_dir.clone(),
             stop_serving: self.stop_serving,
@@ -201,67 +202,91 @@ async fn start_on(
     config: &NodeConfig,
     store: StoreBackend,
     dialer: PeerDialer,
-    mut opening: StartingServer,
+    mut starting: StartingServer,
 ) -> Result<Node, NodeError> {
     let data = &config.data_dir;
     let (listener, api) = listen(config.api, data).await?;
     let mut grpc = GrpcListener::bind(config).await?;
-    opening.listen_as_stored(config, &store).await?;
-    opening.fits(data, &store).await?;
-    let identity = opening.identity(data, config.name.as_ref(), store.is_alone())?;
-    let token_name = config.token_name.filter(|_| opening.number() == 1);
-    let proxy = services::proxy_client(config, identity.id, opening.exposure()).await?;
-    let mut parts = lead(config, &store, dialer.clone(), identity.id).await?;
-    let (worker, runtime) = open_apart(config, &identity, proxy.clone()).await?;
-    opening.found(data, &parts.seats, &identity).await?;
-    bootstrap::admit(data, config.expect, &parts.seats).await?;
-    let desk = crate::api::AuthorityHandle::new(data);
-    let gateway = gateway_config(config, &store, &identity, &mut parts, (&opening, &desk))?;
-    let deps = dialer.deps(&parts.seats, &store);
+    starting.listen_as_stored(config, &store).await?;
+    starting.check_can_start(data, &store).await?;
+    let identity = starting.identity(data, config.name.as_ref(), store.is_alone())?;
+    let token_name = config.token_name.filter(|_| starting.number() == 1);
+    let proxy = services::proxy_client(config, identity.id, starting.exposure()).await?;
+    let mut parts = start_leader(config, &store, dialer.clone(), identity.id).await?;
+    let (worker, runtime) = open_worker_async(config, &identity, proxy.clone()).await?;
+    starting
+        .init_cluster(data, &parts.leader_watch, &identity)
+        .await?;
+    bootstrap::register_join_token(data, config.expect, &parts.leader_watch).await?;
+    let authority = crate::api::AuthorityHandle::new(data);
+    let gateway = gateway_config(
+        config,
+        &store,
+        &identity,
+        &mut parts,
+        (&starting, &authority),
+    )?;
+    let deps = dialer.deps(&parts.leader_watch, &store);
     let gateway = Gateway::new(api, deps, gateway, parts.stop_serving.clone());
-    let announced = opening.announce(config, &identity);
-    let serf = opening.advertised.clone().filter(|_| opening.me.is_some());
-    let (seats, stop) = (&parts.seats, (&parts.stop_serving, &parts.stop_leading));
-    let opened = opening.open(&mut parts.serving, seats, &store, &gateway, data, stop);
-    let known = opened.await?;
-    if let Some(listener) = &known {
+    let announced = starting.announce(config, &identity);
+    let serf = starting
+        .advertised
+        .clone()
+        .filter(|_| starting.me.is_some());
+    let (leader_watch, stop) = (
+        &parts.leader_watch,
+        (&parts.stop_serving, &parts.stop_leading),
+    );
+    let opened = starting.start_listener(
+        &mut parts.serving,
+        leader_watch,
+        &store,
+        &gateway,
+        data,
+        stop,
+    );
+    let cluster = opened.await?;
+    if let Some(listener) = &cluster {
         dialer.open_unless_copy(listener, &store).await?;
-        look_after_members(config, listener, (&store, &dialer), proxy, &mut parts)?;
+        start_member_tasks(config, listener, (&store, &dialer), proxy, &mut parts)?;
     }
-    let (told, credentials) = watch::channel(Credentials::default());
-    let introduction = ServerAnnouncer {
-        seats: parts.seats.clone(),
+    let (publisher, credentials) = watch::channel(Credentials::default());
+    let announcer = ServerAnnouncer {
+        leader_watch: parts.leader_watch.clone(),
         store: store.clone(),
-        listener: known.clone(),
-        peers: opening.peers.clone(),
+        listener: cluster.clone(),
+        peers: starting.peers.clone(),
         name: token_name.map_or_else(|| format!("server-{}", identity.name), str::to_owned),
-        credentials: told.clone(),
+        credentials: publisher.clone(),
         data: data.clone(),
     };
     let (tasks, stop) = (&mut parts.serving, parts.stop_serving.clone());
-    tasks.extend(introduction.make(stop.clone()).await?);
-    store.began(data, &parts.seats).await?;
-    let (server, issuer) = ((api, &parts.seats, &store), (&mut opening, known, &*desk));
-    let served = crate::api::serve(config, server, issuer, (&mut *tasks, &stop)).await?;
-    tasks.extend(grpc.serve(config, identity.id, &gateway, served.face.clone()));
-    let face = served.face.filter(|_| config.api_tls);
-    let follow = |pin| prism_spawn::task(credentials::follow_pin(told, pin, stop.clone()));
+    tasks.extend(announcer.announce(stop.clone()).await?);
+    store.mark_initialized(data, &parts.leader_watch).await?;
+    let (server, issuer) = (
+        (api, &parts.leader_watch, &store),
+        (&mut starting, cluster, &*authority),
+    );
+    let served = crate::api::prepare_tls(config, server, issuer, (&mut *tasks, &stop)).await?;
+    tasks.extend(grpc.serve(config, identity.id, &gateway, served.provider.clone()));
+    let tls = served.provider.filter(|_| config.api_tls);
+    let follow = |pin| prism_spawn::task(credentials::follow_pin(publisher, pin, stop.clone()));
     tasks.extend(served.pin.filter(|_| config.api_tls).map(follow));
-    tasks.push(prism_spawn::task(serve_api(listener, gateway, face)));
+    tasks.push(prism_spawn::task(serve_api(listener, gateway, tls)));
     let remote = Some(RemoteLeader::new(dialer));
-    let session = session::keep(parts.seats.clone(), remote, worker, stop);
+    let session = session::run(parts.leader_watch.clone(), remote, worker, stop);
     tasks.push(prism_spawn::task(session));
     let mut node = parts.into_node(config, identity, api, credentials, store, runtime);
     node.grpc = grpc.address;
-    node.guessed_address = opening.remembered.chosen.filter(|_| serf.is_some());
+    node.guessed_address = starting.saved_addresses.chosen.filter(|_| serf.is_some());
     node.serf = serf;
-    node._lock = opening.lock;
+    node._lock = starting.lock;
     node._announced = announced;
     Ok(node)
 }
 
-/// Begins what a server does once members can come to it.
-fn look_after_members(
+/// Starts the services of a server that accepts cluster connections.
+fn start_member_tasks(
     config: &NodeConfig,
     listener: &Arc<prism_cluster::ClusterListener>,
     (store, peer_dialer): (&StoreBackend, &PeerDialer),
@@ -269,37 +294,43 @@ fn look_after_members(
     parts: &mut NodeParts,
 ) -> Result<(), NodeError> {
     if let Some(token) = config.expect.and_then(|e| e.token) {
-        listener.answer_cohort(&token).map_err(NodeError::Member)?;
+        listener
+            .serve_bootstrap_status(&token)
+            .map_err(NodeError::Member)?;
     }
-    let (seats, stop) = (&parts.seats, &parts.stop_serving);
+    let (leader_watch, stop) = (&parts.leader_watch, &parts.stop_serving);
     let source = CredentialSource::Server(listener.clone());
     let follow = proxy.map(|proxy| source.follow(proxy, stop.clone()));
     parts.serving.extend(follow);
-    let forget = forget::long_gone(seats.clone(), config.forget_workers_after, stop.clone());
-    let room = disk::hand_over_when_full(
+    let forget = forget::long_gone(
+        leader_watch.clone(),
+        config.forget_workers_after,
+        stop.clone(),
+    );
+    let disk_monitor = disk::hand_over_when_full(
         config.data_dir.clone(),
         store.clone(),
-        (seats.clone(), peer_dialer.clone()),
+        (leader_watch.clone(), peer_dialer.clone()),
         stop.clone(),
     );
     parts
         .serving
-        .extend([prism_spawn::task(forget), prism_spawn::task(room)]);
+        .extend([prism_spawn::task(forget), prism_spawn::task(disk_monitor)]);
     Ok(())
 }
 
-/// Listens for the API, and keeps its port for the next start.
+/// Binds the API listener and saves its port for the next start.
 async fn listen(api: SocketAddr, data: &Path) -> Result<(TcpListener, SocketAddr), NodeError> {
     let failed = |e| NodeError::Listen(api, e);
-    let kept = data.join("port");
-    let before = fs::read_to_string(&kept).ok();
+    let port_file = data.join("port");
+    let before = fs::read_to_string(&port_file).ok();
     let before = before.and_then(|text| text.trim_end().parse().ok());
-    let (listener, listens) = saved_addresses::listen(api, before).await.map_err(failed)?;
-    if before != Some(listens.port()) {
-        // Without it the next start is elsewhere.
-        let _ = fs::write(kept, format!("{}\n", listens.port()));
+    let (listener, bound) = saved_addresses::listen(api, before).await.map_err(failed)?;
+    if before != Some(bound.port()) {
+        // If this fails, the next start merely uses another port.
+        let _ = fs::write(port_file, format!("{}\n", bound.port()));
     }
-    Ok((listener, listens))
+    Ok((listener, bound))
 }
 
 /// The gateway settings that do not depend on cluster membership.
@@ -307,50 +338,50 @@ fn base_gateway_config(
     config: &NodeConfig,
     store: &StoreBackend,
     identity: &identity::Identity,
-    seats: &LeaderWatch,
+    leader_watch: &LeaderWatch,
 ) -> GatewayConfig {
     let name = identity.name.to_string();
     let mut gateway = GatewayConfig::new(name.clone(), env!("CARGO_PKG_VERSION"));
     gateway.token_hint =
         "restart this server: it creates an administrator token if it has none".to_owned();
     gateway.disk = Some(disk::gauge(&config.data_dir, store, &name));
-    gateway.peers = Some(store.peers(seats));
+    gateway.peers = Some(store.peers(leader_watch));
     gateway.store = store.gauge();
     gateway.spool = config.data_dir.clone();
     gateway.allow_plain = config.allow_plain;
     gateway.docker_host = config.drivers.docker_host.clone();
     gateway.checkout_dir = config.data_dir.join("stack-sources");
     // A killed server leaves its checkouts and image archives behind.
-    let _usually_missing = fs::remove_dir_all(&gateway.checkout_dir);
+    let _ = fs::remove_dir_all(&gateway.checkout_dir);
     gateway.cors_origins = config.cors_origins.clone();
     gateway.tls = config.api_tls;
-    gateway.memory = (!config.is_brief).then(retention::memory);
+    gateway.memory = (!config.is_ephemeral).then(retention::memory);
     gateway.connections_max = open_files::for_api();
     gateway
 }
 
-/// What the gateway is told of this server; begins the gossip that it tells of, if this server has any.
+/// Builds the gateway configuration, and starts gossip if this server uses it.
 fn gateway_config(
     config: &NodeConfig,
     store: &StoreBackend,
     identity: &identity::Identity,
     parts: &mut NodeParts,
-    (opening, desk): (&StartingServer, &Arc<crate::api::AuthorityHandle>),
+    (starting, authority): (&StartingServer, &Arc<crate::api::AuthorityHandle>),
 ) -> Result<GatewayConfig, NodeError> {
-    let mut gateway = base_gateway_config(config, store, identity, &parts.seats);
-    gateway.joining = opening.joining()?;
-    gateway.authority = Some(desk.clone());
-    // Beneath an etcd servers need not know each other.
+    let mut gateway = base_gateway_config(config, store, identity, &parts.leader_watch);
+    gateway.joining = starting.joining()?;
+    gateway.authority = Some(authority.clone());
+    // With etcd, servers do not need gossip.
     if let StoreBackend::Raft(raft) = store
-        && let Some(gossip_service) = opening.gossip(config, identity, desk)
+        && let Some(gossip_service) = starting.gossip(config, identity, authority)
     {
         gateway.gossip = Some(gossip_service.clone());
-        let (seats, stop) = (parts.seats.clone(), parts.stop_serving.clone());
-        let keep = gossip::keep(gossip_service, raft.clone(), seats, stop);
-        parts.serving.push(prism_spawn::task(keep));
+        let (leader_watch, stop) = (parts.leader_watch.clone(), parts.stop_serving.clone());
+        let gossip_loop = gossip::run(gossip_service, raft.clone(), leader_watch, stop);
+        parts.serving.push(prism_spawn::task(gossip_loop));
     }
     if let Some(extension) = &config.extension {
-        let services = extension.extend_gateway(config, &mut gateway, &parts.seats)?;
+        let services = extension.extend_gateway(config, &mut gateway, &parts.leader_watch)?;
         spawn_services(services, &parts.stop_serving, &mut parts.serving);
     }
     Ok(gateway)
@@ -369,15 +400,15 @@ fn spawn_services(
     }
 }
 
-/// Serves the API until its end.
+/// Serves the API until shutdown.
 async fn serve_api(
     listener: TcpListener,
     gateway: Gateway,
-    face: Option<prism_gateway::TlsProvider>,
+    tls: Option<prism_gateway::TlsProvider>,
 ) {
-    let _vital = PanicGuard("the API");
-    match face {
-        Some(face) => prism_gateway::serve_tls(listener, gateway, face).await,
+    let _panic_guard = PanicGuard("the API");
+    match tls {
+        Some(tls) => prism_gateway::serve_tls(listener, gateway, tls).await,
         None => {
             if let Err(e) = prism_gateway::serve(listener, gateway).await {
                 tracing::error!(error = %e, "the API stopped");
@@ -386,46 +417,54 @@ async fn serve_api(
     }
 }
 
-/// Begins to lead when it is this server's turn; at once when it is alone.
-async fn lead(
+/// Starts the task that runs the leader whenever this server is elected. A lone server leads immediately.
+async fn start_leader(
     config: &NodeConfig,
     store: &StoreBackend,
     peer_dialer: PeerDialer,
-    own: NodeId,
+    node_id: NodeId,
 ) -> Result<NodeParts, NodeError> {
-    let first = store.first().await?;
-    let (seat, seats) = LeaderWatch::new();
+    let first = store.initial_leadership().await?;
+    let (leader_tx, leader_watch) = LeaderWatch::new();
     if let Some((control, _)) = &first {
-        seat.send_replace(LeaderState::Here(control.clone()));
+        leader_tx.send_replace(LeaderState::Local(control.clone()));
     }
     let stop_leading = CancellationToken::new();
     let stop_serving = CancellationToken::new();
-    let tend = store.tend(seats.clone(), peer_dialer.clone(), stop_serving.clone());
+    let maintenance = store.spawn_maintenance(
+        leader_watch.clone(),
+        peer_dialer.clone(),
+        stop_serving.clone(),
+    );
     let (store, stop) = (store.clone(), stop_leading.clone());
-    let outcast = store.wait_until_removed(seats.clone(), peer_dialer, stop.clone());
+    let removal = store.wait_until_removed(leader_watch.clone(), peer_dialer, stop.clone());
     let node_lease = config.timeouts.node_lease;
     let leading = prism_spawn::task(async move {
-        let _vital = PanicGuard("the leader");
+        let _panic_guard = PanicGuard("the leader");
         tokio::select! {
-            ended = leadership::lead(store, first, seat, own, node_lease, stop) => ended,
-            taken_out = outcast => Err(taken_out),
+            ended = leadership::lead(store, first, leader_tx, node_id, node_lease, stop) => ended,
+            removed = removal => Err(removed),
         }
     });
-    prism_spawn::task(session::hold_lease_until_session(seats.clone(), own));
-    format_upgrade::await_first_round(&seats).await;
-    let mut serving = vec![tend];
+    prism_spawn::task(session::hold_lease_until_session(
+        leader_watch.clone(),
+        node_id,
+    ));
+    format_upgrade::await_first_round(&leader_watch).await;
+    let mut serving = vec![maintenance];
     if let Some(extension) = &config.extension {
-        let services = extension.leader_services(&seats);
+        let services = extension.leader_services(&leader_watch);
         spawn_services(services, &stop_serving, &mut serving);
     }
-    // `prismctl run` bounds what its runs leave by itself.
-    if !config.is_brief {
-        let janitor = retention::keep_to(config.retention, seats.clone(), stop_serving.clone());
+    // `prismctl run` limits its retained data itself.
+    if !config.is_ephemeral {
+        let janitor =
+            retention::keep_to(config.retention, leader_watch.clone(), stop_serving.clone());
         serving.push(prism_spawn::task(janitor));
     }
     Ok(NodeParts {
         stop_on_failure: [&stop_serving, &stop_leading].map(|stop| stop.clone().drop_guard()),
-        seats,
+        leader_watch,
         stop_serving,
         stop_leading,
         leading,
@@ -433,8 +472,8 @@ async fn lead(
     })
 }
 
-/// On a thread that may block: a supervisor that went away tells so while the runtime opens.
-pub(crate) async fn open_apart(
+/// Opens the worker on a blocking thread, because a supervisor that has exited is reported while the runtime opens.
+pub(crate) async fn open_worker_async(
     config: &NodeConfig,
     identity: &identity::Identity,
     proxy: Option<ProxyClient>,
@@ -450,7 +489,7 @@ fn open_worker(
     proxy: Option<ProxyClient>,
 ) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
     let data = &config.data_dir;
-    format::raise(data)?;
+    format::raise_version(data)?;
     let images = config.cache_dir.as_ref().unwrap_or(data).join("images");
     prism_runtime::make_own(&images)
         .map_err(|e| NodeError::Directory(images.display().to_string(), e))?;
@@ -465,8 +504,8 @@ fn open_worker(
     settings.offers = config.offers.clone();
     settings.cache_dir = config.cache_dir.clone().unwrap_or(settings.cache_dir);
     settings.allow_plain = config.allow_plain;
-    if config.plain_instead {
-        settings.plain_instead = PlainInstead::All;
+    if config.unsandboxed_fallback {
+        settings.unsandboxed_fallback = UnsandboxedFallback::All;
         settings.passes_own_env = true;
     }
     settings.pressure_memory = config.pressure_threshold;
@@ -500,16 +539,16 @@ fn open_worker(
 }
 
 impl Node {
-    /// Waits until the leader had to stop by itself.
+    /// Waits until the leader task stops on its own.
     ///
     /// # Errors
-    /// Why it stopped.
+    /// Returns the reason it stopped.
     pub fn failed(&mut self) -> BoxFuture<'_, Result<(), ControlError>> {
         Box::pin(async move {
             match (&mut self.leading).await {
                 Ok(outcome) => {
-                    // Its work is given to others, and nobody could end it any more.
-                    self.runs_end |= matches!(outcome, Err(ControlError::TakenOut(_)));
+                    // A removed server's work is rescheduled, and the cluster could no longer stop the local copy.
+                    self.stops_work |= matches!(outcome, Err(ControlError::Removed(_)));
                     outcome
                 }
                 Err(panic) => std::panic::resume_unwind(panic.into_panic()),
@@ -522,75 +561,79 @@ impl Node {
         self.credentials.borrow().token.clone()
     }
 
-    /// Which tasks no sandbox can be made for here.
-    pub fn lacking(&self) -> PlainInstead {
-        prism_worker::lacking(&self.runtime.capabilities())
+    /// The kinds of task that cannot be sandboxed on this machine.
+    pub fn unsandboxed_tasks(&self) -> UnsandboxedFallback {
+        prism_worker::unsandboxable_tasks(&self.runtime.capabilities())
     }
 
-    /// Waits until the node's own worker has a session, so that work is placed.
+    /// Waits until the node's own worker has a session, so that work can be scheduled.
     pub fn ready(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let mut seats = self.seats.clone();
+            let mut leader_watch = self.leader_watch.clone();
             loop {
-                match seats.look() {
-                    LeaderState::Here(control) => {
+                match leader_watch.observe() {
+                    LeaderState::Local(control) => {
                         let mut changed = control.changed();
                         if control.node(self.id).is_some() {
                             return;
                         }
-                        let _look_again =
-                            tokio::time::timeout(Duration::from_millis(20), changed.changed())
-                                .await;
+                        let _ = tokio::time::timeout(Duration::from_millis(20), changed.changed())
+                            .await;
                     }
-                    // Its session is with another server, which knows.
-                    LeaderState::There(_) => return,
-                    // Too few servers are there to decide, or it is no server of the cluster yet: it answers, and says so.
-                    LeaderState::Nowhere if !self.store.is_alone() => return,
-                    LeaderState::Nowhere => seats.changed().await,
+                    // The session is with a remote leader and cannot be observed here.
+                    LeaderState::Remote(_) => return,
+                    // There is no quorum, or this server is not in the cluster yet. The API still
+                    // responds and reports that.
+                    LeaderState::Unknown if !self.store.is_alone() => return,
+                    LeaderState::Unknown => leader_watch.changed().await,
                 }
             }
         })
     }
 
-    /// Waits a moment until the ends of the tasks are recorded that it had before it was started.
-    pub(crate) async fn reported(&self) {
-        const PATIENCE: Duration = Duration::from_secs(5);
-        let Some(control) = self.seats.here() else {
+    /// Waits briefly until the outcomes of tasks from before this start are recorded.
+    pub(crate) async fn wait_for_old_tasks(&self) {
+        const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+        let Some(control) = self.leader_watch.local() else {
             return;
         };
         let mut changed = control.changed();
         let has_tasks = || control.read(|s| s.node(self.id).is_some_and(|n| n.tasks() > 0));
         let wait = async { while has_tasks().await && changed.changed().await.is_ok() {} };
-        let _else_they_are_shown_as_running = tokio::time::timeout(PATIENCE, wait).await;
+        // On timeout, the tasks are still shown as running.
+        let _ = tokio::time::timeout(REPORT_TIMEOUT, wait).await;
     }
 
-    /// Stops in order: no new requests, no reports, then what runs (if it ends with the node), the leader, the store.
-    /// Leadership is handed over meanwhile, and the cluster port closes only after that.
+    /// Shuts down in order: requests, reports, running work (if it ends with the node), the leader
+    /// and the store. Leadership is handed over meanwhile, and the cluster port closes only after
+    /// that.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.stop_serving.cancel();
             let drained = CancellationToken::new();
             let handover = prism_spawn::task(crate::handover::during_shutdown(
                 self.store.clone(),
-                self.seats.clone(),
+                self.leader_watch.clone(),
                 drained.clone(),
             ));
             let parts = async {
-                let end = tokio::time::Instant::now() + STOP_WAIT;
+                let deadline = tokio::time::Instant::now() + STOP_TIMEOUT;
                 for part in self.serving {
-                    if tokio::time::timeout_at(end, part).await.is_err() {
+                    if tokio::time::timeout_at(deadline, part).await.is_err() {
                         tracing::warn!("a component did not stop in time; continuing shutdown");
                     }
                 }
                 drained.cancel();
             };
             let mut parts = std::pin::pin!(parts);
-            // A part may wait for servers that are gone, and whoever stops a container does not.
-            let has_stopped = tokio::time::timeout(WORK_FIRST, &mut parts).await.is_ok();
-            let (runtime, runs_end, id) = (self.runtime, self.runs_end, self.id);
+            // A component may be waiting for unreachable servers, and a container runtime will not wait that long.
+            let has_stopped = tokio::time::timeout(STOP_WORK_AFTER, &mut parts)
+                .await
+                .is_ok();
+            let (runtime, stops_work, id) = (self.runtime, self.stops_work, self.id);
             let (extension, data) = (self.extension, self.data_dir.clone());
             let ended = prism_spawn::blocking(move || {
-                if runs_end {
+                if stops_work {
                     if let Some(extension) = extension {
                         extension.stop_workloads(&data, &*runtime);
                     }
@@ -601,16 +644,16 @@ impl Node {
             if !has_stopped {
                 parts.await;
             }
-            let _ended_or_panicked = ended.await;
-            if runs_end {
+            let _ = ended.await;
+            if stops_work {
                 services::stop_proxy(&self.data_dir).await;
             }
-            let _done_or_panicked = handover.await;
+            let _ = handover.await;
             self.stop_leading.cancel();
             if !self.leading.is_finished() {
-                let _ended = tokio::time::timeout(LAST_COMMIT, self.leading).await;
+                let _ = tokio::time::timeout(LAST_COMMIT_TIMEOUT, self.leading).await;
             }
-            drop(self.seats);
+            drop(self.leader_watch);
             self.store.close().await;
         })
     }

@@ -11,7 +11,7 @@ use prism_control::{Control, ControlError, Leader, LeaderState, LeaderWatch};
 use prism_etcd::{Config, EtcdStore, LeaderRecord};
 use prism_gateway::{Peer, Peers, StoreGauge, StoreHealth, StoreTrouble};
 use prism_pki::ClusterId;
-use prism_runtime::sealed;
+use prism_runtime::checksummed;
 use prism_state::{ServerRecord, State};
 use prism_store::{Store, StoreError};
 use prism_types::NodeId;
@@ -23,32 +23,32 @@ use crate::NodeConfig;
 use crate::error::NodeError;
 use crate::identity::Identity;
 use crate::joining::fresh_id;
-use crate::leadership::lost;
+use crate::leadership::is_leadership_loss;
 use crate::members::StartingServer;
-use crate::node::STOP_WAIT;
+use crate::node::STOP_TIMEOUT;
 use crate::peer_dialer::PeerDialer;
 use crate::store_backend::ElectionState;
 
-/// How long a start waits for a leadership without which it cannot go on: longer than that of an earlier process of this server lasts.
-const FIRST: Duration = Duration::from_secs(15);
-/// How often it is looked whether the store still runs, and what the servers are.
-const LOOK: Duration = Duration::from_secs(2);
-/// Between two words of a server's worker; one that is not overdue counts as heard of now.
-const BEAT: Duration = Duration::from_secs(2);
-/// Where a directory says which state is its own.
-pub const RECORD: &str = "store.json";
+/// How long startup waits when it needs leadership. Longer than the lease of this server's previous process.
+const FIRST_LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(15);
+/// How often the store's health and the server list are polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The heartbeat interval of a server's worker. A server whose heartbeat is not overdue counts as just seen.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// The file that holds the [`BackendMarker`].
+pub const MARKER_FILE: &str = "store.json";
 
-/// Which state is a directory's own.
+/// Identifies the external cluster state that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BackendMarker {
-    /// What keeps it.
+    /// The kind of store.
     pub store: BackendKind,
-    /// Beneath what it lies there.
+    /// The key prefix of the state.
     pub prefix: String,
-    /// The cluster.
+    /// The cluster's ID.
     pub cluster: ClusterId,
-    /// Whether the cluster has its id in etcd since.
+    /// Whether the cluster ID has been written to etcd.
     pub begun: bool,
 }
 
@@ -60,27 +60,27 @@ pub enum BackendKind {
     Etcd,
 }
 
-/// What a directory says of it, if it is of a server whose state an etcd keeps.
-pub fn kept(data: &Path) -> Result<Option<BackendMarker>, NodeError> {
-    let path = data.join(RECORD);
+/// Reads the directory's marker, which exists only if the server uses etcd.
+pub fn load_marker(data: &Path) -> Result<Option<BackendMarker>, NodeError> {
+    let path = data.join(MARKER_FILE);
     let failed = |e| NodeError::Directory(path.display().to_string(), e);
     let bytes = match fs::read(&path) {
         Ok(bytes) => bytes,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(failed(e)),
     };
-    let text = sealed::unseal(&path, &bytes).map_err(failed)?;
+    let text = checksummed::verify_checksum(&path, &bytes).map_err(failed)?;
     let read = serde_json::from_slice(text);
     read.map(Some)
-        .map_err(|e| failed(sealed::damaged(&path, e.column(), &e.to_string())))
+        .map_err(|e| failed(checksummed::damaged(&path, e.column(), &e.to_string())))
 }
 
 /// Writes the marker to a data directory.
-pub fn keep(data: &Path, kept: &BackendMarker) -> Result<(), NodeError> {
-    let path = data.join(RECORD);
-    let written = serde_json::to_vec_pretty(kept)
+pub fn save_marker(data: &Path, marker: &BackendMarker) -> Result<(), NodeError> {
+    let path = data.join(MARKER_FILE);
+    let written = serde_json::to_vec_pretty(marker)
         .map_err(io::Error::other)
-        .and_then(|text| replace(data, &path, &sealed::seal(text)));
+        .and_then(|text| replace(data, &path, &checksummed::append_checksum(text)));
     written.map_err(|e| NodeError::Directory(path.display().to_string(), e))
 }
 
@@ -93,28 +93,30 @@ fn replace(data: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
     fs::File::open(data)?.sync_all()
 }
 
-/// Which state is this server's, when this one lies beneath the prefix.
-pub fn own_state(
+/// Determines this server's marker, checking it against `found`, the cluster stored under the prefix.
+pub fn resolve_marker(
     data: &Path,
-    kept: Option<BackendMarker>,
+    marker: Option<BackendMarker>,
     prefix: &str,
     joined: Option<ClusterId>,
     found: Option<ClusterId>,
 ) -> Result<BackendMarker, NodeError> {
     let data = data.display();
     let foreign = |what: String| Err(NodeError::ForeignState(what));
-    if let Some(kept) = kept.as_ref().filter(|kept| kept.prefix != prefix) {
+    if let Some(marker) = marker.as_ref().filter(|marker| marker.prefix != prefix) {
         let BackendMarker {
             cluster,
             prefix: other,
             ..
-        } = kept;
+        } = marker;
         return foreign(format!(
             "{data} belongs to cluster {cluster}, whose etcd prefix is {other}, but this server was started with the prefix {prefix}"
         ));
     }
-    let begun = kept.as_ref().map_or(joined.is_some(), |kept| kept.begun);
-    let expected = joined.or(kept.as_ref().map(|kept| kept.cluster));
+    let begun = marker
+        .as_ref()
+        .map_or(joined.is_some(), |marker| marker.begun);
+    let expected = joined.or(marker.as_ref().map(|marker| marker.cluster));
     let cluster = match (expected, found) {
         (Some(expected), Some(found)) if expected != found => {
             return foreign(format!(
@@ -145,72 +147,72 @@ pub fn own_state(
     })
 }
 
-/// See the module.
+/// The store backend of a server that uses etcd.
 #[derive(Debug)]
-pub(crate) struct OnEtcd {
+pub(crate) struct EtcdBackend {
     store: Arc<EtcdStore>,
     me: Identity,
-    own: BackendMarker,
-    /// Whether it cannot start without leading.
-    founds: bool,
-    /// It is not to lead any more.
+    marker: BackendMarker,
+    /// Whether the server must become the leader in order to start.
+    must_lead: bool,
+    /// Set once this server must no longer lead.
     retired: watch::Sender<bool>,
     servers: watch::Sender<Vec<ServerRecord>>,
     trouble: Mutex<Option<StoreTrouble>>,
 }
 
-impl OnEtcd {
+impl EtcdBackend {
     pub(crate) async fn open(
         config: &NodeConfig,
         etcd: &Config,
-        opening: &mut StartingServer,
+        starting: &mut StartingServer,
     ) -> Result<Arc<Self>, NodeError> {
         let data = &config.data_dir;
-        let before = kept(data)?;
-        let me = opening.identity(data, config.name.as_ref(), opening.advertised.is_none())?;
-        opening.own = Some(me.clone());
+        let before = load_marker(data)?;
+        let me = starting.identity(data, config.name.as_ref(), starting.advertised.is_none())?;
+        starting.node_identity = Some(me.clone());
         let mut settings = etcd.clone();
         settings.name = me.name.to_string();
-        settings.address = opening.advertised.clone().unwrap_or_default();
+        settings.address = starting.advertised.clone().unwrap_or_default();
         let store = prism_etcd::open(settings).await.map_err(NodeError::Etcd)?;
-        let opened = Self::begin(config, etcd, opening, before, me, store.clone()).await;
+        let opened = Self::from_store(config, etcd, starting, before, me, store.clone()).await;
         if opened.is_err() {
             store.close().await;
         }
         opened.map(Arc::new)
     }
 
-    async fn begin(
+    async fn from_store(
         config: &NodeConfig,
         etcd: &Config,
-        opening: &StartingServer,
+        starting: &StartingServer,
         before: Option<BackendMarker>,
         me: Identity,
         store: Arc<EtcdStore>,
     ) -> Result<Self, NodeError> {
         let data = &config.data_dir;
-        let state = prism_control::admission(&*store).await;
+        let state = prism_control::load_admission(&*store).await;
         let state = state.map_err(NodeError::Control)?;
         let found = state.cluster().map(ClusterId);
-        let joined = opening.me.as_ref().map(|me| me.cluster);
-        let own = own_state(data, before.clone(), &etcd.prefix, joined, found)?;
+        let joined = starting.me.as_ref().map(|me| me.cluster);
+        let marker = resolve_marker(data, before.clone(), &etcd.prefix, joined, found)?;
         if state.server(me.id).is_some_and(|server| server.gone) {
-            return Err(NodeError::TakenOut(format!(
+            return Err(NodeError::Removed(format!(
                 "{} belongs to server {}, which was removed from cluster {}",
                 data.display(),
                 me.name,
-                own.cluster
+                marker.cluster
             )));
         }
-        if before.as_ref() != Some(&own) {
-            keep(data, &own)?;
+        if before.as_ref() != Some(&marker) {
+            save_marker(data, &marker)?;
         }
-        let founder = opening.number() == 1 && state.member(me.id).is_none();
+        let founder = starting.number() == 1 && state.member(me.id).is_none();
         Ok(Self {
-            founds: found.is_none() || founder && opening.advertised.is_some(),
+            must_lead: found.is_none() || founder && starting.advertised.is_some(),
             store,
             me,
-            own,
+            marker,
             retired: watch::Sender::new(false),
             servers: watch::Sender::new(state.servers().cloned().collect()),
             trouble: Mutex::default(),
@@ -221,46 +223,51 @@ impl OnEtcd {
         self.store.clone()
     }
 
-    pub(crate) fn turns(self: &Arc<Self>) -> EtcdTurns {
-        EtcdTurns {
-            seat: self.store.seat(),
+    pub(crate) fn elections(self: &Arc<Self>) -> EtcdElection {
+        EtcdElection {
+            leader_record: self.store.watch_leader(),
             retired: self.retired.subscribe(),
-            on: self.clone(),
+            backend: self.clone(),
         }
     }
 
-    fn turn(&self, seat: Option<&LeaderRecord>) -> ElectionState {
+    fn election_state(&self, leader_record: Option<&LeaderRecord>) -> ElectionState {
         if self.store.running().is_err() {
-            // The attempt to lead tells why, and ends this server.
-            return ElectionState::Mine;
+            // The attempt to lead will report the error and stop this server.
+            return ElectionState::Elected;
         }
-        match seat {
-            // An earlier process of this server; its lease ends.
-            Some(seat) if !self.store.is_mine(seat) && seat.name == self.me.name.as_str() => {
-                ElectionState::Nobody
+        match leader_record {
+            // The leader is an earlier process of this server, whose lease will expire.
+            Some(leader_record)
+                if !self.store.is_mine(leader_record)
+                    && leader_record.name == self.me.name.as_str() =>
+            {
+                ElectionState::Unknown
             }
-            Some(seat) if !self.store.is_mine(seat) && seat.address.is_empty() => {
-                ElectionState::Nobody
+            Some(leader_record)
+                if !self.store.is_mine(leader_record) && leader_record.address.is_empty() =>
+            {
+                ElectionState::Unknown
             }
-            Some(seat) if !self.store.is_mine(seat) => {
-                self.note(None);
-                ElectionState::Other(seat.address.clone())
+            Some(leader_record) if !self.store.is_mine(leader_record) => {
+                self.set_trouble(None);
+                ElectionState::Other(leader_record.address.clone())
             }
-            _ if *self.retired.borrow() => ElectionState::Nobody,
-            _ => ElectionState::Mine,
+            _ if *self.retired.borrow() => ElectionState::Unknown,
+            _ => ElectionState::Elected,
         }
     }
 
-    pub(crate) async fn take(&self) -> Result<(Control, Leader), ControlError> {
+    pub(crate) async fn acquire_leadership(&self) -> Result<(Control, Leader), ControlError> {
         let (control, leader) = prism_control::open(self.store.clone()).await?;
         let cluster = control.read(|s| s.cluster()).await.map(ClusterId);
-        if cluster.map_or(self.own.begun, |cluster| cluster != self.own.cluster) {
-            // As when it was started: whoever changes what is in etcd under a server ends it.
+        if cluster.map_or(self.marker.begun, |cluster| cluster != self.marker.cluster) {
+            // The same check as at startup: replacing the state in etcd stops the server.
             self.store.resign().await;
-            let there = cluster.map_or("no cluster".to_owned(), |c| format!("cluster {c}"));
+            let stored = cluster.map_or("no cluster".to_owned(), |c| format!("cluster {c}"));
             return Err(ControlError::Store(StoreError::Stopped(format!(
-                "the etcd prefix {} holds the state of {there}, but this server belongs to cluster {}",
-                self.own.prefix, self.own.cluster
+                "the etcd prefix {} holds the state of {stored}, but this server belongs to cluster {}",
+                self.marker.prefix, self.marker.cluster
             ))));
         }
         let gone = |s: &State| s.server(self.me.id).is_some_and(|server| server.gone);
@@ -272,45 +279,49 @@ impl OnEtcd {
             let leader = "this server can no longer be the leader".to_owned();
             return Err(ControlError::Store(StoreError::NotLeader { leader }));
         }
-        self.note(None);
-        Ok((control, leader.founding(self.own.cluster.0)))
+        self.set_trouble(None);
+        Ok((control, leader.with_cluster_id(self.marker.cluster.0)))
     }
 
-    pub(crate) async fn first(self: &Arc<Self>) -> Result<Option<(Control, Leader)>, NodeError> {
-        if !self.founds {
+    pub(crate) async fn initial_leadership(
+        self: &Arc<Self>,
+    ) -> Result<Option<(Control, Leader)>, NodeError> {
+        if !self.must_lead {
             return Ok(None);
         }
-        let mut turns = self.turns();
-        let end = Instant::now() + FIRST;
+        let mut elections = self.elections();
+        let deadline = Instant::now() + FIRST_LEADERSHIP_TIMEOUT;
         loop {
-            let why = match turns.look() {
-                ElectionState::Mine => match self.take().await {
-                    Ok(taken) => return Ok(Some(taken)),
-                    Err(ControlError::Store(why)) if lost(&why) => why.to_string(),
+            let why = match elections.observe() {
+                ElectionState::Elected => match self.acquire_leadership().await {
+                    Ok(acquired) => return Ok(Some(acquired)),
+                    Err(ControlError::Store(why)) if is_leadership_loss(&why) => why.to_string(),
                     Err(ControlError::Store(StoreError::Stopped(why))) => {
                         return Err(NodeError::ForeignState(why));
                     }
                     Err(why) => return Err(NodeError::Control(why)),
                 },
-                ElectionState::Other(_) | ElectionState::Nobody => {
-                    match &*self.store.seat().borrow() {
-                        Some(seat) => format!("server {} is the leader", seat.name),
+                ElectionState::Other(_) | ElectionState::Unknown => {
+                    match &*self.store.watch_leader().borrow() {
+                        Some(leader_record) => {
+                            format!("server {} is the leader", leader_record.name)
+                        }
                         None => "there is no leader".to_owned(),
                     }
                 }
             };
-            if Instant::now() > end {
-                return Err(NodeError::NoLead {
-                    prefix: self.own.prefix.clone(),
+            if Instant::now() > deadline {
+                return Err(NodeError::CannotLead {
+                    prefix: self.marker.prefix.clone(),
                     why,
                 });
             }
-            let _changed = tokio::time::timeout(LOOK / 8, turns.changed()).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL / 8, elections.changed()).await;
         }
     }
 
-    /// Notes why nobody leads here; nothing any more when somebody does.
-    pub(crate) fn note(&self, why: Option<&ControlError>) {
+    /// Records why this server cannot lead. `None` clears the reason once there is a leader.
+    pub(crate) fn set_trouble(&self, why: Option<&ControlError>) {
         let trouble = match why {
             Some(ControlError::Store(StoreError::Full { why, advice })) => {
                 Some(StoreTrouble::Full(format!(
@@ -318,11 +329,11 @@ impl OnEtcd {
                 )))
             }
             Some(ControlError::Store(StoreError::Unavailable { why, advice })) => {
-                Some(StoreTrouble::Away(format!(
+                Some(StoreTrouble::Unavailable(format!(
                     "etcd, which stores the cluster state, is unavailable ({why}); nothing was changed: {advice}"
                 )))
             }
-            // Whoever leads instead is told by its seat; until then what is known stays.
+            // Retain the last reason until the leader record shows a new leader.
             Some(_) => return,
             None => None,
         };
@@ -333,109 +344,121 @@ impl OnEtcd {
         self.servers.borrow().clone()
     }
 
-    pub(crate) fn others<'a>(&self, told: impl Iterator<Item = &'a String>) -> Vec<String> {
+    pub(crate) fn other_addresses<'a>(
+        &self,
+        configured: impl Iterator<Item = &'a String>,
+    ) -> Vec<String> {
         let known = self.servers();
         let known = known.iter().filter(|s| s.id != self.me.id);
         let mut all: Vec<String> = known.map(|s| s.address.clone()).collect();
-        all.extend(told.cloned());
+        all.extend(configured.cloned());
         all.dedup();
         all
     }
 
-    /// Follows who the servers are, and tells where this one is while it leads.
-    pub(crate) async fn tend(
+    /// Tracks the server list, and records this server's address while it is the leader.
+    pub(crate) async fn run_maintenance(
         self: Arc<Self>,
-        mut seats: LeaderWatch,
+        mut leader_watch: LeaderWatch,
         peer_dialer: PeerDialer,
         stop: CancellationToken,
     ) {
         loop {
-            let seat = seats.look();
-            let look = async {
-                let LeaderState::Here(control) = &seat else {
-                    match prism_control::admission(&*self.store).await {
-                        Ok(state) if self.follow(&state) => self.leave().await,
+            let leader_state = leader_watch.observe();
+            let poll = async {
+                let LeaderState::Local(control) = &leader_state else {
+                    match prism_control::load_admission(&*self.store).await {
+                        Ok(state) if self.update_servers(&state) => self.resign_as_removed().await,
                         Ok(_) => {}
                         Err(why) => {
                             tracing::debug!(%why, "cannot read the server list from the store")
                         }
                     }
-                    return tokio::time::sleep(LOOK).await;
+                    return tokio::time::sleep(POLL_INTERVAL).await;
                 };
                 let mut admission = control.admission_changed();
                 if let Some(listener) = peer_dialer.listener()
-                    && let Err(why) = listener.note_address(control).await
+                    && let Err(why) = listener.record_own_address(control).await
                 {
                     tracing::warn!(%why, "cannot record this server's address yet");
                 }
-                if control.read(|s| self.follow(s)).await {
-                    self.leave().await;
+                if control.read(|s| self.update_servers(s)).await {
+                    self.resign_as_removed().await;
                 }
-                let _either = tokio::time::timeout(LOOK, admission.changed()).await;
+                let _ = tokio::time::timeout(POLL_INTERVAL, admission.changed()).await;
             };
             tokio::select! {
-                () = look => {}
-                () = seats.changed() => {}
+                () = poll => {}
+                () = leader_watch.changed() => {}
                 () = stop.cancelled() => return,
             }
         }
     }
 
-    /// It was taken out of the cluster. Whoever waits for it may stop waiting, and it is done all the same.
-    async fn leave(self: &Arc<Self>) {
+    /// Resigns after removal from the cluster. Cancel-safe, because the resignation runs in its own task.
+    async fn resign_as_removed(self: &Arc<Self>) {
         if *self.retired.borrow() {
             return;
         }
         tracing::error!("this server was removed from the cluster and can no longer lead");
-        let on = self.clone();
-        let _done = prism_spawn::task(async move { on.retire().await }).await;
+        let backend = self.clone();
+        let _done = prism_spawn::task(async move { backend.retire().await }).await;
     }
 
-    /// Until it has given up its part because it was taken out.
-    pub(crate) async fn taken_out(self: Arc<Self>) -> ControlError {
-        let _held_here = self
+    /// Waits until this server has resigned because it was removed.
+    pub(crate) async fn wait_until_removed(self: Arc<Self>) -> ControlError {
+        // This cannot fail, because `self` holds the sender.
+        let _ = self
             .retired
             .subscribe()
             .wait_for(|retired| *retired)
             .await
             .map(drop);
-        let is_out =
+        let is_removed =
             |all: &Vec<ServerRecord>| !all.is_empty() && all.iter().all(|s| s.id != self.me.id);
-        let _held_here = self.servers.subscribe().wait_for(is_out).await.map(drop);
-        ControlError::TakenOut(format!(
+        // This cannot fail, because `self` holds the sender.
+        let _ = self
+            .servers
+            .subscribe()
+            .wait_for(is_removed)
+            .await
+            .map(drop);
+        ControlError::Removed(format!(
             "this server ({}) was removed from cluster {}",
-            self.me.name, self.own.cluster
+            self.me.name, self.marker.cluster
         ))
     }
 
-    /// Takes over who the servers are; whether this one was taken out.
-    fn follow(&self, state: &State) -> bool {
+    /// Updates the server list. Returns whether this server was removed.
+    fn update_servers(&self, state: &State) -> bool {
         let servers: Vec<ServerRecord> = state.servers().cloned().collect();
-        self.servers.send_if_modified(|now| {
-            let changed = *now != servers;
-            *now = servers;
+        self.servers.send_if_modified(|current| {
+            let changed = *current != servers;
+            *current = servers;
             changed
         });
         state.server(self.me.id).is_some_and(|server| server.gone)
     }
 
-    /// None of them votes. When one was heard of is known by the session of what runs work there.
-    pub(crate) fn peers(self: &Arc<Self>, seats: &LeaderWatch) -> Peers {
-        let (on, seats) = (self.clone(), seats.clone());
+    /// Lists the servers, none of which is a voter. Last contact is taken from each server's worker session.
+    pub(crate) fn peers(self: &Arc<Self>, leader_watch: &LeaderWatch) -> Peers {
+        let (backend, leader_watch) = (self.clone(), leader_watch.clone());
         Peers::new(move || {
-            let control = seats.here();
-            let leader = on.store.seat().borrow().clone();
-            let heard = |id: NodeId| {
+            let control = leader_watch.local();
+            let leader = backend.store.watch_leader().borrow().clone();
+            let last_contact = |id: NodeId| {
                 let control = control.as_ref()?;
                 let last = control.readings(id)?.last_heartbeat;
                 let since = Duration::from_millis(control.now().since(last).0);
-                Some(since.saturating_sub(BEAT))
+                Some(since.saturating_sub(HEARTBEAT_INTERVAL))
             };
-            let of = |server: ServerRecord| {
-                let mine = server.id == on.me.id;
+            let to_peer = |server: ServerRecord| {
+                let mine = server.id == backend.me.id;
                 let leads = match &leader {
-                    Some(seat) if on.store.is_mine(seat) => mine && control.is_some(),
-                    Some(seat) => seat.address == server.address,
+                    Some(leader_record) if backend.store.is_mine(leader_record) => {
+                        mine && control.is_some()
+                    }
+                    Some(leader_record) => leader_record.address == server.address,
                     None => false,
                 };
                 Peer {
@@ -443,32 +466,35 @@ impl OnEtcd {
                     leader: leads,
                     voter: false,
                     behind: None,
-                    heard: if mine {
+                    last_contact: if mine {
                         Some(Duration::ZERO)
                     } else {
-                        heard(server.id)
+                        last_contact(server.id)
                     },
                     address: server.address,
                 }
             };
-            on.servers().into_iter().map(of).collect()
+            backend.servers().into_iter().map(to_peer).collect()
         })
     }
 
     pub(crate) fn gauge(self: &Arc<Self>) -> StoreGauge {
-        let on = self.clone();
+        let backend = self.clone();
         StoreGauge::new(move || {
-            let health = on.store.health();
-            let noted = on.trouble.lock().unwrap_or_else(PoisonError::into_inner);
-            let trouble = match &*noted {
+            let health = backend.store.health();
+            let recorded = backend
+                .trouble
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            let trouble = match &*recorded {
                 Some(trouble) => trouble.clone(),
                 None if !health.reachable && !health.warnings.is_empty() => {
                     let why = health.warnings.join("; ");
-                    StoreTrouble::Away(format!(
+                    StoreTrouble::Unavailable(format!(
                         "etcd, which stores the cluster state, is unavailable: {why}; nothing was changed"
                     ))
                 }
-                None => StoreTrouble::Away(
+                None => StoreTrouble::Unavailable(
                     "the cluster has no leader: the previous leader's etcd lease has not expired, or etcd is not responding; nothing was changed; try again"
                         .to_owned(),
                 ),
@@ -480,19 +506,23 @@ impl OnEtcd {
         })
     }
 
-    /// Notes that the cluster has its id in etcd: from then on an empty prefix is not taken for it.
-    pub(crate) async fn began(&self, data: &Path, seats: &LeaderWatch) -> Result<(), NodeError> {
-        let Some(control) = seats.here().filter(|_| !self.own.begun) else {
+    /// Records that etcd holds the cluster ID. From then on, an empty prefix is an error.
+    pub(crate) async fn mark_initialized(
+        &self,
+        data: &Path,
+        leader_watch: &LeaderWatch,
+    ) -> Result<(), NodeError> {
+        let Some(control) = leader_watch.local().filter(|_| !self.marker.begun) else {
             return Ok(());
         };
-        if control.read(|s| s.cluster()).await != Some(self.own.cluster.0) {
+        if control.read(|s| s.cluster()).await != Some(self.marker.cluster.0) {
             return Ok(());
         }
         let begun = BackendMarker {
             begun: true,
-            ..self.own.clone()
+            ..self.marker.clone()
         };
-        keep(data, &begun)
+        save_marker(data, &begun)
     }
 
     pub(crate) async fn retire(&self) {
@@ -501,7 +531,7 @@ impl OnEtcd {
     }
 
     pub(crate) async fn close(&self) {
-        if tokio::time::timeout(STOP_WAIT, self.store.close())
+        if tokio::time::timeout(STOP_TIMEOUT, self.store.close())
             .await
             .is_err()
         {
@@ -510,27 +540,27 @@ impl OnEtcd {
     }
 }
 
-/// Follows whose turn it is.
+/// Watches the leader election in etcd.
 #[derive(Debug)]
-pub(crate) struct EtcdTurns {
-    on: Arc<OnEtcd>,
-    seat: watch::Receiver<Option<LeaderRecord>>,
+pub(crate) struct EtcdElection {
+    backend: Arc<EtcdBackend>,
+    leader_record: watch::Receiver<Option<LeaderRecord>>,
     retired: watch::Receiver<bool>,
 }
 
-impl EtcdTurns {
-    pub(crate) fn look(&mut self) -> ElectionState {
+impl EtcdElection {
+    pub(crate) fn observe(&mut self) -> ElectionState {
         self.retired.borrow_and_update();
-        let seat = self.seat.borrow_and_update().clone();
-        self.on.turn(seat.as_ref())
+        let leader_record = self.leader_record.borrow_and_update().clone();
+        self.backend.election_state(leader_record.as_ref())
     }
 
     pub(crate) async fn changed(&mut self) -> bool {
         tokio::select! {
-            changed = self.seat.changed() => changed.is_ok(),
+            changed = self.leader_record.changed() => changed.is_ok(),
             changed = self.retired.changed() => changed.is_ok(),
-            // Whether the store still runs nobody tells.
-            () = tokio::time::sleep(LOOK) => true,
+            // Poll, because the store sends no notification when it stops.
+            () = tokio::time::sleep(POLL_INTERVAL) => true,
         }
     }
 }

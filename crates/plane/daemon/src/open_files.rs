@@ -18,5 +18,5 @@ pub(crate) fn for_api() -> usize {
 
 /// Connections of members that are not known yet.
 pub(crate) fn for_strangers() -> usize {
-    (limit() / 8).min(prism_cluster::UNKNOWN)
+    (limit() / 8).min(prism_cluster::PENDING_HANDSHAKES_MAX)
 }

@@ -15,69 +15,73 @@ use tokio::task::JoinSet;
 use crate::error::NodeError;
 use crate::store_backend::StoreBackend;
 
-/// How long the others are waited for once a server has answered.
-const STRAGGLERS: Duration = Duration::from_secs(2);
+/// How long to wait for the remaining servers once one has responded.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// Connects to other servers through the cluster listener, once that exists.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerDialer(
     Arc<OnceLock<Arc<ClusterListener>>>,
-    /// Where the servers are now.
+    /// The Raft status, which has the servers' current addresses.
     Arc<OnceLock<watch::Receiver<RaftStatus>>>,
-    /// Servers that it was told of last.
+    /// The most recently configured server addresses.
     Arc<[String]>,
 );
 
 impl PeerDialer {
-    pub(crate) fn new(told: &[String]) -> Self {
-        Self(Arc::default(), Arc::default(), told.into())
+    pub(crate) fn new(configured: &[String]) -> Self {
+        Self(Arc::default(), Arc::default(), configured.into())
     }
 
-    pub(crate) fn told(&self) -> &[String] {
+    pub(crate) fn configured(&self) -> &[String] {
         &self.2
     }
 
-    /// What the gateway stands on.
+    /// Builds the gateway's dependencies.
     pub(crate) fn deps(
         &self,
-        seats: &prism_control::LeaderWatch,
+        leader_watch: &prism_control::LeaderWatch,
         store: &StoreBackend,
     ) -> GatewayDeps {
         GatewayDeps {
-            seats: seats.clone(),
+            leader_watch: leader_watch.clone(),
             store: store.store(),
-            reach: Some(self.reach()),
+            dialer: Some(self.api_dialer()),
         }
     }
 
-    /// From now on there is one.
+    /// Attaches the cluster listener, which enables dialing.
     ///
     /// # Errors
-    /// When this server runs at another address already: the two would push each other out.
+    /// Fails if this server is already running at another address, because the two processes would
+    /// displace each other.
     pub(crate) async fn open_unless_copy(
         &self,
         listener: &Arc<ClusterListener>,
         store: &StoreBackend,
     ) -> Result<(), NodeError> {
-        if let Some(address) = listener.copy_at(store.others(self.told().iter())).await {
-            return Err(runs_at(&address));
+        if let Some(address) = listener
+            .find_duplicate(store.other_addresses(self.configured().iter()))
+            .await
+        {
+            return Err(already_running(&address));
         }
-        // Opened once, at the start.
-        let _twice = self.0.set(listener.clone());
+        // This is called once, at startup.
+        let _ = self.0.set(listener.clone());
         Ok(())
     }
 
-    /// From now on servers are dialled where the configuration has them: whoever replicates to one that has moved still has the address
-    /// that it had at first.
-    pub(crate) fn follow(&self, standing: watch::Receiver<RaftStatus>) {
-        // Once, at the start.
-        let _twice = self.1.set(standing);
+    /// Dials servers at their addresses in the current Raft configuration from now on. A
+    /// replication task retains its original address even after the server moves.
+    pub(crate) fn track_raft_status(&self, raft_status: watch::Receiver<RaftStatus>) {
+        // This is called once, at startup.
+        let _ = self.1.set(raft_status);
     }
 
-    /// Where a server is now, as the configuration says.
-    fn now(&self, number: u64) -> Option<String> {
-        let standing = self.1.get()?.borrow();
-        let server = standing.servers.iter().find(|s| s.number == number)?;
+    /// A server's address in the current Raft configuration.
+    fn current_address(&self, number: u64) -> Option<String> {
+        let raft_status = self.1.get()?.borrow();
+        let server = raft_status.servers.iter().find(|s| s.number == number)?;
         (!server.address.is_empty()).then(|| server.address.clone())
     }
 
@@ -85,18 +89,18 @@ impl PeerDialer {
         self.0.get().cloned()
     }
 
-    fn there(&self) -> io::Result<Arc<ClusterListener>> {
+    fn require_listener(&self) -> io::Result<Arc<ClusterListener>> {
         let none = || io::Error::other("this server cannot connect to other servers yet");
         self.listener().ok_or_else(none)
     }
 
-    /// For requests to the API.
-    fn reach(&self) -> ServerDialer {
+    /// Returns a dialer for forwarding API requests.
+    fn api_dialer(&self) -> ServerDialer {
         let peer_dialer = self.clone();
         Arc::new(move |address| {
             let peer_dialer = peer_dialer.clone();
             Box::pin(async move {
-                let dialled = peer_dialer.there()?.dial_api(&address).await;
+                let dialled = peer_dialer.require_listener()?.dial_api(&address).await;
                 let stream = dialled.map_err(io::Error::other)?.stream;
                 Ok(Box::new(stream) as Box<dyn prism_gateway::ServerStream>)
             })
@@ -104,55 +108,60 @@ impl PeerDialer {
     }
 }
 
-/// That this server runs elsewhere already.
-pub(crate) fn runs_at(address: &str) -> NodeError {
+/// The error for a server that is already running at `address`.
+pub(crate) fn already_running(address: &str) -> NodeError {
     NodeError::Foreign(format!(
         "this server is already running at {address} from a copy of this data directory; to move it here, stop that process first"
     ))
 }
 
-/// Tells these servers where this one is and asks who leads, all at once: an address that is gone takes seconds to say nothing.
-fn ask_all(
+/// Announces this server to `servers` and queries them for the leader. Runs concurrently, because a
+/// dead address takes seconds to time out.
+fn query_all(
     listener: &Arc<ClusterListener>,
     servers: Vec<String>,
 ) -> JoinSet<(String, Result<ServerDirectory, MemberError>)> {
-    let ask = |server: String| {
+    let query = |server: String| {
         let listener = listener.clone();
         async move {
-            let said = listener.introduce(&server, None).await;
-            (server, said)
+            let response = listener.announce_to(&server, None).await;
+            (server, response)
         }
     };
-    servers.into_iter().map(ask).collect()
+    servers.into_iter().map(query).collect()
 }
 
-/// Tells the leader where this server is, by way of these servers. Answers where the leader is, if it was told.
+/// Finds the leader through `servers` and reports this server's address to it. Returns the leader's
+/// address on success.
 ///
 /// # Errors
-/// What to say when the cluster goes on without this server.
-pub(crate) async fn introduce(
+/// Returns a message for the user if this server was removed from the cluster.
+pub(crate) async fn announce_to_leader(
     listener: &Arc<ClusterListener>,
     servers: Vec<String>,
 ) -> Result<Option<String>, String> {
-    let mut asked = ask_all(listener, servers);
-    let mut patience = None;
-    while let Ok(Some(Ok((server, said)))) =
-        tokio::time::timeout(patience.unwrap_or(Duration::MAX), asked.join_next()).await
+    let mut queries = query_all(listener, servers);
+    let mut timeout = None;
+    while let Ok(Some(Ok((server, response)))) =
+        tokio::time::timeout(timeout.unwrap_or(Duration::MAX), queries.join_next()).await
     {
-        match said.map(|said| said.leads) {
+        match response.map(|response| response.leads) {
             Ok(LeaderHint::Me) => return Ok(Some(server)),
             Ok(LeaderHint::Other(leader)) => {
                 if listener
-                    .introduce(&leader, None)
+                    .announce_to(&leader, None)
                     .await
-                    .is_ok_and(|said| said.leads == LeaderHint::Me)
+                    .is_ok_and(|response| response.leads == LeaderHint::Me)
                 {
                     return Ok(Some(leader));
                 }
             }
-            Ok(LeaderHint::Nobody) => patience = Some(STRAGGLERS),
-            Err(MemberError::KeptOut { address }) => {
-                return Err(crate::removed_server::told(listener, &address.to_string()));
+            Ok(LeaderHint::Nobody) => timeout = Some(STRAGGLER_TIMEOUT),
+            Err(MemberError::Blocked { address }) => {
+                return Err(crate::removed_server::removal_message(
+                    listener,
+                    &address.to_string(),
+                ));
             }
             Err(why @ MemberError::NotTrusted { .. }) => {
                 tracing::warn!(%why, "cannot ask an untrusted server for the leader; if the root CA was rotated while this server was offline, run prismctl peer rm on another server and rejoin with an empty data directory")
@@ -171,17 +180,22 @@ impl Dial for PeerDialer {
         server: u64,
         address: &str,
     ) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
-        let address = self.now(server).unwrap_or_else(|| address.to_owned());
+        let address = self
+            .current_address(server)
+            .unwrap_or_else(|| address.to_owned());
         let peer_dialer = self.clone();
         Box::pin(async move {
-            let listener = peer_dialer.there()?;
-            // A server that has moved may be the one without whose vote no configuration says so.
-            let moved = listener.moved(server).filter(|said| *said != address);
+            let listener = peer_dialer.require_listener()?;
+            // Try the observed address first, because committing a server's new address may need
+            // that server's own vote.
+            let moved = listener
+                .observed_address(server)
+                .filter(|observed| *observed != address);
             let mut dialled = listener.dial_raft(moved.as_ref().unwrap_or(&address)).await;
             let is_other = |found: &prism_cluster::DialedSession| {
                 listener
                     .server(server)
-                    .is_some_and(|id| id != found.peer.holder.id)
+                    .is_some_and(|id| id != found.peer.subject.id)
             };
             if dialled.as_ref().map_or(true, is_other) && moved.is_some() {
                 dialled = listener.dial_raft(&address).await;

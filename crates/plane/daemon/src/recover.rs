@@ -15,62 +15,62 @@ use prism_types::{Name, NodeId, Reason, Rejection, TimeMs};
 use crate::error::NodeError;
 use crate::{format, identity, members};
 
-/// A server that is to be left behind.
+/// A server that the recovery removes from the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeftBehind {
-    /// Its number in the configuration of the store.
+pub struct DroppedServer {
+    /// The server's ID in the Raft configuration.
     pub number: u64,
-    /// Its name, if the state knows it.
+    /// The server's name, if the state has it.
     pub name: Option<Name>,
-    /// Where it was.
+    /// The server's last known address.
     pub address: String,
-    /// Whether it votes.
+    /// Whether the server is a voter.
     pub voter: bool,
 }
 
-/// What is left of a cluster on one of its servers.
+/// A summary of the cluster data that survives on one server.
 #[derive(Clone, Debug)]
 pub struct RecoverySurvey {
     /// The data directory.
     pub data_dir: PathBuf,
-    /// The cluster.
+    /// The cluster's ID.
     pub cluster: ClusterId,
-    /// The server.
+    /// The server's name.
     pub name: Name,
-    /// Its number in the configuration of the store.
+    /// The server's ID in the Raft configuration.
     pub number: u64,
-    /// Whether it votes: one that does not may lack much.
+    /// Whether the server is a voter. A non-voter may be far behind.
     pub voter: bool,
-    /// The last entry of its log.
-    pub last: u64,
-    /// The latest term that it knows.
+    /// The index of the last log entry.
+    pub last_index: u64,
+    /// The latest Raft term that the server has seen.
     pub term: u64,
-    /// The last entry that it knew to be committed.
+    /// The index of the last entry known to be committed.
     pub committed: u64,
-    /// When its log was written to last, by the clock of its machine.
+    /// When the log was last written, by this machine's clock.
     pub written: Option<SystemTime>,
-    /// Jobs.
+    /// The total number of jobs.
     pub jobs: usize,
-    /// Those of them that are not over.
-    pub open: usize,
-    /// Sandboxes that are not over.
+    /// The number of active jobs.
+    pub active_jobs: usize,
+    /// The number of active sandboxes.
     pub sandboxes: usize,
     /// The other servers.
-    pub others: Vec<LeftBehind>,
+    pub others: Vec<DroppedServer>,
 }
 
-/// A stopped server that is to be the only one. Its directory is kept from others until this is gone.
+/// A stopped server that can become its cluster's only server. Its directory stays locked while this value exists.
 #[derive(Debug)]
 pub struct SurvivingServer {
-    /// What it has.
+    /// A summary of the server's data.
     pub survey: RecoverySurvey,
     node: NodeId,
     state: State,
     offline_store: OfflineStore,
 }
 
-fn refused(why: String) -> NodeError {
-    NodeError::Refused(Rejection::new(Reason::WrongState, why))
+fn wrong_state(why: String) -> NodeError {
+    NodeError::Rejected(Rejection::new(Reason::WrongState, why))
 }
 
 pub(crate) fn store_failed(dir: &Path) -> impl Fn(StoreError) -> NodeError {
@@ -83,26 +83,26 @@ pub(crate) fn store_failed(dir: &Path) -> impl Fn(StoreError) -> NodeError {
     }
 }
 
-/// Looks at what is left in the directory of a stopped server. Changes nothing. Must be called on a Tokio runtime.
+/// Inspects a stopped server's directory without changing it. Must be called on a Tokio runtime.
 ///
 /// # Errors
-/// When it is no server's directory, the server runs, it has no others to leave behind, or what it holds is damaged or newer.
+/// Fails if the directory is not a server's, the server is running or has no peers, or its data is corrupt or too new.
 pub fn survey(data: &Path) -> BoxFuture<'_, Result<SurvivingServer, NodeError>> {
     Box::pin(async move {
-        let shown = data.display();
+        let path = data.display();
         if data.is_dir() {
             format::read(data)?;
         }
-        let me = members::kept(data)?.ok_or_else(|| {
-        refused(format!(
-            "{shown} does not belong to a server in a multi-server cluster; there is nothing to recover"
+        let me = members::stored_membership(data)?.ok_or_else(|| {
+        wrong_state(format!(
+            "{path} does not belong to a server in a multi-server cluster; there is nothing to recover"
         ))
     })?;
-        let directory = |e| NodeError::Directory(shown.to_string(), e);
-        let own = identity::kept(data).map_err(directory)?;
+        let directory = |e| NodeError::Directory(path.to_string(), e);
+        let own = identity::read_stored(data).map_err(directory)?;
         let own = own.filter(|own| own.id == me.node).ok_or_else(|| {
             NodeError::Foreign(format!(
-                "node.json in {shown} does not identify server {}",
+                "node.json in {path} does not identify server {}",
                 me.node
             ))
         })?;
@@ -110,7 +110,7 @@ pub fn survey(data: &Path) -> BoxFuture<'_, Result<SurvivingServer, NodeError>> 
         let store = data.join("store");
         let offline_store = prism_raft::open_offline(&store, number).await;
         let offline_store = offline_store.map_err(NodeError::Store)?;
-        match look(data, &me, own.name, &offline_store) {
+        match inspect(data, &me, own.name, &offline_store) {
             Ok((survey, state)) => Ok(SurvivingServer {
                 survey,
                 node: me.node,
@@ -125,7 +125,7 @@ pub fn survey(data: &Path) -> BoxFuture<'_, Result<SurvivingServer, NodeError>> 
     })
 }
 
-fn look(
+fn inspect(
     data: &Path,
     me: &Membership,
     name: Name,
@@ -140,7 +140,7 @@ fn look(
     let state = state.map_err(|e| NodeError::Control(ControlError::Corrupt(e)))?;
     let cluster = me.cluster;
     if state.cluster() != Some(cluster.0) {
-        return Err(refused(format!(
+        return Err(wrong_state(format!(
             "{} holds no state of cluster {cluster}: this server joined but never replicated it; recover another server",
             store.display()
         )));
@@ -148,22 +148,22 @@ fn look(
     let number = offline_store.server();
     let all = offline_store.servers();
     let Some(own) = all.iter().find(|s| s.number == number) else {
-        return Err(refused(format!(
+        return Err(wrong_state(format!(
             "server {name} was removed from cluster {cluster}; recover another server"
         )));
     };
     if all.len() < 2 && state.servers().count() < 2 {
-        return Err(refused(format!(
+        return Err(wrong_state(format!(
             "server {name} is already the only server of cluster {cluster}; start it normally"
         )));
     }
-    let named = |number| {
+    let name_of = |number| {
         let server = state.servers().find(|s| s.number == number)?;
         state.member(server.id).map(|m| m.name.clone())
     };
     let others = all.iter().filter(|s| s.number != number);
-    let others = others.map(|server| LeftBehind {
-        name: named(server.number),
+    let others = others.map(|server| DroppedServer {
+        name: name_of(server.number),
         number: server.number,
         address: server.address.clone(),
         voter: server.voter,
@@ -174,12 +174,12 @@ fn look(
         name,
         number,
         voter: own.voter,
-        last: offline_store.last(),
+        last_index: offline_store.last(),
         term: offline_store.term(),
         committed: offline_store.committed(),
-        written: offline_store.written(),
+        written: offline_store.last_modified(),
         jobs: state.jobs().count(),
-        open: state
+        active_jobs: state
             .jobs()
             .filter(|j| !j.record().state.is_final())
             .count(),
@@ -190,16 +190,16 @@ fn look(
 }
 
 impl SurvivingServer {
-    /// Leaves it as it is, and gives the directory back.
-    pub fn leave(self) -> BoxFuture<'static, ()> {
+    /// Unlocks the directory without changing it.
+    pub fn cancel(self) -> BoxFuture<'static, ()> {
         self.offline_store.close()
     }
 
-    /// Makes it the only server of its cluster, with what it has. The others are no members any more: whoever of them comes back is
-    /// refused.
+    /// Makes this the cluster's only server, with the data it has. The other servers lose their
+    /// membership and are rejected if they return.
     ///
     /// # Errors
-    /// When the store cannot be written; it can be done again.
+    /// Fails if the store cannot be written. It is safe to retry.
     pub fn recover(self) -> BoxFuture<'static, Result<(), NodeError>> {
         Box::pin(async move {
             let since = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -210,7 +210,7 @@ impl SurvivingServer {
                 Ok(decided) => decided,
                 Err(why) => {
                     self.offline_store.close().await;
-                    return Err(NodeError::Refused(why));
+                    return Err(NodeError::Rejected(why));
                 }
             };
             let mut batch = Batch::new();

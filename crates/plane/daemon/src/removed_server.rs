@@ -12,12 +12,12 @@ use tokio_util::sync::CancellationToken;
 use crate::peer_dialer::PeerDialer;
 use crate::servers;
 
-/// How often the servers that say nothing are asked.
-const ASK: Duration = Duration::from_secs(1);
-/// From when on one that this server leads says nothing.
-const SILENT: Duration = Duration::from_secs(3);
+/// How often unresponsive servers are queried.
+const QUERY_INTERVAL: Duration = Duration::from_secs(1);
+/// A follower counts as unresponsive after this long without contact.
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
 
-pub(crate) fn told(listener: &ClusterListener, address: &str) -> String {
+pub(crate) fn removal_message(listener: &ClusterListener, address: &str) -> String {
     format!(
         "this server (node {}) was removed from cluster {} and is blocked by the server at {address}; its copy of the cluster state is obsolete",
         listener.node(),
@@ -25,20 +25,26 @@ pub(crate) fn told(listener: &ClusterListener, address: &str) -> String {
     )
 }
 
-/// Those to be asked: all others while nobody leads, which also tells them where this server is; the silent ones while it does.
-fn silent(store: &RaftStore, seat: &LeaderState, peer_dialer: &PeerDialer) -> Vec<String> {
-    match seat {
-        LeaderState::Nowhere => servers::others(store, peer_dialer.told().iter()),
-        LeaderState::There(_) => Vec::new(),
-        LeaderState::Here(_) => {
+/// The servers to query. Without a leader, that is all others, which also announces this server's
+/// address. The leader queries only unresponsive ones.
+fn servers_to_query(
+    store: &RaftStore,
+    leader_state: &LeaderState,
+    peer_dialer: &PeerDialer,
+) -> Vec<String> {
+    match leader_state {
+        LeaderState::Unknown => servers::other_addresses(store, peer_dialer.configured().iter()),
+        LeaderState::Remote(_) => Vec::new(),
+        LeaderState::Local(_) => {
             let progress = store.progress();
-            let heard = |number| {
-                let of = progress.iter().find(|p| p.number == number);
-                of.and_then(|p| p.heard).is_some_and(|ago| ago < SILENT)
+            let is_responsive = |number| {
+                let peer = progress.iter().find(|p| p.number == number);
+                peer.and_then(|p| p.last_contact)
+                    .is_some_and(|ago| ago < UNRESPONSIVE_AFTER)
             };
-            let standing = store.standing().borrow().clone();
-            let others = standing.servers.into_iter();
-            let others = others.filter(|s| s.number != store.number() && !heard(s.number));
+            let raft_status = store.raft_status().borrow().clone();
+            let others = raft_status.servers.into_iter();
+            let others = others.filter(|s| s.number != store.number() && !is_responsive(s.number));
             others
                 .map(|s| s.address)
                 .filter(|a| !a.is_empty())
@@ -47,24 +53,24 @@ fn silent(store: &RaftStore, seat: &LeaderState, peer_dialer: &PeerDialer) -> Ve
     }
 }
 
-/// Until this server is told that the cluster goes on without it.
+/// Waits until a peer reports that this server was removed.
 pub(crate) async fn watch(
     store: Arc<RaftStore>,
-    seats: LeaderWatch,
+    leader_watch: LeaderWatch,
     peer_dialer: PeerDialer,
     stop: CancellationToken,
 ) -> ControlError {
     loop {
         tokio::select! {
-            () = tokio::time::sleep(ASK) => {}
+            () = tokio::time::sleep(QUERY_INTERVAL) => {}
             () = stop.cancelled() => std::future::pending().await,
         }
         let Some(listener) = peer_dialer.listener() else {
             continue;
         };
-        let ask = silent(&store, &seats.now(), &peer_dialer);
-        if let Err(why) = crate::peer_dialer::introduce(&listener, ask).await {
-            return ControlError::TakenOut(why);
+        let targets = servers_to_query(&store, &leader_watch.current(), &peer_dialer);
+        if let Err(why) = crate::peer_dialer::announce_to_leader(&listener, targets).await {
+            return ControlError::Removed(why);
         }
     }
 }

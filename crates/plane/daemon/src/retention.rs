@@ -22,7 +22,7 @@ pub(crate) async fn keep_to(rule: Retention, seats: LeaderWatch, stop: Cancellat
     let (mut is_freed, mut given_back) = (false, Instant::now());
     let look_on = async {
         loop {
-            if let Some(control) = seats.here() {
+            if let Some(control) = seats.local() {
                 match janitor.look(&control).await {
                     Ok(has_removed) => is_freed |= has_removed,
                     Err(why) => {
@@ -31,9 +31,9 @@ pub(crate) async fn keep_to(rule: Retention, seats: LeaderWatch, stop: Cancellat
                 }
             }
             // A follower frees what its leader removes.
-            if (is_freed || seats.here().is_none()) && given_back.elapsed() >= GIVE_BACK {
+            if (is_freed || seats.local().is_none()) && given_back.elapsed() >= GIVE_BACK {
                 (is_freed, given_back) = (false, Instant::now());
-                prism_spawn::blocking(prism_sys::memory::give_back_now);
+                prism_spawn::blocking(prism_sys::memory::trim_heap);
             }
             tokio::time::sleep(LOOK).await;
         }

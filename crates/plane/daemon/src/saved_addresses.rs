@@ -72,7 +72,7 @@ pub enum StartedAs {
 
 /// What this directory can go on as, if anything.
 pub fn started_as(data: &Path) -> Option<StartedAs> {
-    if data.join("store").exists() || data.join(crate::on_etcd::RECORD).exists() {
+    if data.join("store").exists() || data.join(crate::on_etcd::MARKER_FILE).exists() {
         return Some(StartedAs::Server);
     }
     (!SavedAddresses::load(data).servers.is_empty()).then_some(StartedAs::Worker)

@@ -6,55 +6,57 @@ use std::collections::BTreeMap;
 use prism_control::Control;
 use prism_gossip::{Member, MemberState};
 use prism_state::{
-    Command, ServerRecord, ServerSeen, Subject, decode_event, event_key, events_prefix,
+    Command, ServerLiveness, ServerRecord, Subject, decode_event, event_key, events_prefix,
 };
 use prism_store::{Key, KeyRange};
 use prism_types::NodeId;
 
-/// Among so many of the last events a new leader looks for what was told before.
-const LOOK_BACK: u64 = 20_000;
+/// The number of recent events that a new leader scans for previously reported statuses.
+const EVENTS_SCANNED: u64 = 20_000;
 
 #[derive(Default)]
 pub(crate) struct ServerEvents {
-    /// `None` until it was read from the log.
-    told: Option<BTreeMap<NodeId, ServerSeen>>,
+    /// The last reported status of each server. `None` until loaded from the event log.
+    reported: Option<BTreeMap<NodeId, ServerLiveness>>,
 }
 
 impl ServerEvents {
-    /// Keeps an event of each server that gossip sees otherwise than before.
-    pub(crate) async fn tell(
+    /// Records an event for each server whose gossip status has changed.
+    pub(crate) async fn record_changes(
         &mut self,
         control: &Control,
         servers: &[ServerRecord],
         members: &[Member],
     ) {
-        if self.told.is_none() && servers.len() > 1 {
-            self.told = Some(told_before(control).await);
+        if self.reported.is_none() && servers.len() > 1 {
+            self.reported = Some(load_reported(control).await);
         }
-        let Some(told) = &mut self.told else { return };
+        let Some(reported) = &mut self.reported else {
+            return;
+        };
         for member in members
             .iter()
             .filter(|member| servers.iter().any(|server| server.id == member.id))
         {
             let id = member.id;
             let seen = match member.state {
-                MemberState::Alive => ServerSeen::Back,
-                _ if member.me => continue,
-                MemberState::Suspect => ServerSeen::Suspect,
-                MemberState::Down => ServerSeen::Failed,
-                MemberState::Left => ServerSeen::Left,
+                MemberState::Alive => ServerLiveness::Recovered,
+                _ if member.is_local => continue,
+                MemberState::Suspect => ServerLiveness::Suspect,
+                MemberState::Down => ServerLiveness::Failed,
+                MemberState::Left => ServerLiveness::Left,
             };
-            // That one is well of which nothing was told is no news.
-            if seen == *told.get(&id).unwrap_or(&ServerSeen::Back) {
+            // A healthy server with no earlier event needs none.
+            if seen == *reported.get(&id).unwrap_or(&ServerLiveness::Recovered) {
                 continue;
             }
             tracing::warn!(server = %id, ?seen, "gossip: a server's status changed");
             match control
-                .propose(Command::NoteServer { id, seen }, None)
+                .propose(Command::RecordServerState { id, seen }, None)
                 .await
             {
                 Ok(_) => {
-                    told.insert(id, seen);
+                    reported.insert(id, seen);
                 }
                 Err(why) => tracing::warn!(%why, "cannot record a server's gossip status"),
             }
@@ -62,23 +64,23 @@ impl ServerEvents {
     }
 }
 
-/// As far as it can be read: these events are hints.
-async fn told_before(control: &Control) -> BTreeMap<NodeId, ServerSeen> {
+/// Loads the last reported statuses. Read errors are ignored, because these events are only hints.
+async fn load_reported(control: &Control) -> BTreeMap<NodeId, ServerLiveness> {
     let next = control.read(|s| s.meta().events_next).await;
     let mut range = KeyRange::prefix(Key::from(events_prefix().to_owned()));
-    range.start = Key::from(event_key(next.saturating_sub(LOOK_BACK)));
-    let mut told = BTreeMap::new();
+    range.start = Key::from(event_key(next.saturating_sub(EVENTS_SCANNED)));
+    let mut reported = BTreeMap::new();
     while let Ok(page) = control.store().range(range.clone(), None, 256).await {
-        told.extend(page.items.iter().filter_map(|item| {
+        reported.extend(page.items.iter().filter_map(|item| {
             let event = decode_event(&item.key, &item.value).ok()?;
             let Subject::Node(id) = event.subject else {
                 return None;
             };
             let seen = match &*event.kind {
-                "server.suspect" => ServerSeen::Suspect,
-                "server.failed" => ServerSeen::Failed,
-                "server.left" => ServerSeen::Left,
-                "server.back" => ServerSeen::Back,
+                "server.suspect" => ServerLiveness::Suspect,
+                "server.failed" => ServerLiveness::Failed,
+                "server.left" => ServerLiveness::Left,
+                "server.back" => ServerLiveness::Recovered,
                 _ => return None,
             };
             Some((id, seen))
@@ -88,5 +90,5 @@ async fn told_before(control: &Control) -> BTreeMap<NodeId, ServerSeen> {
             _ => break,
         }
     }
-    told
+    reported
 }

@@ -14,20 +14,23 @@ use tokio_util::sync::CancellationToken;
 use crate::lan;
 use crate::peer_dialer::PeerDialer;
 
-/// How often it is looked at.
-const LOOK: Duration = Duration::from_millis(500);
-/// A server that lacks no more entries than this may vote.
-const CAUGHT_UP: u64 = 64;
+/// Interval between reconciliation passes.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The maximum number of log entries that a server may lack and still become a voter.
+const LAG_ENTRIES_MAX: u64 = 64;
 
-/// A server that was heard of so lately may vote.
-const HEARD: Duration = Duration::from_secs(2);
+/// A server must have responded within this time to become a voter.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A server that has joined is there so much later.
-const STARTED: Duration = Duration::from_secs(5);
+/// How long a newly joined server has to become reachable.
+const STARTUP_GRACE: Duration = Duration::from_secs(5);
 
-/// The servers of the configuration, as this one sees them while it leads.
+/// The servers in the Raft configuration, as the leader sees them.
 pub(crate) fn replicas(store: &RaftStore) -> Vec<Replica> {
-    let (servers, progress) = (store.standing().borrow().servers.clone(), store.progress());
+    let (servers, progress) = (
+        store.raft_status().borrow().servers.clone(),
+        store.progress(),
+    );
     let replica = |server: Server| {
         let is_me = server.number == store.number();
         let known = progress.iter().find(|p| p.number == server.number);
@@ -35,31 +38,38 @@ pub(crate) fn replicas(store: &RaftStore) -> Vec<Replica> {
             number: server.number,
             address: server.address,
             voter: server.voter,
-            is_there: is_me || known.and_then(|p| p.heard).is_some_and(|ago| ago < HEARD),
-            is_caught_up: is_me || known.and_then(|p| p.behind).is_some_and(|n| n <= CAUGHT_UP),
+            is_reachable: is_me
+                || known
+                    .and_then(|p| p.last_contact)
+                    .is_some_and(|ago| ago < CONTACT_TIMEOUT),
+            is_caught_up: is_me
+                || known
+                    .and_then(|p| p.behind)
+                    .is_some_and(|n| n <= LAG_ENTRIES_MAX),
         }
     };
     servers.into_iter().map(replica).collect()
 }
 
-/// Whether a server soon has all that this one has now. The few entries that it lacks may be large, and each commit would wait for them.
+/// Whether a server soon replicates the leader's current log. The few missing entries may be large,
+/// and every commit would wait for them.
 async fn keeps_up(store: &RaftStore, number: u64) -> bool {
     let progress = || store.progress().into_iter().find(|p| p.number == number);
-    let Some(all) = progress().and_then(|p| Some(p.has + p.behind?)) else {
+    let Some(target) = progress().and_then(|p| Some(p.matched_index + p.behind?)) else {
         return false;
     };
     let reached = async {
-        while progress().is_none_or(|p| p.has < all) {
-            tokio::time::sleep(LOOK / 25).await;
+        while progress().is_none_or(|p| p.matched_index < target) {
+            tokio::time::sleep(POLL_INTERVAL / 25).await;
         }
     };
-    tokio::time::timeout(HEARD, reached).await.is_ok()
+    tokio::time::timeout(CONTACT_TIMEOUT, reached).await.is_ok()
 }
 
-async fn take(store: &RaftStore, control: &Control, me: u64) {
+async fn reconcile_step(store: &RaftStore, control: &Control, me: u64) {
     let wanted: Vec<ServerRecord> = control.read(|s| s.servers().cloned().collect()).await;
     if wanted.is_empty() {
-        // A cluster without members: nobody may come.
+        // A cluster without member records has no other servers.
         return;
     }
     let Some(step) = next_step(&wanted, &replicas(store), me) else {
@@ -82,61 +92,73 @@ async fn take(store: &RaftStore, control: &Control, me: u64) {
     }
 }
 
-/// Says once of each new server that it is not reached, after it has had time to start. `away` has since when, until that is said.
-fn note_unreached(store: &RaftStore, away: &mut BTreeMap<u64, Option<Instant>>) {
+/// Warns once about each new server that is still unreachable after its startup time. `unreachable`
+/// holds when each was first noticed, or `None` after the warning.
+fn warn_unreachable(store: &RaftStore, unreachable: &mut BTreeMap<u64, Option<Instant>>) {
     let mut new = replicas(store);
-    new.retain(|server| !server.voter && !server.is_there);
-    away.retain(|number, _| new.iter().any(|server| server.number == *number));
+    new.retain(|server| !server.voter && !server.is_reachable);
+    unreachable.retain(|number, _| new.iter().any(|server| server.number == *number));
     for server in new {
-        let since = away.entry(server.number).or_insert(Some(Instant::now()));
-        if since.take_if(|since| since.elapsed() > STARTED).is_some() {
+        let since = unreachable
+            .entry(server.number)
+            .or_insert(Some(Instant::now()));
+        if since
+            .take_if(|since| since.elapsed() > STARTUP_GRACE)
+            .is_some()
+        {
             tracing::warn!(address = %server.address, "a new server is unreachable and cannot vote; check that it is running, that no firewall blocks it and that its address is correct (--advertise)");
         }
     }
 }
 
-/// Where the other servers are, as far as this one knows.
-pub(crate) fn others<'a>(store: &RaftStore, told: impl Iterator<Item = &'a String>) -> Vec<String> {
+/// The known addresses of the other servers.
+pub(crate) fn other_addresses<'a>(
+    store: &RaftStore,
+    configured: impl Iterator<Item = &'a String>,
+) -> Vec<String> {
     let me = store.number();
-    let standing = store.standing().borrow().clone();
-    let known = standing.servers.into_iter().filter(|s| s.number != me);
-    let mut all: Vec<String> = known.map(|s| s.address).chain(told.cloned()).collect();
+    let raft_status = store.raft_status().borrow().clone();
+    let known = raft_status.servers.into_iter().filter(|s| s.number != me);
+    let mut all: Vec<String> = known
+        .map(|s| s.address)
+        .chain(configured.cloned())
+        .collect();
     all.retain(|address| !address.is_empty() && address != lan::MDNS);
     all.sort();
     all.dedup();
     all
 }
 
-/// Until it is told to stop.
-pub(crate) async fn tend(
+/// Reconciles the Raft configuration while this server is the leader, until `stop` is cancelled.
+pub(crate) async fn reconcile_loop(
     store: Arc<RaftStore>,
-    (mut seats, peer_dialer): (LeaderWatch, PeerDialer),
+    (mut leader_watch, peer_dialer): (LeaderWatch, PeerDialer),
     me: u64,
     stop: CancellationToken,
 ) {
-    let mut away = BTreeMap::new();
+    let mut unreachable = BTreeMap::new();
     loop {
-        let seat = seats.look();
-        let look = async {
-            match &seat {
-                LeaderState::Here(control) => {
+        let leader_state = leader_watch.observe();
+        let poll = async {
+            match &leader_state {
+                LeaderState::Local(control) => {
                     let mut admission = control.admission_changed();
                     if let Some(listener) = peer_dialer.listener()
-                        && let Err(why) = listener.note_address(control).await
+                        && let Err(why) = listener.record_own_address(control).await
                     {
                         tracing::warn!(%why, "cannot record this server's address yet");
                     }
-                    take(&store, control, me).await;
-                    note_unreached(&store, &mut away);
-                    // Woken at once when somebody joins, and now and then for those that catch up.
-                    let _either = tokio::time::timeout(LOOK, admission.changed()).await;
+                    reconcile_step(&store, control, me).await;
+                    warn_unreachable(&store, &mut unreachable);
+                    // Wake immediately when a member joins, and periodically for servers that are catching up.
+                    let _ = tokio::time::timeout(POLL_INTERVAL, admission.changed()).await;
                 }
-                LeaderState::Nowhere | LeaderState::There(_) => std::future::pending().await,
+                LeaderState::Unknown | LeaderState::Remote(_) => std::future::pending().await,
             }
         };
         tokio::select! {
-            () = look => {}
-            () = seats.changed() => {}
+            () = poll => {}
+            () = leader_watch.changed() => {}
             () = stop.cancelled() => return,
         }
     }

@@ -7,7 +7,7 @@ use prism_cluster::ClusterListener;
 use prism_control::{Control, LeaderState, LeaderWatch};
 use prism_protocol::NodeRpc;
 use prism_store::BoxFuture;
-use prism_transport::{carry_greeted, greet_control};
+use prism_transport::{handshake_with_control, relay_negotiated};
 use prism_types::NodeId;
 use prism_worker::Worker;
 use tokio_util::sync::CancellationToken;
@@ -15,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 use crate::node::PanicGuard;
 use crate::peer_dialer::PeerDialer;
 
-/// Between two sessions: a refused greeting must not spin.
-const PAUSE: Duration = Duration::from_millis(200);
-/// How often a worker that opens is said to be there.
-const BEAT: Duration = Duration::from_secs(1);
+/// Delay between sessions, so that a rejected hello does not cause a busy loop.
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
+/// How often contact is recorded for a worker that is still starting.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 type RemoteSession = for<'a> fn(
     &'a LeaderWatch,
@@ -40,36 +40,43 @@ impl RemoteLeader {
     pub(crate) fn new(dialer: PeerDialer) -> Self {
         Self {
             dialer,
-            session: |seats, listener, leader, worker, service, stop| {
-                Box::pin(there(seats, listener, leader, worker, service, stop))
+            session: |leader_watch, listener, leader, worker, service, stop| {
+                Box::pin(remote_session(
+                    leader_watch,
+                    listener,
+                    leader,
+                    worker,
+                    service,
+                    stop,
+                ))
             },
         }
     }
 }
 
-/// Joins worker and leader, again and again until the node stops: a session may end because one end did not keep up, or because
-/// another server leads.
-pub(crate) async fn keep(
-    mut seats: LeaderWatch,
+/// Keeps the worker connected to the leader until the node stops. A session may end because one
+/// side fell behind or the leader changed.
+pub(crate) async fn run(
+    mut leader_watch: LeaderWatch,
     remote: Option<RemoteLeader>,
     mut worker: Worker,
     stop: CancellationToken,
 ) {
-    let _vital = PanicGuard("the worker's session");
+    let _panic_guard = PanicGuard("the worker's session");
     let service = worker.service();
     while !stop.is_cancelled() {
-        let seat = seats.look();
+        let leader_state = leader_watch.observe();
         let link = remote
             .as_ref()
             .and_then(|remote| Some((remote.dialer.listener()?, remote.session)));
-        let pause = match (seat, link) {
-            (LeaderState::Here(control), _) => {
-                here(&seats, control, &mut worker, service.clone(), &stop).await;
-                PAUSE
+        let pause = match (leader_state, link) {
+            (LeaderState::Local(control), _) => {
+                local_session(&leader_watch, control, &mut worker, service.clone(), &stop).await;
+                RECONNECT_DELAY
             }
-            (LeaderState::There(leader), Some((listener, session))) => {
+            (LeaderState::Remote(leader), Some((listener, session))) => {
                 session(
-                    &seats,
+                    &leader_watch,
                     &listener,
                     &leader,
                     &mut worker,
@@ -77,58 +84,58 @@ pub(crate) async fn keep(
                     &stop,
                 )
                 .await;
-                PAUSE
+                RECONNECT_DELAY
             }
             _ => Duration::MAX,
         };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            () = seats.changed() => {}
+            () = leader_watch.changed() => {}
             () = stop.cancelled() => {}
         }
     }
 }
 
-/// Tells the leader in this process that the worker in it is there, until that has its session. On a slow machine a worker takes longer
-/// to open than its lease lasts, and what it runs would be given up and run again.
-pub(crate) async fn hold_lease_until_session(seats: LeaderWatch, node: NodeId) {
-    while let Some(control) = seats.here() {
+/// Renews the local worker's lease until its session opens. On a slow machine, startup can outlast
+/// the lease, and the worker's tasks would be rescheduled and run again.
+pub(crate) async fn hold_lease_until_session(leader_watch: LeaderWatch, node: NodeId) {
+    while let Some(control) = leader_watch.local() {
         if control.readings(node).is_some() {
             return;
         }
-        control.note_there(node);
-        tokio::time::sleep(BEAT).await;
+        control.record_contact(node);
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 
-/// With the leader in this process.
-async fn here(
-    seats: &LeaderWatch,
+/// Runs a session with the leader in this process.
+async fn local_session(
+    leader_watch: &LeaderWatch,
     control: Control,
     worker: &mut Worker,
     service: Arc<dyn NodeRpc>,
     stop: &CancellationToken,
 ) {
     let (control_end, worker_end) = prism_protocol::pair();
-    let seats = seats.clone();
-    let given_up = stop.clone();
-    let other = prism_spawn::task(async move {
+    let leader_watch = leader_watch.clone();
+    let stopping = stop.clone();
+    let leader_side = prism_spawn::task(async move {
         tokio::select! {
-            // Without a majority its last reports are never taken; they are told again at the next start.
-            () = async { given_up.cancelled().await; tokio::time::sleep(BEAT * 2).await } => {}
+            // Without a quorum, the final reports are never committed. They are sent again at the next start.
+            () = async { stopping.cancelled().await; tokio::time::sleep(HEARTBEAT_INTERVAL * 2).await } => {}
             served = control.serve_worker(control_end, service) => if let Err(e) = served {
                 tracing::error!(error = %e, "the worker's session was refused");
             },
-            () = seats.over(&control) => {}
+            () = leader_watch.wait_deposed(&control) => {}
         }
     });
     worker.run(worker_end, stop.clone()).await;
-    let _ended_or_panicked = other.await;
+    let _ = leader_side.await;
 }
 
-/// With the leader on another server.
-async fn there(
-    seats: &LeaderWatch,
+/// Runs a session with the leader on another server.
+async fn remote_session(
+    leader_watch: &LeaderWatch,
     listener: &ClusterListener,
     leader: &str,
     worker: &mut Worker,
@@ -138,10 +145,10 @@ async fn there(
     let dialling = async {
         let dialled = listener.dial_session(leader).await;
         let dialled = dialled.map_err(|why| why.to_string())?;
-        let greeted = greet_control(dialled.stream).await;
+        let greeted = handshake_with_control(dialled.stream).await;
         greeted
             .inspect(
-                |_| tracing::info!(server = %dialled.peer.holder.id, "connected to the leader"),
+                |_| tracing::info!(server = %dialled.peer.subject.id, "connected to the leader"),
             )
             .map_err(|why| why.to_string())
     };
@@ -153,20 +160,20 @@ async fn there(
         Ok(greeted) => greeted,
         Err(why) => return tracing::debug!(why, "no session with the leader yet"),
     };
-    let (far, end) = prism_protocol::pair();
-    let carried = prism_spawn::task(carry_greeted(greeted, far, service));
-    let mut seats = seats.clone();
-    let over = async {
-        while matches!(seats.look(), LeaderState::There(now) if now == leader) {
-            seats.changed().await;
+    let (transport_end, end) = prism_protocol::pair();
+    let transport = prism_spawn::task(relay_negotiated(greeted, transport_end, service));
+    let mut leader_watch = leader_watch.clone();
+    let leader_changed = async {
+        while matches!(leader_watch.observe(), LeaderState::Remote(now) if now == leader) {
+            leader_watch.changed().await;
         }
     };
     let mut running = std::pin::pin!(worker.run(end, stop.clone()));
     tokio::select! {
-        () = &mut running => carried.abort(),
-        () = over => {
-            // Its end of the link closes, and with it the session.
-            carried.abort();
+        () = &mut running => transport.abort(),
+        () = leader_changed => {
+            // Closing the transport's end of the link ends the session.
+            transport.abort();
             running.await;
         }
     }

@@ -15,100 +15,102 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::NodeError;
 use crate::members::StartingServer;
-use crate::on_etcd::{EtcdTurns, OnEtcd, kept};
+use crate::on_etcd::{EtcdBackend, EtcdElection, load_marker};
 use crate::peer_dialer::PeerDialer;
 use crate::{NodeConfig, removed_server, servers};
 
-/// Between two attempts to take a leadership that consensus gives.
-const AGAIN: Duration = Duration::from_millis(20);
-/// The same where an etcd gives it, which may be away for longer.
-const LATER: Duration = Duration::from_millis(250);
+/// Delay between attempts to acquire leadership with Raft.
+const RAFT_RETRY_DELAY: Duration = Duration::from_millis(20);
+/// Delay between attempts to acquire leadership with etcd, whose outages may last longer.
+const ETCD_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Whose turn it is to lead, as far as this server knows.
+/// The result of the leader election, as far as this server knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ElectionState {
-    /// This server's, or it leads already.
-    Mine,
-    /// The server's at this address.
+    /// This server is the leader or may take leadership.
+    Elected,
+    /// The server at this address is the leader.
     Other(String),
-    /// Nobody's that is known.
-    Nobody,
+    /// No leader is known.
+    Unknown,
 }
 
-/// Follows whose turn it is.
+/// Watches the leader election.
 #[derive(Debug)]
 pub(crate) enum ElectionWatch {
     Raft(watch::Receiver<RaftStatus>),
-    Etcd(EtcdTurns),
+    Etcd(EtcdElection),
 }
 
 impl ElectionWatch {
-    /// Now; [`ElectionWatch::changed`] counts from here.
-    pub(crate) fn look(&mut self) -> ElectionState {
+    /// Returns the current state and marks it as seen for [`ElectionWatch::changed`].
+    pub(crate) fn observe(&mut self) -> ElectionState {
         match self {
-            Self::Raft(standing) => {
-                let now = standing.borrow_and_update();
-                match now.leader_address() {
-                    _ if now.leading => ElectionState::Mine,
+            Self::Raft(status) => {
+                let current = status.borrow_and_update();
+                match current.leader_address() {
+                    _ if current.leading => ElectionState::Elected,
                     Some(address) if !address.is_empty() => {
                         ElectionState::Other(address.to_owned())
                     }
-                    _ => ElectionState::Nobody,
+                    _ => ElectionState::Unknown,
                 }
             }
-            Self::Etcd(turns) => turns.look(),
+            Self::Etcd(elections) => elections.observe(),
         }
     }
 
-    /// Waits until it may be another's turn; whether there will be any more.
+    /// Waits until the state may have changed. Returns `false` if no further changes will come.
     pub(crate) async fn changed(&mut self) -> bool {
         match self {
-            Self::Raft(standing) => standing.changed().await.is_ok(),
-            Self::Etcd(turns) => turns.changed().await,
+            Self::Raft(status) => status.changed().await.is_ok(),
+            Self::Etcd(elections) => elections.changed().await,
         }
     }
 }
 
-/// See the module.
+/// The backend that stores the cluster state.
 #[derive(Clone, Debug)]
 pub(crate) enum StoreBackend {
     Raft(Arc<RaftStore>),
-    Etcd(Arc<OnEtcd>),
+    Etcd(Arc<EtcdBackend>),
 }
 
-/// Whether a directory is of a server whose state is kept as it is to be kept now.
+/// Checks that the data directory matches the configured store backend.
 ///
 /// # Errors
-/// When it was used with the other store, or its record of that is damaged.
-pub(crate) fn fits(data: &Path, config: &NodeConfig) -> Result<(), NodeError> {
-    let shown = data.display();
-    let own = data.join("store");
-    match (&config.etcd, kept(data)?) {
-        (None, Some(kept)) => Err(NodeError::OtherStore(format!(
-            "{shown} belongs to a server that stores its state in etcd under {}, but was started without --store=etcd",
-            kept.prefix
+/// Fails if the directory was used with the other backend, or its backend marker is corrupt.
+pub(crate) fn check_backend(data: &Path, config: &NodeConfig) -> Result<(), NodeError> {
+    let path = data.display();
+    let local_store = data.join("store");
+    match (&config.etcd, load_marker(data)?) {
+        (None, Some(marker)) => Err(NodeError::StoreMismatch(format!(
+            "{path} belongs to a server that stores its state in etcd under {}, but was started without --store=etcd",
+            marker.prefix
         ))),
-        (Some(_), _) if own.exists() => Err(NodeError::OtherStore(format!(
-            "{shown} belongs to a server that stores its state locally in {}, but was started with --store=etcd",
-            own.display()
+        (Some(_), _) if local_store.exists() => Err(NodeError::StoreMismatch(format!(
+            "{path} belongs to a server that stores its state locally in {}, but was started with --store=etcd",
+            local_store.display()
         ))),
         _ => Ok(()),
     }
 }
 
 impl StoreBackend {
-    /// Opens what the configuration names.
+    /// Opens the configured backend.
     pub(crate) async fn open(
         config: &NodeConfig,
-        opening: &mut StartingServer,
+        starting: &mut StartingServer,
         peer_dialer: &PeerDialer,
     ) -> Result<Self, NodeError> {
         if let Some(etcd) = &config.etcd {
             let mut etcd = etcd.clone();
             etcd.lease = config.timeouts.etcd_lease().unwrap_or(etcd.lease);
-            return Ok(Self::Etcd(OnEtcd::open(config, &etcd, opening).await?));
+            return Ok(Self::Etcd(
+                EtcdBackend::open(config, &etcd, starting).await?,
+            ));
         }
-        Self::open_raft(config, opening.number(), opening.founds, peer_dialer).await
+        Self::open_raft(config, starting.number(), starting.is_founder, peer_dialer).await
     }
 
     /// Opens the built-in store. With `bootstrap`, an empty store starts a new cluster.
@@ -125,139 +127,154 @@ impl StoreBackend {
         }
         settings.bootstrap = bootstrap;
         settings.dial = Some(Arc::new(peer_dialer.clone()));
-        // Its lock keeps a second node out of the directory before anything else is touched.
+        // The store's lock excludes a second node before anything else in the directory is touched.
         let store = prism_raft::open(settings).await.map_err(NodeError::Store)?;
-        peer_dialer.follow(store.standing());
+        peer_dialer.track_raft_status(store.raft_status());
         Ok(Self::Raft(store))
     }
 
     pub(crate) fn store(&self) -> Arc<dyn Store> {
         match self {
             Self::Raft(store) => store.clone(),
-            Self::Etcd(on) => on.store(),
+            Self::Etcd(etcd) => etcd.store(),
         }
     }
 
-    pub(crate) fn turns(&self) -> ElectionWatch {
+    pub(crate) fn elections(&self) -> ElectionWatch {
         match self {
-            Self::Raft(store) => ElectionWatch::Raft(store.standing()),
-            Self::Etcd(on) => ElectionWatch::Etcd(on.turns()),
+            Self::Raft(store) => ElectionWatch::Raft(store.raft_status()),
+            Self::Etcd(etcd) => ElectionWatch::Etcd(etcd.elections()),
         }
     }
 
-    /// Takes the leadership, when it is this server's turn.
+    /// Acquires leadership once this server is elected.
     ///
     /// # Errors
-    /// Also that it is another's turn by now.
-    pub(crate) async fn take(&self) -> Result<(Control, Leader), ControlError> {
+    /// Fails on store errors, including when another server has been elected since.
+    pub(crate) async fn acquire_leadership(&self) -> Result<(Control, Leader), ControlError> {
         match self {
             Self::Raft(store) => prism_control::open(store.clone()).await,
-            Self::Etcd(on) => on.take().await,
+            Self::Etcd(etcd) => etcd.acquire_leadership().await,
         }
     }
 
-    /// A leadership without which this server cannot start, if it is to have one.
-    pub(crate) async fn first(&self) -> Result<Option<(Control, Leader)>, NodeError> {
+    /// Acquires leadership immediately if this server cannot start without it.
+    pub(crate) async fn initial_leadership(&self) -> Result<Option<(Control, Leader)>, NodeError> {
         match self {
             Self::Raft(store) => {
-                let standing = store.standing().borrow().clone();
-                if standing.servers.len() != 1 || !standing.leading {
+                let status = store.raft_status().borrow().clone();
+                if status.servers.len() != 1 || !status.leading {
                     return Ok(None);
                 }
-                self.take().await.map(Some).map_err(NodeError::Control)
+                self.acquire_leadership()
+                    .await
+                    .map(Some)
+                    .map_err(NodeError::Control)
             }
-            Self::Etcd(on) => on.first().await,
+            Self::Etcd(etcd) => etcd.initial_leadership().await,
         }
     }
 
-    /// Notes why this server leads no more, or could not begin to; how long to wait before it tries again.
-    pub(crate) fn lost(&self, why: &ControlError) -> Duration {
+    /// Records why this server lost or failed to acquire leadership. Returns the delay before the next attempt.
+    pub(crate) fn record_leadership_loss(&self, why: &ControlError) -> Duration {
         match self {
-            Self::Raft(_) => AGAIN,
-            Self::Etcd(on) => {
-                on.note(Some(why));
-                LATER
+            Self::Raft(_) => RAFT_RETRY_DELAY,
+            Self::Etcd(etcd) => {
+                etcd.set_trouble(Some(why));
+                ETCD_RETRY_DELAY
             }
         }
     }
 
-    /// Whether there is no other server, and so nobody else can ever lead.
+    /// Whether this is the only server, so that no other can become the leader.
     pub(crate) fn is_alone(&self) -> bool {
         match self {
             Self::Raft(store) => {
-                matches!(&store.standing().borrow().servers[..], [only] if only.number == store.number())
+                matches!(&store.raft_status().borrow().servers[..], [only] if only.number == store.number())
             }
             Self::Etcd(_) => false,
         }
     }
 
-    /// Whether there are servers that know each other, of which this is to be one.
+    /// Whether the store lists servers among which this one needs a cluster identity.
     pub(crate) fn has_others(&self) -> bool {
         match self {
-            Self::Raft(store) => store.standing().borrow().servers.len() > 1,
-            Self::Etcd(on) => !on.servers().is_empty(),
+            Self::Raft(store) => store.raft_status().borrow().servers.len() > 1,
+            Self::Etcd(etcd) => !etcd.servers().is_empty(),
         }
     }
 
-    /// Where the other servers are, as far as this one knows.
-    pub(crate) fn others<'a>(&self, told: impl Iterator<Item = &'a String>) -> Vec<String> {
-        match self {
-            Self::Raft(store) => servers::others(store, told),
-            Self::Etcd(on) => on.others(told),
-        }
-    }
-
-    /// Follows who the servers are, until it is told to stop.
-    pub(crate) fn tend(
+    /// The known addresses of the other servers.
+    pub(crate) fn other_addresses<'a>(
         &self,
-        seats: LeaderWatch,
+        configured: impl Iterator<Item = &'a String>,
+    ) -> Vec<String> {
+        match self {
+            Self::Raft(store) => servers::other_addresses(store, configured),
+            Self::Etcd(etcd) => etcd.other_addresses(configured),
+        }
+    }
+
+    /// Spawns the task that maintains the server list until `stop` is cancelled.
+    pub(crate) fn spawn_maintenance(
+        &self,
+        leader_watch: LeaderWatch,
         peer_dialer: PeerDialer,
         stop: CancellationToken,
     ) -> JoinHandle<()> {
         match self {
             Self::Raft(store) => {
                 let (store, number) = (store.clone(), store.number());
-                prism_spawn::task(servers::tend(store, (seats, peer_dialer), number, stop))
+                prism_spawn::task(servers::reconcile_loop(
+                    store,
+                    (leader_watch, peer_dialer),
+                    number,
+                    stop,
+                ))
             }
-            Self::Etcd(on) => prism_spawn::task(on.clone().tend(seats, peer_dialer, stop)),
+            Self::Etcd(etcd) => prism_spawn::task(etcd.clone().run_maintenance(
+                leader_watch,
+                peer_dialer,
+                stop,
+            )),
         }
     }
 
-    /// Until this server is told that the cluster goes on without it. Beneath an etcd it learns that from the state.
+    /// Waits until this server learns that it was removed: from a peer with Raft, or from the state with etcd.
     pub(crate) fn wait_until_removed(
         &self,
-        seats: LeaderWatch,
+        leader_watch: LeaderWatch,
         peer_dialer: PeerDialer,
         stop: CancellationToken,
     ) -> BoxFuture<'static, ControlError> {
         match self {
             Self::Raft(store) => Box::pin(removed_server::watch(
                 store.clone(),
-                seats,
+                leader_watch,
                 peer_dialer,
                 stop,
             )),
-            Self::Etcd(on) => Box::pin(on.clone().taken_out()),
+            Self::Etcd(etcd) => Box::pin(etcd.clone().wait_until_removed()),
         }
     }
 
-    /// Tells the gateway of the servers.
-    pub(crate) fn peers(&self, seats: &LeaderWatch) -> Peers {
+    /// Supplies the gateway with the status of all servers.
+    pub(crate) fn peers(&self, leader_watch: &LeaderWatch) -> Peers {
         match self {
             Self::Raft(store) => raft_peers(store),
-            Self::Etcd(on) => on.peers(seats),
+            Self::Etcd(etcd) => etcd.peers(leader_watch),
         }
     }
 
-    /// Tells the gateway how what keeps the state is, if that is not these servers.
+    /// Supplies the gateway with the health of the external store, if there is one.
     pub(crate) fn gauge(&self) -> Option<StoreGauge> {
         match self {
             Self::Raft(_) => None,
-            Self::Etcd(on) => Some(on.gauge()),
+            Self::Etcd(etcd) => Some(etcd.gauge()),
         }
     }
 
-    /// Whether writes wait for room on this server's disk.
+    /// Whether writes are waiting for space on this server's disk.
     pub(crate) fn is_disk_full(&self) -> bool {
         match self {
             Self::Raft(store) => store.is_disk_full(),
@@ -265,8 +282,8 @@ impl StoreBackend {
         }
     }
 
-    /// What answers other servers that replicate the store, if that is how it is kept.
-    pub(crate) fn replicates(&self) -> Option<StreamHandler> {
+    /// The handler for Raft replication connections, or `None` with etcd.
+    pub(crate) fn replication_handler(&self) -> Option<StreamHandler> {
         let Self::Raft(store) = self else {
             return None;
         };
@@ -282,26 +299,30 @@ impl StoreBackend {
         }))
     }
 
-    /// Notes in the directory that this server has begun to work.
-    pub(crate) async fn began(&self, data: &Path, seats: &LeaderWatch) -> Result<(), NodeError> {
+    /// Records in the data directory that the cluster has been initialized.
+    pub(crate) async fn mark_initialized(
+        &self,
+        data: &Path,
+        leader_watch: &LeaderWatch,
+    ) -> Result<(), NodeError> {
         match self {
             Self::Raft(_) => Ok(()),
-            Self::Etcd(on) => on.began(data, seats).await,
+            Self::Etcd(etcd) => etcd.mark_initialized(data, leader_watch).await,
         }
     }
 
-    /// Lets another server lead, if there is one and this one does; it does not lead again before it is started anew.
+    /// Transfers leadership to another server, if possible. This server does not lead again until it restarts.
     pub(crate) async fn hand_over(&self) {
         match self {
             Self::Raft(store) => store.hand_over().await,
-            Self::Etcd(on) => on.retire().await,
+            Self::Etcd(etcd) => etcd.retire().await,
         }
     }
 
     pub(crate) async fn close(&self) {
         match self {
             Self::Raft(store) => store.close().await,
-            Self::Etcd(on) => on.close().await,
+            Self::Etcd(etcd) => etcd.close().await,
         }
     }
 }
@@ -309,20 +330,20 @@ impl StoreBackend {
 fn raft_peers(store: &Arc<RaftStore>) -> Peers {
     let store = store.clone();
     Peers::new(move || {
-        let standing = store.standing().borrow().clone();
+        let status = store.raft_status().borrow().clone();
         let progress = store.progress();
-        let of = |server: prism_raft::Server| {
+        let to_peer = |server: prism_raft::Server| {
             let known = progress.iter().find(|p| p.number == server.number);
-            let leader = standing.leader == Some(server.number);
+            let leader = status.leader == Some(server.number);
             Peer {
                 number: server.number,
                 address: server.address,
                 leader,
                 voter: server.voter,
                 behind: known.map_or(leader.then_some(0), |p| p.behind),
-                heard: known.map_or(leader.then_some(Duration::ZERO), |p| p.heard),
+                last_contact: known.map_or(leader.then_some(Duration::ZERO), |p| p.last_contact),
             }
         };
-        standing.with_leaving().cloned().map(of).collect()
+        status.with_leaving().cloned().map(to_peer).collect()
     })
 }

@@ -29,7 +29,7 @@ pub(crate) async fn kept_unless_joining_another(
     let Some((me, token)) = kept.as_ref().zip(token) else {
         return Ok(kept);
     };
-    let pins = prism_pki::pins_in(&me.roots).map_err(|e| NodeError::Member(e.into()))?;
+    let pins = prism_pki::certificate_pins(&me.roots).map_err(|e| NodeError::Member(e.into()))?;
     if pins.contains(&token.pin) || me.number() != ALONE || config.etcd.is_some() {
         return Ok(kept);
     }

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use prism_cluster::{
-    DialedSession, LeaderHint, MemberError, Membership, ServerDirectory, dial_session, renew,
-    unix_now, who_leads,
+    DialedSession, LeaderHint, MemberError, Membership, ServerDirectory, dial_session,
+    query_leader, renew, unix_now,
 };
 use prism_pki::{Lifetime, TrustStore};
 use prism_types::Reason;
@@ -16,17 +16,17 @@ use tokio::task::JoinSet;
 
 use crate::error::NodeError;
 use crate::identity::Identity;
-use crate::joining::{JoinConfig, enter, resolve};
+use crate::joining::{JoinConfig, join_cluster, resolve};
 use crate::saved_addresses::SavedAddresses;
 
-/// Of more servers than these some are long gone.
+/// A server list longer than this must contain stale entries.
 const SERVERS_MAX: usize = 64;
 
-/// See the module.
+/// Connects a worker to the leader and renews the worker's certificate.
 pub(crate) struct Dialer {
     joining: JoinConfig,
-    own: Identity,
-    /// All servers that the cluster has, as it said last.
+    identity: Identity,
+    /// The cluster's server addresses, as last reported.
     known: std::sync::Mutex<Vec<String>>,
     me: Mutex<Membership>,
     trust: Arc<TrustStore>,
@@ -35,48 +35,48 @@ pub(crate) struct Dialer {
     pub(crate) data: PathBuf,
 }
 
-/// Whether a server of the cluster says that this node is removed, denied or forgotten.
-pub(crate) fn is_out(error: &NodeError) -> bool {
+/// Whether a server reported that this node was removed, denied or forgotten.
+pub(crate) fn is_removed(error: &NodeError) -> bool {
     match error {
-        NodeError::Member(MemberError::Refused(why)) => why.reason == Reason::Forbidden,
-        error => matches!(error, NodeError::Member(MemberError::KeptOut { .. })),
+        NodeError::Member(MemberError::Rejected(why)) => why.reason == Reason::Forbidden,
+        error => matches!(error, NodeError::Member(MemberError::Blocked { .. })),
     }
 }
 
-/// Of two reasons the one that says more: that a server is away says least.
-fn telling(one: NodeError, other: NodeError) -> NodeError {
-    let is_away = |e: &NodeError| {
+/// Picks the more informative of two errors. An unreachable server is the least informative.
+fn more_informative(one: NodeError, other: NodeError) -> NodeError {
+    let is_unreachable = |e: &NodeError| {
         matches!(
             e,
             NodeError::NoServer
-                | NodeError::Unknown(..)
+                | NodeError::Unresolved(..)
                 | NodeError::Member(MemberError::Unreachable { .. })
         )
     };
-    std::cmp::max_by_key(one, other, |e| (is_out(e), !is_away(e)))
+    std::cmp::max_by_key(one, other, |e| (is_removed(e), !is_unreachable(e)))
 }
 
-/// Asks one server who leads; answers at which of its addresses it did.
-async fn ask(
+/// Queries one server for the leader. Also returns the address that responded.
+async fn query_server(
     server: String,
     me: Arc<Membership>,
     trust: Arc<TrustStore>,
 ) -> Result<(SocketAddr, ServerDirectory), NodeError> {
-    let mut last = NodeError::NoServer;
+    let mut last_error = NodeError::NoServer;
     for address in resolve(&server).await? {
-        match who_leads(address, &me, trust.clone()).await {
-            Ok(said) => return Ok((address, said)),
-            Err(e) => last = telling(last, NodeError::Member(e)),
+        match query_leader(address, &me, trust.clone()).await {
+            Ok(directory) => return Ok((address, directory)),
+            Err(e) => last_error = more_informative(last_error, NodeError::Member(e)),
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 impl Dialer {
     pub(crate) fn new(
         data: PathBuf,
         mut joining: JoinConfig,
-        own: Identity,
+        identity: Identity,
         me: Membership,
     ) -> Result<Self, NodeError> {
         let before = SavedAddresses::load(&data);
@@ -85,7 +85,7 @@ impl Dialer {
         }
         Ok(Self {
             joining,
-            own,
+            identity,
             known: std::sync::Mutex::new(before.servers),
             trust: me.trust().map_err(NodeError::Member)?,
             me: Mutex::new(me),
@@ -95,9 +95,9 @@ impl Dialer {
         })
     }
 
-    /// Of its certificate.
-    pub(crate) async fn life(&self) -> Lifetime {
-        self.me.lock().await.life
+    /// The validity period of the node's certificate.
+    pub(crate) async fn cert_lifetime(&self) -> Lifetime {
+        self.me.lock().await.lifetime
     }
 
     /// Reads the node's identity, unless a dial or a renewal is using it.
@@ -105,144 +105,153 @@ impl Dialer {
         self.me.try_lock().ok().map(|me| read(&me))
     }
 
-    /// Every server that it knows of, first those that it was told.
-    fn all(&self) -> Vec<String> {
+    /// All known server addresses, with the configured ones first.
+    fn all_servers(&self) -> Vec<String> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let told = &self.joining.servers;
-        told.iter()
-            .chain(known.iter().filter(|s| !told.contains(s)))
+        let configured = &self.joining.servers;
+        configured
+            .iter()
+            .chain(known.iter().filter(|s| !configured.contains(s)))
             .cloned()
             .collect()
     }
 
-    /// A connection to the leader. All servers are asked at once where it is: an address that is gone takes seconds to say nothing.
+    /// Connects to the leader. All servers are queried concurrently, because a dead address takes seconds to time out.
     pub(crate) async fn dial(&self) -> Result<DialedSession, NodeError> {
-        let mut last = NodeError::NoServer;
-        // If that fails, it may be this machine's clock that is wrong.
-        if !self.life().await.covers(unix_now())
+        let mut last_error = NodeError::NoServer;
+        // Continue even if renewal fails, because this machine's clock may be wrong.
+        if !self.cert_lifetime().await.covers(unix_now())
             && let Err(e) = self.renew().await
         {
-            last = e;
+            last_error = e;
         }
         let mut me = self.me.lock().await;
-        let shown = Arc::new(me.copy().map_err(NodeError::Member)?);
-        let ask = |server| ask(server, shown.clone(), self.trust.clone());
-        let mut asked: JoinSet<_> = self.all().into_iter().map(ask).collect();
-        while let Some(Ok(answer)) = asked.join_next().await {
-            let dialled = match answer {
-                Ok((address, said)) => self.led(address, said, &mut me).await,
+        let identity = Arc::new(me.copy().map_err(NodeError::Member)?);
+        let query = |server| query_server(server, identity.clone(), self.trust.clone());
+        let mut queries: JoinSet<_> = self.all_servers().into_iter().map(query).collect();
+        while let Some(Ok(response)) = queries.join_next().await {
+            let dialled = match response {
+                Ok((address, directory)) => self.dial_leader(address, directory, &mut me).await,
                 Err(e) => Err(e),
             };
             match dialled {
                 Ok(dialled) => {
-                    // Cut off, they would be counted as refused at the other end.
-                    asked.detach_all();
+                    // Let the other queries finish: a server counts an aborted handshake as a rejection.
+                    queries.detach_all();
                     return Ok(dialled);
                 }
-                Err(e) => last = telling(last, e),
+                Err(e) => last_error = more_informative(last_error, e),
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    /// A connection to the leader, as this server knows it.
-    async fn led(
+    /// Connects to the leader named in one server's directory.
+    async fn dial_leader(
         &self,
         address: SocketAddr,
-        said: ServerDirectory,
+        directory: ServerDirectory,
         me: &mut Membership,
     ) -> Result<DialedSession, NodeError> {
-        let leader = match &said.leads {
+        let leader = match &directory.leads {
             LeaderHint::Me => vec![address],
             LeaderHint::Other(leader) => resolve(leader).await?,
             LeaderHint::Nobody => Vec::new(),
         };
-        self.learn(said);
-        let mut last = NodeError::NoLeader;
+        self.update_servers(directory);
+        let mut last_error = NodeError::NoLeader;
         for leader in leader {
-            // Another's list may be behind.
+            // A follower's server list may be stale.
             if leader != address
-                && let Ok(said) = who_leads(leader, me, self.trust.clone()).await
+                && let Ok(directory) = query_leader(leader, me, self.trust.clone()).await
             {
-                self.learn(said);
+                self.update_servers(directory);
             }
             match dial_session(leader, me, self.trust.clone()).await {
-                Ok(dialled) if dialled.differs => return self.along(leader, me, dialled).await,
+                Ok(dialled) if dialled.roots_differ => {
+                    return self.follow_rotation(leader, me, dialled).await;
+                }
                 Ok(dialled) => return Ok(dialled),
-                Err(e) => last = NodeError::Member(e),
+                Err(e) => last_error = NodeError::Member(e),
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    fn learn(&self, said: ServerDirectory) {
+    fn update_servers(&self, directory: ServerDirectory) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        take_over(&mut known, said.servers, said.leads == LeaderHint::Me);
+        merge_servers(
+            &mut known,
+            directory.servers,
+            directory.leads == LeaderHint::Me,
+        );
         drop(known);
         SavedAddresses {
             told: self.joining.servers.clone(),
-            servers: self.all(),
+            servers: self.all_servers(),
             ..SavedAddresses::default()
         }
         .save(&self.data);
     }
 
-    /// Comes along with a change of the root: a new certificate and new roots, and a connection with them. If there are none yet, the
-    /// connection that there is will do.
-    async fn along(
+    /// Follows a CA rotation: renews the certificate and roots, then reconnects. If renewal fails,
+    /// returns the existing connection.
+    async fn follow_rotation(
         &self,
         leader: SocketAddr,
         me: &mut Membership,
         dialled: DialedSession,
     ) -> Result<DialedSession, NodeError> {
-        // With a certificate that it could not keep it would count as come along, and be locked out at its next start.
+        // Test that saving works first. With an unsaved certificate, the node would count as
+        // rotated and be locked out at its next start.
         let renewed = match me.save(&self.data) {
             Ok(()) => renew(leader, me, self.trust.clone()).await,
-            full => full,
+            error => error,
         };
         if let Err(why) = renewed {
             tracing::warn!(%why, "cannot get a new certificate for the root CA rotation; will retry");
             return Ok(dialled);
         }
         drop(dialled);
-        self.keep(me)?;
+        self.save_identity(me)?;
         tracing::info!("renewed this node's certificate for the root CA rotation");
         let again = dial_session(leader, me, self.trust.clone()).await;
         again.map_err(NodeError::Member)
     }
 
-    fn keep(&self, me: &Membership) -> Result<(), NodeError> {
+    fn save_identity(&self, me: &Membership) -> Result<(), NodeError> {
         let saved = me.save(&self.data);
         self.is_unsaved.store(saved.is_err(), Ordering::Relaxed);
         saved.map_err(NodeError::Member)
     }
 
-    /// Writes down a certificate that the disk did not take when it was new.
-    pub(crate) async fn keep_unsaved(&self) {
+    /// Retries saving a renewed certificate whose first save failed.
+    pub(crate) async fn retry_save(&self) {
         if self.is_unsaved.load(Ordering::Relaxed) {
-            let _tried_again_later = self.keep(&*self.me.lock().await);
+            // A failure is retried at the next call.
+            let _ = self.save_identity(&*self.me.lock().await);
         }
     }
 
-    /// Gets a new certificate from any server.
+    /// Renews the certificate through any server.
     pub(crate) async fn renew(&self) -> Result<(), NodeError> {
-        let mut last = NodeError::NoServer;
-        for server in self.all() {
+        let mut last_error = NodeError::NoServer;
+        for server in self.all_servers() {
             for address in resolve(&server).await.unwrap_or_default() {
                 let mut me = self.me.lock().await;
                 match renew(address, &mut me, self.trust.clone()).await {
-                    Ok(()) => return self.keep(&me),
-                    Err(e) => last = telling(last, NodeError::Member(e)),
+                    Ok(()) => return self.save_identity(&me),
+                    Err(e) => last_error = more_informative(last_error, NodeError::Member(e)),
                 }
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    /// Joins again with its token and the key that it has.
+    /// Rejoins with the join token and the existing key.
     pub(crate) async fn rejoin(&self) -> Result<(), NodeError> {
-        // Another first each time: what a denied server signs is of no use.
-        let mut servers = self.all();
+        // Start with a different server each time, because a certificate signed by a denied server is useless.
+        let mut servers = self.all_servers();
         let first = self.rejoins.fetch_add(1, Ordering::Relaxed) % servers.len().max(1);
         servers.rotate_left(first);
         let joining = JoinConfig {
@@ -250,24 +259,24 @@ impl Dialer {
             token: self.joining.token,
         };
         let mut me = self.me.lock().await;
-        *me = enter(&self.data, &joining, &self.own, &me.key, None).await?;
+        *me = join_cluster(&self.data, &joining, &self.identity, &me.key, None).await?;
         self.trust
             .set_roots(&me.roots)
             .map_err(|e| NodeError::Member(e.into()))
     }
 }
 
-/// Takes over which servers there are. The leader knows; what another says may be of long ago, before those came that are left now, so
-/// nobody is forgotten for its word.
-pub fn take_over(known: &mut Vec<String>, said: Vec<String>, by_leader: bool) {
-    if said.is_empty() {
+/// Merges a reported server list into `known`. The leader's list replaces it. A follower's list may
+/// predate all current servers, so it only adds entries.
+pub fn merge_servers(known: &mut Vec<String>, reported: Vec<String>, by_leader: bool) {
+    if reported.is_empty() {
         return;
     }
     if by_leader || known.len() > SERVERS_MAX {
-        *known = said;
+        *known = reported;
         return;
     }
-    for server in said {
+    for server in reported {
         if !known.contains(&server) {
             known.push(server);
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_cluster::{DialedSession, Membership, probe, unix_now};
-use prism_pki::{ClusterId, Pin, Role, again_in};
+use prism_pki::{ClusterId, Pin, Role, renewal_retry_secs};
 use prism_protocol::NodeRpc;
 use prism_proxy::ProxyClient;
 use prism_runtime::Runtime;
@@ -16,7 +16,7 @@ use prism_sandbox::ProcessRuntime;
 use prism_services::TableUpdate;
 use prism_store::BoxFuture;
 use prism_telemetry::{catalog, global};
-use prism_transport::{WireError, carry_greeted, greet_control};
+use prism_transport::{WireError, handshake_with_control, relay_negotiated};
 use prism_types::{Millis, Name, NodeId};
 use prism_worker::{Departure, Worker};
 use tokio::task::JoinHandle;
@@ -24,40 +24,40 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::NodeError;
 use crate::identity::{self, Identity};
-use crate::joining::{JoinConfig, enter, fresh_id, joining_key, lock, resolve};
-use crate::node::{PanicGuard, STOP_WAIT, open_apart};
+use crate::joining::{JoinConfig, fresh_id, join_cluster, joining_key, lock, resolve};
+use crate::node::{PanicGuard, STOP_TIMEOUT, open_worker_async};
 use crate::saved_addresses::SavedAddresses;
 use crate::services::{self, ClusterExposure, CredentialSource};
-use crate::worker_dialer::{Dialer, is_out};
+use crate::worker_dialer::{Dialer, is_removed};
 use crate::worker_status::note_session;
 use crate::{NodeConfig, StartedAs, format, join_check, started_as};
 
-/// Between two attempts to reach a server: at first, and at most.
-const SOON: Duration = Duration::from_millis(200);
-const LATER: Duration = Duration::from_secs(5);
-/// What runs on a node that is no member any more has so long to end.
-const GRACE: Millis = Millis(5_000);
-/// How often the certificate is looked at.
-const LOOK: Duration = Duration::from_secs(1);
-/// A session of this length was a good one: the next attempt is soon.
-const GOOD: Duration = Duration::from_secs(10);
-/// So many short sessions in a row are more than new servers and a new root bring about.
-const SHORT_MAX: u32 = 12;
+/// The initial and maximum delays between attempts to reach a server.
+const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(200);
+const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
+/// The grace period for stopping tasks on a node that is no longer a member.
+const STOP_GRACE: Millis = Millis(5_000);
+/// How often the certificate is checked for renewal.
+const RENEWAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A session that lasts this long resets the reconnect backoff.
+const STABLE_SESSION: Duration = Duration::from_secs(10);
+/// Number of consecutive short sessions that triggers a warning. New servers and CA rotations cause fewer.
+const SHORT_SESSIONS_MAX: u32 = 12;
 
-/// How often a node that is out tries its token, each time at another server.
-const REJOINS: u32 = 7;
+/// Maximum number of rejoin attempts by a removed node, each starting at a different server.
+const REJOINS_MAX: u32 = 7;
 
-/// A node that runs work.
+/// A running worker-only node.
 #[derive(Debug)]
 pub struct WorkerNode {
-    /// Its id.
+    /// The node's ID.
     pub id: NodeId,
-    /// Its name.
+    /// The node's name.
     pub name: Name,
-    /// Its cluster.
+    /// The cluster's ID.
     pub cluster: ClusterId,
     runtime: Arc<ProcessRuntime>,
-    runs_end: bool,
+    stops_work: bool,
     extension: Option<Arc<dyn crate::NodeExtension>>,
     data_dir: PathBuf,
     stop: CancellationToken,
@@ -65,10 +65,11 @@ pub struct WorkerNode {
     _lock: File,
 }
 
-/// Starts a node that runs work; it joins first, if it has not before.
+/// Starts a worker node, joining the cluster first if necessary. Once it has joined, it can start
+/// without a reachable server.
 ///
 /// # Errors
-/// When the directory cannot be used, or the cluster does not let it in. Later no server need be reachable.
+/// Fails if the data directory is unusable or the cluster does not admit the node.
 pub fn start_worker(
     config: NodeConfig,
     joining: JoinConfig,
@@ -90,18 +91,18 @@ pub fn start_worker(
                 "{data} is the directory of a server, but this node was started as a worker"
             )));
         }
-        let runs_end = config.runs_end_with_node;
+        let stops_work = config.runs_end_with_node;
         let mut config = config;
         config.join = Some(joining.clone());
-        let kept = Membership::load(data).map_err(NodeError::Member)?;
-        join_check::check(&config, kept.as_ref(), None).await?;
-        let (own, me) = member(&config, &joining).await?;
+        let stored = Membership::load(data).map_err(NodeError::Member)?;
+        join_check::check(&config, stored.as_ref(), None).await?;
+        let (own, me) = load_or_join(&config, &joining).await?;
         // Without a proxy a worker opens no port, so borrowed workers can share a host.
         let proxy = match config.borrowed {
             Some(_) => None,
             None => services::proxy_client(&config, own.id, ClusterExposure::Worker).await?,
         };
-        let (worker, runtime) = open_apart(&config, &own, proxy.clone()).await?;
+        let (worker, runtime) = open_worker_async(&config, &own, proxy.clone()).await?;
         crate::worker_status::write(data, &runtime.capabilities());
         let stop = CancellationToken::new();
         let cluster = me.cluster;
@@ -112,7 +113,7 @@ pub fn start_worker(
             .clone()
             .map(|proxy| source.follow(proxy, stop.clone()));
         let mut tasks = vec![
-            prism_spawn::task(keep_session(
+            prism_spawn::task(session_loop(
                 dialer.clone(),
                 worker,
                 proxy,
@@ -120,7 +121,7 @@ pub fn start_worker(
                 config.borrowed.map(|borrowed| borrowed.departure),
                 stop.clone(),
             )),
-            prism_spawn::task(keep_certificate(dialer, stop.clone())),
+            prism_spawn::task(renewal_loop(dialer, stop.clone())),
         ];
         tasks.extend(follow);
         Ok(WorkerNode {
@@ -128,7 +129,7 @@ pub fn start_worker(
             name: own.name,
             cluster,
             runtime,
-            runs_end,
+            stops_work,
             extension: config.extension.clone(),
             data_dir: data.clone(),
             stop,
@@ -138,17 +139,17 @@ pub fn start_worker(
     })
 }
 
-/// Who this node is, as it was kept or after it has joined.
-async fn member(
+/// Loads the node's identity, joining the cluster if it has none.
+async fn load_or_join(
     config: &NodeConfig,
     joining: &JoinConfig,
 ) -> Result<(Identity, Membership), NodeError> {
     let data = &config.data_dir;
     let directory = |e| NodeError::Directory(data.display().to_string(), e);
-    let kept = Membership::load(data).map_err(NodeError::Member)?;
-    let before = identity::kept(data).map_err(directory)?;
+    let stored = Membership::load(data).map_err(NodeError::Member)?;
+    let before = identity::read_stored(data).map_err(directory)?;
     let mut name = config.name.as_ref();
-    if let (Some(_), Some(before)) = (&kept, &before)
+    if let (Some(_), Some(before)) = (&stored, &before)
         && let Some(other) = name.take_if(|name| **name != before.name)
     {
         tracing::warn!(
@@ -157,9 +158,9 @@ async fn member(
         );
     }
     let own = identity::load(data, name, fresh_id()).map_err(directory)?;
-    let me = match kept {
+    let me = match stored {
         Some(me) if me.role == Role::Worker && me.node == own.id => {
-            known_root(data, joining, &own, me).await?
+            rejoin_if_root_changed(data, joining, &own, me).await?
         }
         Some(me) => {
             return Err(NodeError::Foreign(format!(
@@ -171,23 +172,24 @@ async fn member(
             )));
         }
         None => {
-            let me = enter(data, joining, &own, &joining_key(data)?, None).await?;
-            let _only_a_copy = fs::remove_file(data.join("joining.key"));
+            let me = join_cluster(data, joining, &own, &joining_key(data)?, None).await?;
+            // The key is now stored in the identity file.
+            let _ = fs::remove_file(data.join("joining.key"));
             me
         }
     };
     Ok((own, me))
 }
 
-/// A member whose token is of another root than those that it trusts joins again: the root was changed while it was away. If that fails,
-/// it stays who it is: the token may be an old one.
-async fn known_root(
+/// Rejoins if the join token pins an untrusted root, which suggests a CA rotation while the node
+/// was offline. On failure, the current identity is retained, because the token may be stale.
+async fn rejoin_if_root_changed(
     data: &Path,
     joining: &JoinConfig,
     own: &Identity,
     me: Membership,
 ) -> Result<Membership, NodeError> {
-    let pins = prism_pki::pins_in(&me.roots).map_err(|e| NodeError::Member(e.into()))?;
+    let pins = prism_pki::certificate_pins(&me.roots).map_err(|e| NodeError::Member(e.into()))?;
     let other = joining.token.filter(|token| !pins.contains(&token.pin));
     if other.is_none() {
         if joining.token.is_some() {
@@ -212,7 +214,7 @@ async fn known_root(
             me.cluster
         )));
     }
-    match enter(data, &joining, own, &me.key, None).await {
+    match join_cluster(data, &joining, own, &me.key, None).await {
         Ok(joined) => Ok(joined),
         Err(why) => {
             tracing::warn!(
@@ -224,7 +226,8 @@ async fn known_root(
     }
 }
 
-/// Whether one of these servers has the `other` root only, and another one of its `own` only. While a root is changed a server has both.
+/// Whether one server has only the `other` root while another has only one of the `own` roots.
+/// During a CA rotation, a server has both.
 async fn are_two_clusters(servers: &[String], other: Pin, own: &[Pin]) -> bool {
     let (mut is_other, mut is_own) = (false, false);
     for server in servers {
@@ -242,24 +245,24 @@ async fn are_two_clusters(servers: &[String], other: Pin, own: &[Pin]) -> bool {
 }
 
 impl WorkerNode {
-    /// Which tasks no sandbox can be made for here.
-    pub fn lacking(&self) -> prism_worker::PlainInstead {
-        prism_worker::lacking(&self.runtime.capabilities())
+    /// The kinds of task that cannot be sandboxed on this machine.
+    pub fn unsandboxed_tasks(&self) -> prism_worker::UnsandboxedFallback {
+        prism_worker::unsandboxable_tasks(&self.runtime.capabilities())
     }
 
-    /// Stops in order. What runs goes on unless it ends with the node, and is taken up again at the next start.
+    /// Shuts down gracefully. Unless work ends with the node, it continues to run and is adopted at the next start.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.stop.cancel();
             for task in self.tasks {
-                if tokio::time::timeout(STOP_WAIT, task).await.is_err() {
+                if tokio::time::timeout(STOP_TIMEOUT, task).await.is_err() {
                     tracing::warn!("a component did not stop in time; continuing shutdown");
                 }
             }
-            if self.runs_end {
+            if self.stops_work {
                 let (extension, runtime, data) =
                     (self.extension, self.runtime, self.data_dir.clone());
-                let _ended_or_panicked = prism_spawn::blocking(move || {
+                let _ = prism_spawn::blocking(move || {
                     if let Some(extension) = extension {
                         extension.stop_workloads(&data, &*runtime);
                     }
@@ -273,14 +276,15 @@ impl WorkerNode {
     }
 }
 
-/// A little more or less, so that workers that lost their server together do not all come back together.
-fn spread(wait: Duration) -> Duration {
+/// Adds jitter, so that workers that lost their server together do not all reconnect at once.
+fn jittered(wait: Duration) -> Duration {
     let mut byte = [0];
-    let _zero_will_do = rustix::rand::getrandom(&mut byte, rustix::rand::GetRandomFlags::empty());
+    // Zero is an acceptable fallback.
+    let _ = rustix::rand::getrandom(&mut byte, rustix::rand::GetRandomFlags::empty());
     wait.mul_f64(0.5 + f64::from(byte[0]) / 255.0)
 }
 
-/// Serves a session until it is over; answers why, if it was not ended here.
+/// Serves a session until it closes. Returns the transport error unless this side closed it.
 async fn serve(
     dialled: DialedSession,
     worker: &mut Worker,
@@ -288,24 +292,24 @@ async fn serve(
     stop: &CancellationToken,
 ) -> Option<WireError> {
     let greeted = tokio::select! {
-        greeted = greet_control(dialled.stream) => greeted,
+        greeted = handshake_with_control(dialled.stream) => greeted,
         () = stop.cancelled() => return None,
     };
     let greeted = match greeted {
         Ok(greeted) => greeted,
         Err(why) => return Some(why),
     };
-    let (far, end) = prism_protocol::pair();
-    let carried = prism_spawn::task(carry_greeted(greeted, far, service));
+    let (transport_end, end) = prism_protocol::pair();
+    let transport = prism_spawn::task(relay_negotiated(greeted, transport_end, service));
     worker.run(end, stop.clone()).await;
-    if carried.is_finished() {
-        return carried.await.ok();
+    if transport.is_finished() {
+        return transport.await.ok();
     }
-    carried.abort();
+    transport.abort();
     None
 }
 
-async fn keep_session(
+async fn session_loop(
     dialer: Arc<Dialer>,
     mut worker: Worker,
     proxy: Option<ProxyClient>,
@@ -313,17 +317,17 @@ async fn keep_session(
     departure: Option<Departure>,
     stop: CancellationToken,
 ) {
-    let _vital = PanicGuard("the worker's session");
+    let _panic_guard = PanicGuard("the worker's session");
     let service = worker.service();
-    let (mut wait, mut told, mut short) = (SOON, String::new(), 0_u32);
+    let (mut wait, mut logged, mut short) = (RECONNECT_DELAY_MIN, String::new(), 0_u32);
     let mut rejoins = 0;
     loop {
         let dial = async {
-            // A session that is refused is just closed; the answer to a renewal says why.
+            // A rejected session is closed without a reason, but a renewal response includes one.
             if short > 0
                 && short.is_multiple_of(3)
                 && let Err(why) = dialer.renew().await
-                && is_out(&why)
+                && is_removed(&why)
             {
                 return Err(why);
             }
@@ -332,53 +336,54 @@ async fn keep_session(
         match stop.run_until_cancelled(dial).await {
             None => return,
             Some(Ok(dialled)) => {
-                told.clear();
+                logged.clear();
                 rejoins = 0;
                 note_session(&dialer.data, None);
-                let began = Instant::now();
-                tracing::info!(server = %dialled.peer.holder.id, "connected");
+                let started = Instant::now();
+                tracing::info!(server = %dialled.peer.subject.id, "connected");
                 global().set(&catalog::WORKER_CONNECTED, [], 1.0);
-                let over = serve(dialled, &mut worker, service.clone(), &stop).await;
+                let error = serve(dialled, &mut worker, service.clone(), &stop).await;
                 global().set(&catalog::WORKER_CONNECTED, [], 0.0);
-                if let Some(why) = over {
+                if let Some(why) = error {
                     tracing::warn!(%why, "disconnected from the server; running work continues");
                 }
-                short = short % SHORT_MAX + 1;
-                if began.elapsed() > GOOD {
-                    (wait, short) = (SOON, 0);
+                short = short % SHORT_SESSIONS_MAX + 1;
+                if started.elapsed() > STABLE_SESSION {
+                    (wait, short) = (RECONNECT_DELAY_MIN, 0);
                 }
-                if short == SHORT_MAX {
+                if short == SHORT_SESSIONS_MAX {
                     tracing::warn!(
                         "sessions keep ending early; if another machine uses a copy of this data directory, the two disconnect each other: stop one and rejoin it with an empty directory"
                     );
                 }
             }
             // A borrowed machine's token is used up, so it cannot rejoin.
-            Some(Err(why)) if is_out(&why) && departure.is_some() => {
+            Some(Err(why)) if is_removed(&why) && departure.is_some() => {
                 return departure.iter().for_each(Departure::mark_removed);
             }
-            // Once, not at every attempt.
-            Some(Err(why)) if is_out(&why) => {
-                if std::mem::replace(&mut told, "out".to_owned()) != told {
+            // Handle the removal once, not on every attempt.
+            Some(Err(why)) if is_removed(&why) => {
+                if std::mem::replace(&mut logged, "out".to_owned()) != logged {
                     note_session(&dialer.data, Some(&why.to_string()));
                     suspend(&worker, proxy.as_ref());
-                    let again = left_out(&why, &dialer, runtime.clone());
-                    // The server that was asked may be one that is denied itself.
+                    let rejoin = handle_removal(&why, &dialer, runtime.clone());
+                    // Retry, because the server that handled the join may itself be denied.
                     rejoins += 1;
-                    if stop.run_until_cancelled(again).await == Some(true) && rejoins < REJOINS {
-                        told.clear();
+                    if stop.run_until_cancelled(rejoin).await == Some(true) && rejoins < REJOINS_MAX
+                    {
+                        logged.clear();
                     }
                 }
             }
             Some(Err(why)) => {
-                if std::mem::replace(&mut told, why.to_string()) != told {
+                if std::mem::replace(&mut logged, why.to_string()) != logged {
                     report_no_session(&dialer, &why);
                 }
             }
         }
-        stop.run_until_cancelled(tokio::time::sleep(spread(wait)))
+        stop.run_until_cancelled(tokio::time::sleep(jittered(wait)))
             .await;
-        wait = (wait * 2).min(LATER);
+        wait = (wait * 2).min(RECONNECT_DELAY_MAX);
     }
 }
 
@@ -403,18 +408,19 @@ fn suspend(worker: &Worker, proxy: Option<&ProxyClient>) {
     }
 }
 
-/// The cluster has given this node's work to others, and cannot end it here any more. One that was only forgotten joins again, if it has a token;
-/// answers whether that is worth another try, should it still be out.
-async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>) -> bool {
-    let end = move || {
+/// Stops a removed node's tasks, which the cluster has rescheduled and can no longer stop. Then
+/// tries to rejoin, which works for a forgotten node that has a token. Returns whether another
+/// attempt could help.
+async fn handle_removal(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>) -> bool {
+    let stop_tasks = move || {
         let live = runtime
             .observe()?
             .into_iter()
             .filter(|run| run.exited.is_none() && run.id.as_task().is_some());
         let ids: Vec<_> = live.map(|run| run.id).collect();
-        runtime.stop(&ids, GRACE).map(|()| ids.len())
+        runtime.stop(&ids, STOP_GRACE).map(|()| ids.len())
     };
-    match prism_spawn::blocking(end)
+    match prism_spawn::blocking(stop_tasks)
         .await
         .expect("asking the runtime does not panic")
     {
@@ -436,25 +442,34 @@ async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>
     !matches!(joined, Err(NodeError::NoToken))
 }
 
-/// By the time of day, and not by a timer: that stands still while the machine sleeps.
-async fn keep_certificate(dialer: Arc<Dialer>, stop: CancellationToken) {
+/// Renews the certificate when due. Polls the wall clock, because timers pause while the machine is suspended.
+async fn renewal_loop(dialer: Arc<Dialer>, stop: CancellationToken) {
     let mut jitter = [0; 4];
-    let _zero_will_do = rustix::rand::getrandom(&mut jitter, rustix::rand::GetRandomFlags::empty());
+    // Zero is an acceptable fallback.
+    let _ = rustix::rand::getrandom(&mut jitter, rustix::rand::GetRandomFlags::empty());
     let jitter = u32::from_le_bytes(jitter);
-    let look = async || {
-        tokio::time::sleep(LOOK).await;
-        dialer.keep_unsaved().await;
-        if !dialer.life().await.is_due(jitter, unix_now()) {
+    let poll = async || {
+        tokio::time::sleep(RENEWAL_POLL_INTERVAL).await;
+        dialer.retry_save().await;
+        if !dialer
+            .cert_lifetime()
+            .await
+            .is_renewal_due(jitter, unix_now())
+        {
             return;
         }
         if let Err(why) = dialer.renew().await {
             tracing::warn!(%why, "cannot renew this node's certificate; will retry");
         }
-        // One that lives for minutes only may be due again at once.
-        let life = dialer.life().await;
-        if life.is_due(jitter, unix_now()) {
-            tokio::time::sleep(spread(Duration::from_secs(again_in(life, unix_now())))).await;
+        // Back off: a certificate that lasts only minutes may be due again immediately.
+        let life = dialer.cert_lifetime().await;
+        if life.is_renewal_due(jitter, unix_now()) {
+            tokio::time::sleep(jittered(Duration::from_secs(renewal_retry_secs(
+                life,
+                unix_now(),
+            ))))
+            .await;
         }
     };
-    while stop.run_until_cancelled(look()).await.is_some() {}
+    while stop.run_until_cancelled(poll()).await.is_some() {}
 }

@@ -11,21 +11,21 @@ use prism_control::Control;
 use prism_protocol::{Hello, NodeRpc, Readings, ToControl, WorkerEnd, pair};
 use prism_raft::{Config, RaftStore, open};
 use prism_store::Store;
-use prism_transport::carry_control;
+use prism_transport::relay_control;
 use prism_types::{Labels, NodeId};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-const LIMIT: Duration = Duration::from_secs(60);
-/// How soon all agree once they reach each other.
-const CONVERGED: Duration = Duration::from_secs(5);
-/// How often the labels change.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Time limit for all servers to agree once they can reach each other.
+const CONVERGENCE_MAX: Duration = Duration::from_secs(5);
+/// The number of label changes.
 const FLIPS: u32 = 1_000;
-/// After so many the leader of that moment is cut off, or let back.
-const TURN: u32 = 100;
+/// The number of label changes per cycle of partitioning the leader and healing.
+const FLIPS_PER_CYCLE: u32 = 100;
 
-fn me() -> NodeId {
+fn worker_id() -> NodeId {
     NodeId::new(1, 7)
 }
 
@@ -39,25 +39,25 @@ fn labels(flip: u32) -> Labels {
     pairs.map(|(k, v)| (k.to_owned(), v)).into()
 }
 
-/// A server: its store, and its leader while it leads.
+/// A server's store, and its control handle while it is the leader.
 struct Server {
     number: u64,
     store: Arc<RaftStore>,
     leads: watch::Receiver<Option<Control>>,
 }
 
-/// Leads whenever it is this server's turn.
-async fn lead(store: Arc<RaftStore>, seat: watch::Sender<Option<Control>>) {
-    let mut standing = store.standing();
+/// Runs the leader loop whenever this server is elected.
+async fn lead(store: Arc<RaftStore>, leader_tx: watch::Sender<Option<Control>>) {
+    let mut status = store.raft_status();
     loop {
-        if standing.borrow_and_update().leading
+        if status.borrow_and_update().leading
             && let Ok((control, leader)) = prism_control::open(store.clone()).await
         {
-            seat.send_replace(Some(control));
-            let _deposed = leader.run(CancellationToken::new()).await;
-            seat.send_replace(None);
+            leader_tx.send_replace(Some(control));
+            let _ = leader.run(CancellationToken::new()).await;
+            leader_tx.send_replace(None);
         }
-        let _again = tokio::time::timeout(Duration::from_millis(20), standing.changed()).await;
+        let _ = tokio::time::timeout(Duration::from_millis(20), status.changed()).await;
     }
 }
 
@@ -68,8 +68,8 @@ async fn start(net: &Arc<Net>, dir: &std::path::Path, number: u64) -> Server {
     config.dial = Some(net.dial(number));
     let store = open(config).await.unwrap();
     net.begins(number, &store);
-    let (seat, leads) = watch::channel(None);
-    tokio::spawn(lead(store.clone(), seat));
+    let (leader_tx, leads) = watch::channel(None);
+    tokio::spawn(lead(store.clone(), leader_tx));
     Server {
         number,
         store,
@@ -77,7 +77,7 @@ async fn start(net: &Arc<Net>, dir: &std::path::Path, number: u64) -> Server {
     }
 }
 
-async fn three(net: &Arc<Net>, dir: &std::path::Path) -> Vec<Server> {
+async fn three_servers(net: &Arc<Net>, dir: &std::path::Path) -> Vec<Server> {
     let first = start(net, dir, 1).await;
     first.store.readdress(1, "at-1").await.unwrap();
     let mut servers = vec![first];
@@ -93,43 +93,43 @@ async fn three(net: &Arc<Net>, dir: &std::path::Path) -> Vec<Server> {
     servers
 }
 
-async fn until(what: &str, mut is: impl FnMut() -> bool) {
-    let end = Instant::now() + LIMIT;
-    while !is() {
-        assert!(Instant::now() < end, "waited for {what}");
+async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "waited for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// A node that refuses all calls: the far end of a connection that is over.
-async fn nobody() -> Arc<dyn NodeRpc> {
-    let (here, mut there) = tokio::io::duplex(64);
+/// An RPC client whose connection is closed, so every call fails.
+async fn disconnected_rpc() -> Arc<dyn NodeRpc> {
+    let (local, mut remote) = tokio::io::duplex(64);
     let (_end, far) = pair();
-    there.write_all(b"PRSM\x03\0\x0a\0").await.unwrap();
-    let (link, _carried) = carry_control(here, far).await.unwrap();
+    remote.write_all(b"PRSM\x03\0\x0a\0").await.unwrap();
+    let (link, _transport) = relay_control(local, far).await.unwrap();
     Arc::new(link.node)
 }
 
-/// The node: it has a session with whom it takes for the leader, and says its labels there.
+/// A fake worker that reports its labels to the server it believes is the leader.
 struct Node<'s> {
     servers: &'s [Server],
-    with: Option<(u64, WorkerEnd)>,
+    session: Option<(u64, WorkerEnd)>,
     service: Arc<dyn NodeRpc>,
-    /// Labels that a server has taken at the session's begin, where one cannot be said to have them yet.
-    greetings: u32,
+    /// The number of sessions opened.
+    sessions_opened: u32,
 }
 
 impl Node<'_> {
     fn hello(labels: Labels) -> ToControl {
         ToControl::Hello(Box::new(Hello {
             labels,
-            ..Hello::empty(me(), "w1".parse().unwrap())
+            ..Hello::empty(worker_id(), "w1".parse().unwrap())
         }))
     }
 
-    /// Says its labels: in the session that it has, or as a node that comes to a server which believes that it leads.
-    async fn say(&mut self, labels: Labels) {
-        if let Some((_, worker)) = &self.with
+    /// Reports `labels` in the current session, or opens one with a server that believes it is the leader.
+    async fn report(&mut self, labels: Labels) {
+        if let Some((_, worker)) = &self.session
             && worker
                 .to_control
                 .send(Self::hello(labels.clone()))
@@ -138,15 +138,15 @@ impl Node<'_> {
         {
             let (readings, credits) = (Readings::default(), 0);
             let beat = ToControl::Heartbeat { readings, credits };
-            let _over = worker.to_control.send(beat).await;
+            let _ = worker.to_control.send(beat).await;
             return;
         }
-        self.with = None;
+        self.session = None;
         let leader = self.servers.iter().find_map(|s| {
             let control = s.leads.borrow().clone()?;
             Some((s.number, control))
         });
-        // Nobody leads for the moment: it comes when somebody does, with what its labels are then.
+        // There is no leader. A later call connects with the labels of that moment.
         let Some((number, control)) = leader else {
             tokio::time::sleep(Duration::from_millis(10)).await;
             return;
@@ -155,35 +155,37 @@ impl Node<'_> {
         let service = self.service.clone();
         tokio::spawn(async move { control.serve_worker(end, service).await });
         worker.to_control.send(Self::hello(labels)).await.unwrap();
-        self.greetings += 1;
-        self.with = Some((number, worker));
+        self.sessions_opened += 1;
+        self.session = Some((number, worker));
     }
 
-    /// As a node whose server does not answer it any more.
-    fn leave(&mut self) {
-        self.with = None;
+    /// Drops the session, as a node does when its server stops responding.
+    fn disconnect(&mut self) {
+        self.session = None;
     }
 }
 
-/// What a server has of the node's labels, whoever leads.
-async fn known(server: &Server) -> Option<Labels> {
-    let control = prism_control::frozen(server.store.clone()).await.unwrap();
-    let labels = control.read(|s| s.node(me()).map(|n| n.record().labels.clone()));
+/// The node's labels in this server's replica, regardless of which server leads.
+async fn stored_labels(server: &Server) -> Option<Labels> {
+    let control = prism_control::open_read_only(server.store.clone())
+        .await
+        .unwrap();
+    let labels = control.read(|s| s.node(worker_id()).map(|n| n.record().labels.clone()));
     labels.await
 }
 
-/// How long it takes until every server has these labels.
-async fn agreed(servers: &[Server], wanted: &Labels) -> Duration {
-    let begin = Instant::now();
+/// Waits until every server has these labels, and returns the time taken.
+async fn wait_converged(servers: &[Server], wanted: &Labels) -> Duration {
+    let started = Instant::now();
     loop {
         let mut all = true;
         for server in servers {
-            all &= known(server).await.as_ref() == Some(wanted);
+            all &= stored_labels(server).await.as_ref() == Some(wanted);
         }
         if all {
-            return begin.elapsed();
+            return started.elapsed();
         }
-        assert!(begin.elapsed() < LIMIT, "the servers do not agree");
+        assert!(started.elapsed() < TIMEOUT, "the servers do not agree");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -194,66 +196,66 @@ fn leader(servers: &[Server]) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn labels_that_change_a_thousand_times_under_partitions_are_the_same_everywhere_within_5_s() {
+async fn labels_converge_within_5_s_after_a_thousand_changes_under_partitions() {
     let dir = tempfile::tempdir().unwrap();
     let net = Arc::new(Net::default());
-    let servers = three(&net, dir.path()).await;
+    let servers = three_servers(&net, dir.path()).await;
     let mut node = Node {
         servers: &servers,
-        with: None,
-        service: nobody().await,
-        greetings: 0,
+        session: None,
+        service: disconnected_rpc().await,
+        sessions_opened: 0,
     };
-    let (mut cuts, mut slowest) = (0, Duration::ZERO);
+    let (mut partitions, mut slowest) = (0, Duration::ZERO);
     for flip in 1..=FLIPS {
-        node.say(labels(flip)).await;
-        let whole = net.cut.lock().unwrap().is_empty();
-        match (flip % TURN, whole) {
+        node.report(labels(flip)).await;
+        let healed = net.cut.lock().unwrap().is_empty();
+        match (flip % FLIPS_PER_CYCLE, healed) {
             (50, true) => {
                 until("somebody to lead", || leader(&servers).is_some()).await;
-                // Half of what follows is said to one that is alone and does not know it yet.
-                let alone = leader(&servers).unwrap();
-                net.cut_off(alone);
-                cuts += 1;
+                // Half of the following updates go to a leader that does not yet know it is partitioned.
+                let isolated = leader(&servers).unwrap();
+                net.cut_off(isolated);
+                partitions += 1;
                 for more in 0..20 {
-                    node.say(labels(FLIPS + flip + more)).await;
+                    node.report(labels(FLIPS + flip + more)).await;
                 }
                 until("another to lead", || {
-                    let other = |s: &Server| s.number != alone && s.leads.borrow().is_some();
+                    let other = |s: &Server| s.number != isolated && s.leads.borrow().is_some();
                     servers.iter().any(other)
                 })
                 .await;
-                node.leave();
+                node.disconnect();
             }
             (0, false) => {
                 net.heal();
-                let begin = Instant::now();
-                // Its session may have ended with a leader that was cut off: it says the same again until somebody hears it.
+                let started = Instant::now();
+                // The session may have ended with the partitioned leader, so resend until the labels are stored.
                 until("somebody to lead", || leader(&servers).is_some()).await;
-                while known(&servers[0]).await.as_ref() != Some(&labels(flip)) {
-                    assert!(begin.elapsed() < LIMIT, "its labels are not taken");
-                    node.say(labels(flip)).await;
+                while stored_labels(&servers[0]).await.as_ref() != Some(&labels(flip)) {
+                    assert!(started.elapsed() < TIMEOUT, "its labels are not taken");
+                    node.report(labels(flip)).await;
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
-                agreed(&servers, &labels(flip)).await;
-                slowest = slowest.max(begin.elapsed());
+                wait_converged(&servers, &labels(flip)).await;
+                slowest = slowest.max(started.elapsed());
             }
             _ => {}
         }
     }
-    let last = agreed(&servers, &labels(FLIPS)).await;
+    let last = wait_converged(&servers, &labels(FLIPS)).await;
     println!(
-        "{FLIPS} flips, {cuts} partitions, {} sessions; agreed after {slowest:?} at most, {last:?} in the end",
-        node.greetings
+        "{FLIPS} flips, {partitions} partitions, {} sessions; agreed after {slowest:?} at most, {last:?} in the end",
+        node.sessions_opened
     );
-    assert_eq!(cuts, FLIPS / TURN);
+    assert_eq!(partitions, FLIPS / FLIPS_PER_CYCLE);
     assert!(
-        slowest < CONVERGED && last < CONVERGED,
+        slowest < CONVERGENCE_MAX && last < CONVERGENCE_MAX,
         "{slowest:?} {last:?}"
     );
-    // Nothing that was said to the one that was alone came up again.
+    // No update sent to a partitioned leader resurfaces.
     tokio::time::sleep(Duration::from_secs(1)).await;
     for server in &servers {
-        assert_eq!(known(server).await, Some(labels(FLIPS)));
+        assert_eq!(stored_labels(server).await, Some(labels(FLIPS)));
     }
 }

@@ -13,7 +13,7 @@ use prism_runtime_kit::{NoFiles, Script};
 use prism_spec::WireKind;
 use prism_state::{Command, State, Submission, TaskResult};
 use prism_store_kit::FakeStore;
-use prism_transport::{carry_control, carry_greeted, greet_control};
+use prism_transport::{handshake_with_control, relay_control, relay_negotiated};
 use prism_types::{
     Bytes, ExitStatus, JobId, MilliCpu, Millis, NodeId, Resources, RunId, RunReport, StopCause,
     TaskRef, TaskState, TimeMs,
@@ -24,47 +24,54 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 const NODE: NodeId = NodeId(prism_types::Id(7));
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What crossed a connection.
+/// Traffic counters for one connection.
 #[derive(Debug)]
-struct Way {
-    began: Instant,
+struct Traffic {
+    opened: Instant,
     up: AtomicU64,
     down: AtomicU64,
-    /// When the last byte crossed, microseconds after the begin.
+    /// When the last byte was transferred, in microseconds since the connection opened.
     last: AtomicU64,
 }
 
-impl Way {
-    fn crossed(&self) -> (u64, u64) {
+impl Traffic {
+    fn totals(&self) -> (u64, u64) {
         let get = |n: &AtomicU64| n.load(Ordering::SeqCst);
         (get(&self.up), get(&self.down))
     }
 }
 
-/// Carries bytes one way and counts them.
+/// Copies bytes in one direction and counts them.
 async fn copy(
     mut from: tokio::io::ReadHalf<DuplexStream>,
     mut to: tokio::io::WriteHalf<DuplexStream>,
-    way: Arc<Way>,
-    count: fn(&Way) -> &AtomicU64,
+    traffic: Arc<Traffic>,
+    count: fn(&Traffic) -> &AtomicU64,
 ) {
-    let mut piece = vec![0; 64 << 10];
-    while let Ok(n @ 1..) = from.read(&mut piece).await {
-        let since = u64::try_from(way.began.elapsed().as_micros()).unwrap();
-        way.last.store(since, Ordering::SeqCst);
-        count(&way).fetch_add(n as u64, Ordering::SeqCst);
-        if to.write_all(&piece[..n]).await.is_err() {
+    let mut buffer = vec![0; 64 << 10];
+    while let Ok(n @ 1..) = from.read(&mut buffer).await {
+        let since = u64::try_from(traffic.opened.elapsed().as_micros()).unwrap();
+        traffic.last.store(since, Ordering::SeqCst);
+        count(&traffic).fetch_add(n as u64, Ordering::SeqCst);
+        if to.write_all(&buffer[..n]).await.is_err() {
             return;
         }
     }
 }
 
-/// A connection whose worker speaks no later version than this.
-async fn connection(newest: u16) -> (DuplexStream, DuplexStream, Arc<Way>, Vec<JoinHandle<()>>) {
-    let way = Arc::new(Way {
-        began: Instant::now(),
+/// Creates a connection that caps the protocol version at `newest`.
+async fn connection(
+    newest: u16,
+) -> (
+    DuplexStream,
+    DuplexStream,
+    Arc<Traffic>,
+    Vec<JoinHandle<()>>,
+) {
+    let traffic = Arc::new(Traffic {
+        opened: Instant::now(),
         up: AtomicU64::new(0),
         down: AtomicU64::new(0),
         last: AtomicU64::new(0),
@@ -73,29 +80,29 @@ async fn connection(newest: u16) -> (DuplexStream, DuplexStream, Arc<Way>, Vec<J
     let (far, at_control) = duplex(1 << 20);
     let (mut from_worker, to_worker) = split(near);
     let (from_control, mut to_control) = split(far);
-    let (up, down) = (way.clone(), way.clone());
+    let (up, down) = (traffic.clone(), traffic.clone());
     let upward = tokio::spawn(async move {
         let mut greeting = [0; 8];
         from_worker.read_exact(&mut greeting).await.unwrap();
         assert_eq!(greeting[..4], *b"PRSM");
         greeting[6..].copy_from_slice(&newest.to_le_bytes());
         to_control.write_all(&greeting).await.unwrap();
-        copy(from_worker, to_control, up, |way| &way.up).await;
+        copy(from_worker, to_control, up, |traffic| &traffic.up).await;
     });
-    // What the worker hears is that the other end is of that version as well.
+    // Cap the version that the worker receives too.
     let downward = tokio::spawn(async move {
         let (mut from, mut to) = (from_control, to_worker);
         let mut greeting = [0; 8];
         from.read_exact(&mut greeting).await.unwrap();
         greeting[6..].copy_from_slice(&newest.to_le_bytes());
         to.write_all(&greeting).await.unwrap();
-        copy(from, to, down, |way| &way.down).await;
+        copy(from, to, down, |traffic| &traffic.down).await;
     });
-    (at_worker, at_control, way, vec![upward, downward])
+    (at_worker, at_control, traffic, vec![upward, downward])
 }
 
-/// A control plane, and a worker whose runs do what the test says.
-struct Site {
+/// A control plane and a worker with a scripted runtime.
+struct Fixture {
     control: Control,
     script: Arc<Script>,
     worker: Option<Worker>,
@@ -103,20 +110,20 @@ struct Site {
     _dir: tempfile::TempDir,
 }
 
-impl Drop for Site {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.stop.cancel();
     }
 }
 
-/// A session that can be cut.
+/// A session that the test can disconnect.
 struct Session {
-    way: Arc<Way>,
-    wires: Vec<JoinHandle<()>>,
+    traffic: Arc<Traffic>,
+    relays: Vec<JoinHandle<()>>,
     running: JoinHandle<Worker>,
 }
 
-async fn site(runs: u32) -> Site {
+async fn fixture(runs: u32) -> Fixture {
     let stop = CancellationToken::new();
     let (control, leader) = prism_control::open(Arc::new(FakeStore::default()))
         .await
@@ -130,13 +137,14 @@ async fn site(runs: u32) -> Site {
         disk: Bytes(0),
         gpu: Default::default(),
     });
-    // Seldom, as what is counted is what a session begins with; but within the lease, which a slow machine outlasts.
+    // Rare heartbeats stay out of the measured traffic, but must still arrive within the lease,
+    // which a slow machine's test outlasts.
     config.heartbeat = Millis(5_000);
     (config.pressure_memory, config.pressure_disk) = (1.0, 1.0);
     let script = Arc::new(Script::default());
     let from = script.clone();
     let worker = Worker::open(config, Arc::new(NoFiles), |sink| Ok(from.runtime(sink))).unwrap();
-    Site {
+    Fixture {
         control,
         script,
         worker: Some(worker),
@@ -145,9 +153,9 @@ async fn site(runs: u32) -> Site {
     }
 }
 
-async fn until(what: &str, mut is: impl AsyncFnMut() -> bool) {
-    let waited = tokio::time::timeout(LIMIT, async {
-        while !is().await {
+async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let waited = tokio::time::timeout(TIMEOUT, async {
+        while !condition().await {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
@@ -168,7 +176,7 @@ async fn submit(control: &Control, tasks: u32) -> JobId {
         "resources": {"cpu": "1", "memory": "1Mi"},
     });
     let parsed = prism_spec::parse_wire(WireKind::Job, body.to_string().as_bytes()).unwrap();
-    let (ms, entropy) = control.mint();
+    let (ms, entropy) = control.new_id_parts();
     let id = JobId::new(ms, entropy);
     let submission = Submission {
         id,
@@ -181,28 +189,28 @@ async fn submit(control: &Control, tasks: u32) -> JobId {
     id
 }
 
-impl Site {
+impl Fixture {
     async fn session(&mut self, newest: u16) -> Session {
-        let (at_worker, at_control, way, wires) = connection(newest).await;
+        let (at_worker, at_control, traffic, relays) = connection(newest).await;
         let (control_end, far) = pair();
         let control = self.control.clone();
         tokio::spawn(async move {
-            let (link, carried) = carry_control(at_control, far).await.unwrap();
+            let (link, transport) = relay_control(at_control, far).await.unwrap();
             let mut served = control.serve_worker(control_end, Arc::new(link.node));
             tokio::select! {
                 served = &mut served => served.unwrap(),
-                // Its queue ends with that, and so does the session.
-                _over = carried => served.await.unwrap(),
+                // When the transport ends, its queue closes and the session follows.
+                _closed = transport => served.await.unwrap(),
             }
         });
-        let greeted = greet_control(at_worker).await.unwrap();
+        let greeted = handshake_with_control(at_worker).await.unwrap();
         let (far, end) = pair();
         let mut worker = self.worker.take().unwrap();
-        let carried = tokio::spawn(carry_greeted(greeted, far, worker.service()));
+        let transport = tokio::spawn(relay_negotiated(greeted, far, worker.service()));
         let stop = self.stop.clone();
         let running = tokio::spawn(async move {
             worker.run(end, stop).await;
-            carried.abort();
+            transport.abort();
             worker
         });
         until("it has a session", async || {
@@ -210,15 +218,15 @@ impl Site {
         })
         .await;
         Session {
-            way,
-            wires,
+            traffic,
+            relays,
             running,
         }
     }
 
-    /// Cuts the connection; both ends have noticed when this returns.
-    async fn cut(&mut self, session: Session) {
-        session.wires.iter().for_each(JoinHandle::abort);
+    /// Drops the connection and waits until both ends have noticed.
+    async fn disconnect(&mut self, session: Session) {
+        session.relays.iter().for_each(JoinHandle::abort);
         self.worker = Some(session.running.await.unwrap());
         until("the control plane has noticed", async || {
             self.control.readings(NODE).is_none()
@@ -226,7 +234,8 @@ impl Site {
         .await;
     }
 
-    /// Waits until so many were ever launched, says of those after `from` that they run, and that the leader knows.
+    /// Waits for `upto` launches in total, reports those from index `from` as started, and waits
+    /// until the leader has recorded that.
     async fn run(&self, from: usize, upto: usize) {
         let launched = || self.script.launched.lock().unwrap().len();
         until("all are launched", async || launched() >= upto).await;
@@ -247,7 +256,7 @@ impl Site {
             pid: 1,
             inner_pid: None,
         };
-        self.script.tell(ids.into_iter().map(started).collect());
+        self.script.emit(ids.into_iter().map(started).collect());
         until("the leader knows that they run", async || {
             let tasks = |s: &State| {
                 let jobs = s.desired_for(NODE).jobs;
@@ -258,7 +267,7 @@ impl Site {
         .await;
     }
 
-    /// The state takes runs for lost, and their tasks for not done.
+    /// Marks these attempts as lost in the state, so that their tasks are retried.
     async fn supersede(&self, tasks: &[TaskRef]) {
         let lost = |task: &TaskRef| TaskResult {
             task: *task,
@@ -287,14 +296,14 @@ impl Site {
 }
 
 impl Session {
-    /// What crossed until nothing did for a while, and how long that took.
+    /// Waits until traffic stops. Returns the bytes up, the bytes down and the duration.
     async fn settled(&self) -> (u64, u64, Duration) {
         let mut before = (0, 0);
         loop {
             tokio::time::sleep(Duration::from_millis(400)).await;
-            let now = self.way.crossed();
+            let now = self.traffic.totals();
             if now == before {
-                let last = self.way.last.load(Ordering::SeqCst);
+                let last = self.traffic.last.load(Ordering::SeqCst);
                 return (now.0, now.1, Duration::from_micros(last));
             }
             before = now;
@@ -303,36 +312,40 @@ impl Session {
 }
 
 /// Reconnects an unchanged worker and returns the bytes exchanged in versions 9 and 10.
-async fn resumed(site: &mut Site, mut session: Session, name: &str) -> ([u64; 2], Session) {
+async fn measure_resume(
+    fixture: &mut Fixture,
+    mut session: Session,
+    name: &str,
+) -> ([u64; 2], Session) {
     let mut all = [0; 2];
-    for (place, newest) in [(0, 9), (1, 10)] {
-        site.cut(session).await;
-        session = site.session(newest).await;
+    for (index, newest) in [(0, 9), (1, 10)] {
+        fixture.disconnect(session).await;
+        session = fixture.session(newest).await;
         // A pause on a busy host must not pass for the end of the exchange.
         until("the resume is answered", async || {
-            let (up, down) = session.way.crossed();
+            let (up, down) = session.traffic.totals();
             up > 0 && down > 0
         })
         .await;
         let (up, down, took) = session.settled().await;
         println!("{name}, version {newest}: {up} bytes up, {down} down, {took:?}");
-        all[place] = up + down;
-        assert!(site.stopped().is_empty());
+        all[index] = up + down;
+        assert!(fixture.stopped().is_empty());
     }
     (all, session)
 }
 
-/// What differs costs about a bucket each, and the sums.
-async fn differing(site: &mut Site, mut session: Session) {
+/// Checks that a resume costs the checksums plus about one bucket per differing run.
+async fn check_resume_with_differences(fixture: &mut Fixture, mut session: Session) {
     for (from, differ) in [(0, 1), (1_000, 100)] {
-        site.cut(session).await;
-        let launched = site.script.launched.lock().unwrap()[from..from + differ].to_vec();
-        let gone: Vec<TaskRef> = launched.iter().filter_map(RunId::as_task).collect();
-        site.supersede(&gone).await;
-        session = site.session(10).await;
-        let gone: BTreeSet<TaskRef> = gone.into_iter().collect();
+        fixture.disconnect(session).await;
+        let launched = fixture.script.launched.lock().unwrap()[from..from + differ].to_vec();
+        let superseded: Vec<TaskRef> = launched.iter().filter_map(RunId::as_task).collect();
+        fixture.supersede(&superseded).await;
+        session = fixture.session(10).await;
+        let superseded: BTreeSet<TaskRef> = superseded.into_iter().collect();
         until("the superseded runs are stopped", async || {
-            site.stopped().is_superset(&gone)
+            fixture.stopped().is_superset(&superseded)
         })
         .await;
         let (up, down, took) = session.settled().await;
@@ -342,28 +355,28 @@ async fn differing(site: &mut Site, mut session: Session) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_resume_without_a_difference_costs_as_little_however_much_runs() {
+async fn an_unchanged_resume_costs_the_same_for_any_number_of_runs() {
     let mut costs = Vec::new();
     for runs in [10, 1_000, 10_000] {
         for jobs in [1, runs] {
-            let mut site = site(runs).await;
-            let session = site.session(10).await;
-            // All at once: they are decided and placed together.
+            let mut fixture = fixture(runs).await;
+            let session = fixture.session(10).await;
+            // Submit concurrently so that the jobs are committed and scheduled together.
             let submitting = (0..jobs).map(|_| {
-                let control = site.control.clone();
+                let control = fixture.control.clone();
                 tokio::spawn(async move { submit(&control, runs / jobs).await })
             });
             for submitted in submitting.collect::<Vec<_>>() {
                 submitted.await.unwrap();
             }
-            site.run(0, runs as usize).await;
+            fixture.run(0, runs as usize).await;
             let name = format!("{runs} runs of {jobs} jobs");
-            let (cost, session) = resumed(&mut site, session, &name).await;
+            let (cost, session) = measure_resume(&mut fixture, session, &name).await;
             costs.push(cost);
-            let launched = site.script.launched.lock().unwrap().len();
+            let launched = fixture.script.launched.lock().unwrap().len();
             assert_eq!(launched, runs as usize, "nothing was begun anew");
             if (runs, jobs) == (10_000, 1) {
-                differing(&mut site, session).await;
+                check_resume_with_differences(&mut fixture, session).await;
             }
         }
     }
@@ -375,17 +388,17 @@ async fn a_resume_without_a_difference_costs_as_little_however_much_runs() {
 
 const RUNS: u32 = 2_000;
 
-/// A site whose worker was cut off, and what happened meanwhile.
-struct Cut {
-    site: Site,
+/// A fixture whose worker was disconnected, and the changes made meanwhile.
+struct Outage {
+    fixture: Fixture,
     job: JobId,
-    /// What was given up, by index.
-    gone: Vec<TaskRef>,
-    /// What was cancelled.
+    /// The superseded attempts, in index order.
+    superseded: Vec<TaskRef>,
+    /// The attempts of the cancelled job.
     cancelled: Vec<TaskRef>,
 }
 
-fn of(job: JobId, index: u32, attempt: u32) -> TaskRef {
+fn task_ref(job: JobId, index: u32, attempt: u32) -> TaskRef {
     TaskRef {
         job,
         index,
@@ -393,109 +406,112 @@ fn of(job: JobId, index: u32, attempt: u32) -> TaskRef {
     }
 }
 
-/// 50 of 2,000 runs are superseded and a job of 20 is cancelled while their worker is cut off; two runs end meanwhile, one of them
-/// superseded.
-async fn cut(newest: u16) -> Cut {
-    let mut site = site(RUNS + 20).await;
-    let session = site.session(newest).await;
-    let job = submit(&site.control, RUNS).await;
-    let other = submit(&site.control, 20).await;
-    site.run(0, RUNS as usize + 20).await;
-    site.cut(session).await;
-    let gone: Vec<TaskRef> = (0..50).map(|n| of(job, n * 37, 1)).collect();
-    site.supersede(&gone).await;
+/// Disconnects the worker, supersedes 50 of its 2,000 runs and cancels a job of 20. Two runs exit
+/// meanwhile, one of them superseded.
+async fn outage(newest: u16) -> Outage {
+    let mut fixture = fixture(RUNS + 20).await;
+    let session = fixture.session(newest).await;
+    let job = submit(&fixture.control, RUNS).await;
+    let other = submit(&fixture.control, 20).await;
+    fixture.run(0, RUNS as usize + 20).await;
+    fixture.disconnect(session).await;
+    let superseded: Vec<TaskRef> = (0..50).map(|n| task_ref(job, n * 37, 1)).collect();
+    fixture.supersede(&superseded).await;
     let cancel = Command::CancelJob { id: other };
-    site.control.propose(cancel, None).await.unwrap();
-    for task in [gone[3], of(job, 1, 1)] {
-        let mut observed = site.script.observed.lock().unwrap();
+    fixture.control.propose(cancel, None).await.unwrap();
+    for task in [superseded[3], task_ref(job, 1, 1)] {
+        let mut observed = fixture.script.observed.lock().unwrap();
         let run = observed.iter_mut().find(|o| o.id == RunId::task(task));
         run.unwrap().exited = Some(report());
     }
-    Cut {
-        site,
+    Outage {
+        fixture,
         job,
-        gone,
-        cancelled: (0..20).map(|index| of(other, index, 1)).collect(),
+        superseded,
+        cancelled: (0..20).map(|index| task_ref(other, index, 1)).collect(),
     }
 }
 
-impl Cut {
-    /// Waits until so many tasks of the job are done.
-    async fn done(&self, count: u32) {
+impl Outage {
+    /// Waits until `count` tasks of the job have completed.
+    async fn wait_completed(&self, count: u32) {
         until("valid ends are recorded", async || {
             let ended = |s: &State| s.job(self.job).unwrap().counts().of(TaskState::Completed);
-            self.site.control.read(ended).await == count
+            self.fixture.control.read(ended).await == count
         })
         .await;
     }
 
-    /// The attempt of a task, and how it is.
+    /// A task's current attempt and state.
     async fn cell(&self, task: TaskRef) -> (u32, TaskState) {
         let cell = |s: &State| {
             let cell = s.job(self.job).unwrap().cell(task.index).unwrap();
             (cell.attempt, cell.state)
         };
-        self.site.control.read(cell).await
+        self.fixture.control.read(cell).await
     }
 
-    /// That alone is stopped which is not wanted, and what was given up is begun anew as the next attempt.
-    async fn is_settled(&self) {
-        let over = self.gone[3];
-        // What is over may have been found out before or after it was to be stopped.
+    /// Checks that only unwanted runs are stopped, and that superseded tasks restart as the next attempt.
+    async fn assert_reconciled(&self) {
+        let exited = self.superseded[3];
+        // Ignore the run that exited, because its exit may be noticed before or after the stop request.
         let live = |all: BTreeSet<TaskRef>| -> BTreeSet<TaskRef> {
-            all.into_iter().filter(|task| *task != over).collect()
+            all.into_iter().filter(|task| *task != exited).collect()
         };
-        let unwanted = self.gone.iter().chain(&self.cancelled).copied();
+        let unwanted = self.superseded.iter().chain(&self.cancelled).copied();
         let unwanted = live(unwanted.collect());
         until("what is not wanted is stopped", async || {
-            live(self.site.stopped()).len() >= unwanted.len()
+            live(self.fixture.stopped()).len() >= unwanted.len()
         })
         .await;
-        assert_eq!(live(self.site.stopped()), unwanted);
-        // What is stopped ends, and leaves its place to others.
+        assert_eq!(live(self.fixture.stopped()), unwanted);
+        // The stopped runs exit, which frees their capacity.
         let ends = unwanted.iter().map(|task| RunEvent::Exited {
             id: RunId::task(*task),
             report: report(),
         });
-        self.site.script.tell(ends.collect());
+        self.fixture.script.emit(ends.collect());
         let all = RUNS as usize + 20;
-        let launched = || self.site.script.launched.lock().unwrap().clone();
+        let launched = || self.fixture.script.launched.lock().unwrap().clone();
         until("they are begun anew", async || {
-            launched().len() >= all + self.gone.len()
+            launched().len() >= all + self.superseded.len()
         })
         .await;
-        let anew: BTreeSet<TaskRef> = launched()[all..]
+        let restarted: BTreeSet<TaskRef> = launched()[all..]
             .iter()
             .filter_map(RunId::as_task)
             .collect();
-        let next = self.gone.iter().map(|t| of(self.job, t.index, 2));
-        assert_eq!(anew, next.collect());
+        let next = self
+            .superseded
+            .iter()
+            .map(|t| task_ref(self.job, t.index, 2));
+        assert_eq!(restarted, next.collect());
     }
 }
 
-/// Some of what runs was given up meanwhile, and one job is cancelled. After the resume that alone is stopped; what is valid runs on,
-/// and its results count.
+/// While the worker is disconnected, some runs are superseded and one job is cancelled. The resume
+/// stops only those. Valid runs continue and their results count.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_cut_what_is_superseded_is_stopped_and_what_is_valid_is_kept() {
+async fn a_resume_stops_superseded_runs_and_retains_valid_ones() {
     for newest in prism_transport::PROTOCOL_VERSIONS {
-        let mut cut = cut(newest).await;
-        let session = cut.site.session(newest).await;
+        let mut outage = outage(newest).await;
+        let session = outage.fixture.session(newest).await;
         let (up, down, took) = session.settled().await;
         println!("to version {newest}, 72 of {RUNS} differ: {up} bytes up, {down} down, {took:?}");
-        cut.is_settled().await;
-        // The late result of a superseded run is not the task's; that of a valid one is.
-        cut.done(1).await;
-        let late = cut.cell(cut.gone[3]).await;
+        outage.assert_reconciled().await;
+        // A superseded run's late result is discarded, and a valid run's is recorded.
+        outage.wait_completed(1).await;
+        let late = outage.cell(outage.superseded[3]).await;
         assert!(late.0 == 2 && late.1 != TaskState::Completed, "{late:?}");
-        let valid = cut.cell(of(cut.job, 1, 1)).await;
+        let valid = outage.cell(task_ref(outage.job, 1, 1)).await;
         assert_eq!(valid, (1, TaskState::Completed));
-        let id = RunId::task(of(cut.job, 2, 1));
-        let told = RunEvent::Exited {
+        let id = RunId::task(task_ref(outage.job, 2, 1));
+        let event = RunEvent::Exited {
             id,
             report: report(),
         };
-        cut.site.script.tell(vec![told]);
-        cut.done(2).await;
-        cut.site.cut(session).await;
+        outage.fixture.script.emit(vec![event]);
+        outage.wait_completed(2).await;
+        outage.fixture.disconnect(session).await;
     }
 }

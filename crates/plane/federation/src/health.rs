@@ -42,7 +42,7 @@ impl Federation {
             (entry.is_suspect, entry.health.checked) = (false, Some(began));
             let since = entry.health.failure.take().map_or(now, |(since, _)| since);
             match result {
-                Ok(summary) => entry.health.answer = Some((now, summary)),
+                Ok(summary) => entry.health.response = Some((now, summary)),
                 Err(error) => {
                     entry.health.failure = Some((since, error.to_string()));
                     entry.link.iter().for_each(|link| link.close_connections());

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, NamedVolume};
 use prism_state::{
-    NodeMisfit, NodeRecord, State, instance_misfit, lacks, lacks_attached, lacks_shared_volumes,
-    unmet_constraint,
+    NodeMisfit, NodeRecord, State, instance_misfit, lacks_attached, lacks_isolation_or_image,
+    lacks_shared_volumes, unmet_constraint,
 };
 use prism_types::{Bytes, FailureCause, Id, Name, NodeId, Rejection, Resources};
 
@@ -302,7 +302,7 @@ impl AdmissionRequest<'_> {
             });
             let misfit = match &instance {
                 Some(spec) => instance_misfit(node, spec),
-                None => lacks(node, self.image, self.isolation)
+                None => lacks_isolation_or_image(node, self.image, self.isolation)
                     .or_else(|| lacks_attached(node, &attached)),
             };
             misfit.or_else(|| self.mount_misfit(state, node)).or(size)

@@ -6,7 +6,7 @@ use prism_store::StoreError;
 use prism_types::{FailureCause, Millis, Outcome, Reason, Rejection};
 use serde_json::{Map, Value};
 
-/// Why a request is not answered with success.
+/// Why a request failed.
 #[derive(Clone, Debug)]
 pub struct ApiError {
     /// The reason, message and outcome.
@@ -18,7 +18,7 @@ pub struct ApiError {
     pub(crate) allow: Option<Box<str>>,
 }
 
-/// What a handler answers with.
+/// The result type of handlers.
 pub type ApiResult<T> = Result<T, ApiError>;
 
 impl ApiError {
@@ -52,8 +52,8 @@ impl ApiError {
         self
     }
 
-    /// Whether it says only what became of a commit, and nothing of what the state holds.
-    pub(crate) fn is_of_the_store(&self) -> bool {
+    /// Whether the error reports only the outcome of a commit, and reveals nothing about the state.
+    pub(crate) fn is_commit_failure(&self) -> bool {
         matches!(self.rejection.reason, Reason::NotLeader | Reason::Pressure)
     }
 
@@ -62,7 +62,7 @@ impl ApiError {
         self
     }
 
-    /// With what may have been meant.
+    /// Adds a "did you mean" suggestion, if there is one.
     pub(crate) fn nearest(mut self, near: Option<&str>) -> Self {
         let Some(near) = near else { return self };
         self.rejection.message += &format!("; did you mean {near}?");
@@ -74,7 +74,8 @@ impl ApiError {
         self
     }
 
-    /// When to ask again, if that may help. A header can say whole seconds only; the body has it exactly.
+    /// The delay before a retry, if retrying may help. The header has whole seconds only, and the
+    /// body has the exact value.
     pub(crate) fn retry_after(&self) -> Option<Millis> {
         let may_help = self.rejection.retryable && matches!(self.status, 429 | 503);
         self.rejection
@@ -82,7 +83,7 @@ impl ApiError {
             .or(may_help.then_some(Millis(20)))
     }
 
-    /// The body that goes out.
+    /// Builds the response body.
     pub(crate) fn body(&self, request_id: &str) -> ErrorBody {
         let mut body = ErrorBody::new(&self.rejection, request_id);
         if let Value::Object(details) = &mut body.details {
@@ -99,10 +100,10 @@ impl ApiError {
 impl From<Rejection> for ApiError {
     fn from(rejection: Rejection) -> Self {
         Self {
-            // Without an answer there is no status of the reason's own.
+            // An unknown outcome overrides the reason's usual status.
             status: match (rejection.outcome, rejection.reason) {
                 (Outcome::Unknown, _) => 504,
-                // Of a commit: what keeps the state has no room left.
+                // A commit failed because the store is out of space.
                 (_, Reason::Pressure) => 507,
                 (_, reason) => status_of(reason),
             },
@@ -115,14 +116,14 @@ impl From<Rejection> for ApiError {
 
 impl From<StoreError> for ApiError {
     fn from(error: StoreError) -> Self {
-        let refusal = Self::new(
+        let api_error = Self::new(
             Reason::NotLeader,
             format!("the store could not be read: {error}"),
         )
         .retryable();
         Self {
             status: 503,
-            ..refusal
+            ..api_error
         }
     }
 }

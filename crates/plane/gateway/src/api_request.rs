@@ -14,61 +14,67 @@ use crate::effect::EffectTracker;
 use crate::memory_budget::MemoryPermit;
 use crate::query::Query;
 
-/// A checked request.
+/// A validated request.
 #[derive(Debug)]
 pub(crate) struct ApiRequest {
     pub(crate) route: &'static Route,
     pub(crate) params: Vec<(String, String)>,
     pub(crate) query: Query,
     pub(crate) body: Bytes,
-    /// The room that the body takes.
-    pub(crate) room: MemoryPermit,
+    /// The memory reserved for the body.
+    pub(crate) memory: MemoryPermit,
     pub(crate) key: Option<IdempotencyKey>,
     pub(crate) effect: EffectTracker,
-    /// Who asks; nobody in particular on an open route.
+    /// The authenticated caller, or `None` on a public route.
     pub(crate) caller: Option<Caller>,
-    /// Where the connection comes from.
+    /// The client's address.
     pub(crate) from: String,
     pub(crate) request_id: String,
-    /// The digest that earlier releases kept with its key.
-    pub(crate) digest_of_bytes: Option<[u8; 32]>,
+    /// The digest that earlier releases stored with the idempotency key.
+    pub(crate) legacy_digest: Option<[u8; 32]>,
     pub(crate) headers: axum::http::HeaderMap,
 }
 
 impl ApiRequest {
-    /// Which namespaces there are for whoever asks, and where they look names up.
+    /// The namespaces that the caller can see, and the one in which names are resolved.
     pub(crate) fn visibility(&self) -> Visibility {
         let scope = self.caller.as_ref().map(|caller| &caller.scope);
         Visibility {
-            only: scope.and_then(|scope| scope.namespaces.clone()),
+            allowed: scope.and_then(|scope| scope.namespaces.clone()),
             within: self.query.text("namespace").and_then(|n| n.parse().ok()),
         }
     }
 
-    /// Whether what is in a namespace is there for whoever asks.
-    pub(crate) fn sees(&self, namespace: &Name) -> bool {
+    /// Whether the caller can see objects in `namespace`.
+    pub(crate) fn can_see(&self, namespace: &Name) -> bool {
         let caller = self.caller.as_ref();
-        caller.is_none_or(|caller| caller.scope.sees(namespace))
+        caller.is_none_or(|caller| caller.scope.allows_namespace(namespace))
     }
 
     /// Whether the caller's role and scope allow another operation.
     pub(crate) fn may_call(&self, op: prism_api::Op) -> bool {
         self.caller
             .as_ref()
-            .is_some_and(|caller| Route::of(op).admits(caller.role, &caller.scope).is_ok())
+            .is_some_and(|caller| Route::of(op).authorize(caller.role, &caller.scope).is_ok())
     }
 
     pub(crate) fn is_admin_everywhere(&self) -> bool {
-        let may_all = |by: &Caller| by.role == Role::Admin && by.scope.is_everywhere();
-        self.caller.as_ref().is_some_and(may_all)
+        let is_global_admin =
+            |caller: &Caller| caller.role == Role::Admin && caller.scope.allows_all_namespaces();
+        self.caller.as_ref().is_some_and(is_global_admin)
     }
 
-    /// Refuses to change or use by its name what is outside the namespace that is worked in: `default`, unless another is said or the token
-    /// is not for that one. It may be another team's.
-    pub(crate) fn means(&self, id: &str, namespace: &str) -> ApiResult<()> {
+    /// Rejects a change that selects an object outside `default` by name alone, because it may be
+    /// another team's. Passes if the request gives the ID or a namespace, or the token cannot see
+    /// `default`.
+    pub(crate) fn check_namespace(&self, id: &str, namespace: &str) -> ApiResult<()> {
         let (text, default) = (self.param("id")?, "default".parse().expect("it is a name"));
-        let is_said = text.eq_ignore_ascii_case(id) || self.query.text("namespace").is_some();
-        if is_said || !self.route.changes() || namespace == "default" || !self.sees(&default) {
+        let is_explicit = text.eq_ignore_ascii_case(id) || self.query.text("namespace").is_some();
+        if is_explicit
+            || !self.route.is_mutating()
+            || namespace == "default"
+            || !self.can_see(&default)
+        {
             return Ok(());
         }
         let why = format!(
@@ -77,7 +83,7 @@ impl ApiRequest {
         Err(ApiError::new(Reason::Conflict, why))
     }
 
-    /// Whether whoever asks has the right to work that reaches a machine itself.
+    /// Whether the caller may run work with direct access to the host.
     pub(crate) fn may_run_plain(&self, state: &prism_state::State) -> bool {
         self.caller.as_ref().is_none_or(|caller| {
             state
@@ -86,7 +92,7 @@ impl ApiRequest {
         })
     }
 
-    /// Who asks, for the audit event of what changes.
+    /// Identifies the caller for audit events.
     pub(crate) fn origin(&self) -> Option<Origin> {
         let caller = self.caller.as_ref()?;
         Some(Origin {
@@ -100,7 +106,7 @@ impl ApiRequest {
         })
     }
 
-    /// A name in the path, such as `id`.
+    /// Returns a path parameter, such as `id`.
     pub(crate) fn param(&self, name: &str) -> ApiResult<&str> {
         let found = self.params.iter().find(|(n, _)| n == name);
         let text = found.map(|(_, v)| v.as_str()).unwrap_or_default();
@@ -113,16 +119,17 @@ impl ApiRequest {
         Ok(text)
     }
 
-    /// The body as JSON of a type.
+    /// Deserializes the JSON body.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> ApiResult<T> {
         self.json_of(&self.body)
     }
 
-    /// The same without fields that only answers have, so that an answer can be sent back.
+    /// Deserializes the JSON body without the response-only fields in `ignored`, so that clients
+    /// can send a response back.
     pub(crate) fn json_without<T: DeserializeOwned>(&self, ignored: &[&str]) -> ApiResult<T> {
         let mut fields: serde_json::Map<String, serde_json::Value> = self.json()?;
         fields.retain(|name, _| !ignored.contains(&name.as_str()));
-        self.json_of(&crate::answer::line(&fields))
+        self.json_of(&crate::response::line(&fields))
     }
 
     fn json_of<T: DeserializeOwned>(&self, body: &[u8]) -> ApiResult<T> {
@@ -132,7 +139,7 @@ impl ApiRequest {
                 self.route.method, self.route.path
             )));
         }
-        // serde would take a list for the fields in their order.
+        // serde would accept an array as the struct's fields in order.
         if body.trim_ascii_start().starts_with(b"[") {
             return Err(ApiError::invalid(
                 "the request body is a list; expected a JSON object",
@@ -142,17 +149,17 @@ impl ApiRequest {
             let text = e.to_string();
             let near = near_miss(&text);
             let hint = near.map_or_else(String::new, |n| format!("; did you mean {n}"));
-            let refusal = ApiError::invalid(format!("invalid request body: {text}{hint}"))
+            let error = ApiError::invalid(format!("invalid request body: {text}{hint}"))
                 .detail("line", e.line())
                 .detail("column", e.column());
             match near {
-                Some(near) => refusal.detail("nearest", near),
-                None => refusal,
+                Some(near) => error.detail("nearest", near),
+                None => error,
             }
         })
     }
 
-    /// Refuses a body where there is to be none.
+    /// Rejects a body on a route that takes none.
     pub(crate) fn no_body(&self) -> ApiResult<()> {
         let blank = self.body.iter().all(u8::is_ascii_whitespace);
         if blank || matches!(self.body.trim_ascii(), b"{}" | b"null") {
@@ -174,7 +181,7 @@ impl ApiRequest {
         }
     }
 
-    /// All lines of a header, as one.
+    /// All values of a header, joined with commas.
     pub(crate) fn header(&self, name: &str) -> Option<String> {
         let lines: Vec<_> = self
             .headers
@@ -185,8 +192,8 @@ impl ApiRequest {
         (!lines.is_empty()).then(|| lines.join(","))
     }
 
-    /// The type that the client wants most: by `format`, or else by `Accept`.
-    pub(crate) fn prefers(&self, offers: &[&'static str]) -> &'static str {
+    /// The client's preferred content type, from the `format` parameter or else the `Accept` header.
+    pub(crate) fn preferred_type(&self, offers: &[&'static str]) -> &'static str {
         match self.query.text("format") {
             Some("json") => accept::JSON,
             Some("ndjson") => accept::LINES,
@@ -197,14 +204,15 @@ impl ApiRequest {
         }
     }
 
-    /// Where a stream is to go on. A client that reconnects by itself sends the URL as it was, and the header.
+    /// The position at which a stream resumes. The header wins, because a client that reconnects
+    /// automatically resends the original URL.
     pub(crate) fn last_event_id(&self) -> Option<String> {
         let header = self.header("last-event-id").filter(|id| !id.is_empty());
         header.or_else(|| Some(self.query.text("last_event_id")?.to_owned()))
     }
 }
 
-/// `JobSubmit` as `job_submit`.
+/// Converts `JobSubmit` to `job_submit`.
 pub(crate) fn snake(name: &str) -> String {
     let mut text = String::with_capacity(name.len() + 4);
     for (i, letter) in name.char_indices() {
@@ -216,7 +224,7 @@ pub(crate) fn snake(name: &str) -> String {
     text
 }
 
-/// The nearest of the words that serde says it expected instead of an unknown one.
+/// Picks the closest expected name from a serde "unknown field" or "unknown variant" error.
 fn near_miss(error: &str) -> Option<&str> {
     if !error.starts_with("unknown ") {
         return None;

@@ -25,12 +25,12 @@ use crate::metrics::Metrics;
 use crate::remote::{NoRemoteClusters, RemoteClusters};
 use crate::stream::StreamCounter;
 use crate::{
-    GatewayConfig, agents, answer, backups, ca, cluster, events, execs, explain, files,
-    gossip_keys, health, images, jobs, join_tokens, namespaces, nodes, peers, pipeline, results,
+    GatewayConfig, agents, backups, ca, cluster, events, execs, explain, files, gossip_keys,
+    health, images, jobs, join_tokens, namespaces, nodes, peers, pipeline, response, results,
     sandboxes, snapshots, stacks, submit, sweeps, tasks, tokens, workloads,
 };
 
-/// Shared by every request, whoever leads.
+/// State shared by all requests, across leadership terms.
 #[derive(Debug)]
 pub(crate) struct GatewayShared {
     pub(crate) config: GatewayConfig,
@@ -43,41 +43,41 @@ pub(crate) struct GatewayShared {
     pub(crate) pushes: stacks::PushQueue,
     /// The OpenAPI document, rendered on first use.
     openapi: std::sync::OnceLock<Bytes>,
-    /// Room for large request bodies, and for small ones.
+    /// Memory budgets for large and for small request bodies.
     pub(crate) bodies: MemoryBudget,
     pub(crate) small_bodies: MemoryBudget,
-    /// Held while a large submission is read: one at a time.
-    pub(crate) reader: tokio::sync::Mutex<()>,
-    /// Held while a managed volume is made or removed.
+    /// Ensures that large submissions are parsed one at a time.
+    pub(crate) submission_lock: tokio::sync::Mutex<()>,
+    /// Held while a managed volume is created or removed.
     pub(crate) volumes: tokio::sync::Mutex<()>,
-    /// Room for whole answers that are being sent.
-    pub(crate) answers: MemoryBudget,
-    /// Answers that are written while they are sent.
+    /// Memory budget for buffered responses that are being sent.
+    pub(crate) responses: MemoryBudget,
+    /// Counts the open streaming responses.
     pub(crate) streams: StreamCounter,
-    /// Places for those who follow: fewer than connections, so that others are still answered.
+    /// Slots for clients that follow a stream. There are fewer than connections, so other requests are still served.
     pub(crate) followers: Arc<tokio::sync::Semaphore>,
-    /// Held while one thing is looked at and then changed.
+    /// Per-object locks for read-modify-write operations.
     pub(crate) locks: crate::locks::Locks,
     pub(crate) sandbox_key: crate::sandbox_credential::keys::KeyCache,
-    /// Room on disk for bodies that come in.
+    /// Disk budget for spooled request bodies.
     pub(crate) spooled: MemoryBudget,
-    /// The backup that comes in.
-    pub(crate) incoming: backups::IncomingBackup,
+    /// The backup being uploaded.
+    pub(crate) incoming_backup: backups::IncomingBackup,
     pub(crate) address: String,
     pub(crate) started: TimeMs,
 }
 
-/// What answers for one leader.
+/// Handler state for one leadership term.
 #[derive(Debug)]
 pub(crate) struct App {
     pub(crate) control: Control,
     pub(crate) agents: Arc<AgentService>,
     pub(crate) federation: Arc<dyn RemoteClusters>,
     common: Arc<GatewayShared>,
-    /// Ends open streams when the server stops, or leads no more.
+    /// Closes open streams when the server stops or loses leadership.
     pub(crate) stop: CancellationToken,
     pub(crate) sweep_caches: sweeps::SweepCaches,
-    since: std::time::Instant,
+    leader_since: std::time::Instant,
 }
 
 impl std::ops::Deref for App {
@@ -105,13 +105,13 @@ impl App {
             common,
             stop,
             sweep_caches: sweeps::SweepCaches::default(),
-            since: std::time::Instant::now(),
+            leader_since: std::time::Instant::now(),
         })
     }
 
-    /// Nodes take a moment to find a new leader.
+    /// Waits briefly for a node early in a term, because nodes take a moment to find a new leader.
     pub(crate) async fn await_node(&self, id: prism_types::NodeId) {
-        while self.control.node(id).is_none() && self.since.elapsed().as_secs() < 3 {
+        while self.control.node(id).is_none() && self.leader_since.elapsed().as_secs() < 3 {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     }
@@ -122,23 +122,27 @@ impl GatewayShared {
         Self {
             started: leader_router::now(),
             openapi: std::sync::OnceLock::new(),
-            bodies: MemoryBudget::new("large request bodies", config.bodies_max, config.room_wait),
+            bodies: MemoryBudget::new(
+                "large request bodies",
+                config.bodies_max,
+                config.budget_timeout,
+            ),
             small_bodies: MemoryBudget::new(
                 "request bodies",
                 config.small_bodies_max,
-                config.room_wait,
+                config.budget_timeout,
             ),
             volumes: tokio::sync::Mutex::default(),
-            reader: tokio::sync::Mutex::default(),
-            answers: MemoryBudget::new("answers", config.answers_max, config.room_wait),
+            submission_lock: tokio::sync::Mutex::default(),
+            responses: MemoryBudget::new("answers", config.responses_max, config.budget_timeout),
             streams: StreamCounter::default(),
             locks: crate::locks::Locks::default(),
             sandbox_key: crate::sandbox_credential::keys::KeyCache::default(),
-            spooled: MemoryBudget::new("uploads", config.spool_max, config.room_wait),
+            spooled: MemoryBudget::new("uploads", config.spool_max, config.budget_timeout),
             followers: Arc::new(tokio::sync::Semaphore::new(
                 config.connections_max - config.connections_max / 8,
             )),
-            incoming: backups::IncomingBackup::default(),
+            incoming_backup: backups::IncomingBackup::default(),
             metrics: Metrics::default(),
             replays: ReplayCache::default(),
             removed_jobs: Default::default(),
@@ -152,15 +156,15 @@ impl GatewayShared {
     }
 }
 
-/// Where requests come in: from people and programs, or from another server that hands them on.
+/// The router state for requests from clients, or for requests forwarded by another server.
 #[derive(Clone, Debug)]
 pub(crate) struct EntryPoint {
     pub(crate) router: Arc<LeaderRouter>,
-    pub(crate) handed_on: bool,
+    pub(crate) is_forwarded: bool,
 }
 
 impl App {
-    /// Proposes a change for whoever asks: with their key, and with an audit event.
+    /// Proposes a change for the caller, with the request's idempotency key and an audit event.
     pub(crate) async fn propose(
         &self,
         request: &ApiRequest,
@@ -185,7 +189,7 @@ impl App {
         )
     }
 
-    /// The namespace that a request works in.
+    /// The namespace that a request operates in.
     pub(crate) async fn namespace(&self, request: &ApiRequest) -> ApiResult<prism_types::Name> {
         let own = request
             .caller
@@ -207,15 +211,15 @@ impl App {
             .await?)
     }
 
-    /// Does a thing on a node for whoever asks, and has an audit event kept unless it was certainly not done.
+    /// Runs an operation on a node for the caller, and records an audit event unless it definitely had no effect.
     pub(crate) async fn on_node<T>(
         &self,
         request: &ApiRequest,
         subject: Subject,
         work: impl Future<Output = Result<T, Rejection>>,
     ) -> ApiResult<T> {
-        let done = request.effect.record(work.await);
-        let outcome = match &done {
+        let result = request.effect.record(work.await);
+        let outcome = match &result {
             Ok(_) => Outcome::Applied,
             Err(why) => why.outcome,
         };
@@ -223,15 +227,16 @@ impl App {
             && let Some(origin) = request.origin()
         {
             self.control
-                .note(Command::Note { subject, outcome }, origin)
+                .record_audit(Command::RecordAudit { subject, outcome }, origin)
                 .await?;
         }
-        Ok(done?)
+        Ok(result?)
     }
 }
 
-/// Goes on when the client hangs up: a node finishes what it was asked, and the audit and the quota must hear of it.
-pub(crate) async fn to_the_end<T: Send + 'static>(
+/// Runs `work` to completion even if the client disconnects. The node finishes the operation
+/// anyway, so the audit log and quota must record it.
+pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = ApiResult<T>> + Send + 'static,
 ) -> ApiResult<T> {
     let work = trace::in_context(trace::current(), Box::pin(work));
@@ -245,7 +250,7 @@ pub(crate) async fn to_the_end<T: Send + 'static>(
     })
 }
 
-/// A router with exactly the rows of the table.
+/// Builds the HTTP router from the route table.
 pub(crate) fn http_router(entry: EntryPoint) -> Router {
     let mut http_router = Router::new();
     for route in ROUTES {
@@ -259,8 +264,7 @@ pub(crate) fn http_router(entry: EntryPoint) -> Router {
             move |State(entry): State<EntryPoint>, params: Params, request: Request<Body>| {
                 pipeline::run(entry, Some(route), params.0, request)
             };
-        // The name of an image has slashes, which a proxy may have unescaped.
-        // A forwarded path has them too.
+        // Image names contain slashes, which a proxy may have unescaped. Forwarded paths contain them too.
         let path = route
             .path
             .replace("images/{", "images/{*")
@@ -276,7 +280,7 @@ pub(crate) fn http_router(entry: EntryPoint) -> Router {
         .with_state(entry)
 }
 
-/// Names in the path, decoded; or why they cannot be.
+/// The decoded path parameters, or the decoding error.
 pub(crate) struct Params(pub(crate) Result<Vec<(String, String)>, String>);
 
 impl<S: Send + Sync> axum::extract::FromRequestParts<S> for Params {
@@ -304,7 +308,7 @@ fn openapi(app: &App) -> Response<Body> {
             .unwrap_or_default()
             .into()
     });
-    answer::of("application/json", document.clone())
+    response::with_type("application/json", document.clone())
 }
 
 /// Creates a handler's future in a stack frame of its own. In an unoptimised build, the frame of
@@ -332,10 +336,10 @@ pub(crate) async fn dispatch(
         Op::PeerList | Op::PeerRemove => boxed(|| peers::serve(app, route.op, request)).await,
         Op::KeyList => boxed(|| gossip_keys::list(app)).await,
         Op::KeyInstall | Op::KeyUse | Op::KeyRemove => {
-            boxed(|| gossip_keys::act(app, route.op, request)).await
+            boxed(|| gossip_keys::handle(app, route.op, request)).await
         }
         Op::ClusterResources => boxed(|| cluster::resources(app)).await,
-        Op::ClusterBackup | Op::ClusterRestore => boxed(|| backups::act(app, &request)).await,
+        Op::ClusterBackup | Op::ClusterRestore => boxed(|| backups::handle(app, &request)).await,
         Op::OverviewGet => boxed(|| crate::overview::get(app, &request)).await,
         Op::ChangeFeed => Ok(crate::changes::serve(app, &request)),
         Op::NodeList => boxed(|| nodes::list_nodes(app, &request)).await,
@@ -357,7 +361,7 @@ pub(crate) async fn dispatch(
             boxed(|| crate::log_events::serve(app, request)).await
         }
         Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => {
-            boxed(|| jobs::act(app, request)).await
+            boxed(|| jobs::handle_change(app, request)).await
         }
         Op::JobRemove | Op::SweepRemove => boxed(|| jobs::remove(app, &request)).await,
         Op::SweepSubmit => boxed(|| submit::sweep(app, request)).await,
@@ -386,11 +390,13 @@ pub(crate) async fn dispatch(
         Op::FilePut => boxed(|| files::put(app, request)).await,
         Op::FileDelete => boxed(|| files::delete(app, &request)).await,
         Op::SandboxPause | Op::SandboxResume => {
-            boxed(|| to_the_end(sandboxes::pause::set_paused(app.clone(), request))).await
+            boxed(|| run_to_completion(sandboxes::pause::set_paused(app.clone(), request))).await
         }
-        Op::SandboxFork => boxed(|| to_the_end(crate::forks::fork(app.clone(), request))).await,
+        Op::SandboxFork => {
+            boxed(|| run_to_completion(crate::forks::fork(app.clone(), request))).await
+        }
         Op::SandboxUpdate => {
-            boxed(|| to_the_end(sandboxes::settings::update(app.clone(), request))).await
+            boxed(|| run_to_completion(sandboxes::settings::update(app.clone(), request))).await
         }
         Op::SandboxUsage => boxed(|| sandboxes::usage::get(app, &request)).await,
         Op::SandboxStop => boxed(|| sandboxes::stop(app, &request)).await,
@@ -409,14 +415,18 @@ pub(crate) async fn dispatch(
             boxed(|| crate::channels::close(app, &request)).await
         }
         Op::SnapshotListAll => boxed(|| snapshots::list_all(app, &request)).await,
-        Op::SnapshotDelete => boxed(|| to_the_end(snapshots::delete(app.clone(), request))).await,
+        Op::SnapshotDelete => {
+            boxed(|| run_to_completion(snapshots::delete(app.clone(), request))).await
+        }
         Op::SnapshotList => boxed(|| snapshots::list(app, &request)).await,
         Op::WorkloadConsoleOpen => boxed(|| crate::channels::open_console(app, &request)).await,
         Op::WorkloadSnapshotList => boxed(|| workloads::snapshots::list(app, &request)).await,
         Op::WorkloadSnapshotCreate | Op::WorkloadSnapshotRestore | Op::WorkloadSnapshotDelete => {
-            boxed(|| to_the_end(workloads::snapshots::change(app.clone(), request))).await
+            boxed(|| run_to_completion(workloads::snapshots::change(app.clone(), request))).await
         }
-        Op::SnapshotCreate => boxed(|| to_the_end(snapshots::create(app.clone(), request))).await,
+        Op::SnapshotCreate => {
+            boxed(|| run_to_completion(snapshots::create(app.clone(), request))).await
+        }
         Op::WorkloadList => boxed(|| workloads::list(app, &request)).await,
         Op::WorkloadApply => boxed(|| workloads::apply(app, &request)).await,
         Op::WorkloadGet => boxed(|| workloads::get(app, &request)).await,
@@ -486,7 +496,7 @@ pub(crate) async fn dispatch(
         Op::NamespaceRemove => boxed(|| namespaces::remove(app.clone(), request)).await,
         Op::CaGet => boxed(|| ca::get(app)).await,
         Op::CaDeny | Op::CaAllow | Op::CaIssue | Op::CaRotate => {
-            boxed(|| ca::act(app, request)).await
+            boxed(|| ca::handle(app, request)).await
         }
         Op::JoinTokenCreate => boxed(|| join_tokens::create(app, request)).await,
         Op::JoinTokenList => boxed(|| join_tokens::list(app, &request)).await,

@@ -24,7 +24,7 @@ pub(crate) fn random_token(id: TokenId) -> ApiResult<NewToken> {
     Ok(new_token(id, secret))
 }
 
-/// Who asks.
+/// The authenticated caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) token: TokenId,
@@ -32,13 +32,14 @@ pub(crate) struct Caller {
     pub(crate) role: Role,
     pub(crate) scope: Arc<Scope>,
     pub(crate) expires: Option<TimeMs>,
-    /// The certificate that was shown instead of the token, if it was.
+    /// The client certificate, if one was presented instead of the token.
     pub(crate) client: Option<Arc<Client>>,
     /// The hash of the session or login link that was presented instead of the token.
     pub(crate) login: Option<[u8; 32]>,
 }
 
-/// Checks the `Authorization` header for a route, or without one the certificate that the connection has shown.
+/// Authenticates and authorises a request by its `Authorization` header or, without one, by the
+/// connection's client certificate.
 pub(crate) async fn check(
     control: &Control,
     (headers, client): (&[&[u8]], Option<&Client>),
@@ -58,25 +59,25 @@ pub(crate) async fn check(
                 "the certificate has expired; get a new one with `prismctl ca issue`",
             ));
         }
-        let caller = allowed(&record, route, now)?;
+        let caller = authorize(&record, route, now)?;
         return Ok(Caller {
             client: Some(Arc::new(client.clone())),
             ..caller
         });
     }
-    // Two headers may be read differently by two programs on the way: then neither counts.
+    // Reject duplicate headers, because intermediaries may disagree on which one applies.
     let presented = match headers {
         [one] => bearer(one).and_then(read_token),
         _ => None,
     };
-    let (any, record) = control
+    let (has_tokens, record) = control
         .read(|state| {
-            let any = state.tokens().any(|t| t.expires.is_none_or(|at| at > now));
+            let has_tokens = state.tokens().any(|t| t.expires.is_none_or(|at| at > now));
             let record = presented.and_then(|(id, _)| state.token(id).cloned());
-            (any, record)
+            (has_tokens, record)
         })
         .await;
-    if !any {
+    if !has_tokens {
         return Err(ApiError::new(
             Reason::Unauthenticated,
             format!("no token is configured on this server, so every request is refused; {hint}"),
@@ -93,7 +94,7 @@ pub(crate) async fn check(
     // The comparison runs for an unknown id as well, so that time tells nothing about which ids exist.
     let stored = record.as_ref().map_or([0; 32], |r| r.hash);
     match record {
-        Some(record) if same(&stored, &hash) => allowed(&record, route, now),
+        Some(record) if constant_time_eq(&stored, &hash) => authorize(&record, route, now),
         _ => Err(unauthenticated(
             "the token is not known to this cluster, or was revoked; get a new one with `prismctl token create`",
         )),
@@ -101,7 +102,7 @@ pub(crate) async fn check(
 }
 
 /// The current rights of an earlier caller, for work that runs on their behalf.
-pub(crate) async fn recall(
+pub(crate) async fn reauthorize(
     control: &Control,
     token: TokenId,
     certificate: Option<&str>,
@@ -115,17 +116,17 @@ pub(crate) async fn recall(
     }
     let record = control.read(|state| state.token(token).cloned()).await;
     let record = record.ok_or_else(|| unauthenticated("the token was revoked or has expired"))?;
-    allowed(&record, route, control.now())
+    authorize(&record, route, control.now())
 }
 
-fn allowed(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Caller> {
+fn authorize(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Caller> {
     if record.expires.is_some_and(|at| at <= now) {
         return Err(unauthenticated(
             "the token has expired; get a new one with `prismctl token create`",
         ));
     }
     let role = wire_role(record.role);
-    match route.admits(role, &record.scope) {
+    match route.authorize(role, &record.scope) {
         Ok(()) => Ok(Caller {
             token: record.id,
             name: record.name.clone(),
@@ -155,18 +156,19 @@ fn forbidden(record: &TokenRecord, route: &Route, role: Role, why: Denied) -> Ap
             )
         }
     };
-    let refusal = ApiError::new(Reason::Forbidden, message).detail("role", role.as_str());
+    let error = ApiError::new(Reason::Forbidden, message).detail("role", role.as_str());
     match why {
-        Denied::Role(needed) => refusal.detail("needed", needed.as_str()),
-        Denied::Scope => refusal
+        Denied::Role(needed) => error.detail("needed", needed.as_str()),
+        Denied::Scope => error
             .detail("resource", route.noun.as_str())
             .detail("verb", route.verb.as_str()),
-        Denied::Namespaces => refusal,
+        Denied::Namespaces => error,
     }
 }
 
-/// Whether a token that was good before is so still: neither revoked nor expired, nor the certificate that was shown denied.
-pub(crate) async fn is_good(control: &Control, caller: &Caller) -> bool {
+/// Whether an earlier caller is still valid: the token is neither revoked nor expired, and any
+/// client certificate is not denied.
+pub(crate) async fn is_still_valid(control: &Control, caller: &Caller) -> bool {
     let (now, token) = (control.now(), caller.token);
     if let Some(client) = &caller.client
         && client.denied(control).await
@@ -192,8 +194,8 @@ fn bearer(header: &[u8]) -> Option<&str> {
         .then(|| token.trim_matches(' '))
 }
 
-/// Whether two hashes are the same, in a time that does not depend on where they differ.
-fn same(a: &[u8; 32], b: &[u8; 32]) -> bool {
+/// Compares two hashes in constant time.
+fn constant_time_eq(a: &[u8; 32], b: &[u8; 32]) -> bool {
     let difference = a.iter().zip(b).fold(0u8, |all, (x, y)| all | (x ^ y));
     std::hint::black_box(difference) == 0
 }

@@ -16,41 +16,41 @@ use tokio::sync::Mutex;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::config::DiskRoom;
+use crate::config::DiskSpace;
 use crate::stream::Sink;
-use crate::{answer, stream};
+use crate::{response, stream};
 
-/// The backup that comes in, piece by piece; one at a time.
+/// The backup being uploaded in chunks. Only one upload exists at a time.
 #[derive(Debug, Default)]
 pub(crate) struct IncomingBackup(Mutex<Option<Upload>>);
 
 #[derive(Debug)]
 struct Upload {
     file: File,
-    /// Whose it is.
+    /// The uploader's token.
     token: Option<TokenId>,
     size: u64,
-    /// Where its last piece began: that may come twice.
-    last: u64,
+    /// The offset of the last chunk, which the client may send again.
+    last_offset: u64,
 }
 
-fn no_room(why: &io::Error) -> ApiError {
+fn disk_error(why: &io::Error) -> ApiError {
     let message =
         format!("cannot store the backup on the server's disk: {why}; nothing was changed");
     ApiError::new(Reason::Pressure, message)
 }
 
-/// On a thread that may block.
+/// Runs file I/O on a blocking thread.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> ApiResult<T> {
-    let done = prism_spawn::blocking(work).await;
-    let done = done.unwrap_or_else(|e| Err(io::Error::other(e)));
-    done.map_err(|why| no_room(&why))
+    let outcome = prism_spawn::blocking(work).await;
+    let outcome = outcome.unwrap_or_else(|e| Err(io::Error::other(e)));
+    outcome.map_err(|why| disk_error(&why))
 }
 
-/// Takes one, or restores one.
-pub(crate) async fn act(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+/// Dispatches a backup or restore request.
+pub(crate) async fn handle(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     match request.route.op {
         Op::ClusterRestore => restore(app, request).await,
         _ => backup(app, request).await,
@@ -58,11 +58,12 @@ pub(crate) async fn act(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
 }
 
 async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    // What is left of a disk that is low is for work that was accepted; the state fits in memory once already.
-    let room = app.config.disk.as_ref().map(|gauge| gauge.read());
+    // The remaining space on a low disk is reserved for accepted work. Use memory instead, where
+    // the state is known to fit once.
+    let disk = app.config.disk.as_ref().map(|gauge| gauge.read());
     let fits_in_memory = !app.control.has_agent_data().await;
-    let dir = match room {
-        Some(DiskRoom::Low(_)) if fits_in_memory => "/dev/shm".into(),
+    let dir = match disk {
+        Some(DiskSpace::Low(_)) if fits_in_memory => "/dev/shm".into(),
         _ => app.config.spool.clone(),
     };
     let sink = blocking(move || Ok(BufWriter::new(tempfile::tempfile_in(&dir)?))).await?;
@@ -74,10 +75,10 @@ async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body
     });
     let file = file.await?;
     if let Some(origin) = request.origin() {
-        // Who has a copy of everything is worth knowing.
+        // Audit every backup, because it is a copy of all data.
         let (subject, outcome) = (Subject::Cluster, Outcome::Applied);
-        let note = Command::Note { subject, outcome };
-        app.control.note(note, origin).await?;
+        let note = Command::RecordAudit { subject, outcome };
+        app.control.record_audit(note, origin).await?;
     }
     tracing::info!(
         revision = summary.head.revision,
@@ -88,7 +89,7 @@ async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body
     for warning in missing.into_iter().chain(omitted) {
         request.effect.warn(&warning);
     }
-    Ok(stream::answer(app, "application/octet-stream", |sink| {
+    Ok(stream::response(app, "application/octet-stream", |sink| {
         send(file, sink)
     }))
 }
@@ -96,22 +97,22 @@ async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body
 async fn send(file: File, sink: Sink) {
     let mut file = file;
     loop {
-        let room = sink.piece();
+        let chunk_bytes = sink.chunk_size();
         let read = prism_spawn::blocking(move || {
-            let mut piece = Vec::with_capacity(room);
-            let read = (&file).take(room as u64).read_to_end(&mut piece);
-            (read, piece, file)
+            let mut chunk = Vec::with_capacity(chunk_bytes);
+            let read = (&file).take(chunk_bytes as u64).read_to_end(&mut chunk);
+            (read, chunk, file)
         });
-        let (read, piece, back) = match read.await {
-            Ok(done) => done,
-            Err(e) => return sink.break_off(&e.to_string()).await,
+        let (read, chunk, returned) = match read.await {
+            Ok(outcome) => outcome,
+            Err(e) => return sink.abort(&e.to_string()).await,
         };
-        file = back;
+        file = returned;
         match read {
             Ok(0) => return,
-            Ok(_) if sink.send(Bytes::from(piece)).await.is_err() => return,
+            Ok(_) if sink.send(Bytes::from(chunk)).await.is_err() => return,
             Ok(_) => {}
-            Err(e) => return sink.break_off(&e.to_string()).await,
+            Err(e) => return sink.abort(&e.to_string()).await,
         }
     }
 }
@@ -120,20 +121,20 @@ async fn restore(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Bod
     app.control.read(prism_state::is_restorable).await?;
     let offset = request.query.number("offset").unwrap_or(0);
     let token = request.caller.as_ref().map(|caller| caller.token);
-    let mut incoming = app.incoming.0.lock().await;
+    let mut incoming = app.incoming_backup.0.lock().await;
     if offset == 0 {
         let dir = app.config.spool.clone();
         *incoming = Some(Upload {
             file: blocking(move || tempfile::tempfile_in(&dir)).await?,
             token,
             size: 0,
-            last: 0,
+            last_offset: 0,
         });
     }
     let received = incoming.as_ref().filter(|up| up.token == token);
     let expected = received.map_or(0, |up| up.size);
     let mut upload = match incoming.take() {
-        Some(upload) if received_is(&upload, token, offset) => upload,
+        Some(upload) if accepts_chunk(&upload, token, offset) => upload,
         other => {
             *incoming = other;
             return Err(ApiError::invalid(format!(
@@ -144,12 +145,12 @@ async fn restore(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Bod
     };
     let body = request.body.clone();
     let upload = blocking(move || {
-        // The answer to its last piece may have been lost.
+        // Overwrite from `offset`: the client resends a chunk if the response was lost.
         upload.file.seek(io::SeekFrom::Start(offset))?;
         upload.file.write_all(&body)?;
         upload.size = offset + body.len() as u64;
         upload.file.set_len(upload.size)?;
-        upload.last = offset;
+        upload.last_offset = offset;
         Ok(upload)
     });
     let upload = upload.await?;
@@ -158,28 +159,28 @@ async fn restore(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Bod
         *incoming = Some(upload);
         let mut view = view(received);
         view.restored = false;
-        return answer::json(&view);
+        return response::json(&view);
     }
     drop(incoming);
-    let done = app.control.restore(Box::new(upload.file), request.origin());
-    let done = done.await?;
-    for warning in done.warnings {
+    let outcome = app.control.restore(Box::new(upload.file), request.origin());
+    let outcome = outcome.await?;
+    for warning in outcome.warnings {
         request.effect.warn(&warning);
     }
-    answer::json(&RestoreView {
-        cluster: Some(done.head.cluster),
-        revision: Some(done.head.revision),
-        jobs: Some(done.jobs),
-        retried: Some(done.retried),
-        ended: Some(done.ended),
-        events: Some(done.events),
+    response::json(&RestoreView {
+        cluster: Some(outcome.header.cluster),
+        revision: Some(outcome.header.revision),
+        jobs: Some(outcome.jobs),
+        retried: Some(outcome.retried),
+        ended: Some(outcome.ended),
+        events: Some(outcome.events),
         ..view(received)
     })
 }
 
-/// Whether a piece is of this upload: the next one, or the last one again.
-fn received_is(upload: &Upload, token: Option<TokenId>, offset: u64) -> bool {
-    upload.token == token && (offset == upload.size || offset == upload.last)
+/// Whether a chunk belongs to this upload: either the next chunk or a retry of the last.
+fn accepts_chunk(upload: &Upload, token: Option<TokenId>, offset: u64) -> bool {
+    upload.token == token && (offset == upload.size || offset == upload.last_offset)
 }
 
 fn view(received: u64) -> RestoreView {

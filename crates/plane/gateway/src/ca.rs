@@ -11,17 +11,21 @@ use prism_types::NodeId;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, certificates, join_tokens};
+use crate::{certificates, join_tokens, response};
 
-/// Most of those who are kept out that are named in one answer.
-const NAMED: usize = 1_000;
+/// Maximum number of denylist entries in one response.
+const DENIED_LISTED_MAX: usize = 1_000;
 
 pub(crate) fn hex(bytes: &[u8; 32]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-/// Whom a request means: a node by its name or id, or a certificate by its fingerprint.
-async fn whom(app: &App, node: Option<&str>, certificate: Option<&str>) -> ApiResult<DenyTarget> {
+/// Resolves a request's target: a node by name or ID, or a certificate by fingerprint.
+async fn resolve_target(
+    app: &App,
+    node: Option<&str>,
+    certificate: Option<&str>,
+) -> ApiResult<DenyTarget> {
     match (node, certificate) {
         (Some(text), None) => {
             let find = |s: &prism_state::State| -> Option<NodeId> {
@@ -89,7 +93,7 @@ pub(crate) async fn get(app: &Arc<App>) -> ApiResult<Response<Body>> {
                 .collect(),
             denied: s
                 .denied()
-                .take(NAMED)
+                .take(DENIED_LISTED_MAX)
                 .map(|d| DeniedView {
                     node: match d.whom {
                         DenyTarget::Node(id) => Some(id),
@@ -105,11 +109,11 @@ pub(crate) async fn get(app: &Arc<App>) -> ApiResult<Response<Body>> {
                 .collect(),
         })
         .await;
-    answer::json(&view)
+    response::json(&view)
 }
 
-/// Changes something of it.
-pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+/// Dispatches the mutating `/ca` operations.
+pub(crate) async fn handle(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     match request.route.op {
         Op::CaDeny => deny(app, request).await,
         Op::CaAllow => allow(app, request).await,
@@ -120,19 +124,19 @@ pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> ApiResult<Respon
 
 async fn deny(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: CaDeny = request.json()?;
-    let whom = whom(app, body.node.as_deref(), body.certificate.as_deref()).await?;
-    if let DenyTarget::Node(id) = whom {
-        crate::peers::can_do_without(app, id).await?;
+    let target = resolve_target(app, body.node.as_deref(), body.certificate.as_deref()).await?;
+    if let DenyTarget::Node(id) = target {
+        crate::peers::check_quorum_without(app, id).await?;
     }
     let why = body.why;
-    let command = Command::Deny { whom, why };
+    let command = Command::Deny { target, why };
     app.propose(&request, command).await?;
     get(app).await
 }
 
 async fn allow(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: CaAllow = request.json()?;
-    let whom = whom(app, body.node.as_deref(), body.certificate.as_deref()).await?;
-    app.propose(&request, Command::Allow { whom }).await?;
+    let target = resolve_target(app, body.node.as_deref(), body.certificate.as_deref()).await?;
+    app.propose(&request, Command::Allow { target }).await?;
     get(app).await
 }

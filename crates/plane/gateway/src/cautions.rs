@@ -35,7 +35,8 @@ pub(crate) fn of(state: &State, is_on_network: bool, now: TimeMs) -> Vec<String>
     let endless = some_of(endless.map(|t| t.name.as_str()))
         .map(|names| format!("tokens that never expire: {names}; create tokens with --expires-in"));
     let has_teams = state.namespaces().nth(1).is_some();
-    let everywhere = handed_out().filter(|t| t.role < Role::Operator && t.scope.is_everywhere());
+    let everywhere =
+        handed_out().filter(|t| t.role < Role::Operator && t.scope.allows_all_namespaces());
     let everywhere = some_of(everywhere.map(|t| t.name.as_str())).filter(|_| has_teams);
     let everywhere = everywhere
         .map(|names| format!("tokens for all namespaces: {names}; create tokens with --namespace"));

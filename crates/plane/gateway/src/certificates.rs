@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CaIssue, CaIssued, CaRotate, RotationView};
-use prism_pki::{Pin, pem_of, pins_in, request_in, requested};
+use prism_pki::{Pin, certificate_pins, chain_to_pem, parse_pem_request, request_pin};
 use prism_state::{Command, Reply, RootRecord, RotationRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{Millis, Reason, Rejection, Scope, TokenId, parse_duration};
@@ -17,28 +17,28 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::ca::hex;
 use crate::submit::unexpected;
-use crate::tokens::{check_name, check_storable, limit_of};
-use crate::{answer, auth, ca};
+use crate::tokens::{check_name, check_storable, scope_entries};
+use crate::{auth, ca, response};
 
-/// Longest life of a client's certificate.
-const LIFE_MAX: Millis = Millis(90 * 24 * 3_600_000);
+/// Maximum lifetime of a client certificate.
+const LIFETIME_MAX: Millis = Millis(90 * 24 * 3_600_000);
 
-/// A server's part of the cluster's authority.
+/// This server's access to the cluster's certificate authority.
 pub trait Authority: Debug + Send + Sync {
-    /// The roots that are trusted now (DER), the newest first.
+    /// The currently trusted root certificates (DER), newest first.
     fn roots(&self) -> Vec<Vec<u8>>;
 
-    /// The root that this server signs beneath (DER).
+    /// The root certificate (DER) that this server's certificates chain to.
     ///
     /// # Errors
-    /// When it has none.
+    /// Fails if this server has no root certificate.
     fn root(&self) -> Result<Vec<u8>, Rejection>;
 
-    /// A certificate for a client of the API, which stands for the token of this id, for the key of a request (PKCS #10, DER); good until
-    /// then (Unix seconds). Its chain, DER.
+    /// Signs an API client's CSR (PKCS #10, DER) and returns the chain (DER). The certificate
+    /// represents token `id` and expires at `until` (Unix seconds).
     ///
     /// # Errors
-    /// When the request is damaged, or this server signs nothing.
+    /// Fails if the CSR is malformed or this server cannot issue certificates.
     fn sign_client(
         &self,
         request: &[u8],
@@ -46,26 +46,27 @@ pub trait Authority: Debug + Send + Sync {
         until: i64,
     ) -> Result<Vec<Vec<u8>>, Rejection>;
 
-    /// Makes a root that is to take the place of the one there is, and keeps its key; or has it from who signs. Its certificate, DER.
+    /// Creates the next root CA and persists its key, or fetches the root from the external issuer.
+    /// Returns its certificate (DER).
     ///
     /// # Errors
-    /// When it cannot be kept, or there is none.
+    /// Fails if the root cannot be saved or the issuer has no new one.
     fn next_root(&self) -> BoxFuture<'_, Result<Vec<u8>, Rejection>>;
 
-    /// What signs for members, for people, if the cluster has no authority of its own.
+    /// Describes the external issuer for display. Returns `None` for the built-in CA.
     fn issuer(&self) -> Option<String>;
 
-    /// What clients of this server pin when that is not the root.
+    /// The pin for this server's clients, if it is not the root's.
     fn api_pin(&self) -> Option<Pin>;
 
-    /// Whether the change of the root may be ended by hand.
+    /// Checks that the CA rotation may be finished manually.
     ///
     /// # Errors
-    /// Why not.
-    fn may_finish(&self) -> Result<(), Rejection>;
+    /// Returns the reason that it may not.
+    fn check_can_finish_rotation(&self) -> Result<(), Rejection>;
 
-    /// Who was refused at the listener for members since the start, by a word for why.
-    fn refused(&self) -> BTreeMap<&'static str, u64>;
+    /// Connections rejected by the cluster listener since startup, by reason.
+    fn rejected_connections(&self) -> BTreeMap<&'static str, u64>;
 }
 
 fn authority(app: &App) -> ApiResult<Arc<dyn Authority>> {
@@ -82,29 +83,29 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     check_name(&body.name)?;
     let authority = authority(app)?;
     let scope = Scope {
-        namespaces: limit_of("namespaces", body.namespaces.as_ref())?,
-        nouns: limit_of("resources", body.resources.as_ref())?,
-        verbs: limit_of("verbs", body.verbs.as_ref())?,
+        namespaces: scope_entries("namespaces", body.namespaces.as_ref())?,
+        nouns: scope_entries("resources", body.resources.as_ref())?,
+        verbs: scope_entries("verbs", body.verbs.as_ref())?,
     };
     app.control
         .read(|s| check_storable(s.data_format(), &scope))
         .await?;
-    let length = parse_duration(&body.expires_in)
+    let lifetime = parse_duration(&body.expires_in)
         .map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
-    if length.0 < 1_000 || length.0 > LIFE_MAX.0 {
+    if lifetime.0 < 1_000 || lifetime.0 > LIFETIME_MAX.0 {
         let what = "a certificate's lifetime must be between 1 second and 90 days";
         return Err(ApiError::invalid(what).detail("field", "expires_in"));
     }
-    let expires = app.control.now().after(length);
-    let wrong = |why: prism_pki::IdentityError| {
+    let expires = app.control.now().after(lifetime);
+    let invalid_csr = |why: prism_pki::IdentityError| {
         ApiError::invalid(why.to_string()).detail("field", "request")
     };
-    let request = request_in(body.request.as_bytes()).map_err(wrong)?;
-    let key = requested(&request).map_err(wrong)?;
-    let (ms, entropy) = app.control.mint();
+    let request = parse_pem_request(body.request.as_bytes()).map_err(invalid_csr)?;
+    let key = request_pin(&request).map_err(invalid_csr)?;
+    let (ms, entropy) = app.control.new_id_parts();
     let minted = TokenId::new(ms, entropy);
     let until = i64::try_from(expires.0 / 1000).unwrap_or(i64::MAX);
-    // Before the token is there: a certificate that stands for none is of no use, and a token without one cannot be used either.
+    // Sign before creating the token. Neither is usable without the other.
     let mut chain = authority.sign_client(&request, minted, until)?;
     let command = Command::CreateToken {
         id: minted,
@@ -121,38 +122,38 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         other => return Err(unexpected(&other)),
     };
     if id != minted {
-        // A repeated request, for the same key.
+        // An idempotent retry with the same key: sign for the existing token.
         chain = authority.sign_client(&request, id, until)?;
     }
     let stored = app
         .control
         .read(|s| s.token(id).and_then(|t| t.expires))
         .await;
-    answer::json(&CaIssued {
+    response::json(&CaIssued {
         id,
-        certificate: pem_of(&chain),
-        authority: pem_of(&authority.roots()),
+        certificate: chain_to_pem(&chain),
+        authority: chain_to_pem(&authority.roots()),
         name: body.name,
         role: body.role,
         expires: stored.unwrap_or(expires),
     })
 }
 
-/// How far a change of the root is.
+/// Builds the progress view of a CA rotation.
 pub(crate) fn rotation(state: &State, rotation: &RotationRecord) -> RotationView {
     RotationView {
         root: hex(&rotation.new.pin),
         old_root: hex(&rotation.old.pin),
         started: rotation.started,
-        latest: rotation.latest(),
+        latest: rotation.deadline(),
         ended: rotation.ended,
         moved: u32::try_from(rotation.moved.len()).unwrap_or(u32::MAX),
-        waiting: state.names_waiting(),
+        waiting: state.unrenewed_member_names(),
     }
 }
 
 fn record(certificate: Vec<u8>) -> ApiResult<Box<RootRecord>> {
-    let pins = pins_in(std::slice::from_ref(&certificate));
+    let pins = certificate_pins(std::slice::from_ref(&certificate));
     let pin = pins.ok().and_then(|pins| pins.into_iter().next());
     let pin =
         pin.ok_or_else(|| ApiError::new(Reason::Internal, "the root certificate is invalid"))?;
@@ -178,14 +179,14 @@ pub(crate) async fn rotate(app: &Arc<App>, api_request: ApiRequest) -> ApiResult
     }
     if finish {
         if let Some(authority) = &app.config.authority {
-            authority.may_finish()?;
+            authority.check_can_finish_rotation()?;
         }
         let end = Command::EndRotation { force: true };
         app.propose(&api_request, end).await?;
         return ca::get(app).await;
     }
-    let under_way = app.control.read(|s| s.rotating().is_some()).await;
-    if under_way && !again {
+    let in_progress = app.control.read(|s| s.active_rotation().is_some()).await;
+    if in_progress && !again {
         return Err(ApiError::new(
             Reason::Conflict,
             "a root certificate rotation is already in progress; nothing was changed: check its progress with prismctl ca status",
@@ -193,11 +194,11 @@ pub(crate) async fn rotate(app: &Arc<App>, api_request: ApiRequest) -> ApiResult
     }
     let authority = authority(app)?;
     let (old, new) = (authority.root()?, authority.next_root().await?);
-    let begin = Command::Rotate {
+    let start = Command::Rotate {
         old: record(old)?,
         new: record(new)?,
-        again,
+        restart: again,
     };
-    app.propose(&api_request, begin).await?;
+    app.propose(&api_request, start).await?;
     ca::get(app).await
 }

@@ -13,7 +13,7 @@ use crate::accept::EVENTS;
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::stream::{self, Sink};
-use crate::{answer, sse};
+use crate::{response, sse};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Scripts cannot see keepalive comments, so a quiet stream sends empty notices.
@@ -26,9 +26,9 @@ pub(crate) fn serve(app: &Arc<App>, request: &ApiRequest) -> Response<Body> {
             || (*topic == ChangeTopic::Jobs && request.may_call(Op::SweepList))
     });
     if !request.query.flag("follow") {
-        return answer::of(EVENTS, notice(app, topics));
+        return response::with_type(EVENTS, notice(app, topics));
     }
-    stream::answer(app, EVENTS, |sink| {
+    stream::response(app, EVENTS, |sink| {
         follow(Arc::clone(app), request.visibility(), topics, sink)
     })
 }
@@ -71,7 +71,7 @@ async fn follow(app: Arc<App>, visibility: Visibility, readable: Vec<ChangeTopic
         }
         tokio::select! {
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            () = sink.gone() => return,
+            () = sink.closed() => return,
             () = app.stop.cancelled() => return,
         }
     }

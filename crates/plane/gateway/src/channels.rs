@@ -20,7 +20,7 @@ use crate::files::absolute;
 use crate::sandboxes::{LocatedInstance, place};
 use crate::stream::{self, Sink};
 use crate::workloads::locate;
-use crate::{answer, pipeline};
+use crate::{pipeline, response};
 
 /// How often the node is told that a slow reader is still there.
 const REMIND: Duration = Duration::from_secs(10);
@@ -87,24 +87,24 @@ impl Channel {
     /// With `once`, the response ends after the first bytes.
     fn stream(self, app: &App, closes: bool, once: bool) -> Response<Body> {
         let stop = app.stop.clone();
-        stream::answer(app, "application/octet-stream", move |sink| async move {
+        stream::response(app, "application/octet-stream", move |sink| async move {
             let mut sent = tokio::select! {
                 () = stop.cancelled() => Err("the server is shutting down".to_owned()),
-                () = sink.gone() => Err("the client disconnected".to_owned()),
+                () = sink.closed() => Err("the client disconnected".to_owned()),
                 sent = self.send(&sink, once) => sent.map_err(|e| e.message),
             };
             if closes || sent.is_err() {
                 sent = sent.and(self.close().await.map_err(|e| e.message));
             }
             if let Err(why) = sent {
-                sink.break_off(&why).await;
+                sink.abort(&why).await;
             }
         })
     }
 
     async fn send(&self, sink: &Sink, once: bool) -> Result<(), NodeError> {
         loop {
-            let most = u32::try_from(sink.piece()).unwrap_or(u32::MAX);
+            let most = u32::try_from(sink.chunk_size()).unwrap_or(u32::MAX);
             let data = match self.call(ChannelCall::Read(self.number, most)).await? {
                 ChannelAnswer::Data(data) => data,
                 ChannelAnswer::NotYet => continue,
@@ -123,7 +123,7 @@ impl Channel {
 }
 
 fn view(number: Option<u64>) -> ApiResult<Response<Body>> {
-    answer::json(&ChannelView {
+    response::json(&ChannelView {
         id: number.map(|n| format!("{n:016x}")),
     })
 }
@@ -153,14 +153,14 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             Endpoint::Pack(paths.iter().map(|path| absolute(path)).collect())
         }
         (None, None, None, None, Some(path), None) => {
-            pipeline::refuse_when_full(app, Route::of(Op::ArchivePut))?;
+            pipeline::check_disk_space(app, Route::of(Op::ArchivePut))?;
             Endpoint::Unpack(absolute(&path))
         }
         (None, None, None, None, None, Some(kind)) => Endpoint::Files(match kind {
             FileSessionKind::Basic => SessionKind::Basic,
             FileSessionKind::Watch => SessionKind::Watch,
             FileSessionKind::Write => {
-                pipeline::refuse_when_full(app, Route::of(Op::ArchivePut))?;
+                pipeline::check_disk_space(app, Route::of(Op::ArchivePut))?;
                 SessionKind::Write
             }
         }),
@@ -192,7 +192,7 @@ pub(crate) async fn open_console(
     let ChannelAnswer::Opened(number) = app.on_node(request, subject, call).await? else {
         return Err(unexpected().into());
     };
-    answer::json(&ConsoleView {
+    response::json(&ConsoleView {
         id: format!("{number:016x}"),
         instance: id,
     })
@@ -214,7 +214,7 @@ pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
     let bytes = channel
         .write(request.body.clone(), request.query.flag("eof"))
         .await? as u64;
-    answer::json(&ChannelTaken { bytes })
+    response::json(&ChannelTaken { bytes })
 }
 
 pub(crate) async fn close(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -230,5 +230,5 @@ pub(crate) async fn close(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
             }
             refusal
         })?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }

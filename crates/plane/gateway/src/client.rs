@@ -10,13 +10,13 @@ use prism_pki::VerifiedClient;
 use prism_state::{DenyTarget, State, TokenRecord};
 use prism_types::{NodeId, TokenId};
 
-/// Most certificates of a chain, and most that signed for it.
+/// Maximum number of certificates, and of signing nodes, in a chain.
 const CHAIN_MAX: usize = 8;
 
-/// Whom a certificate names, its key, and what may be denied of it.
+/// A client certificate's identity and key, and the parts of its chain that can be denied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
-    /// The token that the certificate stands for.
+    /// The token that the certificate represents.
     pub id: TokenId,
     /// The pin of the public key.
     pub key: [u8; 32],
@@ -27,27 +27,27 @@ pub struct Client {
 }
 
 impl From<&VerifiedClient> for Client {
-    fn from(shown: &VerifiedClient) -> Self {
+    fn from(verified: &VerifiedClient) -> Self {
         Self {
-            id: TokenId(shown.holder.id.0),
-            key: shown.key.0,
-            certificates: shown.certificates.iter().map(|c| c.0).collect(),
-            nodes: shown.nodes.clone(),
+            id: TokenId(verified.subject.id.0),
+            key: verified.key.0,
+            certificates: verified.certificates.iter().map(|c| c.0).collect(),
+            nodes: verified.nodes.clone(),
         }
     }
 }
 
 impl Client {
-    /// Of a request, if its connection has shown one, or another server says that it has.
-    pub(crate) fn of<B>(request: &axum::http::Request<B>) -> Option<Self> {
-        if let Some(told) = request.extensions().get::<Arc<Self>>() {
-            return Some((**told).clone());
+    /// The request's client certificate, presented on this connection or reported by a forwarding server.
+    pub(crate) fn from_request<B>(request: &axum::http::Request<B>) -> Option<Self> {
+        if let Some(forwarded) = request.extensions().get::<Arc<Self>>() {
+            return Some((**forwarded).clone());
         }
-        let shown = request.extensions().get::<Arc<VerifiedClient>>()?;
-        Some(Self::from(&**shown))
+        let verified = request.extensions().get::<Arc<VerifiedClient>>()?;
+        Some(Self::from(&**verified))
     }
 
-    /// The token that it stands for, if it is there and is not denied.
+    /// The certificate's token, if it exists and the certificate is not denied.
     pub(crate) fn record(&self, state: &State) -> Option<TokenRecord> {
         if self.is_denied(state) {
             return None;
@@ -62,10 +62,10 @@ impl Client {
             .certificates
             .iter()
             .map(|c| DenyTarget::Certificate(*c));
-        nodes.chain(all).any(|whom| state.is_denied(&whom))
+        nodes.chain(all).any(|target| state.is_denied(&target))
     }
 
-    /// Whether it is denied by now.
+    /// Whether the certificate is currently denied.
     pub(crate) async fn denied(&self, control: &Control) -> bool {
         control.read(|state| self.is_denied(state)).await
     }
@@ -86,7 +86,7 @@ fn unhex(text: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
-/// As one server tells it another: `ID KEY CERTIFICATE,… NODE,…`.
+/// The format for forwarding between servers: `ID KEY CERTIFICATE,… NODE,…`.
 impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let certificates: Vec<String> = self.certificates.iter().map(hex).collect();

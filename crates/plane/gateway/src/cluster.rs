@@ -13,9 +13,9 @@ use crate::agents::attention;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, jobs, list, nodes};
+use crate::{jobs, list, nodes, response};
 
-/// Capacity and what is given away, over the nodes that are not offline.
+/// The total and the allocated capacity of all nodes that are not offline.
 fn totals(state: &State) -> (Resources, Resources) {
     state
         .nodes()
@@ -32,57 +32,57 @@ fn totals(state: &State) -> (Resources, Resources) {
 }
 
 pub(crate) fn count(state: &State) -> NodeCounts {
-    let of = |wanted| {
+    let count_in = |wanted| {
         let nodes = state.nodes().filter(|n| n.record().state == wanted);
         u32::try_from(nodes.count()).unwrap_or(u32::MAX)
     };
     let cordoned = state.nodes().filter(|n| n.record().cordoned).count();
     NodeCounts {
         total: u32::try_from(state.nodes().count()).unwrap_or(u32::MAX),
-        healthy: of(NodeState::Healthy),
-        suspect: of(NodeState::Suspect),
-        offline: of(NodeState::Offline),
+        healthy: count_in(NodeState::Healthy),
+        suspect: count_in(NodeState::Suspect),
+        offline: count_in(NodeState::Offline),
         cordoned: u32::try_from(cordoned).unwrap_or(u32::MAX),
     }
 }
 
-/// Who does not answer: what is told of all nodes is told without asking any, so nobody waits for these.
+/// Lists the unresponsive nodes. Summaries contact no node, so these cause no delay.
 fn missing(control: &Control, state: &State) -> Vec<MissingNode> {
-    let away = state
+    let unhealthy = state
         .nodes()
         .map(|n| n.record())
         .filter(|n| n.state != NodeState::Healthy);
-    let mut all: Vec<MissingNode> = away
+    let mut all: Vec<MissingNode> = unhealthy
         .map(|n| MissingNode {
             id: n.id,
             name: n.name.to_string(),
             state: n.state,
             since: n.since,
-            last_heartbeat: control.last_heard(n.id),
+            last_heartbeat: control.last_seen(n.id),
         })
         .collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     all
 }
 
-/// Work is counted as far as it is there for whoever asks.
+/// Returns the cluster summary, counting only the work that the caller can see.
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let store = app.control.store().status();
     let now = app.control.now();
-    // Who sees one namespace wants to know what holds there.
-    let own = request
+    // A caller limited to one namespace gets that namespace's retention limits.
+    let only_namespace = request
         .visibility()
-        .only
+        .allowed
         .filter(|all| all.len() == 1)
         .and_then(|mut all| all.pop_first());
     let info = app
         .control
         .read(|s| {
             let (capacity, allocated) = totals(s);
-            let jobs = || s.jobs().filter(|j| request.sees(&j.spec().namespace));
+            let jobs = || s.jobs().filter(|j| request.can_see(&j.spec().namespace));
             let active = || jobs().filter(|j| !j.record().state.is_final());
             let sandboxes = s.sandboxes().filter(|b| !b.state.is_final());
-            let sandboxes = sandboxes.filter(|b| request.sees(&b.spec.namespace));
+            let sandboxes = sandboxes.filter(|b| request.can_see(&b.spec.namespace));
             let tasks = active()
                 .map(|j| j.counts())
                 .fold(jobs::no_tasks(), |sum, counts: Counts| {
@@ -98,13 +98,13 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
                 jobs_active: u32::try_from(active().count()).unwrap_or(u32::MAX),
                 jobs_total: u32::try_from(jobs().count()).unwrap_or(u32::MAX),
                 tasks,
-                agents: Some(attention::count(app, s, |name| request.sees(name))),
+                agents: Some(attention::count(app, s, |name| request.can_see(name))),
                 sandboxes: u32::try_from(sandboxes.count()).unwrap_or(u32::MAX),
                 capacity,
                 allocated,
                 retention: Some(crate::namespaces::retention_view(
                     app,
-                    s.limits(own.as_ref(), now),
+                    s.limits(only_namespace.as_ref(), now),
                 )),
                 cautions: request
                     .is_admin_everywhere()
@@ -116,7 +116,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             }
         })
         .await;
-    answer::json(&info)
+    response::json(&info)
 }
 
 pub(crate) async fn members(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -127,7 +127,7 @@ pub(crate) async fn members(app: &Arc<App>, request: &ApiRequest) -> ApiResult<R
         version: app.config.version.clone(),
         started: app.started,
     };
-    answer::json(&list::slice(request, vec![member], "m", |m| {
+    response::json(&list::paginate(request, vec![member], "m", |m| {
         m.name.clone()
     })?)
 }
@@ -149,5 +149,5 @@ pub(crate) async fn resources(app: &Arc<App>) -> ApiResult<Response<Body>> {
             }
         })
         .await;
-    answer::json(&resources)
+    response::json(&resources)
 }

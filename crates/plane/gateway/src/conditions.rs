@@ -14,9 +14,9 @@ use sha2::{Digest, Sha256};
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
-use crate::app::{App, dispatch, to_the_end};
+use crate::app::{App, dispatch, run_to_completion};
 use crate::sandboxes::{self, LocatedInstance};
-use crate::{answer, files};
+use crate::{files, response};
 
 /// So much of a file goes into its tag: two writes may have the same time and size.
 const HASHED: usize = 64 << 10;
@@ -157,7 +157,7 @@ pub(crate) fn check(request: &ApiRequest, tag: Option<&str>) -> ApiResult<Option
         ));
     }
     match holds("if-none-match") {
-        Some(true) if request.route.changes() => {
+        Some(true) if request.route.is_mutating() => {
             Err(failed("If-None-Match failed: the resource already exists"))
         }
         // Other answers have more in them than their tag stands for.
@@ -165,7 +165,7 @@ pub(crate) fn check(request: &ApiRequest, tag: Option<&str>) -> ApiResult<Option
             if matches!(request.route.op, Op::FileGet | Op::JobFile)
                 && !request.query.flag("list") =>
         {
-            let mut unchanged = answer::nothing();
+            let mut unchanged = response::no_content();
             *unchanged.status_mut() = StatusCode::NOT_MODIFIED;
             Ok(Some(tagged(unchanged, tag)))
         }
@@ -186,10 +186,10 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
         request.headers.contains_key(name)
     });
     let is_conditional = has("if-match") || has("if-none-match");
-    if route.changes() && has("if-unmodified-since") && !has("if-match") {
+    if route.is_mutating() && has("if-unmodified-since") && !has("if-match") {
         return Err(failed("If-Unmodified-Since is not supported: use If-Match"));
     }
-    if route.changes() && is_conditional && !route.has_etag() {
+    if route.is_mutating() && is_conditional && !route.has_etag() {
         return Err(failed(
             "this resource has no ETag, so conditional requests are not supported: use an Idempotency-Key to apply a request only once",
         ));
@@ -197,16 +197,16 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
     let is_hidden = route.noun == Noun::Namespaces
         && request
             .param("name")
-            .is_ok_and(|name| name.parse().is_ok_and(|name| !request.sees(&name)));
+            .is_ok_and(|name| name.parse().is_ok_and(|name| !request.can_see(&name)));
     // Workload handlers check their own conditions, so that no lock is held through a wait or a pull.
     if !route.has_etag() || is_hidden || route.noun == Noun::Workloads {
         return crate::clusters::dispatch(app, request).await;
     }
     let (resource, app) = (Resource::of(app, &request).await?, app.clone());
-    to_the_end(async move {
+    run_to_completion(async move {
         let _turn = app.locks.turn(resource.key()).await;
         let mut tag = None;
-        if !route.changes()
+        if !route.is_mutating()
             || is_conditional && !crate::idempotency::is_repeat(&app, &request).await?
         {
             tag = resource.tag(&app).await?;
@@ -215,7 +215,7 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
             }
         }
         // A repeat answers as the first time did, and the tag may be of somebody else's change by now.
-        let is_new = route.changes() && !crate::idempotency::is_repeat(&app, &request).await?;
+        let is_new = route.is_mutating() && !crate::idempotency::is_repeat(&app, &request).await?;
         let answer = dispatch(&app, route, request).await?;
         if is_new {
             tag = resource.tag(&app).await.unwrap_or_default();

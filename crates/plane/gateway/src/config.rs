@@ -4,34 +4,34 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_pki::{Pin, pins_in};
+use prism_pki::{Pin, certificate_pins};
 
 use crate::certificates::Authority;
 use crate::gossip_keys::Gossip;
 use crate::join_tokens::JoinEndpoint;
 
-/// How much room the server's disk has.
+/// The free-space status of the server's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DiskRoom {
-    /// Enough.
+pub enum DiskSpace {
+    /// There is enough space.
     Enough,
-    /// What is left is for what was accepted already; says how much that is.
+    /// The remaining space is reserved for accepted work. The message gives the amount.
     Low(String),
-    /// None: whatever is written waits; says so.
+    /// The disk is full and writes are blocked. Holds a message for the user.
     Full(String),
 }
 
-/// Tells how much room there is; asked for every request.
+/// Reports the disk's free-space status. Read on every request.
 #[derive(Clone)]
-pub struct DiskGauge(Arc<dyn Fn() -> DiskRoom + Send + Sync>);
+pub struct DiskGauge(Arc<dyn Fn() -> DiskSpace + Send + Sync>);
 
 impl DiskGauge {
-    /// Asks this.
-    pub fn new(request: impl Fn() -> DiskRoom + Send + Sync + 'static) -> Self {
-        Self(Arc::new(request))
+    /// Creates a gauge that calls `read`.
+    pub fn new(read: impl Fn() -> DiskSpace + Send + Sync + 'static) -> Self {
+        Self(Arc::new(read))
     }
 
-    pub(crate) fn read(&self) -> DiskRoom {
+    pub(crate) fn read(&self) -> DiskSpace {
         (self.0)()
     }
 }
@@ -42,32 +42,32 @@ impl std::fmt::Debug for DiskGauge {
     }
 }
 
-/// How what keeps the cluster's state is, when that is not these servers themselves.
+/// The health of an external store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreHealth {
-    /// Why nobody can lead now, as far as this server knows.
+    /// Why no server can lead at present, as far as this one knows.
     pub trouble: Option<StoreTrouble>,
-    /// What people should know beside.
+    /// Additional warnings for the operator.
     pub warnings: Vec<String>,
 }
 
-/// Why nobody can lead; says what is wrong and what to do about it.
+/// Why no server can lead. Each message gives the problem and a fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreTrouble {
-    /// It does not answer, or refuses.
-    Away(String),
-    /// It has no room left.
+    /// The store is unreachable or rejects requests.
+    Unavailable(String),
+    /// The store is out of space.
     Full(String),
 }
 
-/// Tells how what keeps the state is; asked for requests that nobody can answer.
+/// Reports the health of an external store. Read when no leader can serve a request.
 #[derive(Clone)]
 pub struct StoreGauge(Arc<dyn Fn() -> StoreHealth + Send + Sync>);
 
 impl StoreGauge {
-    /// Asks this.
-    pub fn new(request: impl Fn() -> StoreHealth + Send + Sync + 'static) -> Self {
-        Self(Arc::new(request))
+    /// Creates a gauge that calls `read`.
+    pub fn new(read: impl Fn() -> StoreHealth + Send + Sync + 'static) -> Self {
+        Self(Arc::new(read))
     }
 
     pub(crate) fn read(&self) -> StoreHealth {
@@ -81,31 +81,31 @@ impl std::fmt::Debug for StoreGauge {
     }
 }
 
-/// A server, as the leader knows it.
+/// A server's status, as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its number in the configuration of the state.
+    /// The server's ID in the store's membership configuration.
     pub number: u64,
-    /// Where the others reach it.
+    /// The server's advertised address.
     pub address: String,
-    /// Whether it leads.
+    /// Whether the server is the leader.
     pub leader: bool,
-    /// Whether it votes.
+    /// Whether the server is a voter.
     pub voter: bool,
-    /// Entries that it does not have yet, if it was heard of.
+    /// The number of log entries that the server lacks, if known.
     pub behind: Option<u64>,
-    /// How long ago it was heard of, if it was.
-    pub heard: Option<Duration>,
+    /// Time since the last contact, if there was any.
+    pub last_contact: Option<Duration>,
 }
 
-/// Tells of the servers.
+/// Reports the status of all servers.
 #[derive(Clone)]
 pub struct Peers(Arc<dyn Fn() -> Vec<Peer> + Send + Sync>);
 
 impl Peers {
-    /// Asks this at each request.
-    pub fn new(request: impl Fn() -> Vec<Peer> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(request))
+    /// Creates a source that calls `read` on each request.
+    pub fn new(read: impl Fn() -> Vec<Peer> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(read))
     }
 
     pub(crate) fn all(&self) -> Vec<Peer> {
@@ -126,56 +126,56 @@ pub struct GatewayConfig {
     pub server: String,
     /// Prism's version.
     pub version: String,
-    /// What to do to get a first token; ends the sentence that refuses every request while there is none.
+    /// How to get a first token. Appended to the error that rejects every request while no token exists.
     pub token_hint: String,
-    /// Connections at once. Beyond it, the one that has been idle for the longest gives way to a new one; while none is
-    /// idle, new ones wait to be accepted.
+    /// Maximum number of open connections. At the limit, a new connection evicts the longest-idle
+    /// one, or waits if none is idle.
     pub connections_max: usize,
-    /// Longest time for the head of a connection's first request.
+    /// Time limit for the headers of a connection's first request.
     pub header_timeout: Duration,
-    /// Longest time between two requests. A balancer is to close first, and the most patient do after 600 s.
+    /// Maximum idle time between requests. Load balancers should close first, and the slowest do so after 600 s.
     pub idle_timeout: Duration,
-    /// Pages of these origins may ask.
+    /// The web origins allowed to call the API.
     pub cors_origins: Vec<crate::CorsOrigin>,
     /// Other services on the API port, such as the dashboard. The first match serves a request.
     pub frontends: Vec<Arc<dyn prism_frontend::Frontend>>,
     /// Creates each leader's connections to other clusters. Without it, no cluster can be added.
     pub federation: Option<crate::remote::RemoteClustersFactory>,
-    /// Bytes of disk that request bodies may take in all while they come in.
+    /// Total disk space for spooled request bodies, in bytes.
     pub spool_max: usize,
-    /// Longest silence within a request body.
+    /// Maximum time without data while a request body is read.
     pub body_timeout: Duration,
-    /// Longest time that a client may take nothing of an answer that is held in memory.
+    /// Maximum time that a client may go without reading from a buffered response.
     pub write_timeout: Duration,
-    /// Bytes that large request bodies may take in all.
+    /// Total memory for large request bodies, in bytes.
     pub bodies_max: usize,
-    /// The same for small ones, of at most 64 KiB each, so that large ones do not keep them out.
+    /// Total memory for bodies of at most 64 KiB, in bytes. It is separate so that large bodies cannot starve them.
     pub small_bodies_max: usize,
-    /// Bytes that whole answers may take in all while they are sent.
-    pub answers_max: usize,
-    /// Longest time that a request waits for room among these bytes.
-    pub room_wait: Duration,
-    /// Longest time that creating a sandbox waits for it to run.
+    /// Total memory for buffered responses that are being sent, in bytes.
+    pub responses_max: usize,
+    /// Maximum time that a request waits for space in these budgets.
+    pub budget_timeout: Duration,
+    /// Maximum time that a create request waits for its sandbox to run.
     pub start_wait: Duration,
-    /// Silence after which an open answer gets a sign of life.
+    /// Idle time after which a streaming response sends a keepalive.
     pub keep_alive: Duration,
-    /// Tells of the servers in the configuration of the state, if there may be several.
+    /// Reports the servers in the store's configuration, if there can be several.
     pub peers: Option<Peers>,
-    /// What the servers say of each other, where they do.
+    /// The gossip service, if this server runs one.
     pub gossip: Option<Arc<dyn Gossip>>,
-    /// How often a stream looks whether its token is still good.
-    pub token_check: Duration,
-    /// How machines join by this server, if they can.
+    /// How often a stream checks that its token is still valid.
+    pub token_check_interval: Duration,
+    /// The endpoint through which nodes can join, if any.
     pub joining: Option<JoinEndpoint>,
-    /// This server's part of the cluster's authority, if it has one.
+    /// The cluster's certificate authority, if this server has one.
     pub authority: Option<Arc<dyn Authority>>,
-    /// Whether it is served with TLS.
+    /// Whether the API uses TLS.
     pub tls: bool,
-    /// Tells how much room the disk has; without it there is always enough.
+    /// Reports free disk space. Without it, space is assumed to be sufficient.
     pub disk: Option<DiskGauge>,
-    /// Tells how what keeps the state is, if that is not the servers themselves.
+    /// Reports the health of the external store, if there is one.
     pub store: Option<StoreGauge>,
-    /// Where backups and slow uploads lie for a moment, on the way out and in; the files have no name there.
+    /// The directory for the unnamed temporary files of backups and slow uploads.
     pub spool: PathBuf,
     /// Parent directory of Git checkouts and of the archives of built images.
     pub checkout_dir: PathBuf,
@@ -183,9 +183,9 @@ pub struct GatewayConfig {
     pub docker_host: Option<String>,
     /// Whether pool providers may run programs on this server.
     pub allow_plain: bool,
-    /// The memory of this server: no job is accepted while those there are take half of it.
+    /// This server's memory. New jobs are rejected while existing ones use half of it.
     pub memory: Option<prism_types::Bytes>,
-    /// How long open requests may go on after the end is asked for.
+    /// How long open requests may continue after shutdown starts.
     pub drain: Duration,
     /// Reads secrets from Vault, if this server has Vault settings.
     pub secret_reader: Option<Arc<dyn crate::SecretReader>>,
@@ -213,13 +213,13 @@ impl GatewayConfig {
             write_timeout: Duration::from_secs(60),
             bodies_max: 28 << 20,
             small_bodies_max: 4 << 20,
-            answers_max: 16 << 20,
-            room_wait: Duration::from_secs(10),
+            responses_max: 16 << 20,
+            budget_timeout: Duration::from_secs(10),
             start_wait: Duration::from_secs(10),
             keep_alive: Duration::from_secs(15),
             peers: None,
             gossip: None,
-            token_check: Duration::from_secs(3),
+            token_check_interval: Duration::from_secs(3),
             joining: None,
             authority: None,
             tls: false,
@@ -244,7 +244,7 @@ impl GatewayConfig {
             .authority
             .as_ref()
             .and_then(|a| a.roots().into_iter().next());
-        let newest = newest.and_then(|root| pins_in(&[root]).ok()?.pop());
+        let newest = newest.and_then(|root| certificate_pins(&[root]).ok()?.pop());
         newest.or(self.joining.as_ref().map(|joining| joining.pin))
     }
 }

@@ -13,13 +13,13 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// Every open connection.
+/// The registry of open connections.
 #[derive(Debug)]
 pub(crate) struct Connections {
-    most: usize,
+    limit: usize,
     open: Mutex<OpenConnections>,
-    /// Told when one ends or has nothing more to do.
-    room: Notify,
+    /// Notified when a connection closes or becomes idle.
+    slot_freed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -30,13 +30,13 @@ struct OpenConnections {
 
 #[derive(Debug)]
 struct Entry {
-    /// Requests that are being answered.
+    /// The number of requests in flight.
     busy: u32,
     idle_since: Instant,
     stop: CancellationToken,
 }
 
-/// One connection's place; given back when dropped.
+/// One connection's slot, released on drop.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlot {
     connections: Arc<Connections>,
@@ -44,16 +44,16 @@ pub(crate) struct ConnectionSlot {
     stop: CancellationToken,
 }
 
-/// A request of a connection that is being answered, to the last byte.
+/// Marks a connection as busy until the last byte of a response is sent.
 #[derive(Debug)]
 pub(crate) struct BusyGuard(Arc<ConnectionSlot>);
 
 impl Connections {
-    pub(crate) fn new(most: usize) -> Arc<Self> {
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self {
-            most: most.max(1),
+            limit: limit.max(1),
             open: Mutex::default(),
-            room: Notify::new(),
+            slot_freed: Notify::new(),
         })
     }
 
@@ -61,20 +61,20 @@ impl Connections {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place for a connection that was accepted; waits only while every other one is being answered.
-    pub(crate) async fn enter(self: &Arc<Self>) -> Arc<ConnectionSlot> {
+    /// Acquires a slot for an accepted connection. Waits only while all slots hold busy connections.
+    pub(crate) async fn acquire(self: &Arc<Self>) -> Arc<ConnectionSlot> {
         loop {
-            let room = self.room.notified();
-            if let Some(place) = self.try_enter() {
-                return Arc::new(place);
+            let slot_freed = self.slot_freed.notified();
+            if let Some(slot) = self.try_acquire() {
+                return Arc::new(slot);
             }
-            room.await;
+            slot_freed.await;
         }
     }
 
-    fn try_enter(self: &Arc<Self>) -> Option<ConnectionSlot> {
+    fn try_acquire(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let mut open = self.open();
-        if open.all.len() >= self.most {
+        if open.all.len() >= self.limit {
             let idle = open.all.iter().filter(|(_, e)| e.busy == 0);
             let longest = idle.min_by_key(|(_, e)| e.idle_since).map(|(n, _)| *n)?;
             if let Some(entry) = open.all.remove(&longest) {
@@ -99,12 +99,12 @@ impl Connections {
 }
 
 impl ConnectionSlot {
-    /// Waits until the connection is to give way to another.
-    pub(crate) async fn given_away(&self) {
+    /// Waits until the connection is evicted in favor of a new one.
+    pub(crate) async fn evicted(&self) {
         self.stop.cancelled().await;
     }
 
-    /// Notes that a request is being answered, until what this gives is dropped.
+    /// Marks the connection as busy until the guard is dropped.
     pub(crate) fn busy(self: &Arc<Self>) -> BusyGuard {
         if let Some(entry) = self.connections.open().all.get_mut(&self.number) {
             entry.busy += 1;
@@ -116,7 +116,7 @@ impl ConnectionSlot {
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.connections.open().all.remove(&self.number);
-        self.connections.room.notify_one();
+        self.connections.slot_freed.notify_one();
     }
 }
 
@@ -126,20 +126,23 @@ impl Drop for BusyGuard {
             entry.busy = entry.busy.saturating_sub(1);
             entry.idle_since = Instant::now();
         }
-        self.0.connections.room.notify_one();
+        self.0.connections.slot_freed.notify_one();
     }
 }
 
-/// A body that keeps something until its last byte is handed over.
+/// A body that holds a guard until its last byte is sent.
 #[derive(Debug)]
 struct GuardedBody<T> {
     body: Body,
-    _kept: T,
+    _guard: T,
 }
 
-/// The same body, with `kept` kept as long as it.
-pub(crate) fn holding<T: Send + Unpin + 'static>(body: Body, kept: T) -> Body {
-    Body::new(GuardedBody { body, _kept: kept })
+/// Wraps `body` so that `guard` lives as long as it does.
+pub(crate) fn with_guard<T: Send + Unpin + 'static>(body: Body, guard: T) -> Body {
+    Body::new(GuardedBody {
+        body,
+        _guard: guard,
+    })
 }
 
 impl<T: Unpin> HttpBody for GuardedBody<T> {

@@ -8,11 +8,11 @@ use prism_protocol::{DataAnswer, DataCall, NodeError, RedactedBytes};
 use prism_spec::{JobSpec, Project};
 use prism_types::{JobId, Name, Reason, Rejection};
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::effect::EffectTracker;
+use crate::response;
 
 /// How long one request waits for the other servers' copies, which continue afterwards.
 pub(crate) const COPY_WAIT: std::time::Duration = std::time::Duration::from_secs(10);
@@ -44,7 +44,7 @@ pub(crate) async fn missing(app: &App, request: &ApiRequest) -> ApiResult<Respon
             "the node sent an unexpected response",
         ));
     };
-    answer::json(&Page {
+    response::json(&Page {
         items: missing
             .into_iter()
             .map(|(sha256, offset)| MissingContent { sha256, offset })
@@ -75,7 +75,7 @@ pub(crate) async fn write(app: &App, request: &ApiRequest) -> ApiResult<Response
         ),
     )
     .await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 pub(crate) fn digests(project: &Project) -> Vec<&str> {

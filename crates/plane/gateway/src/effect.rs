@@ -113,7 +113,7 @@ impl EffectTracker {
         head.headers.remove(CONTENT_LENGTH);
         Ok(Response::from_parts(
             head,
-            crate::answer::json(&error)?.into_body(),
+            crate::response::json(&error)?.into_body(),
         ))
     }
 }

@@ -18,7 +18,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::sandboxes::LocatedInstance;
-use crate::{answer, list, output, sandboxes, workloads};
+use crate::{list, output, response, sandboxes, workloads};
 
 mod control;
 mod legacy;
@@ -26,7 +26,7 @@ pub(crate) mod streaming;
 mod validate;
 
 pub(crate) use self::control::{input, resize, signal, signal_all};
-pub(crate) use self::streaming::{CHUNK, line};
+pub(crate) use self::streaming::{CHUNK_BYTES, line};
 
 /// The request's instance and its node.
 async fn place(
@@ -72,7 +72,7 @@ async fn begin(
         ),
         place => (place?, is_repeat),
     };
-    let info = match key.zip(api_request.digest_of_bytes) {
+    let info = match key.zip(api_request.legacy_digest) {
         _ if is_repeat => place.node.exec_info(place.id, request.id, None).await?,
         Some((key, of_bytes)) => match place
             .node
@@ -88,7 +88,7 @@ async fn begin(
                         place.node.exec(place.id, request),
                     )
                     .await?;
-                let keep_key = Command::Note {
+                let keep_key = Command::RecordAudit {
                     subject: place.subject.clone(),
                     outcome: Outcome::Applied,
                 };
@@ -136,7 +136,7 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     let mut begun = None;
     let first = async {
         let (place, info) = begun.insert(begin(app, &api_request, key, request).await?);
-        Ok(answer::line(&(place.id, &info.id)))
+        Ok(response::line(&(place.id, &info.id)))
     };
     let first = app.replays.once(api_request.key.as_ref(), first).await?;
     let (place, mut info) = match begun {
@@ -152,8 +152,8 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     };
     let streams = api_request
         .query
-        .given("stream")
-        .unwrap_or_else(|| api_request.prefers(&[JSON, LINES]) == LINES);
+        .optional_flag("stream")
+        .unwrap_or_else(|| api_request.preferred_type(&[JSON, LINES]) == LINES);
     let instance = place.id;
     let mut response = if streams {
         streamed(app, place, info, api_request)
@@ -161,10 +161,10 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         if let Some(report) = &mut info.report {
             add_stop_reason(app, instance, report).await;
         }
-        answer::json(&output::exec(info))?
+        response::json(&output::exec(info))?
     };
     if noun == Noun::Workloads {
-        answer::set_instance(&mut response, instance);
+        response::set_instance(&mut response, instance);
     }
     Ok(response)
 }
@@ -193,8 +193,8 @@ async fn add_stop_reason(app: &App, instance: InstanceId, report: &mut RunReport
             Some(at) => at.0.abs_diff(ended.0) < APART_MS,
             None => record.state == InstanceState::Stopping,
         };
-        let why =
-            crate::jobs::some(&record.message).unwrap_or_else(|| "a stop was requested".to_owned());
+        let why = crate::jobs::non_empty(&record.message)
+            .unwrap_or_else(|| "a stop was requested".to_owned());
         is_that_end.then(|| format!(": {why}"))
     };
     let why = app.control.read(why).await.unwrap_or_default();
@@ -247,11 +247,11 @@ pub(crate) async fn list(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<
         .last()
         .filter(|_| end < total)
         .map(|last| format!("e.{}.{}", last.started.unwrap_or_default().0, last.id));
-    answer::json(&prism_api::Page { items, next })
+    response::json(&prism_api::Page { items, next })
 }
 
 pub(crate) async fn get(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
-    answer::json(&look(app, api_request, api_request.query.duration("wait")).await?)
+    response::json(&look(app, api_request, api_request.query.duration("wait")).await?)
 }
 
 /// The exec of a request, after its end or so long.

@@ -21,13 +21,13 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::leader_router::now;
-use crate::{answer, attempts, history, jobs, tasks, workloads};
+use crate::{attempts, history, jobs, response, tasks, workloads};
 
 const HOUR: Millis = Millis(3_600_000);
-/// The newest jobs that are looked at for how a node does.
-const JOBS: usize = 1_000;
+/// The number of recent jobs scanned for a node's task failures.
+const JOBS_SCANNED: usize = 1_000;
 
-/// What a text names.
+/// The object that the request's ID or name resolves to.
 enum Subject {
     Job(JobId),
     Task(JobId, u32),
@@ -42,7 +42,7 @@ type NamedSubject = (Subject, String, Option<Reason>);
 
 fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSubject, Rejection> {
     let task = text.rsplit_once('.').and_then(|(job, task)| {
-        let job = state.job_called(job, visibility).ok()??;
+        let job = state.lookup_job(job, visibility).ok()??;
         Some((job, jobs::task_of(job.spec(), task)?))
     });
     if let Some((job, index)) = task
@@ -51,7 +51,7 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
         let status = view.state.to_string();
         return Ok((Subject::Task(job.id(), index), status, view.reason));
     }
-    if let Some(job) = state.job_called(text, visibility)? {
+    if let Some(job) = state.lookup_job(text, visibility)? {
         let record = job.record();
         return Ok((
             Subject::Job(job.id()),
@@ -71,7 +71,7 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
     if let Some(instance) = text.parse().ok().and_then(|id| state.instance(id))
         && state
             .workload_of(instance)
-            .is_some_and(|workload| visibility.sees(&workload.namespace))
+            .is_some_and(|workload| visibility.can_access(&workload.namespace))
     {
         return Ok((Subject::Instance(instance.id), String::new(), None));
     }
@@ -85,7 +85,7 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
                 return Ok((Subject::Agent(agent.id), String::new(), None));
             }
             let head = text.split('.').next().unwrap_or(text);
-            state.job_called(head, visibility)?;
+            state.lookup_job(head, visibility)?;
             let mut nouns = ["job", "sandbox", "snapshot"].into_iter();
             let removed = nouns.find_map(|noun| state.find_removed(noun, head, visibility));
             let why = format!("there is no job, task (JOB.INDEX), sandbox or node {text:?}");
@@ -104,7 +104,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     if let Subject::Task(job, index) = subject
         && let Some(view) = crate::clusters::explain_task(app, text, job, index).await?
     {
-        return answer::json(&view);
+        return response::json(&view);
     }
     let blank = |kind: &str| ExplainView {
         subject: text.to_owned(),
@@ -120,26 +120,26 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     let mut view = match subject {
         Subject::Job(id) => {
             let found = app.control.explain(&id.to_string()).await?;
-            job(app, id, filled(blank("job"), found)).await?
+            job(app, id, with_explanation(blank("job"), found)).await?
         }
         Subject::Sandbox(id) => {
             let found = app.control.explain(&id).await?;
-            filled(blank("sandbox"), found)
+            with_explanation(blank("sandbox"), found)
         }
-        Subject::Workload(id) => return answer::json(&workloads::explanation(app, id).await?),
+        Subject::Workload(id) => return response::json(&workloads::explanation(app, id).await?),
         Subject::Instance(id) => {
-            return answer::json(&workloads::instance_explanation(app, id).await?);
+            return response::json(&workloads::instance_explanation(app, id).await?);
         }
         Subject::Task(job, index) => task(app, job, index, blank("task")).await?,
         Subject::Agent(id) => agent::explain(app, request, id, blank("agent")).await?,
         Subject::Node => node(app, text, blank("node")).await?,
     };
-    // The page about it, for those who look further.
+    // The error code leads to the documentation page for the reason.
     view.details["code"] = reason.map_or(Value::Null, |r| r.as_code().into());
-    answer::json(&view)
+    response::json(&view)
 }
 
-fn filled(mut view: ExplainView, found: Explanation) -> ExplainView {
+fn with_explanation(mut view: ExplainView, found: Explanation) -> ExplainView {
     view.summary.clone_from(&found.sentence);
     view.candidates = candidates(found);
     view
@@ -155,7 +155,7 @@ pub(crate) fn candidates(found: Explanation) -> Vec<CandidateView> {
             reason: None,
             cause: None,
         },
-        NodeFit::Dropped(why) => CandidateView {
+        NodeFit::Rejected(why) => CandidateView {
             node: n.name,
             fits: false,
             score: None,
@@ -166,7 +166,7 @@ pub(crate) fn candidates(found: Explanation) -> Vec<CandidateView> {
     candidates.collect()
 }
 
-/// Adds why its tasks fail, and where, and a note on one of the first that completed.
+/// Adds why and where the job's tasks fail, and a note from one of the first completed tasks.
 async fn job(app: &App, id: JobId, mut view: ExplainView) -> ApiResult<ExplainView> {
     let (completed, bad, details, cause) = app
         .control
@@ -174,7 +174,7 @@ async fn job(app: &App, id: JobId, mut view: ExplainView) -> ApiResult<ExplainVi
             let record = s.job(id).map(prism_state::Job::record);
             let completed = record.is_some_and(|r| r.state == JobState::Completed);
             let finished = record.and_then(|r| r.finished);
-            let cause = s.cut_off_by(id);
+            let cause = s.root_failed_dependency(id);
             let cause = cause.map(|job| (job.id(), job.spec().name.clone()));
             let failed = s.job(id).map(|job| job.counts().of(TaskState::Failed));
             let details = json!({ "owner": s.owner(id.0).map(|by| &*by.name), "finished": finished, "failed": failed });
@@ -207,7 +207,7 @@ fn add_offload(state: &State, id: JobId, view: &mut ExplainView) {
     };
     view.pools = crate::pools::candidates(state, job, now());
     view.cluster = crate::clusters::explain_job(state, job, now());
-    // This cluster's scheduler and nodes have no say in a job that was sent away.
+    // This cluster's scheduler and nodes are irrelevant to a job that runs on a remote cluster.
     let (record, counts) = (job.record(), job.counts());
     let is_held_here = record.paused || !record.waiting_for.is_empty();
     if job.remote().is_some() && !record.state.is_final() && !is_held_here {
@@ -223,11 +223,11 @@ fn add_offload(state: &State, id: JobId, view: &mut ExplainView) {
     }
 }
 
-/// What became of a task before, as far as it is known.
-async fn before(app: &App, job: JobId, row: &tasks::TaskRow) -> ApiResult<String> {
+/// Describes a task's earlier attempts, as far as they are known.
+async fn earlier_attempts(app: &App, job: JobId, row: &tasks::TaskRow) -> ApiResult<String> {
     let task = &row.task;
     let mut parts = Vec::from_iter(attempts::last_interruption(task, &row.earlier_attempts));
-    // `job retry` has set the failures back.
+    // The second test covers `job retry`, which resets the failure count.
     if task.failures > 0 || task.attempt > 1 + task.losses {
         parts.extend(history::last_failure(app, job, task).await?);
     }
@@ -236,11 +236,11 @@ async fn before(app: &App, job: JobId, row: &tasks::TaskRow) -> ApiResult<String
 }
 
 async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiResult<ExplainView> {
-    let gone = || ApiError::not_found(format!("task {index} of job {job} no longer exists"));
+    let not_found = || ApiError::not_found(format!("task {index} of job {job} no longer exists"));
     let row = tasks::rows(app, job, index, 1)
         .await
         .pop()
-        .ok_or_else(gone)?;
+        .ok_or_else(not_found)?;
     let mut records = tasks::records(app, job, index, 0).await?;
     let record = tasks::record_of(&row, &mut records);
     let message = message(app, job, record.as_ref()).await;
@@ -249,7 +249,7 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiRe
         ExitStatus::Signal(signal) => Some(signal),
         _ => None,
     });
-    let on = row.node.as_deref().unwrap_or("no node");
+    let node_name = row.node.as_deref().unwrap_or("no node");
     let code = record.as_ref().and_then(|r| match r.report.exit {
         ExitStatus::Code(code) => Some(format!(" {}", exit_text(code))),
         _ => None,
@@ -258,40 +258,43 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiRe
         let code = code.filter(|_| reason == Reason::ExitCode);
         format!(" ({reason}{})", code.unwrap_or_default())
     });
-    let before = match row.task.state {
-        // The last failure is the one that is told.
+    let earlier = match row.task.state {
+        // The summary already reports the last failure.
         TaskState::Failed => String::new(),
-        _ => before(app, job, &row).await?,
+        _ => earlier_attempts(app, job, &row).await?,
     };
     let text = match row.task.state {
         TaskState::Queued => {
             let found = app.control.explain(&job.to_string()).await?;
-            view = filled(view, found);
-            format!("waiting to be scheduled: {}{before}", view.summary)
+            view = with_explanation(view, found);
+            format!("waiting to be scheduled: {}{earlier}", view.summary)
         }
         TaskState::Retrying if row.task.reason == Some(Reason::Cancelled) => format!(
             "this single-instance task starts {} after the retry, to ensure that the cancelled attempt has stopped",
             prism_types::LEASE_WAIT
         ),
-        TaskState::Retrying => format!("waiting to be retried{why}{before}"),
-        TaskState::Assigned => format!("assigned to {on} and waiting to start{before}"),
+        TaskState::Retrying => format!("waiting to be retried{why}{earlier}"),
+        TaskState::Assigned => format!("assigned to {node_name} and waiting to start{earlier}"),
         TaskState::Running => {
-            format!("attempt {} is running on {on}{before}", row.task.attempt)
+            format!(
+                "attempt {} is running on {node_name}{earlier}",
+                row.task.attempt
+            )
         }
         TaskState::Cancelled if row.node.is_none() => {
-            format!("CANCELLED while waiting to run{why}{before}")
+            format!("CANCELLED while waiting to run{why}{earlier}")
         }
         TaskState::Completed | TaskState::Failed | TaskState::Cancelled => {
             format!(
-                "{} on {on} at attempt {}{why}{before}",
+                "{} on {node_name} at attempt {}{why}{earlier}",
                 row.task.state, row.task.attempt
             )
         }
     };
     view.summary = match message {
         Some(message) => {
-            let told = summarize_failure(row.task.reason, signal, &message, notes);
-            format!("{text}: {told}")
+            let summary = summarize_failure(row.task.reason, signal, &message, notes);
+            format!("{text}: {summary}")
         }
         None => text,
     };
@@ -307,16 +310,16 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiRe
     Ok(view)
 }
 
-/// What a record says; of a task that completed without a result, why it has none.
+/// Returns a record's message. For a task that completed without a result, explains why there is none.
 async fn message(
     app: &App,
     job: JobId,
     record: Option<&prism_state::ResultRecord>,
 ) -> Option<String> {
     let record = record?;
-    let said = tasks::message(record);
-    if said.is_some() || record.result.is_some() {
-        return said;
+    let text = tasks::message(record);
+    if text.is_some() || record.result.is_some() {
+        return text;
     }
     let printed = if record.report.stdout_bytes == 0 {
         "nothing"
@@ -332,18 +335,18 @@ async fn message(
         0 => None,
         _ => crate::logs::error_of(app, task).await,
     };
-    let error = error.map_or(String::new(), |said| format!("; on standard error: {said}"));
+    let error = error.map_or(String::new(), |text| format!("; on standard error: {text}"));
     Some(format!(
         "{no_result} because it printed {printed} on standard output{error}",
         no_result = MessageMarker::NoResult
     ))
 }
 
-/// The last words of a program, as far as they are kept with its result.
+/// The last lines of the output that is stored with a task's result.
 fn last_lines(text: &str) -> Vec<&str> {
     const LINES: usize = 5;
     let lines = text.lines().rev().map(|line| {
-        // What a progress bar has written over is not shown.
+        // Hide text that a progress bar overwrote.
         let line = line.trim_end();
         line.rsplit('\r').next().unwrap_or_default()
     });
@@ -355,22 +358,22 @@ fn last_lines(text: &str) -> Vec<&str> {
 /// Describes a node's outages and task failures in the last hour.
 async fn recent_trouble(app: &App, id: NodeId) -> ApiResult<Vec<String>> {
     let since = now().0.saturating_sub(HOUR.0);
-    let gone = |event: &prism_state::EventRecord| {
-        let is_gone = &*event.kind == "node.offline" && event.at.0 >= since;
-        is_gone && event.subject == prism_state::Subject::Node(id)
+    let outages = |event: &prism_state::EventRecord| {
+        let is_outage = &*event.kind == "node.offline" && event.at.0 >= since;
+        is_outage && event.subject == prism_state::Subject::Node(id)
     };
-    let gone = history::newest(app, 100, gone).await?.len();
+    let outages = history::newest(app, 100, outages).await?.len();
     let ended = app
         .control
         .read(|s| {
-            let lately = |job: &&Job| job.record().finished.is_none_or(|at| at.0 >= since);
-            let jobs = || s.jobs().rev().take(JOBS).filter(lately);
-            let mut ended = history::ended(s, jobs().map(Job::id))
+            let is_recent = |job: &&Job| job.record().finished.is_none_or(|at| at.0 >= since);
+            let jobs = || s.jobs().rev().take(JOBS_SCANNED).filter(is_recent);
+            let mut ended = history::outcomes_by_node(s, jobs().map(Job::id))
                 .remove(&id)
                 .unwrap_or_default();
             let seen = s.node(id).map(|node| {
                 jobs()
-                    .map(|job| job.seen().failures_on(node.record().no))
+                    .map(|job| job.stats().failures_on(node.record().no))
                     .fold(0, u32::saturating_add)
             });
             ended.failed = ended.failed.max(seen.unwrap_or(0));
@@ -378,9 +381,9 @@ async fn recent_trouble(app: &App, id: NodeId) -> ApiResult<Vec<String>> {
         })
         .await;
     let mut trouble = Vec::new();
-    if gone > 0 {
+    if outages > 0 {
         trouble.push(format!(
-            "the node went offline {gone} times in the last hour"
+            "the node went offline {outages} times in the last hour"
         ));
     }
     if ended.failed > 0 {
@@ -408,7 +411,7 @@ async fn node(app: &App, text: &str, mut view: ExplainView) -> ApiResult<Explain
     let id = health.id;
     let is_failing = |s: &State| s.node(id).is_some_and(prism_state::Node::is_failing);
     if app.control.read(is_failing).await {
-        view.summary += &format!("; {}", crate::nodes::FAILING);
+        view.summary += &format!("; {}", crate::nodes::FAILING_MESSAGE);
     }
     let trouble = recent_trouble(app, id).await?;
     view.summary

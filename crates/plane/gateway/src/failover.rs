@@ -17,111 +17,112 @@ use crate::leader_router::{LeaderRouter, RouteTarget};
 use crate::logins::LoginSecret;
 use crate::pipeline::{X_CLIENT, X_FROM, X_REQUEST_ID};
 
-/// How long it is tried to hand a request on, and the pause between two attempts.
-const HAND_ON: Duration = Duration::from_secs(5);
-const HAND_ON_PAUSE: Duration = Duration::from_millis(50);
-/// A leader that had a read for so long was at work on it.
-const WAITED: Duration = Duration::from_secs(1);
+/// The time limit for forwarding a request, and the delay between attempts.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+const FORWARD_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// A leader that held a read for this long was actively serving it.
+const LONG_POLL_MIN: Duration = Duration::from_secs(1);
 
-/// What came of handing a request on.
+/// The result of forwarding a request.
 pub(crate) enum ForwardOutcome {
-    Answered(Response<Body>),
-    /// This server leads by now.
-    Back(Arc<App>, Box<ReplayableRequest>),
+    Response(Response<Body>),
+    /// This server has become the leader and must handle the request itself.
+    Local(Arc<App>, Box<ReplayableRequest>),
 }
 
-/// Hands a request on to the leader; if it was not sent, and can be sent again, to whoever leads next.
-pub(crate) async fn hand_on(
+/// Forwards a request to the leader. If that fails and the request can be replayed safely, retries
+/// with the next leader.
+pub(crate) async fn forward_to_leader(
     router: &LeaderRouter,
     route: &Route,
     leader: String,
     mut request: Request<Body>,
-    whence: (&str, &str),
+    origin: (&str, &str),
 ) -> ApiResult<ForwardOutcome> {
     let effect = EffectTracker::of(&mut request);
-    for (name, text) in [(X_REQUEST_ID, whence.0), (X_FROM, whence.1)] {
+    for (name, text) in [(X_REQUEST_ID, origin.0), (X_FROM, origin.1)] {
         if let Ok(value) = HeaderValue::from_str(text) {
             request.headers_mut().insert(name, value);
         }
     }
-    // From outside nobody says by a header who they are.
+    // Overwrite the identity headers, which external clients must not set.
     LoginSecret::write_header(&mut request);
     crate::sandbox_credential::write_header(&mut request);
     request.headers_mut().remove(X_CLIENT);
-    if let Some(client) = Client::of(&request)
+    if let Some(client) = Client::from_request(&request)
         && let Ok(value) = HeaderValue::from_str(&client.to_string())
     {
         request.headers_mut().insert(X_CLIENT, value);
     }
-    let (mut request, mut again) = ReplayableRequest::hold(route, request).await?;
-    if route.changes() {
+    let (mut request, mut replay) = ReplayableRequest::buffer(route, request).await?;
+    if route.is_mutating() {
         effect.begin();
     }
     let mut leader = leader;
-    let began = Instant::now();
-    let (mut sent, mut end) = (began, began + HAND_ON);
+    let started = Instant::now();
+    let (mut sent, mut deadline) = (started, started + FORWARD_TIMEOUT);
     loop {
-        let lost = match send(router, &leader, request, again).await {
-            Ok(answer) => {
+        let error = match send(router, &leader, request, replay).await {
+            Ok(response) => {
                 return effect
-                    .amend_answer(answer)
+                    .amend_answer(response)
                     .await
-                    .map(ForwardOutcome::Answered);
+                    .map(ForwardOutcome::Response);
             }
-            Err(lost) => lost,
+            Err(error) => error,
         };
-        if route.changes() && matches!(lost, ForwardError::Unknown(..)) {
+        if route.is_mutating() && matches!(error, ForwardError::Unknown(..)) {
             effect.mark();
         }
-        // A wait may be older than that when its leader is lost.
-        if !route.changes()
-            && matches!(lost, ForwardError::Unknown(..))
-            && (end == began + HAND_ON || sent.elapsed() >= WAITED)
+        // Extend the deadline, because a long poll may already be past it when its leader is lost.
+        if !route.is_mutating()
+            && matches!(error, ForwardError::Unknown(..))
+            && (deadline == started + FORWARD_TIMEOUT || sent.elapsed() >= LONG_POLL_MIN)
         {
-            end = Instant::now() + HAND_ON;
+            deadline = Instant::now() + FORWARD_TIMEOUT;
         }
-        let mut held = match lost {
+        let mut held = match error {
             ForwardError::Unsent(_, Some(held)) => held,
-            ForwardError::Unknown(_, Some(held)) if Instant::now() < end => held,
-            ForwardError::Unknown(why, _) if !route.changes() => {
-                return Err(forward::refusal(ForwardError::Unsent(why, None)));
+            ForwardError::Unknown(_, Some(held)) if Instant::now() < deadline => held,
+            ForwardError::Unknown(why, _) if !route.is_mutating() => {
+                return Err(forward::to_api_error(ForwardError::Unsent(why, None)));
             }
-            lost => return Err(forward::refusal(lost)),
+            error => return Err(forward::to_api_error(error)),
         };
-        if Instant::now() > end {
-            return Err(router.nobody());
+        if Instant::now() > deadline {
+            return Err(router.no_leader());
         }
         held.shorten_wait(std::mem::replace(&mut sent, Instant::now()).elapsed());
-        tokio::time::sleep(HAND_ON_PAUSE).await;
-        match router.place().await? {
-            RouteTarget::There(next) => leader = next,
-            RouteTarget::Here(app) => return Ok(ForwardOutcome::Back(app, held)),
+        tokio::time::sleep(FORWARD_RETRY_DELAY).await;
+        match router.target().await? {
+            RouteTarget::Remote(next) => leader = next,
+            RouteTarget::Local(app) => return Ok(ForwardOutcome::Local(app, held)),
         }
         request = held.request();
-        again = Some(held);
+        replay = Some(held);
     }
 }
 
-/// A wait is answered as things are when this server stops.
+/// Sends one attempt. If this server stops during a long poll, the current state is returned immediately.
 async fn send(
     router: &LeaderRouter,
     leader: &str,
     request: Request<Body>,
-    again: Option<Box<ReplayableRequest>>,
+    replay: Option<Box<ReplayableRequest>>,
 ) -> Result<Response<Body>, ForwardError> {
-    let to = (leader, &router.deps.seats);
-    let mut waiting = match again {
-        Some(again) if again.waits() => again,
-        again => return router.forwarder.send(to, request, again).await,
+    let to = (leader, &router.deps.leader_watch);
+    let mut waiting = match replay {
+        Some(replay) if replay.is_long_poll() => replay,
+        replay => return router.forwarder.send(to, request, replay).await,
     };
-    // When it is sent again, its name may mean newer work.
+    // Resolve the name to an ID first, because by the time of a retry it may refer to newer work.
     if let Some(lookup) = waiting.lookup() {
         let found = router
             .forwarder
             .send(to, lookup, Some(waiting.clone()))
             .await?;
         match axum::body::to_bytes(found.into_body(), usize::MAX).await {
-            // A refusal has no id, and is given to the wait itself too.
+            // An error response has no ID. The long poll itself will get the same error.
             Ok(body) => {
                 if let Ok(IdBody { id }) = serde_json::from_slice(&body) {
                     waiting.pin(id);
@@ -133,8 +134,8 @@ async fn send(
     let sent = router
         .forwarder
         .send(to, waiting.request(), Some(waiting.clone()));
-    if let Some(answer) = router.stop.run_until_cancelled(sent).await {
-        return answer;
+    if let Some(response) = router.stop.run_until_cancelled(sent).await {
+        return response;
     }
     waiting.shorten_wait(Duration::MAX);
     router.forwarder.send(to, waiting.request(), None).await

@@ -16,12 +16,13 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::channels::Channel;
 use crate::sandboxes::place;
-use crate::{answer, list, output, stream};
+use crate::{list, output, response, stream};
 
-/// Longest path, bytes.
+/// Maximum path length, in bytes.
 const PATH_MAX: usize = 4096;
 
-/// The `path` of the request, beneath the working directory if it is relative. The node opens it beneath the sandbox's root in any case; `..` is refused early and clearly.
+/// Returns the request's `path`, resolved against the working directory. The node confines paths to
+/// the sandbox's root regardless; rejecting `..` here gives an early, clear error.
 pub(crate) fn path_of(request: &ApiRequest) -> ApiResult<String> {
     let bad = |why: &str| {
         ApiError::invalid(format!("query parameter path {why}")).detail("field", "path")
@@ -42,7 +43,7 @@ pub(crate) fn path_of(request: &ApiRequest) -> ApiResult<String> {
     Ok(absolute(path))
 }
 
-/// A path in a sandbox; relative ones are beneath its working directory, and `~` is root's home.
+/// Makes a sandbox path absolute. Relative paths start at the working directory, and `~` is root's home.
 pub(crate) fn absolute(path: &str) -> String {
     match path.strip_prefix('~') {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("/root{rest}"),
@@ -60,7 +61,7 @@ pub(crate) async fn pack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
 
 pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
-    let place = place(app, request, false).await?;
+    let sandbox = place(app, request, false).await?;
     let is_empty = request
         .body
         .get(..1024)
@@ -71,20 +72,20 @@ pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         ));
     }
     let work = async {
-        let channel = Channel::open(&place, Endpoint::Unpack(format!("{path}/"))).await?;
+        let channel = Channel::open(&sandbox, Endpoint::Unpack(format!("{path}/"))).await?;
         let mut rest = request.body.clone();
-        // Closing it says why it takes no more.
+        // Ignore a write error here, because closing the channel reports its cause.
         while !rest.is_empty()
-            && let Ok(taken) = channel.write(rest.clone(), false).await
+            && let Ok(written) = channel.write(rest.clone(), false).await
         {
-            rest = rest.slice(taken..);
+            rest = rest.slice(written..);
         }
-        // What went well of it stays, also when this fails.
+        // Files that were already extracted remain even if this fails.
         Ok(channel.close().await)
     };
-    app.on_node(request, Subject::Sandbox(place.id), work)
+    app.on_node(request, Subject::Sandbox(sandbox.id), work)
         .await??;
-    answer::json(&Written {
+    response::json(&Written {
         path,
         bytes: request.body.len() as u64,
     })
@@ -92,20 +93,21 @@ pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
-    let place = place(app, request, false).await?;
+    let sandbox = place(app, request, false).await?;
     let listed = if request.query.flag("stat") {
-        vec![place.node.file_stat(place.id, path.clone()).await?]
+        vec![sandbox.node.file_stat(sandbox.id, path.clone()).await?]
     } else if request.query.flag("list") || request.route.op == prism_api::Op::FileEntries {
-        place.node.file_list(place.id, path.clone()).await?
+        sandbox.node.file_list(sandbox.id, path.clone()).await?
     } else {
         let offset = request.query.number("offset").unwrap_or(0);
-        let first = place
+        let first = sandbox
             .node
-            .file_read(place.id, path.clone(), offset, app.streams.piece())
+            .file_read(sandbox.id, path.clone(), offset, app.streams.chunk_size())
             .await?;
         if !first.end {
-            // Held open, so that all pieces are of one version. A node of an earlier release reads it by its name for each.
-            match Channel::open(&place, Endpoint::File(path.clone(), offset)).await {
+            // Hold the file open so that all chunks come from one version. Older nodes reopen it by
+            // name for each chunk.
+            match Channel::open(&sandbox, Endpoint::File(path.clone(), offset)).await {
                 Err(e) if e.reason == Reason::Unsupported => {}
                 opened => return Ok(opened?.answer(app, true)),
             }
@@ -114,25 +116,25 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             let mut chunk = first;
             loop {
                 let next = chunk.offset + chunk.data.len() as u64;
-                let over = chunk.end || chunk.data.is_empty();
-                if sink.send(chunk.data).await.is_err() || over {
+                let is_last = chunk.end || chunk.data.is_empty();
+                if sink.send(chunk.data).await.is_err() || is_last {
                     return;
                 }
-                chunk = match place
+                chunk = match sandbox
                     .node
-                    .file_read(place.id, path.clone(), next, sink.piece())
+                    .file_read(sandbox.id, path.clone(), next, sink.chunk_size())
                     .await
                 {
                     Ok(chunk) => chunk,
-                    Err(e) => return sink.break_off(&e.message).await,
+                    Err(e) => return sink.abort(&e.message).await,
                 };
             }
         };
-        return Ok(stream::answer(app, "application/octet-stream", copy));
+        return Ok(stream::response(app, "application/octet-stream", copy));
     };
     let Page { items, next } = requested_page(request, listed)?;
     let entries = items.into_iter().map(output::file).collect();
-    answer::json(&FileList {
+    response::json(&FileList {
         path,
         entries,
         next,
@@ -146,13 +148,13 @@ fn requested_page(request: &ApiRequest, mut items: Vec<FileEntry>) -> ApiResult<
     }
     // The node sorts by bytes, which differs for names that are not UTF-8.
     items.sort_by(|a, b| a.name.cmp(&b.name));
-    list::slice(request, items, "dir", |entry| entry.name.clone())
+    list::paginate(request, items, "dir", |entry| entry.name.clone())
 }
 
 pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(&request)?;
     let mode = mode_of(&request)?;
-    let place = place(app, &request, false).await?;
+    let sandbox = place(app, &request, false).await?;
     let bytes = request.body.len() as u64;
     if request.query.flag("mkdir") {
         if bytes > 0 {
@@ -160,26 +162,26 @@ pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Respon
                 "a request that creates a directory must have no body",
             ));
         }
-        let work = place.node.file_mkdir(place.id, path.clone());
-        app.on_node(&request, Subject::Sandbox(place.id), work)
+        let work = sandbox.node.file_mkdir(sandbox.id, path.clone());
+        app.on_node(&request, Subject::Sandbox(sandbox.id), work)
             .await?;
     } else {
-        let work = place
+        let work = sandbox
             .node
-            .file_write(place.id, path.clone(), request.body.clone(), mode);
-        app.on_node(&request, Subject::Sandbox(place.id), work)
+            .file_write(sandbox.id, path.clone(), request.body.clone(), mode);
+        app.on_node(&request, Subject::Sandbox(sandbox.id), work)
             .await?;
     }
-    answer::json(&Written { path, bytes })
+    response::json(&Written { path, bytes })
 }
 
 pub(crate) async fn delete(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
-    let place = place(app, request, false).await?;
-    let work = place.node.file_remove(place.id, path);
-    app.on_node(request, Subject::Sandbox(place.id), work)
+    let sandbox = place(app, request, false).await?;
+    let work = sandbox.node.file_remove(sandbox.id, path);
+    app.on_node(request, Subject::Sandbox(sandbox.id), work)
         .await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 pub(crate) fn mode_of(request: &ApiRequest) -> ApiResult<u32> {

@@ -12,14 +12,15 @@ use prism_types::{InstanceId, InstanceState, Outcome, Reason, parse_duration};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, channels, sandboxes, submit};
+use crate::{channels, response, sandboxes, submit};
 
 /// How many start waits the cleanup lasts. After that, the node removes the snapshot itself.
 const CLEANUP_WAITS: u32 = 60;
 
 pub(crate) async fn fork(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
-    let earlier =
-        |s: &State| prism_state::answered(s, request.key.as_ref()?, app.control.now()).transpose();
+    let earlier = |s: &State| {
+        prism_state::stored_reply(s, request.key.as_ref()?, app.control.now()).transpose()
+    };
     let reply = match app.control.read(earlier).await {
         Some(reply) => reply?,
         None => create_copies(&app, &request).await?,
@@ -36,7 +37,7 @@ pub(crate) async fn fork(app: Arc<App>, request: ApiRequest) -> ApiResult<Respon
         Vec::from_iter(records.map(|record| sandboxes::view(s, record)))
     };
     let items = app.control.read(views).await;
-    answer::json(&SandboxForks { items })
+    response::json(&SandboxForks { items })
 }
 
 /// All copies of the fork that created `copy`.
@@ -68,7 +69,7 @@ async fn create_copies(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply>
         .await?;
     let snapshot = taken.pop().ok_or_else(channels::unexpected)?.info.id;
     let copies = Vec::from_iter((0..count).map(|_| {
-        let (ms, entropy) = app.control.mint();
+        let (ms, entropy) = app.control.new_id_parts();
         InstanceId::new(ms, entropy)
     }));
     let command = Command::ForkSandbox {
@@ -92,7 +93,7 @@ async fn create_copies(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply>
 async fn wait_for_starts(app: &App, copies: &[InstanceId]) -> bool {
     let all = async {
         for id in copies {
-            if submit::settled(app, *id).await == Some(InstanceState::Starting) {
+            if submit::wait_until_started(app, *id).await == Some(InstanceState::Starting) {
                 return false;
             }
         }

@@ -20,14 +20,15 @@ use silence::{REPLACED, given_up, watched};
 use crate::api_error::{ApiError, ApiResult};
 use crate::leader_router::ServerDialer;
 
-/// How long making a connection to the leader may take.
-const CONNECT: Duration = Duration::from_secs(5);
-/// Connections to the leader that are kept for the next request.
-const KEPT: usize = 32;
-/// A body up to this many bytes can be sent twice.
-const SMALL: u64 = 64 << 10;
-/// What the next leader would do once more: it goes to a node, and its key is at most in the memory of the leader that had it.
-const KEYS_OF_ONE_LEADER: [Op; 10] = [
+/// Time limit for connecting to the leader.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of pooled connections to the leader.
+const POOL_SIZE: usize = 32;
+/// Maximum size of a body that is buffered for replay, in bytes.
+const REPLAY_BYTES_MAX: u64 = 64 << 10;
+/// Operations that a new leader would execute again. They go straight to a node, and their
+/// idempotency keys exist at most in the old leader's memory.
+const UNSAFE_TO_REPLAY: [Op; 10] = [
     Op::WorkloadConsoleWrite,
     Op::WorkloadSnapshotCreate,
     Op::WorkloadSnapshotDelete,
@@ -40,11 +41,11 @@ const KEYS_OF_ONE_LEADER: [Op; 10] = [
     Op::SnapshotCreate,
 ];
 
-/// Why there is no answer.
+/// Why forwarding produced no response.
 pub(crate) enum ForwardError {
-    /// The leader has not got it; here it is again, if it can be sent again.
+    /// The leader did not receive the request. Holds the request if it can be replayed.
     Unsent(String, Option<Box<ReplayableRequest>>),
-    /// Nobody knows what became of it; here it is again, if sending it again changes nothing more.
+    /// The outcome is unknown. Holds the request if replaying it is safe.
     Unknown(String, Option<Box<ReplayableRequest>>),
 }
 
@@ -53,22 +54,23 @@ pub(crate) enum ForwardError {
 pub(crate) struct ReplayableRequest {
     head: axum::http::request::Parts,
     body: Bytes,
-    /// Whether the next leader may get it too: it only reads, or has a key under which it counts once.
-    is_harmless: bool,
+    /// Whether it is safe to resend to the next leader: the request is a read, or its idempotency
+    /// key prevents a repeat.
+    is_idempotent: bool,
     /// The id that has replaced the name in its path.
     pub(crate) pinned: Option<Id>,
 }
 
 impl ReplayableRequest {
     /// Reads a small body, so that the request can be sent again.
-    pub(crate) async fn hold(
+    pub(crate) async fn buffer(
         route: &Route,
         request: Request<Body>,
     ) -> ApiResult<(Request<Body>, Option<Box<Self>>)> {
         let length = request.headers().get(CONTENT_LENGTH);
         let length = length.and_then(|v| v.to_str().ok()?.parse::<u64>().ok());
-        let none = !request.headers().contains_key(TRANSFER_ENCODING) && length.is_none();
-        if !none && length.is_none_or(|n| n > SMALL) {
+        let has_no_body = !request.headers().contains_key(TRANSFER_ENCODING) && length.is_none();
+        if !has_no_body && length.is_none_or(|n| n > REPLAY_BYTES_MAX) {
             return Ok((request, None));
         }
         let (head, body) = request.into_parts();
@@ -77,17 +79,18 @@ impl ReplayableRequest {
             .await
             .map_err(|e| ApiError::broken_body(&e))?;
         let has_key = head.headers.contains_key("idempotency-key");
-        let is_harmless = !route.changes() || has_key && !KEYS_OF_ONE_LEADER.contains(&route.op);
-        let again = Self {
-            is_harmless,
+        let is_idempotent =
+            !route.is_mutating() || has_key && !UNSAFE_TO_REPLAY.contains(&route.op);
+        let replay = Self {
+            is_idempotent,
             pinned: None,
             head,
             body: body.to_bytes(),
         };
-        Ok((again.request(), Some(Box::new(again))))
+        Ok((replay.request(), Some(Box::new(replay))))
     }
 
-    pub(crate) fn waits(&self) -> bool {
+    pub(crate) fn is_long_poll(&self) -> bool {
         self.head.method.is_safe()
             && self
                 .head
@@ -96,13 +99,13 @@ impl ReplayableRequest {
                 .is_some_and(|query| query.split('&').any(|pair| pair.starts_with("wait=")))
     }
 
-    /// The list and the name or id in `/api/v1/jobs/NAME/…`.
+    /// The collection and the name or ID in `/api/v1/jobs/NAME/…`.
     fn subject(&self) -> Option<(&str, &str)> {
         let mut parts = self.head.uri.path().strip_prefix("/api/v1/")?.split('/');
         parts.next().zip(parts.next())
     }
 
-    /// A read of what its path names, unless that is an id.
+    /// Builds a request that resolves the name in the path. Returns `None` if the path has an ID.
     pub(crate) fn lookup(&self) -> Option<Request<Body>> {
         let (list, name) = self
             .subject()
@@ -136,8 +139,8 @@ impl ReplayableRequest {
         }
     }
 
-    /// Takes the time that has passed off a read's `wait`.
-    pub(crate) fn shorten_wait(&mut self, passed: Duration) {
+    /// Subtracts the elapsed time from a read's `wait` parameter.
+    pub(crate) fn shorten_wait(&mut self, elapsed: Duration) {
         let Some(query) = self.head.uri.query().filter(|_| self.head.method.is_safe()) else {
             return;
         };
@@ -146,7 +149,7 @@ impl ReplayableRequest {
                 prism_types::parse_duration(pair.strip_prefix("wait=")?)
                     .ok()?
                     .0
-                    .saturating_sub(passed.as_millis().try_into().unwrap_or(u64::MAX)),
+                    .saturating_sub(elapsed.as_millis().try_into().unwrap_or(u64::MAX)),
             )
         };
         let pairs: Vec<_> = query
@@ -165,112 +168,114 @@ impl ReplayableRequest {
     }
 }
 
-/// The way to the leader.
+/// Sends requests to the leader over pooled connections.
 pub(crate) struct Forwarder {
-    reach: Option<ServerDialer>,
-    kept: Mutex<Vec<(String, SendRequest<Body>)>>,
+    dialer: Option<ServerDialer>,
+    pool: Mutex<Vec<(String, SendRequest<Body>)>>,
 }
 
 impl Forwarder {
-    pub(crate) fn new(reach: Option<ServerDialer>) -> Self {
+    pub(crate) fn new(dialer: Option<ServerDialer>) -> Self {
         Self {
-            reach,
-            kept: Mutex::default(),
+            dialer,
+            pool: Mutex::default(),
         }
     }
 
     /// Sends a request to the leader at an address.
     pub(crate) async fn send(
         &self,
-        (leader, seats): (&str, &LeaderWatch),
+        (leader, leader_watch): (&str, &LeaderWatch),
         request: Request<Body>,
-        again: Option<Box<ReplayableRequest>>,
+        replay: Option<Box<ReplayableRequest>>,
     ) -> Result<Response<Body>, ForwardError> {
         let connection = tokio::select! {
             connection = self.connection(leader) => connection,
-            () = seats.moved_from(leader) => Err(REPLACED.to_owned()),
+            () = leader_watch.wait_replaced(leader) => Err(REPLACED.to_owned()),
         };
         let mut connection = match connection {
             Ok(connection) => connection,
-            Err(why) => return Err(ForwardError::Unsent(why, again)),
+            Err(why) => return Err(ForwardError::Unsent(why, replay)),
         };
         let is_head = request.method() == axum::http::Method::HEAD;
         let sent = tokio::select! {
-            sent = connection.try_send_request(readied(request, leader)) => sent,
-            () = given_up(seats, leader) => {
-                return Err(ForwardError::Unknown(REPLACED.to_owned(), again.filter(|a| a.is_harmless)));
+            sent = connection.try_send_request(for_next_hop(request, leader)) => sent,
+            () = given_up(leader_watch, leader) => {
+                return Err(ForwardError::Unknown(REPLACED.to_owned(), replay.filter(|a| a.is_idempotent)));
             }
         };
-        let answer = match sent {
-            Ok(answer) => answer,
+        let response = match sent {
+            Ok(response) => response,
             Err(mut failed) => {
                 let unsent = failed.take_message().is_some();
                 let why = failed.into_error().to_string();
                 return Err(match unsent {
-                    true => ForwardError::Unsent(why, again),
-                    false => ForwardError::Unknown(why, again.filter(|a| a.is_harmless)),
+                    true => ForwardError::Unsent(why, replay),
+                    false => ForwardError::Unknown(why, replay.filter(|a| a.is_idempotent)),
                 });
             }
         };
-        self.keep(leader, connection);
-        let mut answer = answer.map(|body| watched(Body::new(body), seats.clone(), leader.into()));
-        if is_head && !answer.headers().contains_key(CONTENT_LENGTH) {
-            // A body of a known size would give it the length 0.
-            *answer.body_mut() = Body::from_stream(Body::empty().into_data_stream());
+        self.return_to_pool(leader, connection);
+        let mut response =
+            response.map(|body| watched(Body::new(body), leader_watch.clone(), leader.into()));
+        if is_head && !response.headers().contains_key(CONTENT_LENGTH) {
+            // An empty body of known size would produce `Content-Length: 0`.
+            *response.body_mut() = Body::from_stream(Body::empty().into_data_stream());
         }
-        strip(answer.headers_mut());
-        Ok(answer)
+        strip_hop_by_hop(response.headers_mut());
+        Ok(response)
     }
 
     async fn connection(&self, leader: &str) -> Result<SendRequest<Body>, String> {
         let mut found = None;
         {
-            let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-            kept.retain(|(to, connection)| to == leader && !connection.is_closed());
-            if let Some(at) = kept.iter().position(|(_, c)| c.is_ready()) {
-                found = Some(kept.swap_remove(at).1);
+            let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+            pool.retain(|(to, connection)| to == leader && !connection.is_closed());
+            if let Some(at) = pool.iter().position(|(_, c)| c.is_ready()) {
+                found = Some(pool.swap_remove(at).1);
             }
         }
         if let Some(found) = found {
             return Ok(found);
         }
-        let reach = self
-            .reach
+        let dialer = self
+            .dialer
             .as_ref()
             .ok_or("request forwarding is not configured")?;
-        let made = async {
-            let stream = reach(leader.to_owned()).await.map_err(|e| e.to_string())?;
-            let made = handshake::<_, Body>(TokioIo::new(stream)).await;
-            made.map_err(|e| e.to_string())
+        let connected = async {
+            let stream = dialer(leader.to_owned()).await.map_err(|e| e.to_string())?;
+            let connected = handshake::<_, Body>(TokioIo::new(stream)).await;
+            connected.map_err(|e| e.to_string())
         };
-        let made = tokio::time::timeout(CONNECT, made).await;
-        let (connection, carries) = made.map_err(|_| "the connection timed out".to_owned())??;
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, connected).await;
+        let (connection, driver) =
+            connected.map_err(|_| "the connection timed out".to_owned())??;
         prism_spawn::task(async move {
-            if let Err(error) = carries.await {
+            if let Err(error) = driver.await {
                 tracing::debug!(%error, "a connection to the leader closed");
             }
         });
         Ok(connection)
     }
 
-    fn keep(&self, leader: &str, connection: SendRequest<Body>) {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        if kept.len() < KEPT {
-            kept.push((leader.to_owned(), connection));
+    fn return_to_pool(&self, leader: &str, connection: SendRequest<Body>) {
+        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        if pool.len() < POOL_SIZE {
+            pool.push((leader.to_owned(), connection));
         }
     }
 }
 
-fn strip(headers: &mut HeaderMap) {
+fn strip_hop_by_hop(headers: &mut HeaderMap) {
     for name in [CONNECTION, TRANSFER_ENCODING, UPGRADE] {
         headers.remove(name);
     }
     headers.remove("keep-alive");
 }
 
-/// The request as it goes on: of its address only path and query, and nothing that is meant for this connection.
-fn readied(mut request: Request<Body>, leader: &str) -> Request<Body> {
-    strip(request.headers_mut());
+/// Prepares a request for the next hop: reduces the URI to its path and query, and strips hop-by-hop headers.
+fn for_next_hop(mut request: Request<Body>, leader: &str) -> Request<Body> {
+    strip_hop_by_hop(request.headers_mut());
     let path = request.uri().path_and_query().cloned();
     let path = path.map_or_else(Uri::default, Uri::from);
     *request.uri_mut() = path;
@@ -281,9 +286,9 @@ fn readied(mut request: Request<Body>, leader: &str) -> Request<Body> {
     request
 }
 
-/// The answer when the leader was lost.
-pub(crate) fn refusal(lost: ForwardError) -> ApiError {
-    match lost {
+/// The API error for a request whose leader was lost.
+pub(crate) fn to_api_error(error: ForwardError) -> ApiError {
+    match error {
         ForwardError::Unsent(why, _) => ApiError::new(
             Reason::NotLeader,
             format!("the leader cannot be reached from this server ({why}); nothing was changed: retry the request"),

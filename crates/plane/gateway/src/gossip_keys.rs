@@ -12,107 +12,111 @@ use prism_state::{Command, GossipRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{Name, NodeId, Reason, Rejection};
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
-/// How long a change waits for all servers to say that they have followed it.
-const FOLLOW: Duration = Duration::from_secs(8);
-/// How often they are asked.
-const AGAIN: Duration = Duration::from_millis(200);
+/// How long a key change waits for all servers to confirm it.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(8);
+/// How often the servers are polled for their keys.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The name of a key.
+/// The ID of a gossip key.
 pub type KeyName = [u8; 4];
 
-/// What gossip says of a server.
+/// A server's status according to gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HintState {
-    /// It answers.
+    /// The server responds.
     Alive,
-    /// It did not answer, and may yet.
+    /// The server missed a probe but may still respond.
     Suspect,
-    /// It is not heard of any more.
+    /// The server no longer responds.
     Failed,
-    /// It said that it goes.
+    /// The server announced that it was leaving.
     Left,
 }
 
-/// A server as gossip has it.
+/// Gossip's view of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GossipHint {
-    /// The node.
+    /// The server's ID.
     pub id: NodeId,
-    /// What is said of it.
+    /// The server's status.
     pub state: HintState,
-    /// How long it takes to answer, if that is known.
+    /// The round-trip time, if known.
     pub round_trip: Option<Duration>,
-    /// Why it is not taken out by rule, if it is gone.
-    pub stays: Option<String>,
+    /// Why an offline server is not removed automatically.
+    pub retained_reason: Option<String>,
 }
 
-/// What has gone through gossip since this server started, and what it is sealed with.
+/// Gossip traffic since this server started, and the encryption keys in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GossipStats {
-    /// Its keys; the first seals.
+    /// The installed keys. The first one encrypts.
     pub keys: Vec<KeyName>,
-    /// Datagrams that the network took, and their bytes.
+    /// Datagrams sent, and their total bytes.
     pub sent: (u64, u64),
-    /// Datagrams that came, the refused ones too, and their bytes.
+    /// Datagrams received, including rejected ones, and their total bytes.
     pub received: (u64, u64),
-    /// Datagrams that the network did not take.
+    /// Datagrams that could not be sent.
     pub unsent: u64,
-    /// Refused ones, by reason.
-    pub refused: Vec<(&'static str, u64)>,
-    /// Times that this server was held up, and so accused nobody.
-    pub held_up: u64,
-    /// Times that it was said to be down, and said that it is not.
+    /// Rejected datagrams, by reason.
+    pub rejected: Vec<(&'static str, u64)>,
+    /// The number of times this server stalled and therefore suspected no peer.
+    pub stalls: u64,
+    /// The number of times this server refuted a report that it was down.
     pub refuted: u64,
 }
 
-/// A change of the keys.
+/// A change to the gossip key ring.
 #[derive(Clone, Debug)]
 pub enum KeyChange {
-    /// Another key, which seals nothing yet; a new one if none is given.
+    /// Adds a key without encrypting with it yet. `None` generates one.
     Install(Option<String>),
-    /// This one seals.
+    /// Makes this the primary key, which encrypts.
     Use(KeyName),
-    /// This one is forgotten.
+    /// Removes this key.
     Remove(KeyName),
 }
 
-/// Gossip, as far as the API has to do with it.
+/// The gossip operations that the API needs.
 pub trait Gossip: Send + Sync + fmt::Debug {
-    /// What is said of the servers now, the own one included.
+    /// The current status of all servers, including this one.
     fn hints(&self) -> BoxFuture<'_, Vec<GossipHint>>;
 
-    /// What has gone through it; `None` while it does not run.
+    /// Traffic statistics, or `None` while gossip is not running.
     fn traffic(&self) -> BoxFuture<'_, Option<GossipStats>>;
 
-    /// Which keys each server has, by its own word now; those that do not answer are left out.
+    /// Queries each server for its keys. Servers that do not respond are omitted.
     fn report(&self) -> BoxFuture<'_, Vec<(NodeId, Vec<KeyName>)>>;
 
-    /// The record after a change.
+    /// Returns the record that results from applying `change`.
     ///
     /// # Errors
-    /// When the change makes no sense.
-    fn changed(&self, now: &GossipRecord, change: KeyChange) -> Result<GossipRecord, Rejection>;
+    /// Fails if the change is invalid.
+    fn apply_key_change(
+        &self,
+        now: &GossipRecord,
+        change: KeyChange,
+    ) -> Result<GossipRecord, Rejection>;
 }
 
-/// A key's name as people see it.
+/// Formats a key ID as hexadecimal digits.
 pub(crate) fn key_text(name: &KeyName) -> String {
     name.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Parses a key's name of eight hexadecimal digits.
-pub fn parse(given: &str) -> Option<KeyName> {
-    let fits = given.len() == 8 && given.bytes().all(|b| b.is_ascii_hexdigit());
-    let number = u32::from_str_radix(given, 16).ok().filter(|_| fits)?;
+pub fn parse(text: &str) -> Option<KeyName> {
+    let fits = text.len() == 8 && text.bytes().all(|b| b.is_ascii_hexdigit());
+    let number = u32::from_str_radix(text, 16).ok().filter(|_| fits)?;
     Some(number.to_be_bytes())
 }
 
-/// Gossip and its record, where there are any.
-async fn there(app: &App) -> ApiResult<(Arc<dyn Gossip>, GossipRecord)> {
+/// Returns the gossip service and its key record, or an error if gossip is not running.
+async fn require_gossip(app: &App) -> ApiResult<(Arc<dyn Gossip>, GossipRecord)> {
     let gossip = app.config.gossip.clone();
     let record = app.control.read(|s| s.gossip().cloned()).await;
     match (gossip, record) {
@@ -124,18 +128,18 @@ async fn there(app: &App) -> ApiResult<(Arc<dyn Gossip>, GossipRecord)> {
     }
 }
 
-/// Every server with the keys that it says it has.
+/// Each server with the keys that it reports.
 type KeyHolders = Vec<(NodeId, Option<Name>, Option<Vec<KeyName>>)>;
 
 async fn holders(app: &App, gossip: &dyn Gossip) -> KeyHolders {
     let report = gossip.report().await;
     let with = |s: &State| -> KeyHolders {
-        let named = s.servers().map(|r| {
+        let servers = s.servers().map(|r| {
             let keys = report.iter().find(|(id, _)| *id == r.id);
             let name = s.member(r.id).map(|m| m.name.clone());
             (r.id, name, keys.map(|(_, keys)| keys.clone()))
         });
-        named.collect()
+        servers.collect()
     };
     app.control.read(with).await
 }
@@ -165,11 +169,11 @@ pub fn view(record: &GossipRecord, holders: KeyHolders) -> GossipKeysView {
     }
 }
 
-/// The servers of which something is not so, by their names.
-pub fn lacking(holders: &KeyHolders, fine: impl Fn(&[KeyName]) -> bool) -> Vec<String> {
+/// Names the servers that did not respond or whose keys fail `check`.
+pub fn lagging_servers(holders: &KeyHolders, check: impl Fn(&[KeyName]) -> bool) -> Vec<String> {
     let bad = holders
         .iter()
-        .filter(|(_, _, keys)| !keys.as_ref().is_some_and(|keys| fine(keys)));
+        .filter(|(_, _, keys)| !keys.as_ref().is_some_and(|keys| check(keys)));
     let name = |(id, name, keys): &(NodeId, Option<Name>, Option<Vec<KeyName>>)| {
         let name = name
             .as_ref()
@@ -182,9 +186,13 @@ pub fn lacking(holders: &KeyHolders, fine: impl Fn(&[KeyName]) -> bool) -> Vec<S
     bad.map(name).collect()
 }
 
-/// Refuses a step while a server has not followed the one before.
-pub fn ready(holders: &KeyHolders, what: &str, fine: impl Fn(&[KeyName]) -> bool) -> ApiResult<()> {
-    let bad = lacking(holders, fine);
+/// Rejects a rotation step until every server has applied the previous one.
+pub fn require_all(
+    holders: &KeyHolders,
+    what: &str,
+    check: impl Fn(&[KeyName]) -> bool,
+) -> ApiResult<()> {
+    let bad = lagging_servers(holders, check);
     if bad.is_empty() {
         return Ok(());
     }
@@ -197,11 +205,11 @@ pub fn ready(holders: &KeyHolders, what: &str, fine: impl Fn(&[KeyName]) -> bool
     ))
 }
 
-/// Waits until all servers say that they have followed, for a moment at most: who is away follows when it comes back.
-async fn followed(app: &App, gossip: &dyn Gossip) -> ApiResult<GossipKeysView> {
-    let end = Instant::now() + FOLLOW;
+/// Waits briefly until all servers report the current keys. An offline server catches up when it returns.
+async fn wait_propagated(app: &App, gossip: &dyn Gossip) -> ApiResult<GossipKeysView> {
+    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
-        let (_, record) = there(app).await?;
+        let (_, record) = require_gossip(app).await?;
         let holders = holders(app, gossip).await;
         let same = |keys: &[KeyName]| {
             let (mut a, mut b) = (keys.to_vec(), record.keys.clone());
@@ -209,21 +217,21 @@ async fn followed(app: &App, gossip: &dyn Gossip) -> ApiResult<GossipKeysView> {
             b.sort_unstable();
             keys.first() == record.keys.first() && a == b
         };
-        if lacking(&holders, same).is_empty() || Instant::now() > end {
+        if lagging_servers(&holders, same).is_empty() || Instant::now() > deadline {
             return Ok(view(&record, holders));
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 pub(crate) async fn list(app: &Arc<App>) -> ApiResult<Response<Body>> {
-    match there(app).await {
+    match require_gossip(app).await {
         Ok((gossip, record)) => {
             let holders = holders(app, &*gossip).await;
-            answer::json(&view(&record, holders))
+            response::json(&view(&record, holders))
         }
-        // A server that is alone has none, and that is the answer.
-        Err(_) => answer::json(&GossipKeysView {
+        // A standalone server has no keys, so return an empty list.
+        Err(_) => response::json(&GossipKeysView {
             revision: 0,
             keys: Vec::new(),
             servers: Vec::new(),
@@ -232,14 +240,18 @@ pub(crate) async fn list(app: &Arc<App>) -> ApiResult<Response<Body>> {
 }
 
 async fn change(app: &App, request: &ApiRequest, change: KeyChange) -> ApiResult<Arc<dyn Gossip>> {
-    let (gossip, record) = there(app).await?;
-    let next = gossip.changed(&record, change)?;
+    let (gossip, record) = require_gossip(app).await?;
+    let next = gossip.apply_key_change(&record, change)?;
     app.propose(request, Command::SetGossipKeys(next)).await?;
     Ok(gossip)
 }
 
-/// Changes the keys.
-pub(crate) async fn act(app: &Arc<App>, op: Op, request: ApiRequest) -> ApiResult<Response<Body>> {
+/// Dispatches the operations that change keys.
+pub(crate) async fn handle(
+    app: &Arc<App>,
+    op: Op,
+    request: ApiRequest,
+) -> ApiResult<Response<Body>> {
     match op {
         Op::KeyUse => make_primary(app, request).await,
         Op::KeyRemove => remove(app, request).await,
@@ -250,36 +262,36 @@ pub(crate) async fn act(app: &Arc<App>, op: Op, request: ApiRequest) -> ApiResul
 async fn install(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: GossipKeyInstall = request.json()?;
     let gossip = change(app, &request, KeyChange::Install(body.key)).await?;
-    answer::json(&followed(app, &*gossip).await?)
+    response::json(&wait_propagated(app, &*gossip).await?)
 }
 
-fn named(request: &ApiRequest, record: &GossipRecord) -> ApiResult<KeyName> {
-    let given = request.param("id")?;
-    let known = parse(given).filter(|id| record.keys.contains(id));
+fn requested_key(request: &ApiRequest, record: &GossipRecord) -> ApiResult<KeyName> {
+    let text = request.param("id")?;
+    let known = parse(text).filter(|id| record.keys.contains(id));
     known.ok_or_else(|| {
         let names: Vec<String> = record.keys.iter().map(key_text).collect();
         ApiError::not_found(format!(
-            "there is no gossip key {given:?}; installed keys: {}",
+            "there is no gossip key {text:?}; installed keys: {}",
             names.join(", ")
         ))
     })
 }
 
 async fn make_primary(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
-    let (gossip, record) = there(app).await?;
-    let id = named(&request, &record)?;
+    let (gossip, record) = require_gossip(app).await?;
+    let id = requested_key(&request, &record)?;
     if record.keys.first() != Some(&id) {
         let holders = holders(app, &*gossip).await;
         let what = format!("not every server has key {}", key_text(&id));
-        ready(&holders, &what, |keys| keys.contains(&id))?;
+        require_all(&holders, &what, |keys| keys.contains(&id))?;
         change(app, &request, KeyChange::Use(id)).await?;
     }
-    answer::json(&followed(app, &*gossip).await?)
+    response::json(&wait_propagated(app, &*gossip).await?)
 }
 
 async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
-    let (gossip, record) = there(app).await?;
-    let id = named(&request, &record)?;
+    let (gossip, record) = require_gossip(app).await?;
+    let id = requested_key(&request, &record)?;
     let Some(primary) = record
         .keys
         .first()
@@ -299,8 +311,8 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>
         "not every server encrypts with key {} yet",
         key_text(&primary)
     );
-    ready(&holders, &what, |keys| keys.first() == Some(&primary))?;
+    require_all(&holders, &what, |keys| keys.first() == Some(&primary))?;
     change(app, &request, KeyChange::Remove(id)).await?;
-    followed(app, &*gossip).await?;
-    Ok(answer::nothing())
+    wait_propagated(app, &*gossip).await?;
+    Ok(response::no_content())
 }

@@ -8,16 +8,16 @@ use prism_api::HealthView;
 use prism_control::LeaderState;
 use prism_types::NodeState;
 
-use crate::answer;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::config::{DiskGauge, DiskRoom};
+use crate::config::{DiskGauge, DiskSpace};
 use crate::leader_router::LeaderRouter;
+use crate::response;
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    if let Some(DiskRoom::Full(why)) = app.config.disk.as_ref().map(DiskGauge::read) {
-        return full(app, request, why);
+    if let Some(DiskSpace::Full(why)) = app.config.disk.as_ref().map(DiskGauge::read) {
+        return disk_full_health(app, request, why);
     }
     let status = app.control.store().status();
     let (initialised, nodes) = app
@@ -41,7 +41,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     if nodes == 0 {
         reasons.push("no healthy node: work is accepted but stays queued".to_owned());
     }
-    let mut response = answer::json(&HealthView {
+    let mut response = response::json(&HealthView {
         live: true,
         ready,
         reasons,
@@ -53,22 +53,22 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     Ok(response)
 }
 
-/// Of a server that does not lead: it is ready when it knows who does.
-pub(crate) fn following(
+/// The health of a follower, which is ready when it knows the leader.
+pub(crate) fn follower_health(
     router: &LeaderRouter,
     request: &Request<Body>,
 ) -> ApiResult<Response<Body>> {
-    let ready = matches!(router.deps.seats.now(), LeaderState::There(_));
+    let ready = matches!(router.deps.leader_watch.current(), LeaderState::Remote(_));
     let reason = if ready {
         "another server is the leader; requests are forwarded to it".to_owned()
     } else {
-        router.nobody().rejection.message
+        router.no_leader().rejection.message
     };
     let mut reasons = vec![reason];
     if let Some(store) = &router.common.config.store {
         reasons.extend(store.read().warnings);
     }
-    let mut response = answer::json(&HealthView {
+    let mut response = response::json(&HealthView {
         live: true,
         ready,
         reasons,
@@ -81,9 +81,9 @@ pub(crate) fn following(
     Ok(response)
 }
 
-/// The state is locked until there is room, so nothing of it is asked.
-fn full(app: &App, request: &ApiRequest, why: String) -> ApiResult<Response<Body>> {
-    let mut response = answer::json(&HealthView {
+/// The health of a server with a full disk. Does not read the state, which is locked until space is freed.
+fn disk_full_health(app: &App, request: &ApiRequest, why: String) -> ApiResult<Response<Body>> {
+    let mut response = response::json(&HealthView {
         live: true,
         ready: false,
         reasons: vec![why],

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::accept::{self, EVENTS, JSON, LINES};
 use crate::query::Query;
-use crate::{answer, sse};
+use crate::{response, sse};
 
 /// Asks the leader not to hold back the head of an output that has not begun.
 pub(crate) const X_HEAD_EARLY: &str = "x-prism-head-early";
@@ -150,7 +150,7 @@ fn ahead(answer: BoxFuture<'static, Response<Body>>) -> Response<Body> {
     });
     // A proxy that compresses holds the head back until there is a byte.
     let space = futures::stream::iter([Ok(Bytes::from_static(b" "))]);
-    answer::of(
+    response::with_type(
         JSON,
         Body::from_stream(space.chain(body.into_stream().try_flatten())),
     )

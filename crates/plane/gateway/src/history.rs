@@ -11,25 +11,25 @@ use crate::api_error::ApiResult;
 use crate::app::App;
 use crate::{attempts, logs, tasks};
 
-/// Events that are read from the store at once.
-const PART: u64 = 256;
-/// Events that are looked at in all.
-const LOOK: u64 = 4_096;
+/// Number of events read from the store per page.
+const PAGE_SIZE: u64 = 256;
+/// Maximum number of events scanned in one search.
+const EVENTS_SCANNED_MAX: u64 = 4_096;
 
-/// The newest events that are wanted, at most `most`, the newest first; of those that are long ago none may be found.
+/// Returns up to `limit` matching events, newest first. Events older than the scan window are not found.
 pub(crate) async fn newest(
     app: &App,
-    most: usize,
-    wanted: impl Fn(&EventRecord) -> bool,
+    limit: usize,
+    filter: impl Fn(&EventRecord) -> bool,
 ) -> ApiResult<Vec<EventRecord>> {
     let (first, next) = app
         .control
         .read(|s| (s.meta().events_first, s.meta().events_next))
         .await;
-    let first = first.max(next.saturating_sub(LOOK));
+    let first = first.max(next.saturating_sub(EVENTS_SCANNED_MAX));
     let (mut end, mut found) = (next, Vec::new());
-    while end > first && found.len() < most {
-        let start = end.saturating_sub(PART).max(first);
+    while end > first && found.len() < limit {
+        let start = end.saturating_sub(PAGE_SIZE).max(first);
         let mut range = KeyRange::prefix(Key::from(events_prefix().to_owned()));
         range.start = Key::from(event_key(start));
         range.end = Some(Key::from(event_key(end)));
@@ -37,7 +37,7 @@ pub(crate) async fn newest(
         let page = app.control.store().range(range, None, count).await?;
         for item in page.items.iter().rev() {
             let event = decode_event(&item.key, &item.value)?;
-            if wanted(&event) && found.len() < most {
+            if filter(&event) && found.len() < limit {
                 found.push(event);
             }
         }
@@ -46,30 +46,30 @@ pub(crate) async fn newest(
     Ok(found)
 }
 
-/// How a task of a job fails that is not well now, if there is one: `task 3, attempt 2: exit code 1: no such file`. One that is over
-/// comes first, then one that is tried again.
+/// Describes one failing task of a job, if any: `task 3, attempt 2: exit code 1: no such file`.
+/// Prefers a failed task to one that is being retried.
 pub(crate) async fn failure(app: &App, job: JobId) -> ApiResult<Option<String>> {
-    let not_well = |state: &State| {
+    let failing_task = |state: &State| {
         // Another cluster's message already names the failed task.
         let known = state.job(job).filter(|job| job.remote().is_none())?;
         let counts = known.counts();
-        let tasks = || known.cells(0).take(COUNTED);
+        let tasks = || known.cells(0).take(TASKS_SCANNED_MAX);
         let failed = || tasks().find(|(_, task)| task.state == TaskState::Failed);
-        let again = || {
+        let retrying = || {
             tasks().find(|(_, task)| {
                 task.failures > 0 && task.state != TaskState::Completed
                     || task.losses > 0 && !task.state.is_final()
             })
         };
         let any = counts.of(TaskState::Failed) > 0;
-        let (index, _) = any.then(failed).flatten().or_else(again)?;
+        let (index, _) = any.then(failed).flatten().or_else(retrying)?;
         let task = state.task(job, index)?;
         let item = tasks::item(known.spec(), task.index)
             .or_else(|| Some(format!("named {}", tasks::name(known.spec(), task.index)?)));
         Some((task, item))
     };
-    let Some((task, item)) = app.control.read(not_well).await else {
-        return Ok(app.control.read(|s| mended_since(s, job)).await);
+    let Some((task, item)) = app.control.read(failing_task).await else {
+        return Ok(app.control.read(|s| retry_hint(s, job)).await);
     };
     let index = task.index;
     let named = match item {
@@ -87,10 +87,10 @@ pub(crate) async fn failure(app: &App, job: JobId) -> ApiResult<Option<String>> 
             "{named} was lost and restarts from the beginning{cause}"
         )));
     }
-    if let Some(said) = last_failure(app, job, &task).await? {
-        return Ok(Some(format!("{named}, {said}")));
+    if let Some(description) = last_failure(app, job, &task).await? {
+        return Ok(Some(format!("{named}, {description}")));
     }
-    // The result of one that is over is kept for as long as the job.
+    // Fall back to the finished task's result, which is retained as long as the job.
     let Some(row) = tasks::rows(app, job, index, 1).await.pop() else {
         return Ok(None);
     };
@@ -100,21 +100,25 @@ pub(crate) async fn failure(app: &App, job: JobId) -> ApiResult<Option<String>> 
     Ok(why.map(|why| format!("{named}, attempt {}: {why}", row.task.attempt)))
 }
 
-/// How a task failed last: `attempt 2: exit code 1: no such file`. Of one that is FAILED perhaps only its result tells.
+/// Describes a task's last failure: `attempt 2: exit code 1: no such file`. For a FAILED task, only
+/// its result may have the details.
 pub(crate) async fn last_failure(
     app: &App,
     job: JobId,
     task: &TaskView,
 ) -> ApiResult<Option<String>> {
-    let went_on = matches!(
+    let restarted = matches!(
         task.state,
         TaskState::Assigned | TaskState::Running | TaskState::Completed
     );
-    let (index, attempt) = (task.index, task.attempt.saturating_sub(u32::from(went_on)));
+    let (index, attempt) = (
+        task.index,
+        task.attempt.saturating_sub(u32::from(restarted)),
+    );
     let of_task =
         |event: &EventRecord| event.subject == Subject::Task(job, index) && event.reason.is_some();
     let event = newest(app, 1, of_task).await?.pop();
-    // A job tells of its first failures only, so the newest event may be that of an earlier attempt.
+    // A job records events only for its first failures, so the newest event may belong to an earlier attempt.
     let is_last =
         |event: &EventRecord| event.attempt.is_some_and(|failed| failed.number == attempt);
     if task.state == TaskState::Failed || event.as_ref().is_some_and(is_last) {
@@ -122,7 +126,7 @@ pub(crate) async fn last_failure(
             .filter(is_last)
             .map(|event| with_due_time(&event, task)));
     }
-    // Else the last one may have been interrupted.
+    // Unless every attempt failed, the last one may have been interrupted instead.
     if task.failures == 0 || task.failures != attempt && event.is_some() {
         return Ok(event.map(|event| event.message_without_retry().to_owned()));
     }
@@ -148,7 +152,7 @@ pub(crate) async fn last_failure(
     ))
 }
 
-/// The event of a failure has the wait as it was then.
+/// Replaces the event's retry delay, which is stale by now, with the task's due time.
 fn with_due_time(event: &EventRecord, task: &TaskView) -> String {
     let failure = event.message_without_retry();
     match task.due.filter(|_| task.state == TaskState::Retrying) {
@@ -157,18 +161,18 @@ fn with_due_time(event: &EventRecord, task: &TaskView) -> String {
     }
 }
 
-/// Tasks that are over, by where they ended.
+/// Counts of the tasks that finished on one node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FinishedTasks {
     pub(crate) completed: u32,
     pub(crate) failed: u32,
 }
 
-/// Tasks of which is counted how they ended.
-const COUNTED: usize = 200_000;
+/// Maximum number of tasks scanned for outcomes.
+const TASKS_SCANNED_MAX: usize = 200_000;
 
-/// How the tasks of these jobs ended on each node; of very many only the first are counted.
-pub(crate) fn ended(
+/// Counts the task outcomes of these jobs by node. Only the first [`TASKS_SCANNED_MAX`] tasks are scanned.
+pub(crate) fn outcomes_by_node(
     state: &State,
     jobs: impl Iterator<Item = JobId>,
 ) -> BTreeMap<NodeId, FinishedTasks> {
@@ -177,36 +181,36 @@ pub(crate) fn ended(
         .filter_map(|job| state.job(job))
         .flat_map(|job| job.cells(0));
     for (_, task) in cells
-        .take(COUNTED)
+        .take(TASKS_SCANNED_MAX)
         .filter(|(_, task)| task.state.is_final())
     {
         let Some(node) = task.node().and_then(|number| state.node_id(number)) else {
             continue;
         };
-        let on = found.entry(node).or_default();
+        let counts = found.entry(node).or_default();
         match task.state {
-            TaskState::Completed => on.completed += 1,
-            TaskState::Failed => on.failed += 1,
+            TaskState::Completed => counts.completed += 1,
+            TaskState::Failed => counts.failed += 1,
             _ => {}
         }
     }
     found
 }
 
-/// Where all tasks failed while others completed, as a sentence.
+/// Describes the nodes on which all of a job's tasks failed while others completed elsewhere.
 pub(crate) fn bad_nodes(state: &State, job: JobId) -> Option<String> {
     if state.job(job)?.counts().of(TaskState::Failed) == 0 {
         return None;
     }
-    let ended = ended(state, std::iter::once(job));
-    let completed: u32 = ended.values().map(|on| on.completed).sum();
-    let bad = ended
+    let outcomes = outcomes_by_node(state, std::iter::once(job));
+    let completed: u32 = outcomes.values().map(|counts| counts.completed).sum();
+    let bad = outcomes
         .iter()
-        .filter(|(_, on)| on.failed > 1 && on.completed == 0);
+        .filter(|(_, counts)| counts.failed > 1 && counts.completed == 0);
     let named: Vec<String> = bad
-        .filter_map(|(id, on)| {
+        .filter_map(|(id, counts)| {
             let name = &state.node(*id)?.record().name;
-            Some(format!("all {} tasks on {name} failed", on.failed))
+            Some(format!("all {} tasks on {name} failed", counts.failed))
         })
         .take(4)
         .collect();
@@ -214,16 +218,17 @@ pub(crate) fn bad_nodes(state: &State, job: JobId) -> Option<String> {
         .then(|| format!("{}; {completed} completed elsewhere", named.join(", ")))
 }
 
-/// Says so where a job was cancelled for others that have all completed since.
-fn mended_since(state: &State, id: JobId) -> Option<String> {
+/// Suggests a retry if the job was cancelled for failed dependencies that have all completed since.
+fn retry_hint(state: &State, id: JobId) -> Option<String> {
     let record = state.job(id)?.record();
     let has_completed = |id: &JobId| {
         state
             .job(*id)
             .is_some_and(|job| record.accepts(*id, job.record().state))
     };
-    let is_cut_off = record.cancel == Some(Reason::DependencyFailed) && !record.after.is_empty();
-    (is_cut_off && record.after.iter().all(has_completed)).then(|| {
+    let dependency_failed =
+        record.cancel == Some(Reason::DependencyFailed) && !record.after.is_empty();
+    (dependency_failed && record.after.iter().all(has_completed)).then(|| {
         format!("its dependencies have since completed; run it with: prismctl job retry {id}")
     })
 }

@@ -17,31 +17,31 @@ use tokio::sync::OnceCell;
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
-use crate::app::{App, to_the_end};
+use crate::app::{App, run_to_completion};
 use crate::query::Query;
-use crate::{answer, conditions};
+use crate::{conditions, response};
 
-/// Answers that are remembered.
-const REMEMBERED: usize = 8192;
-/// Largest answer that is remembered, bytes.
-const ANSWER_MAX: usize = 16 << 10;
+/// Maximum number of cached responses.
+const CACHE_ENTRIES_MAX: usize = 8192;
+/// Maximum size of a cached response, in bytes.
+const CACHED_BYTES_MAX: usize = 16 << 10;
 
-/// The key of a request, if it has one, and the digest of its bytes.
+/// Returns the request's idempotency key, if any, and the digest of its raw bytes.
 pub(crate) async fn key_of(
     app: &App,
     (route, parts, query): (&Route, &Parts, &Query),
     caller: TokenId,
     body: &Bytes,
 ) -> ApiResult<Option<(IdempotencyKey, [u8; 32])>> {
-    let mut given = parts.headers.get_all("idempotency-key").iter();
-    let Some(header) = given.next() else {
+    let mut values = parts.headers.get_all("idempotency-key").iter();
+    let Some(header) = values.next() else {
         return Ok(None);
     };
     let text = header
         .to_str()
         .ok()
         .filter(|t| (1..=KEY_MAX).contains(&t.len()) && t.bytes().all(|b| b.is_ascii_graphic()));
-    let (Some(text), None) = (text, given.next()) else {
+    let (Some(text), None) = (text, values.next()) else {
         return Err(ApiError::invalid(format!(
             "the idempotency-key header must be a single value of 1 to {KEY_MAX} visible ASCII characters, without spaces"
         ))
@@ -50,18 +50,18 @@ pub(crate) async fn key_of(
     let head = |query: &str| {
         Sha256::new_with_prefix(format!("{}\0{}\0{query}\0", parts.method, parts.uri.path()))
     };
-    let meant = head(&query.sorted());
-    let (request_digest, of_bytes) = if matches!(route.request, Payload::Raw) {
-        // None of these keys outlives its leader.
-        let digest = meant.chain_update(body).finalize().into();
+    let canonical = head(&query.canonical());
+    let (request_digest, raw_digest) = if matches!(route.request, Payload::Raw) {
+        // These keys never outlive their leader, so no legacy digest is needed.
+        let digest = canonical.chain_update(body).finalize().into();
         (digest, digest)
     } else {
-        let same = without_times(body);
-        let body = same.as_deref().unwrap_or(body);
+        let normalized = without_times(body);
+        let body = normalized.as_deref().unwrap_or(body);
         let json = crate::request_digest::of_json(if body.is_empty() { b"{}" } else { body });
         let sent = head(parts.uri.query().unwrap_or_default()).chain_update(body);
         (
-            meant
+            canonical
                 .chain_update(json.as_ref().map_or(body, |json| json))
                 .finalize()
                 .into(),
@@ -73,23 +73,23 @@ pub(crate) async fn key_of(
         request_digest,
     };
     Ok(Some((
-        as_stored(key, Some(of_bytes), &app.control).await,
-        of_bytes,
+        as_stored(key, Some(raw_digest), &app.control).await,
+        raw_digest,
     )))
 }
 
-/// The key with the digest of the request's bytes, if an earlier release has kept it so.
+/// Switches the key to the digest of the raw bytes if an earlier release stored it that way.
 pub(crate) async fn as_stored(
     key: IdempotencyKey,
-    of_bytes: Option<[u8; 32]>,
+    raw_digest: Option<[u8; 32]>,
     control: &Control,
 ) -> IdempotencyKey {
     let old = IdempotencyKey {
         key: key.key.clone(),
-        request_digest: of_bytes.unwrap_or(key.request_digest),
+        request_digest: raw_digest.unwrap_or(key.request_digest),
     };
     match control
-        .read(|s| prism_state::answered(s, &old, control.now()))
+        .read(|s| prism_state::stored_reply(s, &old, control.now()))
         .await
     {
         Ok(Some(_)) => old,
@@ -97,14 +97,15 @@ pub(crate) async fn as_stored(
     }
 }
 
-/// Runs the handler of a request, unless that was done under its key.
+/// Runs the request's handler, without repeating a change already made under its idempotency key.
 pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
     use Op::*;
     let Some(key) = request.key.clone() else {
         return conditions::serve(app, request).await;
     };
     match request.route.op {
-        // These are no command with the key, so it is not stored. Who hangs up is the one who repeats.
+        // These propose no command that stores the key, so cache the response. Finish despite a
+        // disconnect, because that client will retry.
         ExecInput
         | ChannelWrite
         | SnapshotCreate
@@ -129,40 +130,38 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
         | WorkloadSnapshotCreate
         | WorkloadSnapshotRestore
         | WorkloadSnapshotDelete => {
-            return to_the_end(remembered(app.clone(), key, request)).await;
+            return run_to_completion(serve_cached(app.clone(), key, request)).await;
         }
         ChannelOpen | ChannelClose | WorkloadConsoleOpen | WorkloadConsoleClose => {
-            return remembered(app.clone(), key, request).await;
+            return serve_cached(app.clone(), key, request).await;
         }
         _ => {}
     }
     let Ok(Some(first)) = app
         .control
-        .read(|s| prism_state::answered(s, &key, app.control.now()))
+        .read(|s| prism_state::stored_reply(s, &key, app.control.now()))
         .await
     else {
         return conditions::serve(app, request).await;
     };
-    keep_subject(app, &mut request).await;
-    // A refusal that will pass is not `applied`, at which clients give up; nor may it be `not_applied`.
+    pin_subject(app, &mut request).await;
+    // A transient rejection must be neither `applied`, which makes clients stop retrying, nor `not_applied`.
     request.effect.mark();
-    conditions::serve(app, request)
-        .await
-        .map_err(|mut refusal| {
-            if !refusal.rejection.retryable {
-                refusal.rejection.outcome = Outcome::Applied;
-                refusal.rejection.message +=
-                    "; this request was already applied with the same idempotency key";
-            }
-            match first {
-                Reply::SandboxCreated { id } => refusal.detail("id", id.to_string()),
-                Reply::WorkloadApplied { id, .. } => refusal.detail("id", id.to_string()),
-                _ => refusal,
-            }
-        })
+    conditions::serve(app, request).await.map_err(|mut error| {
+        if !error.rejection.retryable {
+            error.rejection.outcome = Outcome::Applied;
+            error.rejection.message +=
+                "; this request was already applied with the same idempotency key";
+        }
+        match first {
+            Reply::SandboxCreated { id } => error.detail("id", id.to_string()),
+            Reply::WorkloadApplied { id, .. } => error.detail("id", id.to_string()),
+            _ => error,
+        }
+    })
 }
 
-async fn remembered(
+async fn serve_cached(
     app: Arc<App>,
     key: IdempotencyKey,
     request: ApiRequest,
@@ -178,7 +177,7 @@ async fn remembered(
             {
                 return Ok(Err(why));
             }
-            answer => answer?.into_parts(),
+            response => response?.into_parts(),
         };
         let body = axum::body::to_bytes(body, usize::MAX)
             .await
@@ -191,17 +190,17 @@ async fn remembered(
         .get_or_try_init::<ApiError, _, _>(|| first)
         .await?
         .clone()?;
-    let mut answer = if body.is_empty() {
-        answer::nothing()
+    let mut response = if body.is_empty() {
+        response::no_content()
     } else {
-        answer::of("application/json", body)
+        response::with_type("application/json", body)
     };
-    answer.headers_mut().extend(tag.map(|tag| (ETAG, tag)));
-    Ok(answer)
+    response.headers_mut().extend(tag.map(|tag| (ETAG, tag)));
+    Ok(response)
 }
 
-/// Has a repeat be about what its name meant the first time.
-async fn keep_subject(app: &App, request: &mut ApiRequest) {
+/// Points a retry at the object that its name referred to the first time.
+async fn pin_subject(app: &App, request: &mut ApiRequest) {
     let (Some(key), Ok(name)) = (&request.key, request.param("id")) else {
         return;
     };
@@ -218,43 +217,43 @@ async fn keep_subject(app: &App, request: &mut ApiRequest) {
     }
 }
 
-/// Whether it was carried out under its key already; refuses another request under that.
+/// Whether the request was already applied under its key. Rejects a different request with the same key.
 pub(crate) async fn is_repeat(app: &App, request: &ApiRequest) -> ApiResult<bool> {
     let Some(key) = &request.key else {
         return Ok(false);
     };
     Ok(app
         .control
-        .read(|s| prism_state::answered(s, key, app.control.now()))
+        .read(|s| prism_state::stored_reply(s, key, app.control.now()))
         .await?
         .is_some())
 }
 
-/// The key of a submission as all tokens share it that submit to its namespace: a token is renewed, and two runners have one each.
-/// Versions before kept it for its token alone, and what they have kept holds.
+/// Scopes a submission's key to its namespace rather than its token, because tokens are renewed and
+/// each runner has its own. Keys that earlier versions stored per token still apply.
 pub(crate) async fn for_namespace(
     own: IdempotencyKey,
     namespace: &Name,
     control: &Control,
 ) -> IdempotencyKey {
     let digest = control.read(|state| {
-        // One that is made anew has none of the keys of the one before.
-        let began = state.namespace(namespace).map_or(0, |n| n.events_from);
-        let digest = Sha256::new_with_prefix(format!("{namespace} {began}"));
+        // A recreated namespace does not inherit its predecessor's keys.
+        let created = state.namespace(namespace).map_or(0, |n| n.events_from);
+        let digest = Sha256::new_with_prefix(format!("{namespace} {created}"));
         (!state.has_key(&own.key)).then_some(digest)
     });
     let Some(digest) = digest.await else {
         return own;
     };
-    let whose = crate::ca::hex(&digest.finalize().into());
+    let scope = crate::ca::hex(&digest.finalize().into());
     let text = own.key.split_once(':').map_or("", |(_token, text)| text);
     IdempotencyKey {
-        key: format!("{}:{text}", &whose[..32]).into(),
+        key: format!("{}:{text}", &scope[..32]).into(),
         ..own
     }
 }
 
-/// A job without the times of its files, if it has any: the same project has others after it was checked out anew.
+/// Strips the file times from a job's JSON, if it has any, because a fresh checkout of the same project changes them.
 fn without_times(body: &[u8]) -> Option<Vec<u8>> {
     let has = |field: &[u8]| body.windows(field.len()).any(|part| part == field);
     if !has(br#""file_times""#) && !has(br#""trees""#) {
@@ -263,7 +262,7 @@ fn without_times(body: &[u8]) -> Option<Vec<u8>> {
     let mut job: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(body).ok()?;
     let times = job.remove("file_times");
     match job.get_mut("trees").and_then(|trees| trees.as_array_mut()) {
-        // A tree's `version` is its digest without them.
+        // A tree's `version` is its digest without file times.
         Some(trees) => trees
             .iter_mut()
             .filter_map(|tree| tree.as_object_mut())
@@ -277,7 +276,7 @@ fn without_times(body: &[u8]) -> Option<Vec<u8>> {
 /// A body and its `ETag`, or a failure after something was changed.
 type CachedResponse = Arc<OnceCell<ApiResult<(Bytes, Option<HeaderValue>)>>>;
 
-/// Answers by key.
+/// Cached responses, by idempotency key.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayCache(Mutex<ReplayEntries>);
 
@@ -288,7 +287,7 @@ struct ReplayEntries {
 }
 
 impl ReplayCache {
-    /// Does a thing once for a key; a repeat gets the first answer. Without a key it is simply done.
+    /// Runs `work` once per key, and returns the first response to retries. Without a key, always runs it.
     pub(crate) async fn once(
         &self,
         key: Option<&IdempotencyKey>,
@@ -299,12 +298,12 @@ impl ReplayCache {
         };
         let cell = self.cell(key)?;
         cell.get_or_try_init(|| async {
-            let answer = work.await?;
+            let response = work.await?;
             debug_assert!(
-                answer.len() <= ANSWER_MAX,
+                response.len() <= CACHED_BYTES_MAX,
                 "only small answers are remembered"
             );
-            ApiResult::Ok(Ok((answer, None)))
+            ApiResult::Ok(Ok((response, None)))
         })
         .await?
         .clone()
@@ -312,9 +311,9 @@ impl ReplayCache {
     }
 
     fn cell(&self, key: &IdempotencyKey) -> ApiResult<CachedResponse> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((digest, cell)) = kept.by_key.get_mut(&key.key) {
-            // A refusal does not use a key up.
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((digest, cell)) = entries.by_key.get_mut(&key.key) {
+            // A rejected request does not consume its key.
             if !cell.initialized() && Arc::strong_count(cell) == 1 {
                 *digest = key.request_digest;
             }
@@ -326,14 +325,15 @@ impl ReplayCache {
             }
             return Ok(cell.clone());
         }
-        if kept.order.len() >= REMEMBERED
-            && let Some(oldest) = kept.order.pop_front()
+        if entries.order.len() >= CACHE_ENTRIES_MAX
+            && let Some(oldest) = entries.order.pop_front()
         {
-            kept.by_key.remove(&oldest);
+            entries.by_key.remove(&oldest);
         }
         let cell = CachedResponse::default();
-        kept.order.push_back(key.key.clone());
-        kept.by_key
+        entries.order.push_back(key.key.clone());
+        entries
+            .by_key
             .insert(key.key.clone(), (key.request_digest, cell.clone()));
         Ok(cell)
     }

@@ -15,17 +15,17 @@ use prism_types::{FailureCause, Outcome, Reason};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+use crate::{list, response};
 
-/// How long one node may hold up the list of what all have.
-pub(crate) const NODE_WAIT: Duration = Duration::from_millis(500);
+/// How long one node may delay the image listing.
+pub(crate) const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node that is connected.
 pub(crate) struct ConnectedNode {
     pub(crate) name: String,
     pub(crate) service: Arc<dyn NodeRpc>,
-    /// The images that it said to have when it greeted last.
-    said: Vec<String>,
+    /// The images that the node reported in its last hello.
+    reported_images: Vec<String>,
 }
 
 /// The requested node, or else all connected nodes that are not borrowed.
@@ -55,7 +55,7 @@ pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> ApiResult<Vec<Conn
             Some(ConnectedNode {
                 service: app.control.node(n.id)?,
                 name: n.name.to_string(),
-                said: n.facts.images.into_iter().collect(),
+                reported_images: n.facts.images.into_iter().collect(),
             })
         })
         .collect();
@@ -89,66 +89,70 @@ pub(crate) async fn load(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
                 image = Some(loaded);
                 done.push(node.name);
             }
-            Err(refusal) => failed.push((node.name, refusal)),
+            Err(error) => failed.push((node.name, error)),
         }
     }
-    if let Some(refusal) = not_everywhere(&done, failed) {
-        return Err(refusal);
+    if let Some(error) = load_error(&done, failed) {
+        return Err(error);
     }
-    answer::json(&ImageView {
+    response::json(&ImageView {
         name: image.unwrap_or_default(),
         nodes: done,
     })
 }
 
-/// The refusal of the first node that did not load it, with those that did and those that did not.
-pub fn not_everywhere(done: &[String], failed: Vec<(String, ApiError)>) -> Option<ApiError> {
+/// Builds the error for an incomplete load: the first node's error, plus the nodes that did and did
+/// not load the image.
+pub fn load_error(done: &[String], failed: Vec<(String, ApiError)>) -> Option<ApiError> {
     let names: Vec<String> = failed.iter().map(|(name, _)| name.clone()).collect();
-    let (first, mut refusal) = failed.into_iter().next()?;
-    let is_unread = refusal.rejection.cause == Some(FailureCause::ImageUnreadable);
+    let (first, mut error) = failed.into_iter().next()?;
+    let is_unreadable = error.rejection.cause == Some(FailureCause::ImageUnreadable);
     if done.is_empty() {
-        // Who asks may have the file, on another machine or in another container.
-        if is_unread {
-            refusal.rejection.message = format!(
+        // The caller may have the file, but on another machine or in another container.
+        if is_unreadable {
+            error.rejection.message = format!(
                 "each node reads the file from its own disk, so copy it there first (scp, docker cp); {first} reported: {}",
-                refusal.rejection.message
+                error.rejection.message
             );
         }
-        return Some(refusal);
+        return Some(error);
     }
-    let some = |all: &[String]| match all.split_at_checked(5) {
+    let abbreviate = |all: &[String]| match all.split_at_checked(5) {
         Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
         _ => all.join(", "),
     };
-    let said = &refusal.rejection.message;
-    let advice = match is_unread {
+    let message = &error.rejection.message;
+    let advice = match is_unreadable {
         true => {
             " (each node reads the file from its own disk: copy it there, or select a node with --node)"
         }
         false => "",
     };
-    refusal.rejection.message = format!(
+    error.rejection.message = format!(
         "the image was loaded on {}, but not on {}{advice}; {first} reported: {}",
-        some(done),
-        some(&names),
-        said.trim_end_matches("; nothing was loaded")
+        abbreviate(done),
+        abbreviate(&names),
+        message.trim_end_matches("; nothing was loaded")
     );
-    refusal.rejection.outcome = Outcome::Applied;
-    Some(refusal.detail("nodes", done.to_vec()))
+    error.rejection.outcome = Outcome::Applied;
+    Some(error.detail("nodes", done.to_vec()))
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let mut images: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    // Without any node there is simply no image.
-    let asked = nodes(app, None).await.unwrap_or_default();
-    let asked = asked.into_iter().map(|node| async move {
-        let told = tokio::time::timeout(NODE_WAIT, node.service.images()).await;
-        // Of one that does not answer in time is told what it said itself before.
-        let has = told.ok().and_then(Result::ok).unwrap_or(node.said);
-        (node.name, has)
+    // With no connected node, the list is simply empty.
+    let queries = nodes(app, None).await.unwrap_or_default();
+    let queries = queries.into_iter().map(|node| async move {
+        let response = tokio::time::timeout(NODE_TIMEOUT, node.service.images()).await;
+        // If a node does not respond in time, use the images from its hello.
+        let names = response
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or(node.reported_images);
+        (node.name, names)
     });
-    for (name, has) in futures::future::join_all(asked).await {
-        for image in has {
+    for (name, names) in futures::future::join_all(queries).await {
+        for image in names {
             images.entry(image).or_default().push(name.clone());
         }
     }
@@ -156,5 +160,5 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         .into_iter()
         .map(|(name, nodes)| ImageView { name, nodes })
         .collect();
-    answer::json(&list::slice(request, views, "i", |i| i.name.clone())?)
+    response::json(&list::paginate(request, views, "i", |i| i.name.clone())?)
 }

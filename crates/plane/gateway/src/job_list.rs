@@ -63,22 +63,22 @@ impl<'a> JobQuery<'a> {
             return Err(ApiError::invalid(message).detail("field", "search"));
         }
         let mut states = JobState::ALL.to_vec();
-        states.retain(|state| query.takes_state(state.as_str()));
-        let finished = Period::of(request, "finished")?;
-        if !finished.has(None) && !states.iter().any(|state| state.is_final()) {
+        states.retain(|state| query.matches_state(state.as_str()));
+        let finished = Period::from_request(request, "finished")?;
+        if !finished.contains(None) && !states.iter().any(|state| state.is_final()) {
             let message = "jobs in that state have not finished, so nothing can match";
             return Err(ApiError::invalid(message).detail("field", "state"));
         }
         Ok(Self {
             sweeps_only: request.route.op == prism_api::Op::SweepList,
-            filter: Filter::of(request)?,
+            filter: Filter::from_request(request)?,
             finished,
             states,
             name: query.text("name"),
             group: query.text("group"),
             searched_id: search.as_ref().and_then(|text| text.parse().ok()),
             search,
-            failures: query.given("failures"),
+            failures: query.optional_flag("failures"),
             sort,
             ascending: query.text("order") == Some("asc"),
             after: cursor(request, &cursor_tag)?,
@@ -151,9 +151,9 @@ impl<'a> JobQuery<'a> {
         let is_found =
             |text: &str| spec.name.as_str().contains(text) || self.searched_id == Some(record.id);
         (!self.sweeps_only || spec.sweep().is_some())
-            && self.filter.takes(&spec.labels, &spec.namespace)
-            && self.filter.created.has(Some(record.created))
-            && self.finished.has(record.finished)
+            && self.filter.matches(&spec.labels, &spec.namespace)
+            && self.filter.created.contains(Some(record.created))
+            && self.finished.contains(record.finished)
             && self.name.is_none_or(|name| name == spec.name.as_str())
             && self
                 .group
@@ -162,7 +162,7 @@ impl<'a> JobQuery<'a> {
             && self
                 .failures
                 .is_none_or(|wanted| wanted == (job.counts().of(TaskState::Failed) > 0))
-            && self.filter.takes_owner(state, record.id.0)
+            && self.filter.matches_owner(state, record.id.0)
     }
 
     fn counts(&self, state: &State) -> BTreeMap<String, u64> {

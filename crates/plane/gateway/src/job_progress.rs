@@ -9,11 +9,11 @@ use prism_api::{JobNodeTasks, JobProgress, TaskCounts};
 use prism_state::{Job, State};
 use prism_types::{NodeState, TaskState};
 
-use crate::answer;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::jobs::no_tasks;
+use crate::response;
 
 const RANGES_MAX: u32 = 400;
 const NODES_MAX: usize = 20;
@@ -21,7 +21,7 @@ const NODES_MAX: usize = 20;
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (id, visibility) = (request.param("id")?, request.visibility());
     let read = |s: &State| s.find_job(id, &visibility).map(|job| progress(s, job));
-    answer::json(&app.control.read(read).await?)
+    response::json(&app.control.read(read).await?)
 }
 
 fn progress(state: &State, job: &Job) -> JobProgress {

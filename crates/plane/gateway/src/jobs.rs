@@ -14,7 +14,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::job_list::JobQuery;
-use crate::{answer, history, watch};
+use crate::{history, response, watch};
 
 pub(crate) fn no_tasks() -> TaskCounts {
     counts(Counts::default())
@@ -47,8 +47,8 @@ pub(crate) fn add(a: &TaskCounts, b: &TaskCounts) -> TaskCounts {
     }
 }
 
-/// A text, if there is any.
-pub(crate) fn some(text: &str) -> Option<String> {
+/// Returns `None` for an empty string.
+pub(crate) fn non_empty(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn after_jobs(state: &State, job: &Job) -> Option<Vec<SelectedJobView
     (!names.is_empty()).then(|| views.collect())
 }
 
-pub(crate) fn view(state: &State, job: &Job, whole: bool) -> JobView {
+pub(crate) fn view(state: &State, job: &Job, detailed: bool) -> JobView {
     let (record, spec) = (job.record(), job.spec());
     let note = record
         .notes
@@ -93,21 +93,21 @@ pub(crate) fn view(state: &State, job: &Job, whole: bool) -> JobView {
         after_jobs: after_jobs(state, job),
         labels: spec.labels.clone(),
         reason: record.cancel,
-        message: some(&record.message),
+        message: non_empty(&record.message),
         notes: (!record.message.is_empty()).then(|| note.into_iter().collect()),
         created: record.created,
         started: record.started,
         finished: record.finished,
-        emulating_nodes: whole
+        emulating_nodes: detailed
             .then(|| crate::nodes::emulating_nodes(state, spec))
             .flatten(),
-        spec: whole.then(|| shown_spec(job)).flatten(),
+        spec: detailed.then(|| shown_spec(job)).flatten(),
     }
 }
 
 /// The spec as JSON, with only the first of its listed tasks or lines (they can be many).
 fn shown_spec(job: &Job) -> Option<serde_json::Value> {
-    let shown = job.spec().shown(100);
+    let shown = job.spec().truncated(100);
     let mut json = serde_json::to_value(&shown).ok()?;
     if shown.task_count() < job.spec().task_count() {
         json["shortened"] = true.into();
@@ -118,7 +118,7 @@ fn shown_spec(job: &Job) -> Option<serde_json::Value> {
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let query = JobQuery::of(request)?;
     let page = |s: &State| query.page(s, |job| view(s, job, false));
-    answer::json(&app.control.read(page).await)
+    response::json(&app.control.read(page).await)
 }
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -131,9 +131,9 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     if let Some(limit) = request.query.duration("wait")
         && !found.status.is_final()
     {
-        let _kept_until_read = app.control.hold(found.id);
+        let _hold = app.control.hold(found.id);
         watch::job_end(app, request, found.id, limit).await?;
-        // By its id: the name may mean a newer one by now.
+        // Look up by ID, because the name may refer to a newer job by now.
         let id = found.id.to_string();
         let again = |s: &State| s.find_job(&id, &visibility).map(|job| view(s, job, true));
         found = app.control.read(again).await?;
@@ -142,10 +142,10 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         app.control
             .hold_for(found.id, std::time::Duration::from_secs(seconds));
     }
-    answer::json(&with_cause(app, found).await?)
+    response::json(&with_cause(app, found).await?)
 }
 
-/// With what has failed in it.
+/// Appends the cause of the job's failure to its message.
 pub(crate) async fn with_cause(app: &App, mut found: JobView) -> ApiResult<JobView> {
     if found.status != JobState::Completed
         && let Some(why) = history::failure(app, found.id).await?
@@ -158,23 +158,23 @@ pub(crate) async fn with_cause(app: &App, mut found: JobView) -> ApiResult<JobVi
     Ok(found)
 }
 
-/// The job of a stream. One that is gone on with stays with its job, though the name may mean a newer one by now.
-pub(crate) async fn followed(
+/// Resolves the job of a stream. A resumed stream stays with its original job, even if the name now
+/// refers to a newer one.
+pub(crate) async fn streamed_job(
     app: &App,
     request: &ApiRequest,
-    before: Option<JobId>,
+    resumed: Option<JobId>,
 ) -> ApiResult<JobId> {
     let (text, visibility) = (request.param("id")?, request.visibility());
     let find = |s: &State| {
-        let Some(id) = before else {
+        let Some(id) = resumed else {
             return Ok(s.find_job(text, &visibility)?.id());
         };
         let job = s
             .find_job(&id.to_string(), &visibility)
             .map_err(|why| crate::sse::expired(&why.message))?;
-        let is_meant =
-            job.spec().name.as_str() == text || s.find_job(text, &visibility)?.id() == id;
-        is_meant.then_some(id).ok_or_else(crate::sse::foreign_id)
+        let matches = job.spec().name.as_str() == text || s.find_job(text, &visibility)?.id() == id;
+        matches.then_some(id).ok_or_else(crate::sse::foreign_id)
     };
     app.control.read(find).await
 }
@@ -195,22 +195,22 @@ pub(crate) fn find<'a>(
     Ok(job)
 }
 
-/// Proposes the verb of the route; answers with the job's id.
+/// Proposes the route's action and returns the job's ID.
 pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest, sweep: bool) -> ApiResult<JobId> {
     let text = request.param("id")?;
     let visibility = request.visibility();
     let found =
         |s: &State| find(s, text, &visibility, sweep).map(|job| (job.id(), job.spec().clone()));
     let (id, spec) = app.control.read(found).await?;
-    request.means(&id.to_string(), spec.namespace.as_str())?;
+    request.check_namespace(&id.to_string(), spec.namespace.as_str())?;
     let tasks = request
         .query
         .text("tasks")
-        .map(|text| numbers(text, Some(&spec)));
+        .map(|text| parse_task_list(text, Some(&spec)));
     let indexes = request
         .query
         .text("indexes")
-        .map(|text| numbers(text, None));
+        .map(|text| parse_task_list(text, None));
     let tasks = tasks
         .into_iter()
         .chain(indexes)
@@ -228,15 +228,15 @@ pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest, sweep: bool) ->
     Ok(id)
 }
 
-/// Most tasks that are named in one request.
-const NAMED: usize = 100_000;
+/// Maximum number of tasks listed in one request.
+const LISTED_TASKS_MAX: usize = 100_000;
 
-/// The number of the task that a text names: by its name, which may be a number too, or by that.
+/// Resolves `text` to a task index: first as a task name, which may be numeric, and then as an index.
 pub(crate) fn task_of(spec: &JobSpec, text: &str) -> Option<u32> {
     let named = match &spec.work {
         Work::List { tasks } => {
-            let is_it = |task: &TaskSpec| task.name.as_ref().is_some_and(|n| n.as_str() == text);
-            tasks.iter().position(is_it)
+            let has_name = |task: &TaskSpec| task.name.as_ref().is_some_and(|n| n.as_str() == text);
+            tasks.iter().position(has_name)
         }
         Work::Sweep(sweep) if text == "aggregate" => return sweep.aggregate_index(),
         _ => None,
@@ -245,14 +245,14 @@ pub(crate) fn task_of(spec: &JobSpec, text: &str) -> Option<u32> {
     named.map_or_else(number, |index| u32::try_from(index).ok())
 }
 
-/// Tasks as they are listed: `2,5,7-9`, or by their names.
-fn numbers(text: &str, spec: Option<&JobSpec>) -> ApiResult<Vec<u32>> {
+/// Parses a list of tasks: numbers and ranges such as `2,5,7-9`, or names.
+fn parse_task_list(text: &str, spec: Option<&JobSpec>) -> ApiResult<Vec<u32>> {
     let (field, names) = if spec.is_some() {
         ("tasks", "names, ")
     } else {
         ("indexes", "")
     };
-    let wrong = |part: &str| {
+    let invalid = |part: &str| {
         ApiError::invalid(format!(
             "{field}: expected {names}numbers and ranges such as 2,5,7-9, found {part:?}"
         ))
@@ -266,7 +266,7 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> ApiResult<Vec<u32>> {
     let names: HashMap<&str, u32> = names
         .filter_map(|(task, index)| Some((task.name.as_ref()?.as_str(), index)))
         .collect();
-    // A range is the list of its numbers, which may be names.
+    // A range expands to its numbers, each of which may be a task name.
     let index_of = |number: u32| names.get(&*number.to_string()).copied().unwrap_or(number);
     let mut all = Vec::new();
     for part in text.split(',').map(str::trim) {
@@ -275,33 +275,36 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> ApiResult<Vec<u32>> {
             continue;
         }
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let number = |text: &str| text.trim().parse::<u32>().map_err(|_| wrong(part));
+        let number = |text: &str| text.trim().parse::<u32>().map_err(|_| invalid(part));
         let (first, last) = (number(first)?, number(last)?);
         if last < first {
-            return Err(wrong(part));
+            return Err(invalid(part));
         }
-        all.extend((first..=last).take(NAMED + 1).map(index_of));
-        if all.len() > NAMED {
+        all.extend((first..=last).take(LISTED_TASKS_MAX + 1).map(index_of));
+        if all.len() > LISTED_TASKS_MAX {
             return Err(ApiError::invalid(format!(
-                "{field}: more than {NAMED} are listed; list fewer, or omit the list to select all"
+                "{field}: more than {LISTED_TASKS_MAX} are listed; list fewer, or omit the list to select all"
             )));
         }
     }
     Ok(all)
 }
 
-pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+pub(crate) async fn handle_change(
+    app: &Arc<App>,
+    request: ApiRequest,
+) -> ApiResult<Response<Body>> {
     let id = change(app, &request, false).await?;
     by_id(app, id).await
 }
 
-/// The answer about a job that was just changed.
+/// Builds the response for a job that was just changed.
 pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> ApiResult<Response<Body>> {
     let found = |s: &State| by_id_in(s, id).map(|job| view(s, job, false));
-    answer::json(&app.control.read(found).await?)
+    response::json(&app.control.read(found).await?)
 }
 
-/// A job that was there for whoever asks, or what has become of it.
+/// Looks up a job that the caller has already been allowed to see. The error explains its removal.
 pub(crate) fn by_id_in(state: &State, id: JobId) -> ApiResult<&Job> {
     match state.job(id) {
         Some(job) => Ok(job),
@@ -309,21 +312,22 @@ pub(crate) fn by_id_in(state: &State, id: JobId) -> ApiResult<&Job> {
     }
 }
 
-/// `DELETE /jobs/{id}` and `DELETE /sweeps/{id}`: answers with the job as it was, without its texts, which may be too long to remember.
+/// `DELETE /jobs/{id}` and `DELETE /sweeps/{id}`: returns the job as it was, without the text
+/// fields, which may be too large for the replay cache.
 pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (text, visibility) = (request.param("id")?, request.visibility());
     let is_sweep = request.route.op == Op::SweepRemove;
-    // Under its key a repetition must not take the next job of the name.
+    // A retry with the same key must not remove the next job of that name.
     let once = async {
         let found = |s: &State| find(s, text, &visibility, is_sweep).map(|job| view(s, job, false));
         let job = app.control.read(found).await?;
-        request.means(&job.id.to_string(), &job.namespace)?;
+        request.check_namespace(&job.id.to_string(), &job.namespace)?;
         let is_repeated = |s: &State| request.key.as_ref().is_some_and(|key| s.has_key(&key.key));
         if app.control.read(is_repeated).await {
-            let mut refusal =
+            let mut error =
                 ApiError::not_found("a job was already removed with this idempotency key");
-            refusal.rejection.outcome = prism_types::Outcome::Applied;
-            return Err(refusal);
+            error.rejection.outcome = prism_types::Outcome::Applied;
+            return Err(error);
         }
         if app
             .control
@@ -339,7 +343,7 @@ pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         app.propose(request, Command::RemoveJob { id: job.id })
             .await?;
         let (after, labels) = Default::default();
-        Ok(answer::line(&JobView {
+        Ok(response::line(&JobView {
             after,
             after_jobs: None,
             labels,
@@ -349,5 +353,5 @@ pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         }))
     };
     let json = app.replays.once(request.key.as_ref(), once).await?;
-    Ok(answer::of("application/json", json))
+    Ok(response::with_type("application/json", json))
 }

@@ -9,22 +9,22 @@ use prism_pki::{JoinSecret, JoinToken, Pin};
 use prism_state::{Command, JoinTokenRecord, Reply};
 use prism_types::{IpRange, Reason, TimeMs, TokenId, parse_duration};
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{cursor, limit, page};
+use crate::response;
 use crate::submit::unexpected;
 
-/// How long one is good unless said.
-const HOUR: &str = "1h";
+/// The default lifetime of a join token.
+const DEFAULT_LIFETIME: &str = "1h";
 
-/// How machines join by this server.
+/// The endpoint through which nodes join the cluster.
 #[derive(Clone, Debug)]
 pub struct JoinEndpoint {
-    /// The root of the cluster.
+    /// The pin of the cluster's root CA.
     pub pin: Pin,
-    /// Where members come to.
+    /// The server's advertised cluster address.
     pub address: String,
 }
 
@@ -56,7 +56,7 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
             "nodes cannot join this server because it was started without --serf",
         ));
     };
-    let length = parse_duration(body.expires_in.as_deref().unwrap_or(HOUR))
+    let lifetime = parse_duration(body.expires_in.as_deref().unwrap_or(DEFAULT_LIFETIME))
         .map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
     let from: Result<Vec<IpRange>, _> = body
         .from
@@ -73,7 +73,7 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         )
     };
     let secret = JoinSecret::generate().map_err(internal)?;
-    let (ms, entropy) = app.control.mint();
+    let (ms, entropy) = app.control.new_id_parts();
     let minted = TokenId::new(ms, entropy);
     let record = JoinTokenRecord {
         id: minted,
@@ -87,7 +87,7 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         from,
         uses: body.uses.unwrap_or(1),
         created: TimeMs(0),
-        expires: app.control.now().after(length),
+        expires: app.control.now().after(lifetime),
     };
     let (uses, expires) = (record.uses, record.expires);
     let joins_as = role(record.role);
@@ -106,9 +106,9 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         all.find(|t| t.id == id).map(|t| (t.uses, t.expires))
     };
     let (uses, expires) = app.control.read(stored).await.unwrap_or((uses, expires));
-    answer::json(&JoinTokenCreated {
+    response::json(&JoinTokenCreated {
         id,
-        // A repeated request is answered with the first token's id; its secret is gone.
+        // A retry returns only the original token's ID, because the secret is not stored.
         token: (id == minted).then(|| text.expose()),
         role: joins_as,
         address: joining.address.clone(),
@@ -131,7 +131,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         })
         .await;
     let key = |t: &JoinTokenView| t.id.to_string();
-    answer::json(&page(items, limit, "k", key))
+    response::json(&page(items, limit, "k", key))
 }
 
 pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
@@ -141,5 +141,5 @@ pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         .map_err(|e| ApiError::not_found(format!("there is no join token {text:?}: {e}")))?;
     let command = Command::RevokeJoinToken { id };
     app.propose(&request, command).await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }

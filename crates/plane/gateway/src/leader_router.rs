@@ -17,57 +17,57 @@ use crate::app::{App, GatewayShared};
 use crate::config::StoreTrouble;
 use crate::forward::Forwarder;
 
-/// How long a request waits for somebody to lead.
-const ELECTION: Duration = Duration::from_secs(5);
-/// How old what a server knows without leading may be, before it is read anew.
-const STALE: Duration = Duration::from_secs(1);
+/// How long a request waits for a leader to be elected.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the state loaded for stale reads is cached.
+const STALE_CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// A stream to another server.
 pub trait ServerStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> ServerStream for T {}
 
-/// Makes a stream for requests to the server at an address.
+/// Opens a stream for API requests to the server at an address.
 pub type ServerDialer =
     Arc<dyn Fn(String) -> BoxFuture<'static, std::io::Result<Box<dyn ServerStream>>> + Send + Sync>;
 
-/// What the gateway stands on.
+/// The gateway's dependencies.
 #[derive(Clone)]
 pub struct GatewayDeps {
-    /// Who leads.
-    pub seats: LeaderWatch,
-    /// What this server knows.
+    /// Tracks the current leader.
+    pub leader_watch: LeaderWatch,
+    /// This server's store, used for stale reads.
     pub store: Arc<dyn Store>,
-    /// The way to the leader, if there may be another.
-    pub reach: Option<ServerDialer>,
+    /// Connects to a remote leader, if there can be one.
+    pub dialer: Option<ServerDialer>,
 }
 
 impl std::fmt::Debug for GatewayDeps {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Ground")
-            .field("seats", &self.seats)
+            .field("seats", &self.leader_watch)
             .finish_non_exhaustive()
     }
 }
 
 impl GatewayDeps {
-    /// For a server that leads for ever.
-    pub fn alone(control: Control) -> Self {
+    /// Dependencies for a server that is always the leader.
+    pub fn standalone(control: Control) -> Self {
         Self {
             store: control.store().clone(),
-            seats: LeaderWatch::fixed(control),
-            reach: None,
+            leader_watch: LeaderWatch::fixed(control),
+            dialer: None,
         }
     }
 }
 
-/// Who answers a request.
+/// Where a request is handled.
 pub(crate) enum RouteTarget {
-    Here(Arc<App>),
-    There(String),
+    Local(Arc<App>),
+    Remote(String),
 }
 
-/// See the module.
+/// Routes requests to the local or the remote leader.
 pub(crate) struct LeaderRouter {
     pub(crate) common: Arc<GatewayShared>,
     pub(crate) deps: GatewayDeps,
@@ -87,7 +87,7 @@ impl LeaderRouter {
     pub(crate) fn new(common: GatewayShared, deps: GatewayDeps, stop: CancellationToken) -> Self {
         Self {
             common: Arc::new(common),
-            forwarder: Forwarder::new(deps.reach.clone()),
+            forwarder: Forwarder::new(deps.dialer.clone()),
             deps,
             stop,
             current: Mutex::default(),
@@ -95,22 +95,22 @@ impl LeaderRouter {
         }
     }
 
-    /// What answers for a leader; its streams end when it leads no more.
+    /// Returns the handler state for this leadership term. Its streams close when the term ends.
     fn app(&self, control: Control) -> Arc<App> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((of, app)) = &*current
-            && of.is(&control)
+        if let Some((cached, app)) = &*current
+            && cached.same_leader(&control)
         {
             return app.clone();
         }
         let stop = self.stop.child_token();
         let app = App::new(control.clone(), self.common.clone(), stop.clone());
         *current = Some((control.clone(), app.clone()));
-        let (seats, all) = (self.deps.seats.clone(), self.stop.clone());
+        let (leader_watch, shutdown) = (self.deps.leader_watch.clone(), self.stop.clone());
         prism_spawn::task(async move {
             tokio::select! {
-                () = seats.over(&control) => stop.cancel(),
-                () = all.cancelled() => {}
+                () = leader_watch.wait_deposed(&control) => stop.cancel(),
+                () = shutdown.cancelled() => {}
             }
         });
         app
@@ -118,8 +118,8 @@ impl LeaderRouter {
 
     /// Runs the agent and federation services during each leadership of this server.
     pub(crate) async fn serve_agents(self: Arc<Self>) {
-        let mut seats = self.deps.seats.clone();
-        while let Some(control) = self.stop.run_until_cancelled(seats.control()).await {
+        let mut leader_watch = self.deps.leader_watch.clone();
+        while let Some(control) = self.stop.run_until_cancelled(leader_watch.control()).await {
             let app = self.app(control);
             let federation = app.federation.clone().run();
             prism_spawn::task(app.stop.clone().run_until_cancelled_owned(federation));
@@ -127,37 +127,37 @@ impl LeaderRouter {
         }
     }
 
-    /// Who answers; waits for an election that is held now.
-    pub(crate) async fn place(&self) -> ApiResult<RouteTarget> {
-        let mut seats = self.deps.seats.clone();
+    /// Chooses where to handle a request, waiting for any election in progress.
+    pub(crate) async fn target(&self) -> ApiResult<RouteTarget> {
+        let mut leader_watch = self.deps.leader_watch.clone();
         let settled = async {
             loop {
-                match seats.look() {
-                    LeaderState::Here(control) => return RouteTarget::Here(self.app(control)),
-                    LeaderState::There(address) => return RouteTarget::There(address),
-                    LeaderState::Nowhere => seats.changed().await,
+                match leader_watch.observe() {
+                    LeaderState::Local(control) => return RouteTarget::Local(self.app(control)),
+                    LeaderState::Remote(address) => return RouteTarget::Remote(address),
+                    LeaderState::Unknown => leader_watch.changed().await,
                 }
             }
         };
-        // Of what has no room left it is known that it takes longer.
+        // Do not wait if the store is full, because that will not clear soon.
         let wait = match self.trouble() {
             Some(StoreTrouble::Full(_)) => Duration::ZERO,
-            _ => ELECTION,
+            _ => ELECTION_TIMEOUT,
         };
         let settled = tokio::time::timeout(wait, settled).await;
-        settled.map_err(|_| self.nobody())
+        settled.map_err(|_| self.no_leader())
     }
 
-    /// Why nobody can lead, if what keeps the state says so.
+    /// Why no server can lead, if the external store reports a cause.
     fn trouble(&self) -> Option<StoreTrouble> {
         self.common.config.store.as_ref()?.read().trouble
     }
 
-    /// No server leads, and why.
-    pub(crate) fn nobody(&self) -> ApiError {
+    /// The error for a cluster without a leader, including the cause if known.
+    pub(crate) fn no_leader(&self) -> ApiError {
         match self.trouble() {
-            None => nobody(),
-            Some(StoreTrouble::Away(why)) => ApiError::new(
+            None => no_quorum(),
+            Some(StoreTrouble::Unavailable(why)) => ApiError::new(
                 Reason::NotLeader,
                 format!("the cluster has no leader: {why}. Running work continues. To read this server's last known state, add ?stale=true"),
             )
@@ -170,43 +170,49 @@ impl LeaderRouter {
         }
     }
 
-    /// Returns when this leader's state is locked by a commit that waits for servers which are gone. All requests would wait with it.
-    pub(crate) async fn without_majority(&self, control: &Control) -> ApiError {
+    /// Returns once the state is locked by a commit that cannot reach a quorum. Every request would
+    /// otherwise block behind it.
+    pub(crate) async fn wait_quorum_lost(&self, control: &Control) -> ApiError {
         loop {
-            tokio::time::sleep(STALE).await;
-            let is_locked = tokio::time::timeout(ELECTION, control.read(|_| ()))
+            tokio::time::sleep(STALE_CACHE_TTL).await;
+            let is_locked = tokio::time::timeout(ELECTION_TIMEOUT, control.read(|_| ()))
                 .await
                 .is_err();
             if is_locked && control.confirm().await.is_err() {
-                return self.nobody();
+                return self.no_leader();
             }
         }
     }
 
-    /// Whether this server leads now.
-    pub(crate) fn leads(&self) -> bool {
-        matches!(self.deps.seats.now(), LeaderState::Here(_))
+    /// Whether this server is currently the leader.
+    pub(crate) fn is_leader(&self) -> bool {
+        matches!(self.deps.leader_watch.current(), LeaderState::Local(_))
     }
 
-    /// What this server knows without leading.
-    pub(crate) async fn known(&self) -> ApiResult<Arc<App>> {
+    /// Returns handler state backed by this server's possibly stale copy of the cluster state.
+    pub(crate) async fn stale_app(&self) -> ApiResult<Arc<App>> {
         let mut stale = self.stale.lock().await;
-        if let Some((read, app)) = &*stale
-            && read.elapsed() < STALE
+        if let Some((loaded_at, app)) = &*stale
+            && loaded_at.elapsed() < STALE_CACHE_TTL
         {
             return Ok(app.clone());
         }
-        let control = prism_control::frozen(self.deps.store.clone()).await;
+        let control = prism_control::open_read_only(self.deps.store.clone()).await;
         let control = control.map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
         let app = App::new(control, self.common.clone(), self.stop.child_token());
         *stale = Some((Instant::now(), app.clone()));
         Ok(app)
     }
 
-    /// Marks an answer that may no longer be true, and says how old it is.
-    pub(crate) async fn marked(&self, mut response: Response<Body>) -> Response<Body> {
-        let read = self.stale.lock().await.as_ref().map(|(read, _)| *read);
-        let age = read.map_or(0, |read| read.elapsed().as_millis());
+    /// Marks a response as stale, with its age and revision.
+    pub(crate) async fn mark_stale(&self, mut response: Response<Body>) -> Response<Body> {
+        let loaded_at = self
+            .stale
+            .lock()
+            .await
+            .as_ref()
+            .map(|(loaded_at, _)| *loaded_at);
+        let age = loaded_at.map_or(0, |loaded_at| loaded_at.elapsed().as_millis());
         let revision = self.deps.store.status().revision;
         let mark = format!("age_ms={age}; revision={revision}");
         if let Ok(value) = HeaderValue::from_str(&mark) {
@@ -216,8 +222,8 @@ impl LeaderRouter {
     }
 }
 
-/// No server leads.
-fn nobody() -> ApiError {
+/// The error for a cluster that lacks a quorum to elect a leader.
+fn no_quorum() -> ApiError {
     ApiError::new(
         Reason::NotLeader,
         "the cluster has no leader that this server knows of: too few servers can reach each other; nothing was changed, and running work continues. If this server's log shows that it alone is disconnected or rejected, use another server. Otherwise start the servers that are down (with --join if addresses have changed). If a majority is permanently lost, run prismctl server recover. To read this server's last known state, add ?stale=true",
@@ -225,13 +231,13 @@ fn nobody() -> ApiError {
     .retryable()
 }
 
-/// Whether a reader is content with what this server knows.
-pub(crate) fn content(request: &Request<Body>) -> bool {
+/// Whether the request is a read with `stale=true`.
+pub(crate) fn accepts_stale(request: &Request<Body>) -> bool {
     let query = request.uri().query().unwrap_or_default();
     request.method() == axum::http::Method::GET && query.split('&').any(|pair| pair == "stale=true")
 }
 
-/// The same request without the word that it is content with what this server knows.
+/// Removes `stale=true` from the request's query.
 pub(crate) fn without_stale(mut request: Request<Body>) -> Request<Body> {
     let mut parts = request.uri().clone().into_parts();
     let path = request.uri().path().to_owned();

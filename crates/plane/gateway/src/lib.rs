@@ -7,7 +7,6 @@
 mod accept;
 mod admission;
 mod agents;
-mod answer;
 mod api_error;
 mod api_request;
 mod app;
@@ -71,6 +70,7 @@ mod query;
 pub mod remote;
 mod request_digest;
 mod request_span;
+mod response;
 mod resubmit;
 mod results;
 mod retry;
@@ -99,7 +99,7 @@ mod write_timeout;
 
 pub use certificates::Authority;
 pub use config::{
-    DiskGauge, DiskRoom, GatewayConfig, Peer, Peers, StoreGauge, StoreHealth, StoreTrouble,
+    DiskGauge, DiskSpace, GatewayConfig, Peer, Peers, StoreGauge, StoreHealth, StoreTrouble,
 };
 pub use cors::CorsOrigin;
 pub use gossip_keys::{Gossip, GossipHint, GossipStats, HintState, KeyChange, KeyName};

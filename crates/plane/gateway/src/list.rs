@@ -12,10 +12,10 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 
-/// Longest cursor that is read, bytes.
+/// Maximum length of a cursor, in bytes.
 const CURSOR_MAX: usize = 1024;
 
-/// Items wanted in one answer.
+/// Returns the requested page size.
 pub(crate) fn limit(request: &ApiRequest) -> ApiResult<usize> {
     match request.query.number("limit") {
         None => Ok(LIMIT_DEFAULT as usize),
@@ -27,15 +27,16 @@ pub(crate) fn limit(request: &ApiRequest) -> ApiResult<usize> {
     }
 }
 
-/// The tag of a list's cursors in the order that is asked for.
-pub(crate) fn tag(request: &ApiRequest, usual: &str, other_order: &str) -> String {
+/// Returns the cursor tag for the requested sort order.
+pub(crate) fn tag(request: &ApiRequest, default_tag: &str, other_order: &str) -> String {
     match request.query.text("order") == Some(other_order) {
-        true => format!("{usual}r"),
-        false => usual.to_owned(),
+        true => format!("{default_tag}r"),
+        false => default_tag.to_owned(),
     }
 }
 
-/// Where the page before ended. `tag` keeps the cursor of one list from being used on another.
+/// Parses the cursor, which marks the end of the previous page. `tag` prevents using one list's
+/// cursor on another list.
 pub(crate) fn cursor<T: FromStr>(request: &ApiRequest, tag: &str) -> ApiResult<Option<T>> {
     let Some(text) = request.query.text("cursor") else {
         return Ok(None);
@@ -52,54 +53,64 @@ pub(crate) fn cursor<T: FromStr>(request: &ApiRequest, tag: &str) -> ApiResult<O
     }
 }
 
-/// A page of `items`, of which one more than `limit` was taken if there are more; `at` names where an item stands.
+/// Builds a page from up to `limit + 1` items. The extra item shows that there is a next page.
+/// `cursor_key` returns an item's position for the cursor.
 pub(crate) fn page<T>(
     mut items: Vec<T>,
     limit: usize,
     tag: &str,
-    at: impl Fn(&T) -> String,
+    cursor_key: impl Fn(&T) -> String,
 ) -> Page<T> {
     let more = items.len() > limit;
     items.truncate(limit);
     let next = items
         .last()
         .filter(|_| more)
-        .map(|last| format!("{tag}.{}", at(last)));
+        .map(|last| format!("{tag}.{}", cursor_key(last)));
     Page { items, next }
 }
 
-/// A page of a short list that is at hand whole, ordered by name.
-pub(crate) fn slice<T>(
+/// Pages a short list that is fully in memory and sorted by name.
+pub(crate) fn paginate<T>(
     request: &ApiRequest,
     items: Vec<T>,
     tag: &str,
-    at: impl Fn(&T) -> String,
+    cursor_key: impl Fn(&T) -> String,
 ) -> ApiResult<Page<T>> {
     let limit = limit(request)?;
     let after: Option<String> = cursor(request, tag)?;
     let rest = items
         .into_iter()
-        .filter(|item| after.as_ref().is_none_or(|after| at(item) > *after));
-    Ok(page(rest.take(limit + 1).collect(), limit, tag, at))
+        .filter(|item| after.as_ref().is_none_or(|after| cursor_key(item) > *after));
+    Ok(page(rest.take(limit + 1).collect(), limit, tag, cursor_key))
 }
 
-/// Refuses a list of a namespace that is not there, or of an owner of nothing whose name is close to another's.
-pub(crate) async fn refuse_unmatchable(app: &App, request: &ApiRequest) -> ApiResult<()> {
+/// Rejects a list request for a namespace that does not exist, or for an unknown owner whose name
+/// resembles an existing one.
+pub(crate) async fn reject_unmatchable(app: &App, request: &ApiRequest) -> ApiResult<()> {
     let route = request.route;
-    if route.changes() || route.reach != Reach::Namespaced || route.path_params().next().is_some() {
+    if route.is_mutating()
+        || route.reach != Reach::Namespaced
+        || route.path_params().next().is_some()
+    {
         return Ok(());
     }
     let visibility = request.visibility();
     let check = |s: &State| {
-        let outlives =
-            |name| route.op == Op::EventList && visibility.only.is_none() && s.has_events_of(name);
-        if let Some(name) = visibility.within.as_ref().filter(|name| !outlives(name)) {
+        let has_retained_events = |name| {
+            route.op == Op::EventList && visibility.allowed.is_none() && s.has_events_of(name)
+        };
+        if let Some(name) = visibility
+            .within
+            .as_ref()
+            .filter(|name| !has_retained_events(name))
+        {
             s.find_namespace(name.as_str(), &visibility)?;
         }
         request
             .query
-            .every("label")
-            .try_for_each(|text| refuse_selector(s, &visibility, text))?;
+            .values("label")
+            .try_for_each(|text| reject_selector(s, &visibility, text))?;
         let Some(text) = request
             .query
             .text("owner")
@@ -112,7 +123,7 @@ pub(crate) async fn refuse_unmatchable(app: &App, request: &ApiRequest) -> ApiRe
         let work = work.chain(s.workloads().map(|it| (it.id.0, &it.namespace)));
         let work = work.chain(s.agents().agents().map(|it| (it.id.0, &it.namespace)));
         let owners: BTreeSet<&str> = work
-            .filter(|(_, of)| visibility.sees(of))
+            .filter(|(_, namespace)| visibility.can_access(namespace))
             .filter_map(|(id, _)| Some(&*s.owner(id)?.name))
             .collect();
         match nearest(text, owners).filter(|near| *near != text) {
@@ -125,8 +136,9 @@ pub(crate) async fn refuse_unmatchable(app: &App, request: &ApiRequest) -> ApiRe
     app.control.read(check).await
 }
 
-/// `app=web,canary` may be one value. It is taken for a selector if nothing has that, and something has `app=web`.
-fn refuse_selector(state: &State, visibility: &Visibility, text: &str) -> ApiResult<()> {
+/// Rejects a label filter that looks like a selector. `app=web,canary` could be a single value, so
+/// it counts as a selector only if nothing has that value and something has `app=web`.
+fn reject_selector(state: &State, visibility: &Visibility, text: &str) -> ApiResult<()> {
     let Some((key, value)) = text
         .split_once('=')
         .filter(|_| !text.split(',').all(|term| term.contains('=')))
@@ -144,8 +156,9 @@ fn refuse_selector(state: &State, visibility: &Visibility, text: &str) -> ApiRes
                 .sandboxes()
                 .map(|it| (&it.spec.namespace, &it.spec.labels)),
         );
-        work.any(|(of, labels)| {
-            visibility.sees(of) && labels.get(key).is_some_and(|own| own == value)
+        work.any(|(namespace, labels)| {
+            visibility.can_access(namespace)
+                && labels.get(key).is_some_and(|actual| actual == value)
         })
     };
     match !exists(value)
@@ -159,7 +172,7 @@ fn refuse_selector(state: &State, visibility: &Visibility, text: &str) -> ApiRes
     }
 }
 
-/// Not the selectors of other tools: `a!=b`, `a==b`, `a in (b)`.
+/// Returns false for the selector syntax of other tools: `a!=b`, `a==b`, `a in (b)`.
 fn is_label(key: &str, value: &str) -> bool {
     let is_selector = |part: &str| {
         part.split_once('=').is_some_and(|(other, value)| {
@@ -172,12 +185,12 @@ fn is_label(key: &str, value: &str) -> bool {
         && !value.starts_with('=')
 }
 
-/// `NAME_after` and `NAME_before`; the first belongs to it, the second to the next.
+/// The time range from `NAME_after` (inclusive) to `NAME_before` (exclusive).
 #[derive(Debug, Default)]
 pub(crate) struct Period(Option<Range<u64>>);
 
 impl Period {
-    pub(crate) fn of(request: &ApiRequest, name: &str) -> ApiResult<Self> {
+    pub(crate) fn from_request(request: &ApiRequest, name: &str) -> ApiResult<Self> {
         match ["after", "before"].map(|end| request.query.number(&format!("{name}_{end}"))) {
             [None, None] => Ok(Self(None)),
             [Some(from), Some(to)] if from > to => Err(ApiError::invalid(format!(
@@ -192,14 +205,14 @@ impl Period {
         }
     }
 
-    pub(crate) fn has(&self, at: Option<TimeMs>) -> bool {
+    pub(crate) fn contains(&self, at: Option<TimeMs>) -> bool {
         self.0
             .as_ref()
             .is_none_or(|period| at.is_some_and(|at| period.contains(&at.0)))
     }
 }
 
-/// Which items are wanted.
+/// The filters of a list request.
 #[derive(Debug)]
 pub(crate) struct Filter {
     labels: Vec<(String, String)>,
@@ -210,10 +223,10 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    pub(crate) fn of(request: &ApiRequest) -> ApiResult<Self> {
+    pub(crate) fn from_request(request: &ApiRequest) -> ApiResult<Self> {
         let labels: Vec<(String, String)> = request
             .query
-            .every("label")
+            .values("label")
             .map(|text| match text.split_once('=') {
                 Some((key, value)) if is_label(key, value) => {
                     Ok((key.to_owned(), value.to_owned()))
@@ -241,29 +254,30 @@ impl Filter {
             namespace,
             owner: request.query.text("owner").map(str::to_owned),
             visibility,
-            created: Period::of(request, "created")?,
+            created: Period::from_request(request, "created")?,
         })
     }
 
-    /// Whether what was made under this id is wanted, by who made it.
-    pub(crate) fn takes_owner(&self, state: &State, id: Id) -> bool {
+    /// Whether the owner of the object `id` matches the owner filter.
+    pub(crate) fn matches_owner(&self, state: &State, id: Id) -> bool {
         let wanted = self.owner.as_deref();
         wanted.is_none_or(|text| state.owner(id).is_some_and(|owner| owner.is(text)))
     }
 
     /// Whether a node's labels match, including its offer labels.
-    pub(crate) fn takes_node(&self, node: &prism_state::NodeRecord) -> bool {
-        self.labels.is_empty() || self.takes_labels(&node.offers.all_labels(&node.labels))
+    pub(crate) fn matches_node(&self, node: &prism_state::NodeRecord) -> bool {
+        self.labels.is_empty() || self.matches_labels(&node.offers.all_labels(&node.labels))
     }
 
-    /// Whether a thing without a namespace is wanted.
-    pub(crate) fn takes_labels(&self, labels: &Labels) -> bool {
+    /// Whether `labels` match the label filters.
+    pub(crate) fn matches_labels(&self, labels: &Labels) -> bool {
         let has = |(key, value): (&str, &str)| {
-            labels.get(key.trim()).is_some_and(|own| {
-                own == value || matches!((&**own, value), ("true", "True") | ("false", "False"))
+            labels.get(key.trim()).is_some_and(|actual| {
+                actual == value
+                    || matches!((&**actual, value), ("true", "True") | ("false", "False"))
             })
         };
-        // `a=1,b=2` is two labels, unless one has just that value.
+        // `a=1,b=2` means two labels, unless `a` has exactly the value `1,b=2`.
         let has_each = |key: &str, value: &str| {
             value.contains(',')
                 && format!("{key}={value}")
@@ -275,11 +289,11 @@ impl Filter {
             .all(|(key, value)| has((key, value)) || has_each(key, value))
     }
 
-    /// Whether a thing of a namespace is wanted, and there for whoever asks.
-    pub(crate) fn takes(&self, labels: &Labels, namespace: &Name) -> bool {
+    /// Whether a namespaced object matches the filters and is visible to the caller.
+    pub(crate) fn matches(&self, labels: &Labels, namespace: &Name) -> bool {
         let named = self.namespace.as_ref();
-        self.takes_labels(labels)
-            && self.visibility.sees(namespace)
+        self.matches_labels(labels)
+            && self.visibility.can_access(namespace)
             && named.is_none_or(|n| n == namespace.as_str())
     }
 }

@@ -12,10 +12,10 @@ use prism_types::{JobId, Reason};
 use serde_json::json;
 
 use crate::accept::{BYTES, EVENTS};
-use crate::answer::{self, X_ATTEMPT, X_OFFSET};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response::{self, X_ATTEMPT, X_OFFSET};
 use crate::stream::{self, Sink};
 use crate::{agents, execs, jobs, logs, sandboxes, sse, workloads};
 
@@ -41,7 +41,7 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
         .detail("field", "attempt"));
     }
     let last = request.last_event_id();
-    match (request.prefers(&[BYTES, EVENTS]), &last) {
+    match (request.preferred_type(&[BYTES, EVENTS]), &last) {
         (BYTES, None)
             if request.route.op == Op::JobLogs
                 && request.headers.contains_key(crate::heartbeat::X_HEAD_EARLY) =>
@@ -71,7 +71,7 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
     let (was_over, before) = follower.end().await?;
     // This alone keeps an EventSource from asking again.
     if was_over && !is_superseded && last.as_ref().is_some_and(|id| id.ends_with(END)) {
-        return Ok(answer::nothing());
+        return Ok(response::no_content());
     }
     let first = match tokio::time::timeout(HEAD, raw(app, &follower.request))
         .await
@@ -93,11 +93,11 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
         }
         first => first.transpose()?,
     };
-    Ok(stream::answer(app, EVENTS, |sink| async move {
+    Ok(stream::response(app, EVENTS, |sink| async move {
         tokio::select! {
-            () = sink.gone() => {}
+            () = sink.closed() => {}
             sent = follower.run(first, (was_over, before), &sink) => if let Err(why) = sent {
-                sink.break_off(&why.rejection.message).await;
+                sink.abort(&why.rejection.message).await;
             },
         }
     }))
@@ -127,7 +127,7 @@ async fn pin(
             .map(str::parse)
             .transpose()
             .map_err(|_| sse::foreign_id())?;
-        let job = jobs::followed(app, request, before).await?;
+        let job = jobs::streamed_job(app, request, before).await?;
         request.params = vec![("id".to_owned(), job.to_string())];
         let task = app
             .control
@@ -136,7 +136,7 @@ async fn pin(
         if let Some(task) = task.filter(|_| request.query.text("attempt").is_none()) {
             request
                 .query
-                .set("attempt", logs::usual_attempt(request, &task));
+                .set("attempt", logs::default_attempt(request, &task));
         }
         return Ok((job.to_string(), Some(job)));
     }
@@ -158,7 +158,7 @@ async fn pin(
         request.query.set("exec", exec);
     }
     let place = sandboxes::place(app, request, true).await?;
-    let exec = logs::which_exec(request, &place).await?;
+    let exec = logs::resolve_exec(request, &place).await?;
     let whose = format!("{}_{exec}", place.id);
     request.params = vec![
         ("id".to_owned(), place.id.to_string()),
@@ -190,7 +190,7 @@ async fn head_first(app: Arc<App>, mut request: ApiRequest) -> ApiResult<Respons
                 axum::Error::new("the output is no longer available at the announced offset")
             })
     };
-    let mut answer = answer::of(
+    let mut answer = response::with_type(
         BYTES,
         Body::from_stream(futures::stream::once(body).try_flatten()),
     );
@@ -385,7 +385,7 @@ impl LogFollower {
 
 /// How many of these bytes go into one event.
 fn first_event(bytes: &[u8], are_last: bool) -> usize {
-    let part = &bytes[..bytes.len().min(execs::CHUNK)];
+    let part = &bytes[..bytes.len().min(execs::CHUNK_BYTES)];
     match str::from_utf8(part) {
         Err(cut) if cut.error_len().is_none() && (!are_last || part.len() < bytes.len()) => {
             cut.valid_up_to()

@@ -15,20 +15,20 @@ use prism_state::State;
 use prism_types::{NodeId, Reason, TaskRef, TaskState};
 
 use crate::accept::{BYTES, EVENTS};
-use crate::answer::{X_ATTEMPT, X_OFFSET};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::log_source::LogSource;
+use crate::response::{X_ATTEMPT, X_OFFSET};
 use crate::sandboxes::{self, LocatedInstance};
 use crate::stream::{self, Sink};
 use crate::tasks;
 
-/// Longest time that a node holds an empty answer back.
-const WAIT: Duration = Duration::from_secs(20);
+/// Maximum time that a node waits for new output before it returns an empty chunk.
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How soon a node is asked again that says that it has all of an attempt which is not over.
-const LOOK: Duration = Duration::from_millis(100);
+/// Poll interval for a node that reports the end of the output while the attempt is still active.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn stream_of(request: &ApiRequest) -> Stream {
     match request.query.text("stream") {
@@ -37,7 +37,7 @@ fn stream_of(request: &ApiRequest) -> Stream {
     }
 }
 
-/// An output, and whether it is followed.
+/// An output stream and the options for reading it.
 struct Source {
     log_source: LogSource,
     follow: bool,
@@ -45,35 +45,36 @@ struct Source {
 }
 
 impl Source {
-    /// Answers with the output; the first piece is read before the head goes out, so that errors have their status.
-    async fn answer(mut self, app: &Arc<App>, offset: u64) -> ApiResult<Response<Body>> {
+    /// Streams the output. The first chunk is read before the headers are sent, so that errors get
+    /// the right HTTP status.
+    async fn respond(mut self, app: &Arc<App>, offset: u64) -> ApiResult<Response<Body>> {
         let offset = match self.tail_bytes {
             Some(bytes) => self.log_source.tail_offset(offset, bytes).await?,
             None => offset,
         };
         let first = self
             .log_source
-            .read(offset, app.streams.piece(), None)
+            .read(offset, app.streams.chunk_size(), None)
             .await?;
-        if first.end && first.data.is_empty() && offset == 0 && self.was_written(app).await {
+        if first.end && first.data.is_empty() && offset == 0 && self.had_output(app).await {
             return Err(ApiError::not_found(
                 "this output was removed to free disk space: the node reached its log storage limit, and this job had the most output in the largest namespace",
             ));
         }
         let started_at = first.offset;
-        let held = app.clone();
+        let stream_app = app.clone();
         let job = match self.log_source.of {
             LogOf::Task(task) => Some(task.job),
             LogOf::Exec(..) | LogOf::Instance(_) | LogOf::Agent(_) => None,
         };
         let hold = job.map(|job| app.control.hold(job));
         let mut response =
-            stream::answer(app, "application/octet-stream", move |sink| async move {
-                self.copy(&held, first, &sink).await;
-                // Output that is removed by hand only seems to be at its end.
-                let gone = |s: &State| crate::jobs::by_id_in(s, job?).err();
-                if let Some(why) = held.control.read(gone).await {
-                    sink.break_off(&why.rejection.message).await;
+            stream::response(app, "application/octet-stream", move |sink| async move {
+                self.copy(&stream_app, first, &sink).await;
+                // If the job was deleted, the output only appears to be complete.
+                let deletion_error = |s: &State| crate::jobs::by_id_in(s, job?).err();
+                if let Some(why) = stream_app.control.read(deletion_error).await {
+                    sink.abort(&why.rejection.message).await;
                 }
                 drop(hold);
             });
@@ -83,8 +84,8 @@ impl Source {
         Ok(response)
     }
 
-    /// Whether a task that is over had written something.
-    async fn was_written(&self, app: &App) -> bool {
+    /// Whether the finished task wrote anything to this stream.
+    async fn had_output(&self, app: &App) -> bool {
         let LogOf::Task(task) = self.log_source.of else {
             return false;
         };
@@ -99,29 +100,31 @@ impl Source {
         })
     }
 
-    /// A node has nothing more of an attempt. It may not have come there yet, or have been called back before it began, and then runs under
-    /// the same number, anywhere. So this turns to the node that has it now, and answers whether its end is recorded: what is read after
-    /// that is all.
-    async fn find_again(
+    /// Locates an attempt again after its node reported the end of the output.
+    ///
+    /// The attempt may not have reached the node yet. It may also have been recalled before it
+    /// started, and then runs under the same number on any node. Switches to the current node and
+    /// returns whether the attempt's end is recorded, after which reads return the complete output.
+    async fn relocate(
         &mut self,
         app: &App,
         task: TaskRef,
-        has_begun: bool,
+        has_output: bool,
     ) -> Result<bool, String> {
-        let placed = [TaskState::Assigned, TaskState::Running];
-        let now = app.control.read(|s| s.task(task.job, task.index)).await;
-        let is_to_come = now.is_some_and(|now| match now.attempt.cmp(&task.attempt) {
-            Ordering::Less => !now.state.is_final(),
-            Ordering::Equal => placed.contains(&now.state),
+        let active_states = [TaskState::Assigned, TaskState::Running];
+        let current = app.control.read(|s| s.task(task.job, task.index)).await;
+        let is_pending = current.is_some_and(|current| match current.attempt.cmp(&task.attempt) {
+            Ordering::Less => !current.state.is_final(),
+            Ordering::Equal => active_states.contains(&current.state),
             Ordering::Greater => false,
         });
-        if has_begun {
-            return Ok(!is_to_come);
+        if has_output {
+            return Ok(!is_pending);
         }
         if let Some((id, name)) = ran(app, task).await {
-            let away = || format!("node {name} is not connected");
-            self.log_source.node = app.control.node(id).ok_or_else(away)?;
-        } else if !is_to_come {
+            let not_connected = || format!("node {name} is not connected");
+            self.log_source.node = app.control.node(id).ok_or_else(not_connected)?;
+        } else if !is_pending {
             let all = app
                 .control
                 .read(|s| s.nodes().map(|n| n.record().id).collect());
@@ -133,7 +136,7 @@ impl Source {
                 .find_map(|id| app.control.node(*id))
                 .ok_or("the task's node is not connected")?;
         }
-        Ok(!is_to_come)
+        Ok(!is_pending)
     }
 
     async fn copy(&mut self, app: &App, mut chunk: Chunk, sink: &Sink) {
@@ -147,48 +150,46 @@ impl Source {
             }
             match self.log_source.of {
                 LogOf::Task(task) if end && self.follow && !is_recorded => {
-                    match self.find_again(app, task, next > 0).await {
+                    match self.relocate(app, task, next > 0).await {
                         Ok(true) => is_recorded = true,
                         Ok(false) => {
                             let job = app.control.await_change(task.job.0);
-                            let _either = tokio::time::timeout(pause, job.change()).await;
-                            pause = (pause * 2).min(LOOK);
+                            let _ = tokio::time::timeout(pause, job.change()).await;
+                            pause = (pause * 2).min(POLL_INTERVAL);
                         }
-                        Err(why) => return sink.break_off(&why).await,
+                        Err(why) => return sink.abort(&why).await,
                     }
                 }
                 // The node may not have received the instance yet, or not have reported its exit.
                 LogOf::Instance(id) if end && self.follow && !is_recorded => {
-                    let is_over = |s: &State| s.instance(id).is_none_or(|i| i.state.is_final());
-                    is_recorded = app.control.read(is_over).await;
+                    let is_finished = |s: &State| s.instance(id).is_none_or(|i| i.state.is_final());
+                    is_recorded = app.control.read(is_finished).await;
                     if !is_recorded {
-                        tokio::time::sleep(LOOK).await;
+                        tokio::time::sleep(POLL_INTERVAL).await;
                     }
                 }
                 LogOf::Agent(id) if end && self.follow && !is_recorded => {
                     match crate::agents::output::await_run(app, id, &self.log_source.node).await {
                         Ok(ended) => is_recorded = ended,
-                        Err(why) => return sink.break_off(why).await,
+                        Err(why) => return sink.abort(why).await,
                     }
                 }
                 _ if end || empty && !self.follow => return,
                 _ => {}
             }
-            let wait = self.follow.then_some(WAIT);
+            let wait = self.follow.then_some(LONG_POLL_TIMEOUT);
             let read = tokio::select! {
-                () = sink.gone() => return self.log_source.leave(next).await,
-                () = app.stop.cancelled() => return sink.break_off("the server is shutting down").await,
-                read = self.log_source.read(next, sink.piece(), wait) => read,
+                () = sink.closed() => return self.log_source.leave(next).await,
+                () = app.stop.cancelled() => return sink.abort("the server is shutting down").await,
+                read = self.log_source.read(next, sink.chunk_size(), wait) => read,
             };
             chunk = match read {
-                // Whoever asks again from there on is told how much is missing.
+                // A client that resumes from this offset learns how much is missing.
                 Ok(chunk) if chunk.offset > next => {
-                    return sink
-                        .break_off("output was dropped before it was read")
-                        .await;
+                    return sink.abort("output was dropped before it was read").await;
                 }
                 Ok(chunk) => chunk,
-                Err(e) => return sink.break_off(&e.message).await,
+                Err(e) => return sink.abort(&e.message).await,
             };
         }
     }
@@ -196,17 +197,20 @@ impl Source {
 
 /// `GET /sandboxes/{id}/logs` and `GET …/execs/{exec}/output`
 pub(crate) async fn sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let place = sandboxes::place(app, request, true).await?;
-    let exec = which_exec(request, &place).await?;
-    from_node(app, request, place.node, LogOf::Exec(place.id, exec)).await
+    let located = sandboxes::place(app, request, true).await?;
+    let exec = resolve_exec(request, &located).await?;
+    from_node(app, request, located.node, LogOf::Exec(located.id, exec)).await
 }
 
-/// The one that is named, or else the last.
-pub(crate) async fn which_exec(request: &ApiRequest, place: &LocatedInstance) -> ApiResult<String> {
+/// Returns the exec named in the request, or the latest one by default.
+pub(crate) async fn resolve_exec(
+    request: &ApiRequest,
+    located: &LocatedInstance,
+) -> ApiResult<String> {
     Ok(
         match request.param("exec").ok().or(request.query.text("exec")) {
             Some(exec) => exec.to_owned(),
-            None => match place.node.execs(place.id).await?.pop() {
+            None => match located.node.execs(located.id).await?.pop() {
                 Some(last) => last.id,
                 None => {
                     return Err(ApiError::not_found(
@@ -235,7 +239,7 @@ pub(crate) async fn from_node(
         tail_bytes: request.query.number("tail_bytes"),
     };
     source
-        .answer(app, request.query.number("offset").unwrap_or(0))
+        .respond(app, request.query.number("offset").unwrap_or(0))
         .await
 }
 
@@ -244,7 +248,7 @@ pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     let follow = request.query.flag("follow");
     let (task, nodes) = attempt(app, request, follow).await?;
     let offset = request.query.number("offset").unwrap_or(0);
-    let of = locate::output_of(task);
+    let description = locate::output_of(task);
     let ran = ran(app, task).await;
     if let Some((id, name)) = &ran {
         app.await_node(*id).await;
@@ -252,22 +256,24 @@ pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             return Err(locate::not_connected(task, "is", name));
         }
     }
-    let on = app.control.read(|s| {
+    let latest_node = app.control.read(|s| {
         s.job(task.job)?
             .cell(task.index)
             .filter(|cell| cell.attempt == task.attempt)?
             .node()
     });
-    let is_last = on.await.is_some();
+    let is_last = latest_node.await.is_some();
     let mut missing = ApiError::not_found(match is_last && ran.is_none() {
-        true => format!("{of} is on a node that was removed from the cluster"),
+        true => format!("{description} is on a node that was removed from the cluster"),
         false => {
-            format!("no connected node has {of}; it may have been removed to free disk space")
+            format!(
+                "no connected node has {description}; it may have been removed to free disk space"
+            )
         }
     });
     let nodes = match ran {
         Some(_) => nodes,
-        None => nodes_to_ask(app, request, nodes, task, is_last).await?,
+        None => candidate_nodes(app, request, nodes, task, is_last).await?,
     };
     for id in nodes {
         let Some(node) = app.control.node(id) else {
@@ -282,24 +288,26 @@ pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             follow,
             tail_bytes: request.query.number("tail_bytes"),
         };
-        match source.answer(app, offset).await {
+        match source.respond(app, offset).await {
             Ok(mut response) => {
                 let attempt = HeaderValue::from(task.attempt);
                 response.headers_mut().insert(X_ATTEMPT, attempt);
                 return Ok(response);
             }
-            Err(refusal) if refusal.rejection.reason == Reason::NotFound => {}
-            // Nobody else has it, so nobody else is asked.
-            Err(refusal) if ran.as_ref().is_some_and(|(at, _)| *at == id) => return Err(refusal),
-            Err(refusal) => missing = refusal,
+            Err(error) if error.rejection.reason == Reason::NotFound => {}
+            // No other node has the output.
+            Err(error) if ran.as_ref().is_some_and(|(at, _)| *at == id) => return Err(error),
+            Err(error) => missing = error,
         }
     }
     Err(missing)
 }
 
-/// The nodes to ask for an attempt whose own is not known; refuses where finding nothing need not mean that nothing was printed.
-/// How much the last one has printed is recorded.
-async fn nodes_to_ask(
+/// Returns the nodes to query for an attempt whose node is unknown.
+///
+/// Fails if an empty result would not prove that the attempt printed nothing. For the latest
+/// attempt, the output size is recorded.
+async fn candidate_nodes(
     app: &App,
     request: &ApiRequest,
     nodes: Vec<NodeId>,
@@ -314,8 +322,9 @@ async fn nodes_to_ask(
         ))
     };
     match holder {
-        // Events tell it as a gap. Released followers of bytes go on to the next attempt at an end, and give up at a refusal.
-        _ if request.query.flag("follow") && request.prefers(&[BYTES, EVENTS]) == BYTES => {
+        // Event streams report this as a gap. Released clients that follow raw bytes move to the
+        // next attempt at EOF, but stop on an error.
+        _ if request.query.flag("follow") && request.preferred_type(&[BYTES, EVENTS]) == BYTES => {
             Ok(nodes)
         }
         LogHolder::MaybeOffline => Err(missing("is offline").retryable()),
@@ -326,28 +335,28 @@ async fn nodes_to_ask(
     }
 }
 
-/// The last; but who comes to follow a task that is queued wants the attempt to come.
-pub(crate) fn usual_attempt(request: &ApiRequest, task: &prism_state::TaskView) -> u32 {
+/// Returns the latest attempt, or the upcoming one if the client starts following a queued task.
+pub(crate) fn default_attempt(request: &ApiRequest, task: &prism_state::TaskView) -> u32 {
     let is_next = request.query.flag("follow")
         && task.state == TaskState::Queued
         && request.query.number("offset").unwrap_or(0) == 0;
     task.attempt + u32::from(is_next)
 }
 
-/// Which attempt is meant, and the nodes that may have its output, the likeliest first. Waits for a task that was not
-/// placed yet if it is to be followed.
+/// Resolves the requested attempt and the nodes that may have its output, most likely first. With
+/// `follow`, waits until the task is scheduled.
 async fn attempt(
     app: &App,
     request: &ApiRequest,
     follow: bool,
 ) -> ApiResult<(TaskRef, Vec<NodeId>)> {
     let text = request.param("id")?;
-    // Another job may get the name while this one is waited for.
-    let asked = app.control.read(|s| {
+    // Resolve the name once, because another job may take it during the wait.
+    let resolved = app.control.read(|s| {
         s.find_job(text, &request.visibility())
             .map(prism_state::Job::id)
     });
-    let id = asked.await?;
+    let id = resolved.await?;
     let number = |name| {
         let n = request.query.number(name)?;
         u32::try_from(n).ok()
@@ -369,15 +378,15 @@ async fn attempt(
             nodes.sort_by_key(|id| Some(*id) != task.node);
             Ok::<_, ApiError>((job.id(), job.record().state.is_final(), task, nodes))
         });
-        let (job, over, task, nodes) = found.await?;
-        let attempt = wanted.unwrap_or(usual_attempt(request, &task));
+        let (job, job_finished, task, nodes) = found.await?;
+        let attempt = wanted.unwrap_or(default_attempt(request, &task));
         if attempt > task.attempt || attempt == 0 {
-            if follow && !over && !task.state.is_final() {
+            if follow && !job_finished && !task.state.is_final() {
                 tokio::select! {
                     changed = changed.changed() => if changed.is_ok() { continue },
                     () = app.stop.cancelled() => {}
                 }
-                // Whoever follows would take the refusal below for the end of the task.
+                // A following client would mistake the error below for the end of the task.
                 let why = "the server is shutting down, and the task has not finished";
                 return Err(ApiError::new(Reason::NotLeader, why).retryable());
             }

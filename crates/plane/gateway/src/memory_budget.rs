@@ -9,27 +9,27 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::api_error::{ApiError, ApiResult};
 
-/// Bytes of one permit.
-const UNIT: usize = 1 << 10;
-/// What a client that is refused is told to wait.
-const AGAIN: Millis = Millis(2_000);
+/// Bytes per semaphore permit.
+const PERMIT_BYTES: usize = 1 << 10;
+/// Retry delay suggested to a rejected client.
+const RETRY_AFTER: Millis = Millis(2_000);
 
-/// Room of a size.
+/// A fixed amount of memory shared between requests.
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
-    what: &'static str,
+    purpose: &'static str,
     units: Arc<Semaphore>,
-    most: u32,
-    wait: Duration,
+    max_units: u32,
+    timeout: Duration,
 }
 
-/// Room that was taken; given back when dropped.
+/// Reserved memory, released on drop.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryPermit(Option<OwnedSemaphorePermit>);
 
 impl MemoryPermit {
-    /// Adds more of the same room.
-    pub(crate) fn add(&mut self, more: Self) {
+    /// Merges another permit from the same budget into this one.
+    pub(crate) fn merge(&mut self, more: Self) {
         match (&mut self.0, more.0) {
             (Some(own), Some(more)) => own.merge(more),
             (own @ None, more) => *own = more,
@@ -37,7 +37,7 @@ impl MemoryPermit {
         }
     }
 
-    /// Gives back all but room for so many bytes.
+    /// Reduces the reservation to `bytes` and releases the rest.
     pub(crate) fn shrink(&mut self, bytes: usize) {
         if let Some(permit) = &mut self.0 {
             let rest = permit.num_permits().saturating_sub(units(bytes) as usize);
@@ -47,49 +47,49 @@ impl MemoryPermit {
 }
 
 impl MemoryBudget {
-    /// Room for so many bytes of `what`.
-    pub(crate) fn new(what: &'static str, bytes: usize, wait: Duration) -> Self {
-        let most = units(bytes).max(1);
+    /// Creates a budget of `bytes`. `purpose` appears in error messages.
+    pub(crate) fn new(purpose: &'static str, bytes: usize, timeout: Duration) -> Self {
+        let max_units = units(bytes).max(1);
         Self {
-            what,
-            units: Arc::new(Semaphore::new(most as usize)),
-            most,
-            wait,
+            purpose,
+            units: Arc::new(Semaphore::new(max_units as usize)),
+            max_units,
+            timeout,
         }
     }
 
-    /// Takes room for so many bytes, or all there is if that is less. First come, first served.
-    pub(crate) async fn take(&self, bytes: usize) -> ApiResult<MemoryPermit> {
-        let wanted = units(bytes).min(self.most);
-        let taken = self.units.clone().acquire_many_owned(wanted);
-        match tokio::time::timeout(self.wait, taken).await {
+    /// Reserves `bytes`, capped at the size of the budget. Waiters are served in FIFO order.
+    pub(crate) async fn acquire(&self, bytes: usize) -> ApiResult<MemoryPermit> {
+        let wanted = units(bytes).min(self.max_units);
+        let acquired = self.units.clone().acquire_many_owned(wanted);
+        match tokio::time::timeout(self.timeout, acquired).await {
             Ok(Ok(permit)) => Ok(MemoryPermit(Some(permit))),
-            Ok(Err(_)) | Err(_) => Err(self.full()),
+            Ok(Err(_)) | Err(_) => Err(self.exhausted_error()),
         }
     }
 
-    /// The same without waiting.
-    pub(crate) fn try_take(&self, bytes: usize) -> Option<MemoryPermit> {
-        let taken = self
+    /// Reserves `bytes` if that is possible without waiting.
+    pub(crate) fn try_acquire(&self, bytes: usize) -> Option<MemoryPermit> {
+        let acquired = self
             .units
             .clone()
-            .try_acquire_many_owned(units(bytes).min(self.most));
-        taken.ok().map(|permit| MemoryPermit(Some(permit)))
+            .try_acquire_many_owned(units(bytes).min(self.max_units));
+        acquired.ok().map(|permit| MemoryPermit(Some(permit)))
     }
 
-    fn full(&self) -> ApiError {
+    fn exhausted_error(&self) -> ApiError {
         let message = format!(
             "the server has no memory left for {}: other requests are using the {} MiB budget; nothing was changed, try again later",
-            self.what,
-            (self.most as usize * UNIT) >> 20
+            self.purpose,
+            (self.max_units as usize * PERMIT_BYTES) >> 20
         );
-        let mut refusal = ApiError::new(Reason::Overloaded, message).retryable();
-        refusal.rejection.retry_after = Some(AGAIN);
-        refusal
+        let mut error = ApiError::new(Reason::Overloaded, message).retryable();
+        error.rejection.retry_after = Some(RETRY_AFTER);
+        error
     }
 }
 
-/// Units of so many bytes.
+/// Converts bytes to permits, rounding up.
 fn units(bytes: usize) -> u32 {
-    u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX)
+    u32::try_from(bytes.div_ceil(PERMIT_BYTES)).unwrap_or(u32::MAX)
 }

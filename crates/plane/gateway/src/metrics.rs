@@ -12,9 +12,9 @@ use axum::http::Response;
 use prism_api::Route;
 use prism_telemetry::{METRICS_CONTENT_TYPE, Registry, catalog, process_metrics};
 
-use crate::answer;
 use crate::api_error::ApiResult;
 use crate::app::App;
+use crate::response;
 
 pub(crate) async fn get(app: &App) -> ApiResult<Response<Body>> {
     let scrape = process_metrics(&app.config.version);
@@ -25,7 +25,7 @@ pub(crate) async fn get(app: &App) -> ApiResult<Response<Body>> {
     cluster::collect(app, &scrape).await;
     gossip::collect(app, &scrape).await;
     let text = scrape.render(catalog::SERVER_GROUPS);
-    Ok(answer::of(METRICS_CONTENT_TYPE, text))
+    Ok(response::with_type(METRICS_CONTENT_TYPE, text))
 }
 
 /// The counters of one gateway.
@@ -56,23 +56,30 @@ impl Metrics {
         self.0.add(&catalog::REFUSED, ["api", reason], 1);
     }
 
-    /// Counts a connection that ended by what came over it, which was no HTTP or did not come in time. One that has `asked` before and is
-    /// silent was kept for a next request; if it ends, its client has stopped waiting for an answer.
-    pub(crate) fn cut(&self, from: SocketAddr, why: &hyper::Error, asked: bool) {
+    /// Counts a connection that ended because its request was invalid HTTP or incomplete.
+    ///
+    /// If `had_request` is set, an idle connection is only a keep-alive, and a close means that the
+    /// client stopped waiting for a response.
+    pub(crate) fn connection_failed(
+        &self,
+        from: SocketAddr,
+        why: &hyper::Error,
+        had_request: bool,
+    ) {
         let reason = if why.is_parse_too_large() {
             "too_large"
         } else if why.is_parse() {
             "malformed"
-        } else if why.is_incomplete_message() && !asked {
+        } else if why.is_incomplete_message() && !had_request {
             "broken_off"
         } else {
-            // Clients go away when they like.
+            // Clients may disconnect at any time.
             return tracing::debug!(%from, error = %why, "connection ended");
         };
-        self.turned_away(from, reason, why);
+        self.log_refused(from, reason, why);
     }
 
-    pub(crate) fn turned_away(
+    pub(crate) fn log_refused(
         &self,
         from: SocketAddr,
         reason: &'static str,

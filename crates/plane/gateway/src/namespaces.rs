@@ -10,18 +10,18 @@ use prism_protocol::SnapshotCall;
 use prism_state::{Command, Limits, NamespaceRecord, Quota, Retention, State, Visibility};
 use prism_types::{Bytes, Millis, Name, Outcome, Reason, Rejection};
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list;
+use crate::response;
 
-/// Jobs that an answer names.
-const NAMED: usize = 20;
+/// Maximum number of warnings of each kind in a response.
+const WARNINGS_MAX: usize = 20;
 
 pub(crate) fn retention_view(app: &App, limits: Limits) -> RetentionView {
     RetentionView {
-        keep: limits.age.map(Millis::in_days),
+        keep: limits.age.map(Millis::to_exact_string),
         keep_jobs: limits.jobs,
         keep_size: limits.size,
         keep_size_in_all: limits.age.and(app.config.memory).map(room_for_jobs),
@@ -62,12 +62,12 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let views: Vec<NamespaceView> = app
         .control
         .read(|s| {
-            let there = s.namespaces().filter(|(r, _)| request.sees(&r.name));
-            there.map(|(record, _)| view(app, s, record)).collect()
+            let visible = s.namespaces().filter(|(r, _)| request.can_see(&r.name));
+            visible.map(|(record, _)| view(app, s, record)).collect()
         })
         .await;
-    let at = |n: &NamespaceView| n.name.to_string();
-    answer::json(&list::slice(request, views, "n", at)?)
+    let cursor_key = |n: &NamespaceView| n.name.to_string();
+    response::json(&list::paginate(request, views, "n", cursor_key)?)
 }
 
 async fn by_name(app: &App, text: &str, visibility: &Visibility) -> ApiResult<Response<Body>> {
@@ -75,23 +75,23 @@ async fn by_name(app: &App, text: &str, visibility: &Visibility) -> ApiResult<Re
         let record = s.find_namespace(text, visibility)?;
         Ok::<_, ApiError>(view(app, s, record))
     });
-    answer::json(&found.await?)
+    response::json(&found.await?)
 }
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     by_name(app, request.param("name")?, &request.visibility()).await
 }
 
-/// What a quota means for work that was there before it.
+/// Returns warnings about how a new quota affects existing work.
 fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
     let jobs = state.jobs().filter(|job| job.spec().namespace == *name);
     let waiting = jobs.filter(|job| !job.record().state.is_final());
-    let never = waiting.filter_map(|job| {
-        let next = (job.lanes_total() == 0).then(|| job.each());
+    let blocked_jobs = waiting.filter_map(|job| {
+        let next = (job.lanes_total() == 0).then(|| job.task_resources());
         let aggregate = job.spec().aggregate_reserves();
         let mut needs = next.into_iter().chain(&aggregate);
         let (why, name) = (
-            needs.find_map(|need| quota.never(need, 1))?,
+            needs.find_map(|need| quota.infeasible_reason(need, 1))?,
             &job.spec().name,
         );
         Some(format!(
@@ -105,12 +105,12 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
     let uncounted =
         sandboxes.filter(|b| b.spec.resources.disk.0 == 0 && (b.is_kept() || !b.state.is_final()));
     let uncounted = uncounted.map(|b| {
-        let called = b.spec.name.as_ref().map_or(b.id.to_string(), Name::to_string);
-        format!("sandbox {called} was created without a disk size, so the quota does not count its files (up to 10 GiB); recreate it from a snapshot to have them counted")
+        let display_name = b.spec.name.as_ref().map_or(b.id.to_string(), Name::to_string);
+        format!("sandbox {display_name} was created without a disk size, so the quota does not count its files (up to 10 GiB); recreate it from a snapshot to have them counted")
     });
     let workloads = crate::workloads::with_specs(state).filter(|(w, _)| w.namespace == *name);
     let workloads = workloads.filter_map(|(w, spec)| {
-        let problem = match quota.never(&spec.charged(), 0) {
+        let problem = match quota.infeasible_reason(&spec.charged(), 0) {
             Some(why) => {
                 format!("cannot start instances until the quota is raised: it needs {why}")
             }
@@ -121,16 +121,16 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
         };
         Some(format!("workload {} {problem}", w.name))
     });
-    never
-        .take(NAMED)
-        .chain(uncounted.take(NAMED))
-        .chain(workloads.take(NAMED))
+    blocked_jobs
+        .take(WARNINGS_MAX)
+        .chain(uncounted.take(WARNINGS_MAX))
+        .chain(workloads.take(WARNINGS_MAX))
         .collect()
 }
 
-/// Accepts a namespace as it was read, with unchanged retention. Leaves its quota as the body and
-/// returns its `require_microvm`.
-async fn take_quota(app: &App, request: &mut ApiRequest) -> ApiResult<Option<bool>> {
+/// Accepts a whole namespace, as returned by GET, if its retention is unchanged. Replaces the
+/// request body with the quota and returns `require_microvm`.
+async fn extract_quota(app: &App, request: &mut ApiRequest) -> ApiResult<Option<bool>> {
     let sent: serde_json::Value = request.json().unwrap_or_default();
     if !sent["quota"].is_object() {
         return Ok(None);
@@ -153,12 +153,12 @@ async fn take_quota(app: &App, request: &mut ApiRequest) -> ApiResult<Option<boo
         .as_object()
         .into_iter()
         .flat_map(|fields| fields.keys());
-    if let Some(beside) = fields.find(|field| known.get(field).is_none()) {
+    if let Some(unknown) = fields.find(|field| known.get(field).is_none()) {
         return Err(ApiError::invalid(format!(
-            "unknown field {beside:?} next to quota"
+            "unknown field {unknown:?} next to quota"
         )));
     }
-    request.body = answer::line(&sent["quota"]);
+    request.body = response::line(&sent["quota"]);
     serde_json::from_value(sent["require_microvm"].clone()).map_err(|_| {
         ApiError::invalid("require_microvm: expected true or false")
             .detail("field", "require_microvm")
@@ -166,7 +166,7 @@ async fn take_quota(app: &App, request: &mut ApiRequest) -> ApiResult<Option<boo
 }
 
 pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
-    let required = take_quota(app, &mut request).await?;
+    let required = extract_quota(app, &mut request).await?;
     let text = request.param("name")?;
     let name: Name = text.parse().map_err(|why: prism_types::NameError| {
         ApiError::new(Reason::Invalid, why.to_string()).detail("field", "name")
@@ -200,24 +200,24 @@ pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Re
     }
     let new = request
         .query
-        .given("new")
+        .optional_flag("new")
         .or(request.query.flag("merge").then_some(false));
     let command = Command::PutNamespace {
         name: name.clone(),
         quota,
         new,
-        require_microvm: request.query.given("require_microvm").or(required),
+        require_microvm: request.query.optional_flag("require_microvm").or(required),
     };
     app.propose(&request, command).await?;
-    app.control.count_snapshots().await?;
-    let there = |s: &State| {
+    app.control.update_snapshot_usage().await?;
+    let saved_view = |s: &State| {
         Some(NamespaceView {
             warnings: Some(warnings(s, &name, &quota)).filter(|all| !all.is_empty()),
             ..view(app, s, s.namespace(&name)?)
         })
     };
-    match app.control.read(there).await {
-        Some(view) => answer::json(&view),
+    match app.control.read(saved_view).await {
+        Some(view) => response::json(&view),
         None => Err(Rejection {
             outcome: Outcome::Applied,
             ..Rejection::new(
@@ -231,8 +231,8 @@ pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Re
 
 pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let app = &app;
-    // Whether it is there is decided with the removal itself: a repetition under the same key is to get the same answer, and not that
-    // there is none any more.
+    // The remove command itself checks that the namespace exists. A retry with the same idempotency
+    // key must get the original response instead of "not found".
     let text = request.param("name")?;
     let Ok(name) = text.parse::<Name>() else {
         return by_name(app, text, &request.visibility()).await;
@@ -249,43 +249,44 @@ pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
             .effect
             .record(app.control.propose_for(empty, None, request.origin()).await)?;
     }
-    // Those on a node that is away are nobody's from now on, and go by their age.
+    // Snapshots on offline nodes become orphans and expire by age.
     for LocatedSnapshot { snapshot, node, .. } in app.control.all_snapshot_copies().await {
-        let was_its = snapshot
+        let was_in_namespace = snapshot
             .origin
             .as_ref()
             .is_some_and(|origin| origin.namespace == name)
             && record
                 .as_ref()
                 .is_some_and(|old| old.is_older_than(snapshot.info.sandbox.0));
-        let is_nobodys = |s: &State| snapshot_namespace(s, &snapshot).is_none();
-        if was_its && app.control.read(is_nobodys).await {
-            let _stays = node
+        let is_orphaned = |s: &State| snapshot_namespace(s, &snapshot).is_none();
+        if was_in_namespace && app.control.read(is_orphaned).await {
+            // On failure, the snapshot expires by age.
+            let _ = node
                 .snapshot_call(SnapshotCall::Remove(snapshot.info.id))
                 .await;
         }
     }
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 /// `POST /namespaces/{name}/retention`
 pub(crate) async fn retention(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    fn part<T>(
+    fn updated_limit<T>(
         field: &str,
-        said: Option<&str>,
+        value: Option<&str>,
         old: Option<T>,
         parse: impl Fn(&str) -> Result<T, String>,
     ) -> ApiResult<Option<T>> {
-        let wrong = |why| ApiError::invalid(format!("{field}: {why}")).detail("field", field);
-        match said {
+        let invalid = |why| ApiError::invalid(format!("{field}: {why}")).detail("field", field);
+        match value {
             None => Ok(old),
             Some("default") => Ok(None),
-            Some(text) => parse(text).map(Some).map_err(wrong),
+            Some(text) => parse(text).map(Some).map_err(invalid),
         }
     }
     let (text, visibility) = (request.param("name")?, request.visibility());
     let mut body: RetentionChange = request.json_without(&["keep_size_in_all"])?;
-    // In a rule as it was read, null is no limit.
+    // In a policy as returned by GET, null means unlimited.
     if request
         .json::<serde_json::Value>()?
         .get("keep_size_in_all")
@@ -306,9 +307,9 @@ pub(crate) async fn retention(app: &Arc<App>, request: &ApiRequest) -> ApiResult
     let jobs = |text: &str| Retention::parse_limit(text, u32::MAX);
     let size = |text: &str| Retention::parse_limit(text, Bytes(u64::MAX));
     let rule = Retention {
-        age: part("keep", body.keep.as_deref(), old.age, Retention::parse_age)?,
-        jobs: part("keep_jobs", body.keep_jobs.as_deref(), old.jobs, jobs)?,
-        size: part("keep_size", body.keep_size.as_deref(), old.size, size)?,
+        age: updated_limit("keep", body.keep.as_deref(), old.age, Retention::parse_age)?,
+        jobs: updated_limit("keep_jobs", body.keep_jobs.as_deref(), old.jobs, jobs)?,
+        size: updated_limit("keep_size", body.keep_size.as_deref(), old.size, size)?,
     };
     app.propose(request, Command::SetRetention { name, rule })
         .await?;

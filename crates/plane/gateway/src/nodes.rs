@@ -15,19 +15,20 @@ use prism_api::{
 };
 use prism_control::Control;
 use prism_protocol::{NodeFacts, Readings};
-use prism_state::{Command, DrainStage, IdempotencyKey, Node, State, answered};
+use prism_state::{Command, DrainStage, IdempotencyKey, Node, State, stored_reply};
 use prism_types::{Millis, NodeOffers, NodeState, Reason, parse_duration};
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
 pub(crate) use guests::emulating_nodes;
 pub(crate) use listing::list_nodes;
 pub(crate) use work::list_work;
 
-pub(crate) const FAILING: &str = "tasks of several jobs failed here and completed on other nodes";
+pub(crate) const FAILING_MESSAGE: &str =
+    "tasks of several jobs failed here and completed on other nodes";
 
 fn facts(facts: NodeFacts) -> NodeFactsView {
     NodeFactsView {
@@ -107,7 +108,7 @@ fn view(control: &Control, state: &State, node: &Node) -> NodeView {
         name: record.name.to_string(),
         state: record.state,
         cordoned: record.cordoned,
-        failing: node.is_failing().then(|| FAILING.to_owned()),
+        failing: node.is_failing().then(|| FAILING_MESSAGE.to_owned()),
         pool: record.pool.clone(),
         drain: drain_view(state, node),
         labels: record.offers.public_labels(&record.labels),
@@ -118,7 +119,7 @@ fn view(control: &Control, state: &State, node: &Node) -> NodeView {
             .as_ref()
             .and_then(|l| Some(l.round_trip?.as_secs_f64() * 1000.0)),
         last_heartbeat: control
-            .last_heard(record.id)
+            .last_seen(record.id)
             .or_else(|| (record.state == NodeState::Offline).then_some(record.since)),
         connected: live.as_ref().map(|l| l.since),
         tasks: Some(node.tasks()),
@@ -148,7 +149,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         .control
         .read(|s| s.find_node(id).map(|n| view(&app.control, s, n)))
         .await?;
-    answer::json(&found)
+    response::json(&found)
 }
 
 pub(crate) async fn resources(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -157,7 +158,7 @@ pub(crate) async fn resources(app: &Arc<App>, request: &ApiRequest) -> ApiResult
         .control
         .read(|s| s.find_node(id).map(|n| resources_view(&app.control, n)))
         .await?;
-    answer::json(&found)
+    response::json(&found)
 }
 
 pub(crate) async fn health(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -166,7 +167,7 @@ pub(crate) async fn health(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         .control
         .read(|s| s.find_node(id).map(|n| health_view(&app.control, s, n)))
         .await?;
-    answer::json(&found)
+    response::json(&found)
 }
 
 pub(crate) fn health_view(control: &Control, state: &State, node: &Node) -> NodeHealth {
@@ -243,13 +244,13 @@ pub(crate) async fn label(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
     get(app, &request).await
 }
 
-/// How long what runs on a node that is emptied may go on, unless it is said: as long as with Nomad.
-const DRAIN_LIMIT: Millis = Millis(3_600_000);
+/// Default time that work may keep running on a draining node. Nomad has the same default.
+const DEFAULT_DRAIN_TIMEOUT: Millis = Millis(3_600_000);
 
 pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: DrainBody = request.json()?;
     let limit = match body.deadline.as_deref() {
-        None => Some(DRAIN_LIMIT),
+        None => Some(DEFAULT_DRAIN_TIMEOUT),
         Some("none") => None,
         Some(text) => {
             let limit = parse_duration(text).map_err(|why| {
@@ -270,7 +271,7 @@ pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
     get(app, &request).await
 }
 
-/// Forgets a node that has no work; one that has joined is no member any more, and is kept out.
+/// Removes an idle node. A worker that joined the cluster also loses its membership and is blocked.
 pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let found = |s: &State| {
@@ -279,27 +280,28 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         let named = members.find(|m| m.name.as_str() == text || m.id.to_string() == text);
         match (node, named) {
             (Ok(id), _) => Ok((id, true, s.member(id).map(|m| m.role))),
-            // A member that has never come, or was forgotten before.
+            // A member that never connected, or whose node record was already removed.
             (Err(_), Some(m)) => Ok((m.id, false, Some(m.role))),
             (Err(why), None) => Err(why),
         }
     };
-    // Of the two steps each has a key: a repetition does what is left of them, and nothing anew.
-    let second = request.key.clone().map(|key| IdempotencyKey {
+    // Each of the two steps has its own idempotency key, so a retry performs only the remaining steps.
+    let member_key = request.key.clone().map(|key| IdempotencyKey {
         key: format!("{}#member", key.key).into(),
         ..key
     });
     let found = app.control.read(found).await;
     if found.is_err()
-        && (was_done(app, request.key.as_ref()).await? || was_done(app, second.as_ref()).await?)
+        && (was_applied(app, request.key.as_ref()).await?
+            || was_applied(app, member_key.as_ref()).await?)
     {
-        return Ok(answer::nothing());
+        return Ok(response::no_content());
     }
     let (id, is_node, role) = found?;
     let is_worker = role == Some(prism_state::MemberRole::Worker);
     if role == Some(prism_state::MemberRole::Server) {
-        let several = app.control.read(|s| s.servers().count() > 1).await;
-        if several {
+        let has_other_servers = app.control.read(|s| s.servers().count() > 1).await;
+        if has_other_servers {
             return Err(ApiError::new(
                 Reason::WrongState,
                 format!(
@@ -323,15 +325,15 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     if is_worker {
         let command = Command::RemoveMember { id };
         let origin = request.origin();
-        app.control.propose_for(command, second, origin).await?;
+        app.control.propose_for(command, member_key, origin).await?;
     }
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
-/// Whether a request with this key was carried out before.
-pub(crate) async fn was_done(app: &App, key: Option<&IdempotencyKey>) -> ApiResult<bool> {
+/// Whether a request with this idempotency key was already applied.
+pub(crate) async fn was_applied(app: &App, key: Option<&IdempotencyKey>) -> ApiResult<bool> {
     let Some(key) = key else { return Ok(false) };
     let now = app.control.now();
-    let reply = app.control.read(|s| answered(s, key, now)).await?;
+    let reply = app.control.read(|s| stored_reply(s, key, now)).await?;
     Ok(reply.is_some())
 }

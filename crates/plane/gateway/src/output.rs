@@ -4,7 +4,7 @@ use prism_api::{ExecView, ExitView, FileEntryView, FileType, Stream};
 use prism_protocol::{ExecInfo, FileEntry, FileKind};
 use prism_types::{ExitStatus, RunReport};
 
-use crate::jobs::some;
+use crate::jobs::non_empty;
 
 pub(crate) fn exit(report: &RunReport) -> ExitView {
     let (code, signal) = match report.exit {
@@ -16,7 +16,7 @@ pub(crate) fn exit(report: &RunReport) -> ExitView {
         code,
         signal,
         reason: report.failure(),
-        message: some(&report.detail),
+        message: non_empty(&report.detail),
         notes: (!report.detail.is_empty() || !report.notes.is_empty()).then_some(report.notes),
         started: report.started,
         wall_ms: report.wall.0,

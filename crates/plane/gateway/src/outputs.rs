@@ -15,7 +15,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::tasks::{self, TaskRow};
-use crate::{answer, jobs, list, stream};
+use crate::{jobs, list, response, stream};
 
 /// Nodes that are asked for one task's files.
 const ASKED_MAX: usize = 4;
@@ -195,14 +195,14 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             files,
             missing: manifest.missing,
             retryable,
-            problem: jobs::some(&manifest.refused.join("; ")),
+            problem: jobs::non_empty(&manifest.refused.join("; ")),
         });
         listed += manifest.entries.len();
         if listed >= FILES_MAX {
             break;
         }
     }
-    answer::json(&Page {
+    response::json(&Page {
         items,
         next: (only.is_none() && next < count).then(|| format!("f.{next}")),
     })
@@ -238,9 +238,9 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     }
     let std::ops::Range { start, end } = asked.clone().unwrap_or(0..size);
     let mut piece = ContentRange::rest(&sha256, size, start);
-    let mut response = stream::answer(app, "application/octet-stream", |sink| async move {
+    let mut response = stream::response(app, "application/octet-stream", |sink| async move {
         while piece.offset < end {
-            piece.length = (end - piece.offset).min(4 * sink.piece() as u64);
+            piece.length = (end - piece.offset).min(4 * sink.chunk_size() as u64);
             let data = node
                 .service
                 .data(DataCall::Output(id, piece.clone()))
@@ -250,7 +250,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             piece.offset += piece.length;
             if data.len() as u64 != piece.length || sink.send(data).await.is_err() {
                 return sink
-                    .break_off("the node did not send the rest of the file")
+                    .abort("the node did not send the rest of the file")
                     .await;
             }
         }

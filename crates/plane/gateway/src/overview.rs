@@ -16,7 +16,7 @@ use crate::agents::attention;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, cluster, jobs, workloads};
+use crate::{cluster, jobs, response, workloads};
 
 const NEWEST_JOBS: usize = 5;
 
@@ -47,7 +47,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             .rev()
             .filter(|job| !job.record().state.is_final());
         let sandboxes = state.sandboxes().filter(|sandbox| {
-            !sandbox.state.is_final() && visibility.looks_in(&sandbox.spec.namespace)
+            !sandbox.state.is_final() && visibility.searches(&sandbox.spec.namespace)
         });
         Overview {
             now,
@@ -59,7 +59,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             workloads: count_workloads(state, &visibility),
             sandboxes: sandboxes.count() as u64,
             agents: Some(attention::count(app, state, |namespace| {
-                visibility.looks_in(namespace)
+                visibility.searches(namespace)
             })),
             agents_needing_attention: attention::list(app, state, request),
             throughput: throughput(&total),
@@ -67,7 +67,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         }
     };
     let overview = app.control.read(read).await;
-    answer::json(&overview)
+    response::json(&overview)
 }
 
 fn summarize_jobs<'a>(
@@ -81,7 +81,7 @@ fn summarize_jobs<'a>(
         tasks: jobs::no_tasks(),
         newest: Vec::new(),
     };
-    for job in newest_first.filter(|job| visibility.looks_in(&job.spec().namespace)) {
+    for job in newest_first.filter(|job| visibility.searches(&job.spec().namespace)) {
         let (counts, sweep) = (jobs::counts(job.counts()), job.sweep().is_some());
         summary.total += 1;
         summary.tasks = jobs::add(&summary.tasks, &counts);
@@ -108,7 +108,7 @@ fn count_workloads(state: &State, visibility: &Visibility) -> WorkloadCounts {
     };
     for workload in state
         .workloads()
-        .filter(|workload| visibility.looks_in(&workload.namespace))
+        .filter(|workload| visibility.searches(&workload.namespace))
     {
         let status = workloads::state_of(state, workload);
         counts.total += 1;

@@ -14,19 +14,19 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::gossip_keys::{GossipHint, HintState};
-use crate::{answer, list};
+use crate::{list, response};
 
-/// A server that answers within this time counts as there.
-const THERE: Duration = Duration::from_secs(3);
-/// How long a removal is waited for, and how often it is looked at.
-const LEAVING: Duration = Duration::from_secs(15);
-const LOOK: Duration = Duration::from_millis(10);
+/// A server that responds within this time counts as online.
+const ONLINE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum time to wait for a removal to complete.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What gossip says of a server.
+/// Converts a server's gossip state to the API type.
 fn hint(hint: &GossipHint) -> GossipState {
     match hint.state {
         HintState::Alive => GossipState::Alive,
@@ -36,17 +36,17 @@ fn hint(hint: &GossipHint) -> GossipState {
     }
 }
 
-async fn all(app: &App) -> Vec<PeerView> {
+async fn peer_views(app: &App) -> Vec<PeerView> {
     let peers = app.config.peers.as_ref().map(|p| p.all());
     let hints = match &app.config.gossip {
         Some(gossip) => gossip.hints().await,
         None => Vec::new(),
     };
     let known = app.control.read(|s| {
-        let of = |peer: crate::Peer| {
+        let to_view = |peer: crate::Peer| {
             let server = s.servers().find(|r| r.number == peer.number);
-            let said = server.and_then(|r| hints.iter().find(|h| h.id == r.id));
-            let trip = said.and_then(|h| h.round_trip);
+            let gossip_hint = server.and_then(|r| hints.iter().find(|h| h.id == r.id));
+            let trip = gossip_hint.and_then(|h| h.round_trip);
             PeerView {
                 number: peer.number,
                 id: server.map(|r| r.id),
@@ -55,18 +55,18 @@ async fn all(app: &App) -> Vec<PeerView> {
                 leader: peer.leader,
                 voter: peer.voter,
                 behind: peer.behind,
-                heard_ms: peer.heard.map(ms),
-                gossip: said.map(hint),
+                heard_ms: peer.last_contact.map(ms),
+                gossip: gossip_hint.map(hint),
                 round_trip_us: trip.map(|t| u64::try_from(t.as_micros()).unwrap_or(u64::MAX)),
-                stays: said.and_then(|h| h.stays.clone()),
+                stays: gossip_hint.and_then(|h| h.retained_reason.clone()),
             }
         };
-        peers.unwrap_or_default().into_iter().map(of).collect()
+        peers.unwrap_or_default().into_iter().map(to_view).collect()
     });
     known.await
 }
 
-/// Lists them, or takes one out.
+/// Lists the peers or removes one.
 pub(crate) async fn serve(
     app: &Arc<App>,
     op: Op,
@@ -80,16 +80,16 @@ pub(crate) async fn serve(
 
 async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let key = |p: &PeerView| format!("{:020}", p.number);
-    answer::json(&list::slice(request, all(app).await, "p", key)?)
+    response::json(&list::paginate(request, peer_views(app).await, "p", key)?)
 }
 
 async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
-    let peers = all(app).await;
+    let peers = peer_views(app).await;
     let found = peers.iter().find(|peer| is_named(peer, text));
     let Some((peer, id)) = found.and_then(|p| Some((p, p.id?))) else {
-        if crate::nodes::was_done(app, request.key.as_ref()).await? {
-            return Ok(answer::nothing());
+        if crate::nodes::was_applied(app, request.key.as_ref()).await? {
+            return Ok(response::no_content());
         }
         return Err(ApiError::not_found(format!("there is no server {text}")));
     };
@@ -98,15 +98,15 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>
             .map_or(0, |n| n.tasks() as usize + n.instances().len())
     };
     let (servers, work) = app.control.read(|s| (s.servers().count(), work(s))).await;
-    // The last one is kept by the state.
+    // The state machine rejects removing the last server.
     if servers > 1 {
-        // Only answers count that come from now on: a server may have been stopped a moment ago.
-        let asked = Instant::now();
+        // Count only responses from now on, because a server may have just been stopped.
+        let started = Instant::now();
         loop {
-            let within = asked.elapsed();
-            match enough_stay(&all(app).await, peer, within) {
-                Err(_) if within < THERE => tokio::time::sleep(LOOK * 5).await,
-                enough => break enough?,
+            let within = started.elapsed();
+            match check_remaining_quorum(&peer_views(app).await, peer, within) {
+                Err(_) if within < ONLINE_TIMEOUT => tokio::time::sleep(POLL_INTERVAL * 5).await,
+                result => break result?,
             }
         }
         if work > 0 && app.control.node(id).is_some() {
@@ -118,26 +118,29 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>
                 ),
             ));
         }
-        keep_agent_data(app, &request, id, text).await?;
+        hand_over_agent_data(app, &request, id, text).await?;
     }
     app.propose(&request, Command::RemoveMember { id }).await?;
-    until_out(app, peer.number).await?;
-    Ok(answer::nothing())
+    wait_until_removed(app, peer.number).await?;
+    Ok(response::no_content())
 }
 
-/// The remaining servers may have joined recently, or been offline during a save.
-async fn keep_agent_data(
+/// Hands a server's agent data over before its removal. The remaining servers may have joined
+/// recently, or been offline during a save.
+async fn hand_over_agent_data(
     app: &App,
     request: &ApiRequest,
     id: prism_types::NodeId,
     name: &str,
 ) -> ApiResult<()> {
-    let asked = Instant::now();
+    let started = Instant::now();
     loop {
         match app.control.hand_over_agent_data(id).await {
             Ok(()) => return Ok(()),
             // After a change of leader, the servers take a moment to connect.
-            Err(_) if asked.elapsed() < THERE => tokio::time::sleep(LOOK * 50).await,
+            Err(_) if started.elapsed() < ONLINE_TIMEOUT => {
+                tokio::time::sleep(POLL_INTERVAL * 50).await
+            }
             Err(_) if crate::impact::is_accepted(request) => return Ok(()),
             Err(why) => {
                 let message = format!(
@@ -150,73 +153,77 @@ async fn keep_agent_data(
     }
 }
 
-/// Refuses to keep out a server without whose vote, which goes on counting, nobody would lead.
-pub(crate) async fn can_do_without(app: &Arc<App>, id: prism_types::NodeId) -> ApiResult<()> {
-    let asked = Instant::now();
+/// Fails if blocking this server would lose the quorum. A blocked server still counts as a voter.
+pub(crate) async fn check_quorum_without(app: &Arc<App>, id: prism_types::NodeId) -> ApiResult<()> {
+    let started = Instant::now();
     loop {
-        let (within, peers) = (asked.elapsed(), all(app).await);
+        let (within, peers) = (started.elapsed(), peer_views(app).await);
         let voters: Vec<&PeerView> = peers.iter().filter(|p| p.voter).collect();
-        let stay = voters.iter().filter(|p| p.id != Some(id));
-        let there = stay
+        let remaining = voters.iter().filter(|p| p.id != Some(id));
+        let online = remaining
             .clone()
-            .filter(|p| p.heard_ms.is_some_and(|heard| heard < ms(within)));
-        let (there, all) = (there.count(), voters.len());
-        if stay.count() == all || there > all / 2 {
+            .filter(|p| p.heard_ms.is_some_and(|age_ms| age_ms < ms(within)));
+        let (online, total) = (online.count(), voters.len());
+        if remaining.count() == total || online > total / 2 {
             return Ok(());
         }
-        if within >= THERE {
+        if within >= ONLINE_TIMEOUT {
             let why = format!(
-                "without this server only {there} of {all} would be online, which is not a majority; start the others first, or remove this server (prismctl peer rm) and then deny {id}"
+                "without this server only {online} of {total} would be online, which is not a majority; start the others first, or remove this server (prismctl peer rm) and then deny {id}"
             );
             return Err(ApiError::new(Reason::WrongState, why));
         }
-        tokio::time::sleep(LOOK * 5).await;
+        tokio::time::sleep(POLL_INTERVAL * 5).await;
     }
 }
 
-/// Waits until nobody needs the server's vote: whoever is answered may switch it off.
-async fn until_out(app: &App, number: u64) -> ApiResult<()> {
-    let is_in = || {
+/// Waits until the server's vote is no longer needed, so that the client can shut it down after the response.
+async fn wait_until_removed(app: &App, number: u64) -> ApiResult<()> {
+    let is_peer = || {
         app.config
             .peers
             .as_ref()
             .is_some_and(|peers| peers.all().iter().any(|p| p.number == number))
     };
-    let out = async {
-        while is_in() {
-            tokio::time::sleep(LOOK).await;
+    let removed = async {
+        while is_peer() {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(LEAVING, out).await.map_err(|_| {
+    tokio::time::timeout(REMOVAL_TIMEOUT, removed).await.map_err(|_| {
 let why = "the server is being removed, but its vote may still be needed: leave it running until prismctl peer ls no longer lists it";
 Rejection::unknown(Reason::NotLeader, why).into()
 })
 }
 
-/// Whether those that stay are enough to go on.
-fn enough_stay(peers: &[PeerView], gone: &PeerView, within: Duration) -> ApiResult<()> {
-    // Those without an id are on their way out.
+/// Checks that the remaining servers have a quorum.
+fn check_remaining_quorum(
+    peers: &[PeerView],
+    leaving: &PeerView,
+    within: Duration,
+) -> ApiResult<()> {
+    // Peers without an ID are being removed.
     let replicas = peers.iter().filter(|p| p.id.is_some()).map(|p| Replica {
         number: p.number,
         address: p.address.clone(),
         voter: p.voter,
-        is_there: p.heard_ms.is_some_and(|heard| heard < ms(within)),
+        is_reachable: p.heard_ms.is_some_and(|age_ms| age_ms < ms(within)),
         is_caught_up: true,
     });
     let replicas: Vec<Replica> = replicas.collect();
-    // Beneath an etcd nobody votes, and one is enough.
-    let one_will_do = peers.iter().all(|p| !p.voter)
+    // With etcd as the store, servers do not vote and one is enough.
+    let one_is_enough = peers.iter().all(|p| !p.voter)
         && replicas
             .iter()
-            .any(|r| r.is_there && r.number != gone.number);
-    let why = match lacks_majority(&replicas, gone.number).filter(|_| !one_will_do) {
+            .any(|r| r.is_reachable && r.number != leaving.number);
+    let why = match lacks_majority(&replicas, leaving.number).filter(|_| !one_is_enough) {
         None => return Ok(()),
         Some((_, 0)) => {
             "no other server is ready to take over; check their progress with prismctl peer ls"
                 .to_owned()
         }
-        Some((there, voters)) => format!(
-            "without this server only {there} of {voters} would be online, which is not a majority; start or remove the offline servers first"
+        Some((online, voters)) => format!(
+            "without this server only {online} of {voters} would be online, which is not a majority; start or remove the offline servers first"
         ),
     };
     Err(ApiError::new(Reason::WrongState, why))
@@ -230,5 +237,9 @@ fn is_named(peer: &PeerView, text: &str) -> bool {
 
 /// Finds a server by ID, name or peer number.
 pub(crate) async fn id_of(app: &App, text: &str) -> Option<prism_types::NodeId> {
-    all(app).await.iter().find(|peer| is_named(peer, text))?.id
+    peer_views(app)
+        .await
+        .iter()
+        .find(|peer| is_named(peer, text))?
+        .id
 }

@@ -21,9 +21,9 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::{App, EntryPoint};
 use crate::client::Client;
-use crate::config::DiskRoom;
+use crate::config::DiskSpace;
 use crate::effect::EffectTracker;
-use crate::failover::{ForwardOutcome, hand_on};
+use crate::failover::{ForwardOutcome, forward_to_leader};
 use crate::heartbeat::Heartbeat;
 use crate::leader_router::RouteTarget;
 use crate::logins::LoginSecret;
@@ -31,24 +31,24 @@ use crate::query::Query;
 use crate::request_span;
 use crate::sandbox_credential;
 use crate::server::Peer;
-use crate::{answer, auth, body, connections, health, idempotency, leader_router, list, watch};
+use crate::{auth, body, connections, health, idempotency, leader_router, list, response, watch};
 
 pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// Where the connection of a request came from that is handed on.
+/// The original client address of a forwarded request.
 pub(crate) const X_FROM: HeaderName = HeaderName::from_static("x-prism-from");
-/// The client certificate that its connection has shown.
+/// The original client certificate of a forwarded request.
 pub(crate) const X_CLIENT: HeaderName = HeaderName::from_static("x-prism-client");
-/// When to try again on a full disk.
-const DISK_AGAIN: Millis = Millis(5_000);
-/// Longest request id that is taken over from a client.
+/// Retry delay suggested when the disk is full.
+const DISK_FULL_RETRY_AFTER: Millis = Millis(5_000);
+/// Maximum length of a client-supplied request ID.
 const REQUEST_ID_MAX: usize = 128;
-/// An answer up to this many bytes is sent without asking for room; each connection sends one at a time.
-const ANSWER_SMALL: u64 = 16 << 10;
+/// Responses up to this size bypass the memory budget. Each connection sends only one at a time.
+const SMALL_RESPONSE_BYTES: u64 = 16 << 10;
 
-/// Names in the path, or why they cannot be read.
+/// The path parameters, or the error from decoding them.
 type Params = Result<Vec<(String, String)>, String>;
 
-/// Serves a request; `route` is `None` when no row of the table matches.
+/// Serves a request. `route` is `None` if no route matches.
 pub(crate) async fn run(
     entry: EntryPoint,
     route: Option<&'static Route>,
@@ -57,30 +57,30 @@ pub(crate) async fn run(
 ) -> Response<Body> {
     let request_id = request_id(request.headers());
     let id = HeaderValue::from_str(&request_id);
-    let is_handed_on = entry.handed_on;
-    if is_handed_on {
+    let is_forwarded = entry.is_forwarded;
+    if is_forwarded {
         LoginSecret::read_header(&mut request);
         sandbox_credential::read_header(&mut request);
     }
-    // Signs of life are for the server to give that the client has asked.
+    // Only the server that the client connected to sends heartbeats.
     let heartbeat = Heartbeat::of(
-        route.filter(|_| !is_handed_on),
+        route.filter(|_| !is_forwarded),
         &mut request,
         entry.router.common.config.keep_alive,
     );
     let span = request_span::begin(route, &mut request, &request_id);
-    let answer = respond(
+    let response = respond(
         entry,
         route,
         params,
         body::drained(request).await,
         request_id,
     );
-    let answer = request_span::around(span, answer.boxed());
-    let mut answer = heartbeat.around(answer).await;
-    let headers = answer.headers_mut();
-    // `requests` takes a text without one for Latin-1.
-    if !is_handed_on
+    let response = request_span::around(span, response.boxed());
+    let mut response = heartbeat.around(response).await;
+    let headers = response.headers_mut();
+    // Python's `requests` assumes Latin-1 for text without a charset.
+    if !is_forwarded
         && let Some(kind) = headers
             .get_mut("content-type")
             .filter(|kind| **kind == crate::accept::EVENTS)
@@ -95,7 +95,7 @@ pub(crate) async fn run(
         HeaderValue::from_static("no-store, no-transform"),
     );
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    answer
+    response
 }
 
 async fn respond(
@@ -105,22 +105,27 @@ async fn respond(
     mut request: Request<Body>,
     request_id: String,
 ) -> Response<Body> {
-    let began = Instant::now();
+    let started = Instant::now();
     let method = request.method().clone();
-    // Another server says who asked it; nobody else is believed.
-    let told = request.headers().get(X_FROM).filter(|_| entry.handed_on);
-    let told = told.and_then(|v| Some(v.to_str().ok()?.to_owned()));
-    let from = told.unwrap_or_else(|| Peer::of(&request));
-    let shown = request.headers().get(X_CLIENT).filter(|_| entry.handed_on);
-    let shown: Option<Client> = shown.and_then(|v| v.to_str().ok()?.parse().ok());
-    if let Some(client) = shown {
+    // Trust the forwarding headers only if another server sent them.
+    let forwarded_from = request.headers().get(X_FROM).filter(|_| entry.is_forwarded);
+    let forwarded_from = forwarded_from.and_then(|v| Some(v.to_str().ok()?.to_owned()));
+    let from = forwarded_from.unwrap_or_else(|| Peer::of(&request));
+    let forwarded_client = request
+        .headers()
+        .get(X_CLIENT)
+        .filter(|_| entry.is_forwarded);
+    let forwarded_client: Option<Client> =
+        forwarded_client.and_then(|v| v.to_str().ok()?.parse().ok());
+    if let Some(client) = forwarded_client {
         request.extensions_mut().insert(Arc::new(client));
     }
     let effect = EffectTracker::of(&mut request);
-    let served = placed(&entry, route, params, request, (&request_id, &from));
-    let served = AssertUnwindSafe(before_the_end(&entry, &effect, served.boxed())).catch_unwind();
+    let served = serve_or_forward(&entry, route, params, request, (&request_id, &from));
+    let served =
+        AssertUnwindSafe(reject_on_shutdown(&entry, &effect, served.boxed())).catch_unwind();
     let served = served.await.unwrap_or_else(|_| {
-        if route.is_some_and(Route::changes) {
+        if route.is_some_and(Route::is_mutating) {
             effect.mark();
         }
         Err(ApiError::new(
@@ -139,22 +144,22 @@ async fn respond(
             effect.write_warnings(response.headers_mut());
             response
         }
-        Err(refusal) => {
+        Err(error) => {
             if matches!(
-                refusal.rejection.reason,
+                error.rejection.reason,
                 Reason::Unauthenticated | Reason::Forbidden
             ) {
                 // Counted and logged, never stored: a flood of them must not grow the store.
-                let reason = refusal.rejection.reason;
+                let reason = error.rejection.reason;
                 entry.router.common.metrics.denied(route, reason.as_str());
-                let why = &refusal.rejection.message;
+                let why = &error.rejection.message;
                 let name = route.map_or("unknown", |r| r.op.name());
                 tracing::info!(%request_id, route = name, from, %why, "denied");
             }
-            refused(&effect.amend(refusal), &request_id)
+            error_response(&effect.amend(error), &request_id)
         }
     };
-    let took = began.elapsed();
+    let took = started.elapsed();
     let status = response.status().as_u16();
     let name = route.map_or("unknown", |r| r.op.name());
     entry.router.common.metrics.observe(route, status, took);
@@ -166,98 +171,101 @@ async fn respond(
     response
 }
 
-/// A server that stops refuses what is still open just before it cuts connections. A balancer would repeat a request that got no answer,
-/// and its client would learn the outcome of the repeat alone.
-async fn before_the_end(
+/// During shutdown, rejects a pending request just before connections are closed. Otherwise a load
+/// balancer would retry it, and the client would only see the outcome of the retry.
+async fn reject_on_shutdown(
     entry: &EntryPoint,
     effect: &EffectTracker,
     served: BoxFuture<'_, ApiResult<Response<Body>>>,
 ) -> ApiResult<Response<Body>> {
-    let last_moment = async {
+    let deadline = async {
         entry.router.stop.cancelled().await;
         tokio::time::sleep(entry.router.common.config.drain * 5 / 6).await;
     };
     tokio::select! {
         biased;
-        answer = served => answer,
-        () = last_moment => {
+        response = served => response,
+        () = deadline => {
             effect.abandon();
             Err(ApiError::new(Reason::NotLeader, "the server is shutting down").retryable())
         }
     }
 }
 
-/// Answers it here, or hands it on to the server that leads.
-async fn placed(
+/// Serves the request locally or forwards it to the leader.
+async fn serve_or_forward(
     entry: &EntryPoint,
     route: Option<&'static Route>,
     mut params: Params,
     request: Request<Body>,
-    whence: (&str, &str),
+    origin: (&str, &str),
 ) -> ApiResult<Response<Body>> {
     let router = &entry.router;
-    let own = matches!(
+    let is_local_route = matches!(
         route.map(|r| r.op),
         Some(Op::Health | Op::Metrics | Op::OpenApi | Op::OpenApiVersioned)
     );
-    if !router.leads() && route.is_some() {
+    if !router.is_leader() && route.is_some() {
         if route.is_some_and(|r| r.op == Op::Health) {
-            return health::following(router, &request);
+            return health::follower_health(router, &request);
         }
-        if own {
-            return serve(&router.known().await?, route, params, request, whence).await;
+        if is_local_route {
+            return serve(&router.stale_app().await?, route, params, request, origin).await;
         }
-        if leader_router::content(&request) {
+        if leader_router::accepts_stale(&request) {
             let request = leader_router::without_stale(request);
-            let answer = serve(&router.known().await?, route, params, request, whence).await?;
-            return Ok(router.marked(answer).await);
+            let response =
+                serve(&router.stale_app().await?, route, params, request, origin).await?;
+            return Ok(router.mark_stale(response).await);
         }
     }
-    let Some(row) = route else {
+    let Some(matched_route) = route else {
         let (parts, _) = request.into_parts();
-        return Err(unknown(&parts));
+        return Err(unknown_route_error(&parts));
     };
-    let (app, request) = match router.place().await? {
-        RouteTarget::Here(app) => (app, request),
-        RouteTarget::There(_) if entry.handed_on => return Err(router.nobody()),
-        RouteTarget::There(leader) => match hand_on(router, row, leader, request, whence).await? {
-            ForwardOutcome::Answered(answer) => return Ok(answer),
-            ForwardOutcome::Back(app, held) => {
-                if let (Ok(params), Some(id)) = (&mut params, held.pinned) {
-                    params.insert(0, ("id".to_owned(), id.to_string()));
+    let (app, request) = match router.target().await? {
+        RouteTarget::Local(app) => (app, request),
+        RouteTarget::Remote(_) if entry.is_forwarded => return Err(router.no_leader()),
+        RouteTarget::Remote(leader) => {
+            match forward_to_leader(router, matched_route, leader, request, origin).await? {
+                ForwardOutcome::Response(response) => return Ok(response),
+                ForwardOutcome::Local(app, held) => {
+                    if let (Ok(params), Some(id)) = (&mut params, held.pinned) {
+                        params.insert(0, ("id".to_owned(), id.to_string()));
+                    }
+                    (app, held.request())
                 }
-                (app, held.request())
             }
-        },
+        }
     };
     let mut request = leader_router::without_stale(request);
     let effect = EffectTracker::of(&mut request);
-    let kept_elsewhere = router.common.config.store.is_some();
-    let answer = tokio::select! {
+    let has_external_store = router.common.config.store.is_some();
+    let response = tokio::select! {
         biased;
-        answer = serve(&app, route, params, request, whence) => answer,
-        // An etcd ends a commit by itself, and says why.
-        why = router.without_majority(&app.control), if !kept_elsewhere => {
+        response = serve(&app, route, params, request, origin) => response,
+        // With etcd, a commit fails by itself and reports the cause.
+        why = router.wait_quorum_lost(&app.control), if !has_external_store => {
             effect.abandon();
             return Err(why);
         }
     };
-    // What another leader has changed meanwhile is not in it.
-    let told = match &answer {
-        Ok(_) => route.is_some_and(|r| !r.changes()),
-        Err(refusal) => refusal.rejection.outcome == Outcome::NotApplied,
+    // Confirm leadership, because the response would miss changes made by a newer leader.
+    let needs_confirmation = match &response {
+        Ok(_) => route.is_some_and(|r| !r.is_mutating()),
+        Err(error) => error.rejection.outcome == Outcome::NotApplied,
     };
-    if told
-        && !own
+    if needs_confirmation
+        && !is_local_route
         && let Err(lost) = app.control.confirm().await
     {
-        // What the store itself refused is the reason why this one leads no more.
-        return match answer {
-            Err(refusal) if kept_elsewhere && refusal.is_of_the_store() => Err(refusal),
+        // Prefer the store's error, which explains why this server lost leadership.
+        return match response {
+            Err(error) if has_external_store && error.is_commit_failure() => Err(error),
             _ => Err(lost.into()),
         };
     }
-    answer
+    response
 }
 
 fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, request_id: &str) {
@@ -282,21 +290,28 @@ async fn serve(
     (request_id, from): (&str, &str),
 ) -> ApiResult<Response<Body>> {
     let effect = EffectTracker::of(&mut request);
-    let client = Client::of(&request);
+    let client = Client::from_request(&request);
     let (parts, body) = request.into_parts();
     let Some(route) = route else {
-        return Err(unknown(&parts));
+        return Err(unknown_route_error(&parts));
     };
-    refuse_when_full(app, route)?;
-    refuse_token_in_url(route, &parts)?;
-    let in_url = Query::token(route, parts.uri.query());
-    let caller = caller(app, route, (&parts, in_url), client.as_ref(), &mut params).await?;
+    check_disk_space(app, route)?;
+    reject_token_in_url(route, &parts)?;
+    let url_token = Query::token(route, parts.uri.query());
+    let caller = caller(
+        app,
+        route,
+        (&parts, url_token),
+        client.as_ref(),
+        &mut params,
+    )
+    .await?;
     let params = params.map_err(|why| ApiError::not_found(format!("invalid path: {why}")))?;
     let inner = crate::clusters::inner_route(route, &params)?;
     let query = Query::parse(inner, parts.uri.query())?;
-    let (body, room) = body::read(app, inner, &parts.headers, body).await?;
+    let (body, permit) = body::read(app, inner, &parts.headers, body).await?;
     let (key, digest_of_bytes) = match &caller {
-        Some(caller) if route.changes() => {
+        Some(caller) if route.is_mutating() => {
             let key =
                 idempotency::key_of(app, (route, &parts, &query), caller.token, &body).await?;
             effect.begin();
@@ -310,40 +325,40 @@ async fn serve(
         params,
         query,
         body,
-        room,
+        memory: permit,
         key,
         effect,
         caller: caller.clone(),
         from: from.to_owned(),
         request_id: request_id.to_owned(),
-        digest_of_bytes,
+        legacy_digest: digest_of_bytes,
         headers: parts.headers,
     };
     if matches!(route.request, Payload::Empty) && route.op != Op::Health {
         api_request.no_body()?;
     }
 
-    let place = watch::place(app, &api_request)?;
-    list::refuse_unmatchable(app, &api_request).await?;
-    let answer = idempotency::serve(app, api_request).await?;
-    let answer = answer.map(|body| connections::holding(body, place));
-    let answer = match &caller {
-        Some(caller) => watch::while_good(app, caller, answer),
-        None => answer,
+    let stream_slot = watch::acquire_slot(app, &api_request)?;
+    list::reject_unmatchable(app, &api_request).await?;
+    let response = idempotency::serve(app, api_request).await?;
+    let response = response.map(|body| connections::with_guard(body, stream_slot));
+    let response = match &caller {
+        Some(caller) => watch::while_token_valid(app, caller, response),
+        None => response,
     };
-    // Programs that follow `/events` take all data for an event.
+    // Clients that follow `/events` treat all data as an event.
     if route.op != Op::EventList
-        && answer
+        && response
             .headers()
             .get("content-type")
             .is_some_and(|kind| kind == crate::accept::EVENTS)
     {
-        return Ok(crate::sse::with_last_words(answer));
+        return Ok(crate::sse::with_last_words(response));
     }
-    whole(app, answer).await
+    reserve_response_memory(app, response).await
 }
 
-fn refuse_token_in_url(route: &Route, parts: &request::Parts) -> ApiResult<()> {
+fn reject_token_in_url(route: &Route, parts: &request::Parts) -> ApiResult<()> {
     if !route.has_events()
         && !parts.headers.contains_key(AUTHORIZATION)
         && parts
@@ -359,11 +374,11 @@ fn refuse_token_in_url(route: &Route, parts: &request::Parts) -> ApiResult<()> {
     Ok(())
 }
 
-/// Who asks, if the route wants to know.
+/// Authenticates and authorises the caller. Returns `None` for an open route.
 async fn caller(
     app: &App,
     route: &Route,
-    (parts, in_url): (&request::Parts, Option<String>),
+    (parts, url_token): (&request::Parts, Option<String>),
     client: Option<&Client>,
     params: &mut Params,
 ) -> ApiResult<Option<auth::Caller>> {
@@ -381,56 +396,58 @@ async fn caller(
         return login.check(&app.control, route).await.map(Some);
     }
     let headers = parts.headers.get_all(AUTHORIZATION);
-    let in_url = in_url.map(|token| format!("Bearer {token}"));
-    let headers: Vec<&[u8]> = match &in_url {
+    let url_token = url_token.map(|token| format!("Bearer {token}"));
+    let headers: Vec<&[u8]> = match &url_token {
         Some(bearer) => vec![bearer.as_bytes()],
         None => headers.iter().map(HeaderValue::as_bytes).collect(),
     };
     let hint = &app.config.token_hint;
     let caller = auth::check(&app.control, (&headers, client), route, hint).await?;
-    if in_url.is_some() && caller.role > Role::Submitter {
+    if url_token.is_some() && caller.role > Role::Submitter {
         let why = "access_token does not accept operator or administrator tokens, because URLs are often logged; use a viewer token: prismctl token create NAME --role viewer";
         return Err(ApiError::new(Reason::Forbidden, why));
     }
     Ok(Some(caller))
 }
 
-/// Takes room for an answer that is large and already whole, until it is sent.
-async fn whole(app: &App, response: Response<Body>) -> ApiResult<Response<Body>> {
+/// Reserves memory for a large, fully buffered response until it is sent.
+async fn reserve_response_memory(app: &App, response: Response<Body>) -> ApiResult<Response<Body>> {
     let bytes = response.body().size_hint().exact().unwrap_or_default();
-    if bytes <= ANSWER_SMALL {
+    if bytes <= SMALL_RESPONSE_BYTES {
         return Ok(response);
     }
-    let room = app
-        .answers
-        .take(usize::try_from(bytes).unwrap_or(usize::MAX))
+    let permit = app
+        .responses
+        .acquire(usize::try_from(bytes).unwrap_or(usize::MAX))
         .await?;
-    Ok(response.map(|body| connections::holding(body, room)))
+    Ok(response.map(|body| connections::with_guard(body, permit)))
 }
 
-/// Refuses what needs room that the disk does not have. What runs, what ends and what is asked goes on.
-pub(crate) fn refuse_when_full(app: &App, route: &Route) -> ApiResult<()> {
+/// Rejects requests that need more disk space than is available. On a low disk, running work,
+/// cancellations and reads continue.
+pub(crate) fn check_disk_space(app: &App, route: &Route) -> ApiResult<()> {
     let Some(gauge) = &app.config.disk else {
         return Ok(());
     };
     let why = match gauge.read() {
-        // The state is locked until what waits is written.
-        DiskRoom::Full(why) if route.access != Access::Open => why,
-        DiskRoom::Low(why) if adds(route.op) => why,
+        // The state stays locked until pending writes complete.
+        DiskSpace::Full(why) if route.access != Access::Open => why,
+        DiskSpace::Low(why) if adds_data(route.op) => why,
         _ => return Ok(()),
     };
     let message = format!(
         "{why}; nothing was changed, and running work continues: free space, then try again"
     );
-    let mut refusal = ApiError::new(Reason::Pressure, message)
+    let mut error = ApiError::new(Reason::Pressure, message)
         .with_status(507)
         .retryable();
-    refusal.rejection.retry_after = Some(DISK_AGAIN);
-    Err(refusal)
+    error.rejection.retry_after = Some(DISK_FULL_RETRY_AFTER);
+    Err(error)
 }
 
-/// Whether an operation brings new work or new data. A backup and a join token are ways out of a full disk.
-fn adds(op: Op) -> bool {
+/// Whether an operation adds work or data. Backups and join tokens are exempt, because they help to
+/// recover from a full disk.
+fn adds_data(op: Op) -> bool {
     matches!(
         op,
         Op::JobSubmit
@@ -466,8 +483,8 @@ fn adds(op: Op) -> bool {
     )
 }
 
-/// The answer for a path or method that no row has.
-fn unknown(parts: &request::Parts) -> ApiError {
+/// Builds the error for a path or method that matches no route.
+fn unknown_route_error(parts: &request::Parts) -> ApiError {
     let path = parts.uri.path();
     let shown: String = path.chars().take(120).collect();
     let allowed: Vec<&str> = ROUTES
@@ -478,26 +495,26 @@ fn unknown(parts: &request::Parts) -> ApiError {
     if !allowed.is_empty() {
         let method: String = parts.method.as_str().chars().take(20).collect();
         let allowed = allowed.join(", ");
-        let mut refusal = ApiError::invalid(format!(
+        let mut error = ApiError::invalid(format!(
             "{method} is not allowed on {shown}; allowed methods: {allowed}"
         ))
         .with_status(405);
-        refusal.allow = Some(allowed.into());
-        return refusal;
+        error.allow = Some(allowed.into());
+        return error;
     }
     let near = nearest(&shown, ROUTES.iter().map(|r| r.path));
     let hint = near.map_or_else(
         || "; GET /openapi.json lists every route".to_owned(),
         |n| format!("; did you mean {n}"),
     );
-    let refusal = ApiError::not_found(format!("there is no route {shown}{hint}"));
+    let error = ApiError::not_found(format!("there is no route {shown}{hint}"));
     match near {
-        Some(near) => refusal.detail("nearest", near),
-        None => refusal,
+        Some(near) => error.detail("nearest", near),
+        None => error,
     }
 }
 
-/// Whether a path is of a template's form.
+/// Whether `path` matches a route template.
 pub(crate) fn matches(template: &str, path: &str) -> bool {
     let mut parts = path.split('/');
     let all = template.split('/').all(|want| {
@@ -508,58 +525,59 @@ pub(crate) fn matches(template: &str, path: &str) -> bool {
     all && parts.next().is_none()
 }
 
-fn refused(refusal: &ApiError, request_id: &str) -> Response<Body> {
-    let body = refusal.body(request_id);
-    let mut response = answer::of(
+fn error_response(error: &ApiError, request_id: &str) -> Response<Body> {
+    let body = error.body(request_id);
+    let mut response = response::with_type(
         "application/json",
         serde_json::to_vec(&body).unwrap_or_default(),
     );
     *response.status_mut() =
-        StatusCode::from_u16(refusal.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        StatusCode::from_u16(error.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let headers = response.headers_mut();
-    if let Some(after) = refusal.retry_after() {
+    if let Some(after) = error.retry_after() {
         headers.insert(
             RETRY_AFTER,
             HeaderValue::from(after.0.div_ceil(1000).max(1)),
         );
     }
-    if let Some(allow) = refusal.allow.as_deref()
+    if let Some(allow) = error.allow.as_deref()
         && let Ok(value) = HeaderValue::from_str(allow)
     {
         headers.insert(ALLOW, value);
     }
-    if refusal.status == 416
+    if error.status == 416
         && let Ok(value) = HeaderValue::try_from(format!("bytes */{}", body.details["size"]))
     {
         headers.insert("content-range", value);
     }
-    if refusal.status == 401 {
+    if error.status == 401 {
         headers.insert(
             WWW_AUTHENTICATE,
             HeaderValue::from_static("Bearer realm=\"prism\""),
         );
     }
-    if matches!(refusal.status, 408 | 413 | 429) {
-        // What is left of the body may never come.
+    if matches!(error.status, 408 | 413 | 429) {
+        // The rest of the request body may never arrive.
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response
 }
 
-/// The client's request id if it is fit for logs, otherwise a new one.
+/// Returns the client's request ID if it is safe to log, otherwise a new one.
 fn request_id(headers: &HeaderMap) -> String {
-    let fit = |text: &&str| {
+    let is_safe = |text: &&str| {
         (1..=REQUEST_ID_MAX).contains(&text.len())
             && text
                 .bytes()
                 .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'))
     };
     let given = headers.get(X_REQUEST_ID).and_then(|v| v.to_str().ok());
-    match given.filter(fit) {
+    match given.filter(is_safe) {
         Some(text) => text.to_owned(),
         None => {
             let mut entropy = [0; 16];
-            let _zero_will_do = getrandom::fill(&mut entropy);
+            // Zeros are acceptable in a request ID.
+            let _ = getrandom::fill(&mut entropy);
             Id::new(leader_router::now().0, u128::from_le_bytes(entropy)).to_string()
         }
     }

@@ -12,8 +12,8 @@ use prism_types::{Reason, Rejection};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::images::{NODE_WAIT, nodes};
-use crate::{answer, list};
+use crate::images::{NODE_TIMEOUT, nodes};
+use crate::{list, response};
 
 /// The name with its digest.
 pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String, NodeError> {
@@ -70,7 +70,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         })?,
         None => asked.to_owned(),
     };
-    answer::json(&ImageView { name, nodes })
+    response::json(&ImageView { name, nodes })
 }
 
 pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -115,7 +115,7 @@ pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<
             })?;
         }
     }
-    answer::json(&ImageView {
+    response::json(&ImageView {
         name,
         nodes: nodes.into_iter().map(|node| node.name).collect(),
     })
@@ -126,7 +126,7 @@ pub(crate) async fn usage(app: &App, call: DataCall) -> Vec<PullView> {
     let (nodes, mut all) = (nodes(app, None).await.unwrap_or_default(), Vec::new());
     let asked: Vec<_> = nodes
         .iter()
-        .map(|node| tokio::time::timeout(NODE_WAIT, node.service.data(call.clone())))
+        .map(|node| tokio::time::timeout(NODE_TIMEOUT, node.service.data(call.clone())))
         .collect();
     for (node, answer) in nodes.iter().zip(join_all(asked).await) {
         if let Ok(Ok(DataAnswer::Usage(each))) = answer {
@@ -146,7 +146,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         format!("{}.{}", pull.node, pull.name)
     });
     all.sort_by_key(key);
-    answer::json(&list::slice(request, all, "u", key)?)
+    response::json(&list::paginate(request, all, "u", key)?)
 }
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -191,7 +191,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             .await
         {
             Err(e) if e.rejection.reason == Reason::NotFound => {}
-            done => answer = Ok(done.map(|_| answer::nothing())?),
+            done => answer = Ok(done.map(|_| response::no_content())?),
         }
     }
     answer

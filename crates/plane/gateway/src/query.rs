@@ -8,12 +8,12 @@ use prism_types::{FailureCause, nearest, parse_duration};
 
 use crate::api_error::{ApiError, ApiResult};
 
-/// Longest query that is read, bytes.
+/// Maximum length of a query string, in bytes.
 const QUERY_MAX: usize = 16 << 10;
-/// Most parameters.
+/// Maximum number of query parameters.
 const PARAMS_MAX: usize = 64;
 
-/// Checked parameters.
+/// Validated query parameters.
 #[derive(Debug, Default)]
 pub(crate) struct Query(Vec<(&'static str, String)>);
 
@@ -30,28 +30,28 @@ impl Query {
         for pair in text.split('&').filter(|p| !p.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode(name)?;
-            let param = known(
+            let param = find_param(
                 route,
                 name.strip_suffix("[]")
                     .filter(|name| ["state", "label", "kind"].contains(name))
                     .unwrap_or(&name),
             )?;
             let value = decode(value)?;
-            // The first turn of a loop has none.
+            // A client's loop has no cursor in its first iteration.
             if value.is_empty() && matches!(param.name, "cursor" | "last_event_id") {
                 continue;
             }
             let may_repeat = matches!(param.kind, ParamKind::Texts | ParamKind::Choices(_));
-            // Not taken for no filter: a script with an unset variable would get everything.
+            // An empty value does not mean "no filter": a script with an unset variable would match everything.
             if may_repeat && value.is_empty() {
-                return Err(wrong(
+                return Err(invalid_param(
                     param.name,
                     "is empty; give it a value, or leave it out",
                 ));
             }
-            let value = checked(param, pair.contains('='), value)?;
+            let value = validate_value(param, pair.contains('='), value)?;
             if !may_repeat && found.iter().any(|(n, _)| *n == param.name) {
-                return Err(wrong(
+                return Err(invalid_param(
                     param.name,
                     if matches!(param.name, "tasks" | "indexes") {
                         "is given twice; separate multiple values with commas"
@@ -70,7 +70,8 @@ impl Query {
         Ok(Self(found))
     }
 
-    /// The token in a query, where its route takes one; read apart, as who asks is checked first.
+    /// Returns `access_token` if the route accepts it. It is read separately because authentication
+    /// precedes query validation.
     pub(crate) fn token(route: &Route, text: Option<&str>) -> Option<String> {
         let token = text?
             .split('&')
@@ -78,8 +79,8 @@ impl Query {
         decode(token.filter(|_| route.has_events())?).ok()
     }
 
-    /// The same text for the same parameters in any order.
-    pub(crate) fn sorted(&self) -> String {
+    /// Returns a canonical form that does not depend on parameter order.
+    pub(crate) fn canonical(&self) -> String {
         let mut all = Vec::from_iter(&self.0);
         all.sort();
         serde_json::json!(all).to_string()
@@ -91,19 +92,19 @@ impl Query {
     }
 
     pub(crate) fn set(&mut self, name: &'static str, value: impl ToString) {
-        self.0.retain(|(own, _)| *own != name);
+        self.0.retain(|(existing, _)| *existing != name);
         self.0.push((name, value.to_string()));
     }
 
-    /// Every word of a parameter that is repeated, or has commas.
+    /// Returns all values of a repeated or comma-separated parameter.
     pub(crate) fn words<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.every(name)
+        self.values(name)
             .flat_map(|all| all.split(','))
             .map(str::trim)
     }
 
-    /// Whether something in this state is wanted.
-    pub(crate) fn takes_state(&self, state: &str) -> bool {
+    /// Whether `state` matches the state filter.
+    pub(crate) fn matches_state(&self, state: &str) -> bool {
         self.text("state").is_none() || self.words("state").any(|wanted| wanted == state)
     }
 
@@ -113,7 +114,7 @@ impl Query {
     }
 
     /// Every value of a parameter that may be repeated.
-    pub(crate) fn every<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.0
             .iter()
             .filter(move |(n, _)| *n == name)
@@ -125,33 +126,33 @@ impl Query {
         self.text(name)?.parse().ok()
     }
 
-    /// A time (checked when it was parsed).
+    /// A duration (checked when it was parsed).
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
         let time = parse_duration(self.text(name)?).ok()?;
         Some(Duration::from_millis(time.0))
     }
 
     /// A flag; `None` when it is not given.
-    pub(crate) fn given(&self, name: &str) -> Option<bool> {
+    pub(crate) fn optional_flag(&self, name: &str) -> Option<bool> {
         self.text(name).map(|v| v == "true")
     }
 
     /// A flag that is off unless given.
     pub(crate) fn flag(&self, name: &str) -> bool {
-        self.given(name).unwrap_or(false)
+        self.optional_flag(name).unwrap_or(false)
     }
 }
 
-/// Reads the query of a request to a route, for tools and tests: what a request with it would be refused with.
+/// Validates a query string against a route, for tools and tests.
 ///
 /// # Errors
-/// The sentence of the refusal.
+/// Returns the message that the request would be rejected with.
 pub fn check_query(route: &Route, text: &str) -> Result<(), String> {
     let read = Query::parse(route, Some(text));
-    read.map(drop).map_err(|refusal| refusal.rejection.message)
+    read.map(drop).map_err(|error| error.rejection.message)
 }
 
-fn known<'a>(route: &'a Route, name: &str) -> ApiResult<&'a Param> {
+fn find_param<'a>(route: &'a Route, name: &str) -> ApiResult<&'a Param> {
     if let Some(param) = route.query.iter().find(|p| p.name == name) {
         return Ok(param);
     }
@@ -170,21 +171,21 @@ fn known<'a>(route: &'a Route, name: &str) -> ApiResult<&'a Param> {
         None if names.is_empty() => "; this route takes none".to_owned(),
         None => format!("; this route takes {}", names.join(", ")),
     };
-    let refusal = ApiError::invalid(format!("unknown query parameter {name:?}{hint}"))
+    let error = ApiError::invalid(format!("unknown query parameter {name:?}{hint}"))
         .with_cause(FailureCause::UnknownParameter);
     Err(match near {
-        Some(near) => refusal.detail("nearest", near),
-        None => refusal,
+        Some(near) => error.detail("nearest", near),
+        None => error,
     }
     .detail("field", name))
 }
 
-fn checked(param: &Param, has_value: bool, value: String) -> ApiResult<String> {
+fn validate_value(param: &Param, has_value: bool, value: String) -> ApiResult<String> {
     let shown: String = value.chars().take(40).collect();
     match param.kind {
-ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(wrong(param.name, "has a NUL character")),
-        ParamKind::Time => moment(&value).map(|ms| ms.to_string()).ok_or_else(|| {
-            wrong(
+ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(invalid_param(param.name, "has a NUL character")),
+        ParamKind::Time => parse_time(&value).map(|ms| ms.to_string()).ok_or_else(|| {
+            invalid_param(
                 param.name,
                 &format!("is {shown:?}; expected a time with its zone such as 2026-01-31T12:00:00Z, a date, or Unix milliseconds"),
             )
@@ -196,14 +197,14 @@ ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(wrong(param.na
         ParamKind::Integer(max) => match value.parse::<u64>() {
             Ok(n) if n > max && param.name == "limit" => Ok(max.to_string()),
             Ok(n) if n <= max && value.bytes().all(|b| b.is_ascii_digit()) => Ok(value),
-            _ => Err(wrong(
+            _ => Err(invalid_param(
                 param.name,
                 &format!("is {shown:?}; expected a whole number from 0 to {max}"),
             )),
         },
         ParamKind::Duration(max) => match parse_duration(&value) {
             Ok(time) if time.0 <= max * 1_000 => Ok(value),
-            _ => Err(wrong(
+            _ => Err(invalid_param(
                 param.name,
                 &format!("is {shown:?}; expected a time such as 30s or 500ms, at most {max}s"),
             )),
@@ -212,33 +213,33 @@ ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(wrong(param.na
             "true" | "1" => Ok("true".to_owned()),
             "" if !has_value => Ok("true".to_owned()),
             "false" | "0" => Ok("false".to_owned()),
-            _ => Err(wrong(
+            _ => Err(invalid_param(
                 param.name,
                 &format!("is {shown:?}; expected true or false"),
             )),
         },
-        ParamKind::Choice(words) => chosen(param, words, &value).map(str::to_owned),
+        ParamKind::Choice(words) => parse_choice(param, words, &value).map(str::to_owned),
         ParamKind::Choices(words) => {
             let all = value
                 .split(',')
-                .map(|word| chosen(param, words, word.trim()));
+                .map(|word| parse_choice(param, words, word.trim()));
             Ok(all.collect::<ApiResult<Vec<_>>>()?.join(","))
         }
         ParamKind::Text | ParamKind::Texts => Ok(value),
     }
 }
 
-fn chosen(param: &Param, words: &[&'static str], said: &str) -> ApiResult<&'static str> {
+fn parse_choice(param: &Param, words: &[&'static str], input: &str) -> ApiResult<&'static str> {
     let found = words
         .iter()
         .copied()
-        .find(|word| word.eq_ignore_ascii_case(said));
+        .find(|word| word.eq_ignore_ascii_case(input));
     found.ok_or_else(|| {
-        let near = [said.to_uppercase(), said.to_lowercase()]
+        let near = [input.to_uppercase(), input.to_lowercase()]
             .iter()
-            .find_map(|said| nearest(said, words.iter().copied()));
-        let shown: String = said.chars().take(40).collect();
-        wrong(
+            .find_map(|input| nearest(input, words.iter().copied()));
+        let shown: String = input.chars().take(40).collect();
+        invalid_param(
             param.name,
             &format!("is {shown:?}; expected {}", words.join(", ")),
         )
@@ -246,12 +247,12 @@ fn chosen(param: &Param, words: &[&'static str], said: &str) -> ApiResult<&'stat
     })
 }
 
-/// Unix milliseconds. A number that would be before 1973 is seconds by mistake.
-fn moment(text: &str) -> Option<u64> {
+/// Parses a time into Unix milliseconds. Rejects numbers that fall before 1973, which are probably seconds.
+fn parse_time(text: &str) -> Option<u64> {
     if let Ok(ms) = text.parse::<u64>() {
         return (ms == 0 || (100_000_000_000..100_000_000_000_000).contains(&ms)).then_some(ms);
     }
-    // The + of a zone becomes a space unless it is escaped.
+    // The `+` of a UTC offset decodes to a space unless it is escaped.
     let with_plus = text
         .rsplit_once(' ')
         .map(|(time, zone)| format!("{time}+{zone}"));
@@ -264,8 +265,8 @@ fn moment(text: &str) -> Option<u64> {
         .next()
 }
 
-fn wrong(name: &str, what: &str) -> ApiError {
-    ApiError::invalid(format!("query parameter {name} {what}")).detail("field", name)
+fn invalid_param(name: &str, problem: &str) -> ApiError {
+    ApiError::invalid(format!("query parameter {name} {problem}")).detail("field", name)
 }
 
 /// Undoes percent-encoding and `+`.

@@ -40,7 +40,7 @@ fn starts_trace(route: &Route) -> bool {
             | Op::ExecInput
             | Op::WorkloadExecInput
     );
-    route.changes() && !is_chunk
+    route.is_mutating() && !is_chunk
 }
 
 /// Runs the handler inside the span, which ends when the response headers are ready.

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, submit};
+use crate::{response, submit};
 
 /// A larger body is read as a submission only.
 const SPEC_MAX: usize = 1 << 20;
@@ -37,7 +37,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             "{text} is a sweep; see GET /api/v1/sweeps/{text}/submission"
         )));
     }
-    let _turn = app.reader.lock().await;
+    let _turn = app.submission_lock.lock().await;
     let mut body = with_files(app, (*spec).clone()).await?.to_wire();
     inner(body.get_mut("tasks"))
         .filter_map(Value::as_object_mut)
@@ -61,7 +61,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             .flat_map(|point| inner(Some(point)))
             .for_each(keep_spelling);
     }
-    answer::json(&body)
+    response::json(&body)
 }
 
 /// The values of a list or an object.
@@ -189,7 +189,7 @@ pub(crate) async fn read(
         })
         .await?;
     let again = with_files(app, spec).await?;
-    submit::read(again.wire_kind(), answer::line(&again.to_wire())).await
+    submit::read(again.wire_kind(), response::line(&again.to_wire())).await
 }
 
 /// The stored form passes over what it does not know.

@@ -36,7 +36,7 @@ pub(crate) async fn command(
         priority: parameter(request, "priority", str::parse)?,
         labels: request
             .query
-            .every("label")
+            .values("label")
             .map(label)
             .collect::<Result<_, _>>()
             .map_err(|why| wrong("label", why))?,

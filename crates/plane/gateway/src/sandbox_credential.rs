@@ -107,7 +107,7 @@ pub(crate) async fn check(
             "the token does not match this sandbox",
         )
     })?;
-    Ok((id, auth::recall(control, token, None, route).await?))
+    Ok((id, auth::reauthorize(control, token, None, route).await?))
 }
 
 /// Waking a sandbox that failed during a pause needs a restart and its template's start command.

@@ -20,7 +20,7 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::idempotency::is_repeat;
 use crate::list::{Filter, cursor, limit, page};
-use crate::{answer, jobs, submit};
+use crate::{jobs, response, submit};
 
 pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
     let spec = &record.spec;
@@ -60,7 +60,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         finished: record.finished.filter(|_| record.state.is_final()),
         expires: record.expires.filter(|_| !record.pausing),
         reason: record.reason,
-        message: jobs::some(&record.message),
+        message: jobs::non_empty(&record.message),
         kept: record.is_kept().then_some(true),
         guest: record.guest.as_deref().map(Into::into),
         kept_until: record.due().filter(|_| record.is_kept()),
@@ -68,7 +68,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let filter = Filter::of(request)?;
+    let filter = Filter::from_request(request)?;
     let limit = limit(request)?;
     let tag = crate::list::tag(request, "s", "asc");
     let last: Option<InstanceId> = cursor(request, &tag)?;
@@ -89,18 +89,19 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
                 ),
             };
             rest.filter(|b| {
-                request.query.takes_state(b.state.as_str()) && filter.created.has(Some(b.created))
+                request.query.matches_state(b.state.as_str())
+                    && filter.created.contains(Some(b.created))
             })
             .filter(|b| name.is_none() || name == b.spec.name.as_ref().map(|own| own.as_str()))
             .filter(|b| all || !b.state.is_final() || b.is_parked() || kept && b.is_kept())
-            .filter(|b| filter.takes(&b.spec.labels, &b.spec.namespace))
-            .filter(|b| filter.takes_owner(s, b.id.0))
+            .filter(|b| filter.matches(&b.spec.labels, &b.spec.namespace))
+            .filter(|b| filter.matches_owner(s, b.id.0))
             .take(limit + 1)
             .map(|b| view(s, b))
             .collect()
         })
         .await;
-    answer::json(&page(items, limit, &tag, |b: &SandboxView| {
+    response::json(&page(items, limit, &tag, |b: &SandboxView| {
         b.id.to_string()
     }))
 }
@@ -113,7 +114,7 @@ async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<InstanceId> {
             .map(|b| (b.id, b.spec.clone()))
     };
     let (id, spec) = app.control.read(found).await?;
-    request.means(&id.to_string(), spec.namespace.as_str())?;
+    request.check_namespace(&id.to_string(), spec.namespace.as_str())?;
     Ok(id)
 }
 
@@ -124,7 +125,7 @@ pub(crate) async fn with_files(app: &App, request: &ApiRequest) -> ApiResult<Ins
         .control
         .read(|s| s.find_kept_sandbox(text, &visibility).cloned())
         .await?;
-    request.means(&sandbox.id.to_string(), sandbox.spec.namespace.as_str())?;
+    request.check_namespace(&sandbox.id.to_string(), sandbox.spec.namespace.as_str())?;
     Ok(sandbox)
 }
 
@@ -135,7 +136,7 @@ pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         place_of(app, id, true).await?.node.is_stopped(id).await?;
     }
     app.propose(request, Command::StopSandbox { id }).await?;
-    submit::past(app, id, &[InstanceState::Stopping]).await;
+    submit::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
     by_id(app, id).await
 }
 
@@ -145,7 +146,7 @@ pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
         await_stopped(app, id, node).await?;
     }
     app.propose(request, Command::StartSandbox { id }).await?;
-    submit::settled(app, id).await;
+    submit::wait_until_started(app, id).await;
     by_id(app, id).await
 }
 
@@ -170,12 +171,12 @@ async fn await_stopped(
         )
         .retryable());
     }
-    let mut state = submit::past(app, id, &[InstanceState::Stopping]).await;
+    let mut state = submit::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
     // Right after a reboot its node has not told of its end yet.
     if state == Some(InstanceState::Running)
         && place_of(app, id, true).await?.node.is_stopped(id).await?
     {
-        state = submit::past(app, id, &[InstanceState::Running]).await;
+        state = submit::wait_until_not_in(app, id, &[InstanceState::Running]).await;
     }
     if node.is_some()
         && state.is_some_and(InstanceState::is_final)
@@ -229,7 +230,7 @@ async fn respond(app: &Arc<App>, id: InstanceId, with_env: bool) -> ApiResult<Re
             {
                 (view.reason, view.message) = (Some(Reason::NoPlacement), Some(why.sentence));
             }
-            answer::json(&view)
+            response::json(&view)
         }
         None => Err(ApiError::not_found(format!(
             "sandbox {id} no longer exists"
@@ -298,7 +299,7 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult
         state,
         Some(InstanceState::Pending | InstanceState::Starting)
     ) {
-        state = submit::settled(app, id).await;
+        state = submit::wait_until_started(app, id).await;
     }
     let record = app.control.read(|s| s.sandbox(id).cloned()).await;
     let Some(record) = record else {
@@ -319,7 +320,7 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult
             .detail("status", record.state.as_str()));
     }
     if state != Some(InstanceState::Running) && !(over && record.node.is_some()) {
-        let why = jobs::some(&record.message).map_or_else(String::new, |m| format!(" ({m})"));
+        let why = jobs::non_empty(&record.message).map_or_else(String::new, |m| format!(" ({m})"));
         let then = if record.is_kept() {
             format!("; its files are kept, so you can restart it: prismctl sandbox start {id}")
         } else {

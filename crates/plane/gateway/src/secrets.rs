@@ -13,7 +13,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::workloads::in_use::secret_user;
-use crate::{answer, idempotency, list};
+use crate::{idempotency, list, response};
 
 fn view(secret: &SecretRecord) -> SecretView {
     SecretView {
@@ -55,7 +55,7 @@ pub(crate) async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, S
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let is_meant = |secret: &&SecretRecord| {
-        request.sees(&secret.namespace)
+        request.can_see(&secret.namespace)
             && !prism_control::is_internal_secret(&secret.name)
             && request
                 .query
@@ -68,7 +68,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         .await;
     let key = |secret: &SecretView| format!("{}.{}", secret.namespace, secret.name);
     all.sort_by_key(key);
-    answer::json(&list::slice(request, all, "x", key)?)
+    response::json(&list::paginate(request, all, "x", key)?)
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -77,7 +77,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         .control
         .read(|s| s.secret(&namespace, &name).map(view))
         .await;
-    answer::json(&found.ok_or_else(|| {
+    response::json(&found.ok_or_else(|| {
         ApiError::not_found(format!(
             "there is no secret {name} in namespace {namespace}"
         ))
@@ -103,7 +103,7 @@ pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     // Without the request's key: that is stored with a digest of the body, against which a value could be guessed.
     app.propose_step(request, Command::SetSecret(secret))
         .await?;
-    answer::json(&view)
+    response::json(&view)
 }
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -119,5 +119,5 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
     }
     app.propose(request, Command::RemoveSecret(namespace, name))
         .await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }

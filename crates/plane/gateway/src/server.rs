@@ -30,16 +30,16 @@ use crate::leader_router::{GatewayDeps, LeaderRouter, ServerStream};
 use crate::tls::{self, TlsProvider};
 use crate::write_timeout::{WriteTimeout, WriteTimeoutStream};
 
-/// Largest head of a request, bytes.
-const HEAD_MAX: usize = 32 << 10;
-/// Silence after which the kernel asks whether a client is still there.
-const PROBE_AFTER: Duration = Duration::from_secs(25);
-/// Most headers.
+/// Maximum size of a request head, in bytes.
+const HEAD_BYTES_MAX: usize = 32 << 10;
+/// Idle time before the kernel sends TCP keepalive probes.
+const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(25);
+/// Maximum number of request headers.
 const HEADERS_MAX: usize = 100;
-/// Pause after `accept` failed for want of something, such as file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Delay after `accept` fails for lack of resources, such as file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The API of a server.
+/// A server's HTTP API.
 #[derive(Clone, Debug)]
 pub struct Gateway {
     router: Arc<LeaderRouter>,
@@ -47,7 +47,7 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// The API of a server that is reached at this address.
+    /// Creates the gateway for a server that is reachable at `address`.
     pub fn new(
         address: SocketAddr,
         deps: GatewayDeps,
@@ -60,11 +60,11 @@ impl Gateway {
         Self { router, shutdown }
     }
 
-    /// Answers requests that another server hands on, until the stream ends. Who asks is checked for each of them, as everywhere.
-    pub async fn answer(&self, stream: impl ServerStream + 'static) {
+    /// Serves requests forwarded by another server until the stream closes. Each request is authenticated as usual.
+    pub async fn serve_forwarded(&self, stream: impl ServerStream + 'static) {
         let entry = EntryPoint {
             router: self.router.clone(),
-            handed_on: true,
+            is_forwarded: true,
         };
         let service = TowerToHyperService::new(http_router(entry));
         let http = http(&self.router.common.config);
@@ -82,47 +82,47 @@ fn http(config: &GatewayConfig) -> hyper::server::conn::http1::Builder {
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(config.idle_timeout)
-        .max_buf_size(HEAD_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
         .keep_alive(true);
     http
 }
 
-/// Serves the API on `listener`, which is on loopback, until its end is asked for; then lets open requests end for a moment.
+/// Serves the API on a loopback `listener` until shutdown, then briefly drains open requests.
 ///
 /// # Errors
-/// When the listener is not on loopback (there it takes TLS: [`serve_tls`]), or its address cannot be read.
+/// Fails if the listener's address cannot be read or is not a loopback address. Use [`serve_tls`] for other addresses.
 pub fn serve(listener: TcpListener, gateway: Gateway) -> BoxFuture<'static, io::Result<()>> {
     Box::pin(async move {
         let address = listener.local_addr()?;
         if !address.ip().is_loopback() {
-            return Err(refuse_open(address));
+            return Err(tls_required_error(address));
         }
         run(listener, gateway, None).await;
         Ok(())
     })
 }
 
-/// The same with TLS, on any address.
+/// Like [`serve`], but with TLS and on any address.
 pub fn serve_tls(
     listener: TcpListener,
     gateway: Gateway,
-    face: TlsProvider,
+    tls_provider: TlsProvider,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(run(listener, gateway, Some(face)))
+    Box::pin(run(listener, gateway, Some(tls_provider)))
 }
 
-async fn run(listener: TcpListener, gateway: Gateway, face: Option<TlsProvider>) {
+async fn run(listener: TcpListener, gateway: Gateway, tls_provider: Option<TlsProvider>) {
     prism_spawn::task(gateway.router.clone().serve_agents());
     let webhooks = crate::webhooks::deliver(gateway.router.clone());
     prism_spawn::task(gateway.shutdown.clone().run_until_cancelled_owned(webhooks));
-    accept(listener, gateway, face, None).await;
+    accept(listener, gateway, tls_provider, None).await;
 }
 
 async fn accept(
     listener: TcpListener,
     gateway: Gateway,
-    face: Option<TlsProvider>,
+    tls_provider: Option<TlsProvider>,
     http2: Option<Router>,
 ) {
     let (config, shutdown) = (&gateway.router.common.config, gateway.shutdown.clone());
@@ -132,7 +132,7 @@ async fn accept(
     let connections = Connections::new(config.connections_max / divisor);
     let service = http_router(EntryPoint {
         router: gateway.router.clone(),
-        handed_on: false,
+        is_forwarded: false,
     });
     let service = crate::cors::allow(service, &config.cors_origins);
     let refresh = crate::vault_secrets::refresh_while_leading(gateway.router.clone());
@@ -145,26 +145,31 @@ async fn accept(
                 Ok(accepted) => accepted,
                 Err(e) => {
                     tracing::warn!(error = %e, "a connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                     continue;
                 }
             },
         };
-        let place = tokio::select! {
+        let slot = tokio::select! {
             () = shutdown.cancelled() => break,
-            place = connections.enter() => place,
+            slot = connections.acquire() => slot,
         };
-        let guest = AcceptedClient {
+        let client = AcceptedClient {
             gateway: gateway.clone(),
             service: service.clone(),
             http2: http2.clone(),
             peer,
-            place,
-            patience: WriteTimeout::new(gateway.router.common.config.write_timeout),
+            slot,
+            write_timeout: WriteTimeout::new(gateway.router.common.config.write_timeout),
         };
-        prism_spawn::task(guest.received(tuned(stream), face.clone(), graceful.watcher()));
+        prism_spawn::task(client.serve_connection(
+            configure_socket(stream),
+            tls_provider.clone(),
+            graceful.watcher(),
+        ));
     }
-    // A balancer takes another server at a refused connection; one that waits in the backlog would be reset.
+    // Close the listener first. A load balancer fails over on a refused connection, whereas one in
+    // the backlog would be reset.
     drop(listener);
     if tokio::time::timeout(drain, graceful.shutdown())
         .await
@@ -174,58 +179,71 @@ async fn accept(
     }
 }
 
-/// A connection that was accepted.
+/// An accepted connection.
 struct AcceptedClient {
     gateway: Gateway,
     service: Router,
     /// Served over HTTP/2 in place of `service`.
     http2: Option<Router>,
     peer: SocketAddr,
-    place: Arc<ConnectionSlot>,
-    patience: WriteTimeout,
+    slot: Arc<ConnectionSlot>,
+    write_timeout: WriteTimeout,
 }
 
 impl AcceptedClient {
-    /// Serves it until its end, after it has shaken hands if that is asked for.
-    async fn received(self, stream: TcpStream, face: Option<TlsProvider>, watcher: Watcher) {
+    /// Performs the TLS handshake, if TLS is enabled, and serves the connection until it closes.
+    async fn serve_connection(
+        self,
+        stream: TcpStream,
+        tls_provider: Option<TlsProvider>,
+        watcher: Watcher,
+    ) {
         let common = &self.gateway.router.common;
-        let patience = self.patience.clone();
-        let Some(face) = face else {
-            let stream = WriteTimeoutStream::new(stream, patience);
-            return self.served(TokioIo::new(stream), None, watcher).await;
+        let write_timeout = self.write_timeout.clone();
+        let Some(tls_provider) = tls_provider else {
+            let stream = WriteTimeoutStream::new(stream, write_timeout);
+            return self.serve_http1(TokioIo::new(stream), None, watcher).await;
         };
-        let terms = (&common.metrics, patience);
-        let shaken = tokio::select! {
-            shaken = tls::shake(stream, self.peer, &face, terms) => shaken,
-            () = self.place.given_away() => return common.metrics.refused("too_many"),
+        let context = (&common.metrics, write_timeout);
+        let tls_connection = tokio::select! {
+            tls_connection = tls::handshake(stream, self.peer, &tls_provider, context) => tls_connection,
+            () = self.slot.evicted() => return common.metrics.refused("too_many"),
             () = self.gateway.shutdown.cancelled() => return,
         };
-        if let Some(shaken) = shaken {
-            let stream = TokioIo::new(shaken.stream);
+        if let Some(tls_connection) = tls_connection {
+            let stream = TokioIo::new(tls_connection.stream);
             match self.http2.clone() {
                 Some(routes) => {
-                    self.serve_http2(routes, stream, shaken.client, watcher)
+                    self.serve_http2(routes, stream, tls_connection.client, watcher)
                         .await
                 }
-                None => self.served(stream, shaken.client, watcher).await,
+                None => {
+                    self.serve_http1(stream, tls_connection.client, watcher)
+                        .await
+                }
             }
         }
     }
 
-    async fn served<S>(self, stream: S, client: Option<Arc<VerifiedClient>>, watcher: Watcher)
+    async fn serve_http1<S>(self, stream: S, client: Option<Arc<VerifiedClient>>, watcher: Watcher)
     where
         S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     {
-        let (service, taken) = (self.service.clone(), self.place.clone());
-        let (peer, asked) = (self.peer, Arc::new(AtomicBool::new(false)));
-        let (asks, patience) = (asked.clone(), self.patience.clone());
+        let (service, request_slot) = (self.service.clone(), self.slot.clone());
+        let (peer, had_request) = (self.peer, Arc::new(AtomicBool::new(false)));
+        let (request_seen, write_timeout) = (had_request.clone(), self.write_timeout.clone());
         let router = self.gateway.router.clone();
         let service = service_fn(move |request: Request<Incoming>| {
-            asks.store(true, Ordering::Relaxed);
+            request_seen.store(true, Ordering::Relaxed);
             let (config, version) = (&router.common.config, request.version());
             let request = request.map(Body::new);
             let response = frontend::route(config, service.clone(), peer, client.clone(), request);
-            answered(response, taken.clone(), patience.clone(), version)
+            track_response(
+                response,
+                request_slot.clone(),
+                write_timeout.clone(),
+                version,
+            )
         });
         let http = http(&self.gateway.router.common.config);
         let connection = async {
@@ -240,61 +258,61 @@ impl AcceptedClient {
             connection.as_mut().graceful_shutdown();
             connection.await
         };
-        let is_mute = async {
+        let sent_no_request = async {
             tokio::time::sleep(self.gateway.router.common.config.header_timeout).await;
-            !asked.load(Ordering::Relaxed)
+            !had_request.load(Ordering::Relaxed)
         };
         tokio::select! {
-            true = is_mute => self.gateway.router.common.metrics.turned_away(peer, "slow", &"timed out waiting for a request"),
+            true = sent_no_request => self.gateway.router.common.metrics.log_refused(peer, "slow", &"timed out waiting for a request"),
             ended = connection => if let Err(why) = ended {
-                self.gateway.router.common.metrics.cut(peer, &why, asked.load(Ordering::Relaxed));
+                self.gateway.router.common.metrics.connection_failed(peer, &why, had_request.load(Ordering::Relaxed));
             },
-            () = self.place.given_away() => tracing::debug!("closed an idle connection to accept a new one"),
+            () = self.slot.evicted() => tracing::debug!("closed an idle connection to accept a new one"),
         }
     }
 }
 
-/// Where a request's connection comes from.
+/// The remote address of a request's connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer(SocketAddr);
 
 impl Peer {
-    /// As text, for logs and audit events.
+    /// Formats a request's remote address for logs and audit events.
     pub(crate) fn of<B>(request: &Request<B>) -> String {
         let peer = request.extensions().get::<Self>();
         peer.map_or_else(|| "unknown".to_owned(), |peer| peer.0.to_string())
     }
 }
 
-/// Answers a request; its connection is busy until the last byte of the answer.
-async fn answered(
+/// Awaits the response, and marks the connection as busy until its last byte is sent.
+async fn track_response(
     response: BoxFuture<'static, Response<Body>>,
-    place: Arc<ConnectionSlot>,
-    patience: WriteTimeout,
+    slot: Arc<ConnectionSlot>,
+    write_timeout: WriteTimeout,
     version: Version,
 ) -> Result<Response<Body>, std::convert::Infallible> {
-    let busy = place.busy();
+    let busy = slot.busy();
     let has_no_chunks = version == Version::HTTP_10;
-    let answer = response.await;
-    let is_stream = answer.body().size_hint().exact().is_none();
-    patience.set(is_stream, is_stream && has_no_chunks);
-    Ok(answer.map(|body| connections::holding(body, busy)))
+    let ready_response = response.await;
+    let is_stream = ready_response.body().size_hint().exact().is_none();
+    write_timeout.set(is_stream, is_stream && has_no_chunks);
+    Ok(ready_response.map(|body| connections::with_guard(body, busy)))
 }
 
-fn tuned(stream: TcpStream) -> TcpStream {
-    // Without it a small answer may wait for the acknowledgement of the one before; failing is harmless.
+fn configure_socket(stream: TcpStream) -> TcpStream {
+    // Without `TCP_NODELAY`, a small response may wait for the previous one's ACK. Failure is harmless.
     if let Err(e) = stream.set_nodelay(true) {
         tracing::debug!(error = %e, "TCP_NODELAY");
     }
-    // Finds a follower whose machine is gone, and keeps the place of a silent one in address translators.
-    let probes = socket2::TcpKeepalive::new().with_time(PROBE_AFTER);
+    // Keepalive detects streaming clients whose machine is gone, and preserves NAT entries for idle ones.
+    let probes = socket2::TcpKeepalive::new().with_time(TCP_KEEPALIVE_IDLE);
     if let Err(e) = socket2::SockRef::from(&stream).set_tcp_keepalive(&probes) {
         tracing::debug!(error = %e, "SO_KEEPALIVE");
     }
     stream
 }
 
-fn refuse_open(address: SocketAddr) -> io::Error {
+fn tls_required_error(address: SocketAddr) -> io::Error {
     let port = address.port();
     io::Error::new(
         io::ErrorKind::InvalidInput,

@@ -16,7 +16,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::sandboxes::{self, place};
-use crate::{answer, list};
+use crate::{list, response};
 
 /// What an archive may have for a file beside its content.
 const ENTRY: u64 = 2048;
@@ -59,12 +59,13 @@ async fn seen(app: &App, request: &ApiRequest) -> (Vec<FoundSnapshot>, usize) {
     let seen = |state: &State| -> Vec<FoundSnapshot> {
         let sees = |at: &LocatedSnapshot| {
             let namespace = snapshot_namespace(state, &at.snapshot);
-            visibility.only.is_none() || namespace.is_some_and(|n| visibility.sees(&n.name))
+            visibility.allowed.is_none()
+                || namespace.is_some_and(|n| visibility.can_access(&n.name))
         };
         let found = |at: LocatedSnapshot| FoundSnapshot {
             origin: at.snapshot.origin.clone(),
-            view: view(state, (!at.from_bucket).then_some(at.on), at.snapshot),
-            node: (at.on, at.node),
+            view: view(state, (!at.from_bucket).then_some(at.node_id), at.snapshot),
+            node: (at.node_id, at.node),
         };
         all.into_iter().filter(sees).map(found).collect()
     };
@@ -197,7 +198,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         .read(|state| its.map(|s| view(state, Some(place.on), s)).collect())
         .await;
     views.sort_by(|a, b| a.id.cmp(&b.id));
-    answer::json(&list::slice(request, views, "p", |s| s.id.clone())?)
+    response::json(&list::paginate(request, views, "p", |s| s.id.clone())?)
 }
 
 pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -209,7 +210,7 @@ pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> ApiResult<
     }
     let views = all.into_iter().map(|found| found.view);
     let views = views.filter(|s| within.is_none() || s.namespace.as_deref() == within);
-    answer::json(&list::slice(
+    response::json(&list::paginate(
         request,
         views.collect(),
         "p",
@@ -262,7 +263,7 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
         request.query.text("namespace"),
     )
     .await?;
-    request.means(
+    request.check_namespace(
         &found.view.id,
         found.view.namespace.as_deref().unwrap_or("default"),
     )?;
@@ -290,14 +291,14 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
             .as_ref()
             .map_or("request", |caller| &caller.name);
         app.control
-            .note_removed(&snapshot, format!("by {who}"))
+            .record_snapshot_removal(&snapshot, format!("by {who}"))
             .await?;
     }
     // A listing removes the copies on other nodes.
     let control = app.control.clone();
     prism_spawn::task(async move { control.snapshots(None).await });
-    app.control.count_snapshots().await?;
-    answer::json(&found.view)
+    app.control.update_snapshot_usage().await?;
+    response::json(&found.view)
 }
 
 async fn take(
@@ -371,7 +372,7 @@ pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     if taken.info.upload_failed {
         request.effect.warn("the upload to the bucket failed, so the snapshot is only on its node; the node logs the cause and retries every minute");
     }
-    answer::json(
+    response::json(
         &app.control
             .read(|state| view(state, Some(place.on), taken))
             .await,
@@ -385,7 +386,7 @@ async fn within_quota(
     node: &dyn NodeRpc,
     taken: &Snapshot,
 ) -> ApiResult<()> {
-    app.control.count_snapshots().await?;
+    app.control.update_snapshot_usage().await?;
     let beyond = |s: &State| {
         let used = s.usage(name).resources.disk;
         Some((
@@ -398,7 +399,7 @@ async fn within_quota(
     };
     node.snapshot_call(SnapshotCall::Remove(taken.info.id.clone()))
         .await?;
-    app.control.count_snapshots().await?;
+    app.control.update_snapshot_usage().await?;
     let [size, used] =
         [taken.info.bytes, used.0.saturating_sub(taken.info.bytes)].map(|n| n.div_ceil(1 << 20));
     Err(ApiError::new(

@@ -8,8 +8,8 @@ use prism_types::Reason;
 use serde::Serialize;
 
 use crate::accept::EVENTS;
-use crate::answer;
 use crate::api_error::ApiError;
+use crate::response;
 
 /// An event whose data is a line of JSON, with its end. Without a name it goes to a page's `onmessage`.
 pub(crate) fn of_line(id: &str, name: &str, line: &[u8]) -> Bytes {
@@ -25,7 +25,7 @@ pub(crate) fn of_line(id: &str, name: &str, line: &[u8]) -> Bytes {
 }
 
 pub(crate) fn event(id: &str, name: &str, data: &impl Serialize) -> Bytes {
-    of_line(id, name, &answer::line(data))
+    of_line(id, name, &response::line(data))
 }
 
 /// Says from where a client is to go on that has had no event yet, or none for long.
@@ -66,7 +66,7 @@ pub(crate) async fn try_again(refusal: Response<Body>) -> Response<Body> {
     let why = axum::body::to_bytes(refusal.into_body(), 1 << 20)
         .await
         .unwrap_or_default();
-    answer::of(EVENTS, of_line("", "broken", &why))
+    response::with_type(EVENTS, of_line("", "broken", &why))
 }
 
 pub(crate) fn foreign_id() -> ApiError {

@@ -8,102 +8,101 @@ use bytes::Bytes;
 use futures::stream;
 use tokio::sync::mpsc;
 
-use crate::answer;
 use crate::api_error::ApiError;
 use crate::app::App;
+use crate::response;
 
-/// Pieces that wait for the connection; a full queue makes the writer wait.
-const QUEUE: usize = 2;
-/// Bytes that the pieces of all answers, one each, are to take together.
-const PIECES: usize = 2 << 20;
-/// Smallest and largest piece, bytes.
-const PIECE: (usize, usize) = (4 << 10, 256 << 10);
+/// Maximum number of queued chunks. A full queue blocks the writer.
+const QUEUE_CAPACITY: usize = 2;
+/// Target total size, in bytes, of one chunk from each active stream.
+const CHUNK_BUDGET: usize = 2 << 20;
+/// Minimum and maximum chunk size, in bytes.
+const CHUNK_SIZE_RANGE: (usize, usize) = (4 << 10, 256 << 10);
 
-/// How many answers are being written: the more there are, the smaller their pieces, so that readers that take nothing
-/// hold little.
+/// Counts active streams. Chunks shrink as the count grows, so that stalled readers hold little memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StreamCounter(Arc<()>);
 
 impl StreamCounter {
-    /// Bytes that a writer is to put into one piece now.
-    pub(crate) fn piece(&self) -> usize {
-        (PIECES / Arc::strong_count(&self.0)).clamp(PIECE.0, PIECE.1)
+    /// The current chunk size, in bytes.
+    pub(crate) fn chunk_size(&self) -> usize {
+        (CHUNK_BUDGET / Arc::strong_count(&self.0)).clamp(CHUNK_SIZE_RANGE.0, CHUNK_SIZE_RANGE.1)
     }
 }
 
-/// Where a writer puts its pieces.
+/// The writer's end of a streaming response.
 #[derive(Clone, Debug)]
 pub(crate) struct Sink {
-    pieces: mpsc::Sender<Result<Bytes, std::io::Error>>,
+    chunks: mpsc::Sender<Result<Bytes, std::io::Error>>,
     streams: StreamCounter,
 }
 
-/// The reader is gone.
+/// The client has disconnected.
 #[derive(Debug)]
 pub(crate) struct ReaderGone;
 
-/// Why an answer ends early.
+/// Why a stream ended early.
 pub(crate) enum StreamAbort {
-    Gone,
-    Refused(ApiError),
+    Disconnected,
+    Failed(ApiError),
 }
 
 impl From<ApiError> for StreamAbort {
-    fn from(refusal: ApiError) -> Self {
-        Self::Refused(refusal)
+    fn from(error: ApiError) -> Self {
+        Self::Failed(error)
     }
 }
 
 impl From<ReaderGone> for StreamAbort {
     fn from(_: ReaderGone) -> Self {
-        Self::Gone
+        Self::Disconnected
     }
 }
 
 impl Sink {
-    /// Sends a piece.
-    pub(crate) async fn send(&self, piece: Bytes) -> Result<(), ReaderGone> {
-        self.pieces.send(Ok(piece)).await.map_err(|_| ReaderGone)
+    /// Sends a chunk.
+    pub(crate) async fn send(&self, chunk: Bytes) -> Result<(), ReaderGone> {
+        self.chunks.send(Ok(chunk)).await.map_err(|_| ReaderGone)
     }
 
-    /// Breaks the answer off, so that the reader sees that it is not complete.
-    pub(crate) async fn break_off(&self, why: &str) {
+    /// Aborts the response, so that the client sees that it is incomplete.
+    pub(crate) async fn abort(&self, why: &str) {
         tracing::debug!(why, "a streaming response was aborted");
-        // Nobody to tell when the reader has gone first.
-        let _sent = self
-            .pieces
+        // The client may already have disconnected.
+        let _ = self
+            .chunks
             .send(Err(std::io::Error::other(why.to_owned())))
             .await;
     }
 
-    /// Waits until the reader is gone.
-    pub(crate) async fn gone(&self) {
-        self.pieces.closed().await;
+    /// Waits until the client disconnects.
+    pub(crate) async fn closed(&self) {
+        self.chunks.closed().await;
     }
 
-    /// Bytes to put into one piece now.
-    pub(crate) fn piece(&self) -> usize {
-        self.streams.piece()
+    /// The current chunk size, in bytes.
+    pub(crate) fn chunk_size(&self) -> usize {
+        self.streams.chunk_size()
     }
 }
 
-/// An answer whose body is what `write` sends.
-pub(crate) fn answer<W>(
+/// Creates a response whose body is streamed by `write`.
+pub(crate) fn response<W>(
     app: &App,
-    kind: &'static str,
+    content_type: &'static str,
     write: impl FnOnce(Sink) -> W,
 ) -> Response<Body>
 where
     W: Future<Output = ()> + Send + 'static,
 {
-    let (sender, receiver) = mpsc::channel(QUEUE);
+    let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
     let streams = app.streams.clone();
     prism_spawn::task(write(Sink {
-        pieces: sender,
+        chunks: sender,
         streams,
     }));
-    let pieces = stream::unfold(receiver, |mut receiver| async move {
-        receiver.recv().await.map(|piece| (piece, receiver))
+    let chunks = stream::unfold(receiver, |mut receiver| async move {
+        receiver.recv().await.map(|chunk| (chunk, receiver))
     });
-    answer::of(kind, Body::from_stream(pieces))
+    response::with_type(content_type, Body::from_stream(chunks))
 }

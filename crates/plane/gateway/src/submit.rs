@@ -17,27 +17,28 @@ use crate::app::App;
 use crate::effect::EffectTracker;
 use crate::{contents, idempotency, jobs, sandboxes, sweeps};
 
-/// A body up to this many bytes is read where it came in.
-pub(crate) const SMALL: usize = 16 << 10;
-/// Sandboxes that name no disk share half of a quota: so many, unless it says how many there may be.
-const DISK_PARTS: u32 = 5;
+/// Bodies up to this size are parsed inline instead of on a blocking thread.
+pub(crate) const INLINE_PARSE_BYTES_MAX: usize = 16 << 10;
+/// Sandboxes without a disk size share half of the disk quota. This is the number of shares if the
+/// quota has no sandbox limit.
+const DEFAULT_DISK_SHARES: u32 = 5;
 
 impl From<SpecError> for ApiError {
     fn from(error: SpecError) -> Self {
-        let mut refusal = Self::invalid(error.to_string());
+        let mut api_error = Self::invalid(error.to_string());
         if error.place.line > 0 {
-            refusal = refusal
+            api_error = api_error
                 .detail("line", error.place.line)
                 .detail("column", error.place.column);
         }
         if !error.field.is_empty() {
-            refusal = refusal.detail("field", error.field);
+            api_error = api_error.detail("field", error.field);
         }
-        refusal
+        api_error
     }
 }
 
-/// An answer of the control plane that does not belong to the command: a defect.
+/// Builds the error for a control plane reply that does not match the command, which is a bug.
 pub(crate) fn unexpected(reply: &Reply) -> ApiError {
     ApiError::new(
         Reason::Internal,
@@ -47,37 +48,37 @@ pub(crate) fn unexpected(reply: &Reply) -> ApiError {
 
 async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResult<JobId> {
     let (key, origin, visibility) = (request.key.clone(), request.origin(), request.visibility());
-    let fit = request.query.given("fit");
+    let fit = request.query.optional_flag("fit");
     let may_run_plain = app.control.read(|s| request.may_run_plain(s)).await;
     let ApiRequest {
         body,
-        room,
+        memory: permit,
         effect,
-        digest_of_bytes,
+        legacy_digest: digest_of_bytes,
         ..
     } = request;
-    // Large ones go one at a time, from here until they are in the state or refused.
-    let _turn = match body.len() > SMALL {
-        true => Some(app.reader.lock().await),
+    // Large submissions are processed one at a time, until they are committed or rejected.
+    let _guard = match body.len() > INLINE_PARSE_BYTES_MAX {
+        true => Some(app.submission_lock.lock().await),
         false => None,
     };
     let mut submission = crate::resubmit::read(app, &visibility, kind, body).await?;
-    drop(room);
-    put_into(&visibility, &mut submission.spec.namespace)?;
+    drop(permit);
+    apply_query_namespace(&visibility, &mut submission.spec.namespace)?;
     let namespace = &submission.spec.namespace;
-    let there = |s: &State| s.find_namespace(namespace.as_str(), &visibility).map(drop);
-    app.control.read(there).await?;
-    refuse_without_memory(app).await?;
+    let namespace_exists = |s: &State| s.find_namespace(namespace.as_str(), &visibility).map(drop);
+    app.control.read(namespace_exists).await?;
+    check_memory(app).await?;
     let key = match key {
-        Some(own) => {
-            let shared = idempotency::for_namespace(own, namespace, &app.control).await;
+        Some(token_key) => {
+            let shared = idempotency::for_namespace(token_key, namespace, &app.control).await;
             Some(idempotency::as_stored(shared, digest_of_bytes, &app.control).await)
         }
         None => None,
     };
-    let (ms, entropy) = app.control.mint();
+    let (ms, entropy) = app.control.new_id_parts();
     let (id, spec) = (JobId::new(ms, entropy), &mut submission.spec);
-    if is_new(app, key.as_ref()).await {
+    if is_new_request(app, key.as_ref()).await {
         admit_job(app, &effect, id, spec, may_run_plain, fit).await?;
     }
     let spec = Arc::new(submission.spec);
@@ -87,11 +88,11 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
         blobs: submission.blobs.into_iter().collect(),
         seed: seed(entropy),
     });
-    let answer = app.control.propose_for(command, key, origin).await;
-    if let Err(refusal) = &answer {
-        crate::admission::undo(app, &spec.attached, refusal).await;
+    let result = app.control.propose_for(command, key, origin).await;
+    if let Err(rejection) = &result {
+        crate::admission::undo(app, &spec.attached, rejection).await;
     }
-    match effect.record(answer)? {
+    match effect.record(result)? {
         Reply::JobCreated { id } => {
             if let Err(mut removed) = app.control.read(|s| jobs::by_id_in(s, id).map(drop)).await {
                 removed.rejection.outcome = prism_types::Outcome::Applied;
@@ -121,7 +122,7 @@ pub(crate) async fn admit_job(
         .await?;
     let offload = &spec.attached.offload;
     if offload.cluster.is_some() && offload.rerun_after.is_none() {
-        // It never runs here, so the other cluster resolves its image and decides whether it fits.
+        // The job never runs here, so the other cluster resolves its image and decides whether it fits.
         let secrets = |s: &State| crate::secrets::versions(s, &spec.namespace, &spec.attached);
         return app.control.read(secrets).await.map(drop);
     }
@@ -144,25 +145,25 @@ pub(crate) async fn admit_job(
         may_run_plain,
     };
     match work.admit(app, fit).await {
-        Err(refusal) => {
+        Err(rejection) => {
             app.control
-                .read(|s| crate::pools::reconsider(s, spec, refusal))
+                .read(|s| crate::pools::reconsider(s, spec, rejection))
                 .await
         }
         admitted => admitted,
     }
 }
 
-/// Takes the namespace of the query.
-pub(crate) fn put_into(
+/// Applies the `namespace` query parameter. Fails if the body names a different, non-default namespace.
+pub(crate) fn apply_query_namespace(
     visibility: &prism_state::Visibility,
     namespace: &mut prism_types::Name,
 ) -> ApiResult<()> {
     match &visibility.within {
-        Some(said) if namespace.as_str() == "default" => namespace.clone_from(said),
-        Some(said) if said != namespace => {
+        Some(requested) if namespace.as_str() == "default" => namespace.clone_from(requested),
+        Some(requested) if requested != namespace => {
             return Err(ApiError::invalid(format!(
-                "the query specifies namespace {said}, but the body specifies {namespace}"
+                "the query specifies namespace {requested}, but the body specifies {namespace}"
             ))
             .detail("field", "namespace"));
         }
@@ -171,30 +172,37 @@ pub(crate) fn put_into(
     Ok(())
 }
 
-/// Whether a request is not one that was answered before, which gets the same answer whatever has changed since.
-async fn is_new(app: &App, key: Option<&prism_state::IdempotencyKey>) -> bool {
+/// Returns false for a retry of a completed request, which gets the original response regardless of later changes.
+async fn is_new_request(app: &App, key: Option<&prism_state::IdempotencyKey>) -> bool {
     let Some(key) = key else { return true };
     app.control
-        .read(|s| matches!(prism_state::answered(s, key, app.control.now()), Ok(None)))
+        .read(|s| {
+            matches!(
+                prism_state::stored_reply(s, key, app.control.now()),
+                Ok(None)
+            )
+        })
         .await
 }
 
-/// All results are in the server's memory, and a server that is killed for it does not come up again.
-pub(crate) async fn refuse_without_memory(app: &App) -> ApiResult<()> {
-    let taken = app.control.read(State::footprint).await;
-    let Some(memory) = app.config.memory.filter(|memory| taken.0 > memory.0 / 2) else {
+/// Rejects submissions when memory is low. All results are held in memory, so a server that is
+/// OOM-killed could not start again.
+pub(crate) async fn check_memory(app: &App) -> ApiResult<()> {
+    let used = app.control.read(State::footprint).await;
+    let Some(memory) = app.config.memory.filter(|memory| used.0 > memory.0 / 2) else {
         return Ok(());
     };
-    let (taken, memory) = (taken.0 >> 20, memory.0 >> 20);
+    let (used, memory) = (used.0 >> 20, memory.0 >> 20);
     let why = format!(
-        "jobs and their results use {taken} MiB of the server's {memory} MiB of memory; running work continues. Check usage with prismctl namespace ls, then remove jobs (prismctl job rm) or shorten retention (prismctl namespace set --keep)"
+        "jobs and their results use {used} MiB of the server's {memory} MiB of memory; running work continues. Check usage with prismctl namespace ls, then remove jobs (prismctl job rm) or shorten retention (prismctl namespace set --keep)"
     );
     Err(ApiError::new(Reason::Pressure, why).retryable())
 }
 
-/// Reads a body: a small one at once, a large one off the threads that serve everyone. The body itself is gone before its files are put in their places.
+/// Parses a small body inline and a large one on a blocking thread. The body is freed before its
+/// files are moved into place.
 pub(crate) async fn read(kind: WireKind, body: Bytes) -> ApiResult<prism_spec::Submission> {
-    if body.len() <= SMALL {
+    if body.len() <= INLINE_PARSE_BYTES_MAX {
         return Ok(parse_wire(kind, body)?);
     }
     let parsed = prism_spawn::blocking(move || parse_wire(kind, body));
@@ -206,7 +214,7 @@ pub(crate) async fn read(kind: WireKind, body: Bytes) -> ApiResult<prism_spec::S
     })??)
 }
 
-/// 64 bits of the entropy that an id does not use whole.
+/// Derives a 64-bit seed from `entropy`, of which an ID uses only a part.
 pub(crate) fn seed(entropy: u128) -> u64 {
     let low = u64::try_from(entropy & u128::from(u64::MAX)).unwrap_or_default();
     let high = u64::try_from(entropy >> 64).unwrap_or_default();
@@ -225,17 +233,18 @@ pub(crate) async fn sweep(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
 }
 
 pub(crate) async fn sandbox(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
-    let first =
-        |s: &State| prism_state::answered(s, request.key.as_ref()?, app.control.now()).transpose();
-    let reply = match app.control.read(first).await {
+    let original_reply = |s: &State| {
+        prism_state::stored_reply(s, request.key.as_ref()?, app.control.now()).transpose()
+    };
+    let reply = match app.control.read(original_reply).await {
         Some(reply) => reply?,
         None => create_sandbox(app, &request).await?,
     };
     let Reply::SandboxCreated { id } = reply else {
         return Err(unexpected(&reply));
     };
-    if request.query.given("wait") != Some(false) {
-        settled(app, id).await;
+    if request.query.optional_flag("wait") != Some(false) {
+        wait_until_started(app, id).await;
     }
     sandboxes::by_id(app, id).await
 }
@@ -254,19 +263,19 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
         return Err(ApiError::new(Reason::WrongState, message).retryable());
     }
     let visibility = request.visibility();
-    put_into(&visibility, &mut spec.namespace)?;
+    apply_query_namespace(&visibility, &mut spec.namespace)?;
     let quota = |s: &State| {
         s.find_namespace(spec.namespace.as_str(), &visibility)
             .map(|n| n.quota)
     };
     let quota = app.control.read(quota).await?;
     let (node, size) = crate::snapshots::resolve(app, request, &mut spec).await?;
-    if let Some(all) = quota.disk.filter(|_| spec.resources.disk.0 == 0) {
-        spec.resources.disk = default_disk(all, quota.sandboxes, size);
+    if let Some(disk_quota) = quota.disk.filter(|_| spec.resources.disk.0 == 0) {
+        spec.resources.disk = default_disk(disk_quota, quota.sandboxes, size);
     }
-    let (ms, entropy) = app.control.mint();
+    let (ms, entropy) = app.control.new_id_parts();
     let id = InstanceId::new(ms, entropy);
-    if is_new(app, request.key.as_ref()).await {
+    if is_new_request(app, request.key.as_ref()).await {
         let work = AdmissionRequest {
             noun: "sandbox",
             id: id.0,
@@ -280,18 +289,18 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
             resources: spec.isolation.reserves(spec.resources),
             may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
         };
-        work.admit(app, request.query.given("fit")).await?;
+        work.admit(app, request.query.optional_flag("fit")).await?;
     }
     let (attached, spec) = (spec.attached.clone(), Arc::new(spec));
     let command = match node {
         Some(node) => Command::CreateSandboxOn { id, spec, node },
         None => Command::CreateSandbox { id, spec },
     };
-    let answer = app.propose(request, command).await;
-    if let Err(refusal) = &answer {
-        crate::admission::undo(app, &attached, refusal).await;
+    let result = app.propose(request, command).await;
+    if let Err(rejection) = &result {
+        crate::admission::undo(app, &attached, rejection).await;
     }
-    Ok(answer?)
+    Ok(result?)
 }
 
 /// The disk size of an instance that sets none. Without a size, `quota` would not count its files.
@@ -300,17 +309,17 @@ pub(crate) fn default_disk(
     parts: Option<u32>,
     snapshot_bytes: u64,
 ) -> prism_types::Bytes {
-    let part = quota.0 / u64::from(parts.unwrap_or(DISK_PARTS).max(1)) / 2;
+    let part = quota.0 / u64::from(parts.unwrap_or(DEFAULT_DISK_SHARES).max(1)) / 2;
     prism_types::Bytes::mib((part >> 20).clamp(1, 10 << 10) + snapshot_bytes.div_ceil(1 << 20))
 }
 
-/// Waits until a sandbox neither waits nor starts, or for as long as is configured; answers with its state then.
-pub(crate) async fn settled(app: &App, id: InstanceId) -> Option<InstanceState> {
-    past(app, id, &[InstanceState::Pending, InstanceState::Starting]).await
+/// Waits until a sandbox is no longer pending or starting, or until the configured timeout. Returns its state.
+pub(crate) async fn wait_until_started(app: &App, id: InstanceId) -> Option<InstanceState> {
+    wait_until_not_in(app, id, &[InstanceState::Pending, InstanceState::Starting]).await
 }
 
-/// The same for any states.
-pub(crate) async fn past(
+/// Waits until a sandbox is in none of `states`, or until the configured timeout. Returns its state.
+pub(crate) async fn wait_until_not_in(
     app: &App,
     id: InstanceId,
     states: &[InstanceState],

@@ -17,13 +17,13 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{cursor, limit, page};
-use crate::{answer, attempts, jobs};
+use crate::{attempts, jobs, response};
 
-/// Values that are read from the store at once.
+/// Number of values per store read.
 const RANGE_ITEMS: usize = 64;
-/// About what the results of one answer may take, bytes.
+/// Approximate limit on the results in one response, in bytes.
 pub(crate) const PAGE_BYTES: usize = 12 << 20;
-/// About what a JSON value takes, bytes.
+/// Estimated memory use of one parsed JSON value, in bytes.
 const VALUE_BYTES: usize = 64;
 
 pub(crate) fn name(spec: &JobSpec, index: u32) -> Option<String> {
@@ -44,26 +44,26 @@ pub(crate) fn item(spec: &JobSpec, index: u32) -> Option<String> {
     lines.get(usize::try_from(index).ok()?).map(str::to_owned)
 }
 
-/// A task of a block with its node's name, copied out of the state.
+/// A task and its node's name, copied out of the state.
 #[derive(Clone, Debug)]
 pub(crate) struct TaskRow {
     pub(crate) task: prism_state::TaskView,
     pub(crate) node: Option<String>,
-    /// Of a beam: what a search that learns has chosen for it.
+    /// For a beam, the point chosen by an adaptive search.
     pub(crate) chosen: Option<ChosenPoint>,
-    /// Of a beam: the last line with its metric, unless it failed since.
+    /// For a beam, the last output line with its metric, unless the beam has failed since.
     pub(crate) line: Option<Arc<str>>,
     pub(crate) earlier_attempts: Vec<AttemptRecord>,
 }
 
 impl TaskRow {
-    /// Its point and runner, if it is a beam.
+    /// The task's point and runner, if it is a beam.
     pub(crate) fn beam(&self, spec: &JobSpec) -> Option<BeamRow> {
         spec.sweep()?.row(self.task.index, self.chosen.as_ref())
     }
 }
 
-/// The tasks of a job from `from` on, at most `take`.
+/// Returns up to `take` tasks of a job, starting at index `from`.
 pub(crate) async fn rows(app: &App, job: JobId, from: u32, take: usize) -> Vec<TaskRow> {
     app.control
         .read(|s| {
@@ -90,7 +90,7 @@ pub(crate) async fn rows(app: &App, job: JobId, from: u32, take: usize) -> Vec<T
         .await
 }
 
-/// A task as clients see it, with its record if there is one.
+/// Builds the API view of a task, including its result record if there is one.
 pub(crate) fn view(
     (job, spec): (JobId, &JobSpec),
     row: &TaskRow,
@@ -123,7 +123,7 @@ pub(crate) fn view(
         earlier_attempts: None,
     };
     if let Some(record) = record {
-        view.result = parsed(&record);
+        view.result = parsed_result(&record);
         view.message = message(&record);
         view.notes = notes(&record);
         match record.report.exit {
@@ -139,17 +139,17 @@ pub(crate) fn view(
     view
 }
 
-/// A view as a line of JSON, with its point as it was written.
-/// Where its result has numbers that 64 bits do not hold, such as a seed, it is there as the task printed it.
+/// Serialises a view as one JSON line, with the point exactly as written. A result with numbers
+/// that do not fit in 64 bits, such as a seed, is included exactly as the task printed it.
 pub(crate) fn line(
     mut view: TaskView,
     result: Option<Arc<str>>,
     point: Option<String>,
 ) -> serde_json::Result<Vec<u8>> {
-    const PLACE: &str = "\u{1}result";
+    const PLACEHOLDER: &str = "\u{1}result";
     let exact = result.filter(|text| view.result.is_some() && has_long_number(text));
     if exact.is_some() {
-        view.result = Some(Value::String(PLACE.to_owned()));
+        view.result = Some(Value::String(PLACEHOLDER.to_owned()));
     }
     if let Some(fields) = &mut view.point {
         fields.clear();
@@ -159,15 +159,15 @@ pub(crate) fn line(
         line = line.replacen("\"point\":{}", &format!("\"point\":{point}"), 1);
     }
     if let Some(text) = exact {
-        let place = serde_json::to_string(PLACE)?;
-        line = line.replacen(&place, &text, 1);
+        let placeholder = serde_json::to_string(PLACEHOLDER)?;
+        line = line.replacen(&placeholder, &text, 1);
     }
-    Ok(answer::one_line(line).into_bytes())
+    Ok(response::one_line(line).into_bytes())
 }
 
-/// Whether it may have a number that 64 bits would change.
+/// Whether `text` may contain a number that would lose precision in 64 bits.
 fn has_long_number(text: &str) -> bool {
-    const ALWAYS_FITS: usize = 15;
+    const SAFE_DIGITS: usize = 15;
     let digits = |number: &str| {
         let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
         mantissa
@@ -175,33 +175,34 @@ fn has_long_number(text: &str) -> bool {
             .trim_matches('0')
             .to_owned()
     };
-    let is_changed = |number: &str| match number.contains(['.', 'e', 'E']) {
+    let loses_precision = |number: &str| match number.contains(['.', 'e', 'E']) {
         true => number
             .parse::<f64>()
-            .is_ok_and(|held| digits(&format!("{held:e}")) != digits(number)),
+            .is_ok_and(|float| digits(&format!("{float:e}")) != digits(number)),
         false => number.parse::<i64>().is_err(),
     };
     text.split(|c: char| !c.is_ascii_digit() && !".eE+-".contains(c))
-        .filter(|number| number.len() > ALWAYS_FITS || number.contains(['e', 'E']))
-        .any(is_changed)
+        .filter(|number| number.len() > SAFE_DIGITS || number.contains(['e', 'E']))
+        .any(loses_precision)
 }
 
 /// The result as JSON.
-pub(crate) fn parsed(record: &ResultRecord) -> Option<Value> {
+pub(crate) fn parsed_result(record: &ResultRecord) -> Option<Value> {
     serde_json::from_str(record.result.as_deref()?).ok()
 }
 
-/// Why, for people: what the runtime says, then the last words of the program. `None` for a task that simply completed.
+/// Explains a task's outcome: the runtime's detail, then the tail of stderr. Returns `None` for a
+/// task that completed normally.
 pub(crate) fn message(record: &ResultRecord) -> Option<String> {
     if record.state == TaskState::Completed && record.reason.is_none() {
-        return jobs::some(&record.report.detail);
+        return jobs::non_empty(&record.report.detail);
     }
     let parts = [record.report.detail.as_str(), record.stderr_tail.trim_end()];
     let parts: Vec<&str> = parts.into_iter().filter(|p| !p.is_empty()).collect();
     if parts.is_empty() {
-        return Some(unsaid(record));
+        return Some(fallback_message(record));
     }
-    jobs::some(&parts.join("\n"))
+    jobs::non_empty(&parts.join("\n"))
 }
 
 /// The notes of [`message`]. They accompany every message, so that clients need not infer them.
@@ -217,17 +218,17 @@ pub(crate) fn notes(record: &ResultRecord) -> Option<RunNotes> {
     })
 }
 
-/// One sentence for a task that ended without a word.
-fn unsaid(record: &ResultRecord) -> String {
+/// Describes how a task ended when it has neither a detail nor stderr output.
+fn fallback_message(record: &ResultRecord) -> String {
     let report = &record.report;
     let is_silent = report.stdout_bytes + report.stderr_bytes == 0;
-    let unless = |silent| if is_silent { silent } else { "" };
-    // The reason itself is shown beside it.
+    let if_silent = |suffix| if is_silent { suffix } else { "" };
+    // The reason is displayed separately.
     match report.exit {
         ExitStatus::Code(code) => {
             format!(
                 "{ended_with} code {code}{}",
-                unless(" and printed nothing"),
+                if_silent(" and printed nothing"),
                 ended_with = MessageMarker::ExitCode
             )
         }
@@ -235,7 +236,7 @@ fn unsaid(record: &ResultRecord) -> String {
             let signal = signal_text(signal);
             format!(
                 "it was killed by {signal}{}",
-                unless(" and printed nothing")
+                if_silent(" and printed nothing")
             )
         }
         ExitStatus::Unknown => record
@@ -245,44 +246,45 @@ fn unsaid(record: &ResultRecord) -> String {
     }
 }
 
-/// Recorded results of one block, by task, each the last one of its task.
+/// The latest result record of each task in one block.
 #[derive(Debug)]
 pub(crate) struct Records {
-    found: BTreeMap<u32, ResultRecord>,
-    /// The revision of the store that recorded each.
+    by_index: BTreeMap<u32, ResultRecord>,
+    /// The store revision of each record, by task index.
     pub(crate) revisions: BTreeMap<u32, u64>,
     bytes: usize,
-    /// Nothing is known of tasks from here on.
+    /// The first task index that was not loaded.
     pub(crate) until: u32,
 }
 
 impl Records {
-    pub(crate) fn none(until: u32) -> Self {
+    pub(crate) fn empty(until: u32) -> Self {
         Self {
-            found: BTreeMap::new(),
+            by_index: BTreeMap::new(),
             revisions: BTreeMap::new(),
             bytes: 0,
             until,
         }
     }
 
-    /// The completed tasks of which their node has something to say, such as that a limit held them back.
+    /// Returns the completed tasks that have a note from their node, such as throttling by a limit.
     pub(crate) fn with_notes(&self) -> impl Iterator<Item = &ResultRecord> {
         let completed = self
-            .found
+            .by_index
             .values()
             .filter(|r| r.state == TaskState::Completed);
         completed.filter(|r| r.reason.is_none() && !r.report.detail.is_empty())
     }
 
-    /// Takes a record in; when all together are too large, the ones of the last tasks are left for another time.
-    fn add(&mut self, record: ResultRecord, most: usize) {
+    /// Adds a record. While the total exceeds `max_bytes`, drops the records with the highest
+    /// indexes, to be loaded later.
+    fn add(&mut self, record: ResultRecord, max_bytes: usize) {
         self.bytes += size(&record);
-        if let Some(before) = self.found.insert(record.index, record) {
+        if let Some(before) = self.by_index.insert(record.index, record) {
             self.bytes -= size(&before);
         }
-        while self.bytes > most && self.found.len() > 1 {
-            if let Some((index, last)) = self.found.pop_last() {
+        while self.bytes > max_bytes && self.by_index.len() > 1 {
+            if let Some((index, last)) = self.by_index.pop_last() {
                 self.bytes -= size(&last);
                 self.until = index;
             }
@@ -290,17 +292,22 @@ impl Records {
     }
 }
 
-/// About what a record takes in memory when its result was read as JSON, bytes.
+/// Estimates the memory use of a record with its result parsed as JSON, in bytes.
 pub(crate) fn size(record: &ResultRecord) -> usize {
     let result = record.result.as_deref().unwrap_or_default();
     let values = result.bytes().filter(|b| *b == b',').count();
     result.len() + values * VALUE_BYTES + record.stderr_tail.len()
 }
 
-/// The recorded results of the tasks of `from`'s block from it on, as many as fit into `most` bytes, but at least one.
-pub(crate) async fn records(app: &App, job: JobId, from: u32, most: usize) -> ApiResult<Records> {
+/// Loads result records from task `from` to the end of its block: as many as fit in `max_bytes`, but at least one.
+pub(crate) async fn records(
+    app: &App,
+    job: JobId,
+    from: u32,
+    max_bytes: usize,
+) -> ApiResult<Records> {
     let block = from / BLOCK;
-    let mut found = Records::none((block + 1) * BLOCK);
+    let mut found = Records::empty((block + 1) * BLOCK);
     let mut range = KeyRange::prefix(Key::from(results_prefix(job, block)));
     loop {
         let page = app
@@ -312,7 +319,7 @@ pub(crate) async fn records(app: &App, job: JobId, from: u32, most: usize) -> Ap
             for record in decode_results_of(&item.key, &item.value, from..found.until)? {
                 if (from..found.until).contains(&record.index) {
                     found.revisions.insert(record.index, item.revision.0);
-                    found.add(record, most);
+                    found.add(record, max_bytes);
                 }
             }
         }
@@ -321,18 +328,18 @@ pub(crate) async fn records(app: &App, job: JobId, from: u32, most: usize) -> Ap
             _ => break,
         }
     }
-    // Of a job that was removed meanwhile it would seem that it had no results.
+    // A job that was removed meanwhile would otherwise appear to have no results.
     app.control
         .read(|s| jobs::by_id_in(s, job).map(drop))
         .await?;
     Ok(found)
 }
 
-/// The record that counts for a task: of the attempt at which it ended.
+/// Takes the record of a finished task's final attempt.
 pub(crate) fn record_of(row: &TaskRow, records: &mut Records) -> Option<ResultRecord> {
-    let mut record = records.found.remove(&row.task.index)?;
+    let mut record = records.by_index.remove(&row.task.index)?;
     if row.task.state == TaskState::Cancelled && record.state == TaskState::Failed {
-        // It was to be tried again, and cancelled before that.
+        // The task was cancelled while it waited for a retry.
         let why = summarize_failure(
             record.reason,
             None,
@@ -351,9 +358,9 @@ struct TaskFilter {
 }
 
 impl TaskFilter {
-    fn of(state: &prism_state::State, request: &ApiRequest) -> ApiResult<Self> {
+    fn from_request(state: &prism_state::State, request: &ApiRequest) -> ApiResult<Self> {
         let mut states = TaskState::ALL.to_vec();
-        states.retain(|state| request.query.takes_state(state.as_str()));
+        states.retain(|state| request.query.matches_state(state.as_str()));
         let node = request.query.text("node").map(|name| state.find_node(name));
         Ok(Self {
             states,
@@ -378,12 +385,15 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         .await?;
     let limit = limit(request)?;
     let after: Option<u32> = cursor(request, "t")?;
-    let filter = app.control.read(|s| TaskFilter::of(s, request)).await?;
+    let filter = app
+        .control
+        .read(|s| TaskFilter::from_request(s, request))
+        .await?;
     let first = request.query.number("from").unwrap_or(0) as u32;
     let mut from = after.map_or(first, |index| index.saturating_add(1));
     let mut views: Vec<(u32, String)> = Vec::new();
-    let mut left = PAGE_BYTES;
-    while from < total && views.len() <= limit && left > 0 {
+    let mut bytes_left = PAGE_BYTES;
+    while from < total && views.len() <= limit && bytes_left > 0 {
         let end = ((from / BLOCK + 1) * BLOCK).min(total);
         let length = (end - from) as usize;
         let has_match = |s: &prism_state::State| {
@@ -402,18 +412,18 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             .take(limit + 1 - views.len())
             .collect();
         let mut records = if picked.iter().any(|row| row.task.state.is_final()) {
-            records(app, id, from, left).await?
+            records(app, id, from, bytes_left).await?
         } else {
-            Records::none(end)
+            Records::empty(end)
         };
         from = end;
         for row in picked {
             if row.task.index >= records.until {
-                left = 0;
+                bytes_left = 0;
                 break;
             }
             let record = record_of(&row, &mut records);
-            left = left.saturating_sub(record.as_ref().map_or(0, size));
+            bytes_left = bytes_left.saturating_sub(record.as_ref().map_or(0, size));
             let result = record.as_ref().and_then(|record| record.result.clone());
             let mut task = view((id, &spec), &row, record);
             task.earlier_attempts = attempts::views(&row.earlier_attempts);
@@ -425,10 +435,10 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         }
     }
     let Page { items, next } = page(views, limit, "t", |(index, _)| index.to_string());
-    // When it is full there may be more; the next page says.
+    // A page that reached the size limit may have a successor.
     let next = next.or(items
         .last()
-        .filter(|_| left == 0)
+        .filter(|_| bytes_left == 0)
         .map(|(index, _)| format!("t.{index}")));
-    answer::page_of_texts(items.into_iter().map(|(_, json)| json), next)
+    response::page_of_texts(items.into_iter().map(|(_, json)| json), next)
 }

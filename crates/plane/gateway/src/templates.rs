@@ -9,7 +9,7 @@ use prism_types::Name;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+use crate::{list, response};
 
 const CURSOR_TAG: &str = "template";
 
@@ -39,7 +39,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         rest.take(limit + 1).cloned().collect()
     };
     let items = app.control.read(select).await.iter().map(view).collect();
-    answer::json(&list::page(
+    response::json(&list::page(
         items,
         limit,
         CURSOR_TAG,
@@ -54,7 +54,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         .read(|state| state.template(&namespace, &name).cloned())
         .await
     {
-        Some(record) => answer::json(&view(&record)),
+        Some(record) => response::json(&view(&record)),
         None => Err(ApiError::not_found(format!(
             "there is no template {name} in namespace {namespace}"
         ))),
@@ -73,7 +73,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     };
     app.propose(request, Command::SetTemplate(Box::new(record)))
         .await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -81,5 +81,5 @@ pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let version = request.query.number("if_version");
     app.propose(request, Command::RemoveTemplate(namespace, name, version))
         .await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }

@@ -16,33 +16,36 @@ use tokio_rustls::server::TlsStream;
 use crate::metrics::Metrics;
 use crate::write_timeout::{WriteTimeout, WriteTimeoutStream};
 
-/// How the API shows itself; asked for each connection, for certificates are renewed.
+/// Returns the API's TLS configuration. Called for each connection, because certificates are renewed.
 pub type TlsProvider = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
 
-/// How long a handshake may take.
-const HANDSHAKE: Duration = Duration::from_secs(10);
-/// The type of a record that begins a handshake.
-const RECORD: u8 = 22;
-/// What is sent to whoever speaks HTTP without TLS.
-pub const HINT: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nx-prism-tls-required: 1\r\nconnection: close\r\ncontent-length: 71\r\n\r\nthis port speaks TLS only; nothing was read: use https:// and its pin.\n";
+/// Maximum duration of a handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The TLS record type of a handshake message.
+const HANDSHAKE_RECORD_TYPE: u8 = 22;
+/// The response to a client that sends HTTP without TLS.
+pub const TLS_REQUIRED_RESPONSE: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nx-prism-tls-required: 1\r\nconnection: close\r\ncontent-length: 71\r\n\r\nthis port speaks TLS only; nothing was read: use https:// and its pin.\n";
 
-/// A connection whose other end is known as far as it has shown itself.
+/// An established TLS connection.
 pub(crate) struct TlsConnection {
     pub(crate) stream: TlsStream<WriteTimeoutStream>,
-    /// The certificate of the client, if it has shown one.
+    /// The client's certificate, if it presented one.
     pub(crate) client: Option<Arc<VerifiedClient>>,
 }
 
-/// Shakes hands. Whoever is refused is counted and told of in the log; nothing is left to do then.
-pub(crate) async fn shake(
+/// Performs the handshake. On failure, counts and logs the rejection and returns `None`.
+pub(crate) async fn handshake(
     stream: TcpStream,
     from: SocketAddr,
-    face: &TlsProvider,
-    (metrics, patience): (&Metrics, WriteTimeout),
+    provider: &TlsProvider,
+    (metrics, write_timeout): (&Metrics, WriteTimeout),
 ) -> Option<TlsConnection> {
-    let shaken = tokio::time::timeout(HANDSHAKE, shaken(stream, face, patience));
-    let why = match shaken.await {
-        Ok(Ok(shaken)) => return Some(shaken),
+    let connection = tokio::time::timeout(
+        HANDSHAKE_TIMEOUT,
+        try_handshake(stream, provider, write_timeout),
+    );
+    let why = match connection.await {
+        Ok(Ok(connection)) => return Some(connection),
         Ok(Err(why)) => why,
         Err(_) => TlsRejection::Tls(io::Error::new(
             io::ErrorKind::TimedOut,
@@ -50,11 +53,13 @@ pub(crate) async fn shake(
         )),
     };
     let (kind, why) = match why {
-        TlsRejection::Plain => (
+        TlsRejection::PlainHttp => (
             "plaintext",
             "the client sent HTTP without TLS, which is allowed only on loopback".to_owned(),
         ),
-        TlsRejection::Strange => ("malformed", "the client sent no TLS handshake".to_owned()),
+        TlsRejection::UnknownProtocol => {
+            ("malformed", "the client sent no TLS handshake".to_owned())
+        }
         TlsRejection::Tls(why) => (handshake_kind(&why), why.to_string()),
     };
     metrics.refused(kind);
@@ -62,12 +67,12 @@ pub(crate) async fn shake(
     None
 }
 
-/// Why somebody is turned away.
+/// Why a connection was rejected.
 enum TlsRejection {
-    /// It speaks HTTP as it is.
-    Plain,
-    /// It speaks something else.
-    Strange,
+    /// The client sent plain HTTP.
+    PlainHttp,
+    /// The client sent neither TLS nor HTTP.
+    UnknownProtocol,
     /// The handshake failed.
     Tls(io::Error),
 }
@@ -78,26 +83,26 @@ impl From<io::Error> for TlsRejection {
     }
 }
 
-async fn shaken(
+async fn try_handshake(
     mut stream: TcpStream,
-    face: &TlsProvider,
-    patience: WriteTimeout,
+    provider: &TlsProvider,
+    write_timeout: WriteTimeout,
 ) -> Result<TlsConnection, TlsRejection> {
     let mut first = [0];
     match stream.peek(&mut first).await? {
         0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-        _ if first[0] == RECORD => {}
+        _ if first[0] == HANDSHAKE_RECORD_TYPE => {}
         _ if first[0].is_ascii_uppercase() => {
-            hint(&mut stream).await?;
-            return Err(TlsRejection::Plain);
+            send_tls_hint(&mut stream).await?;
+            return Err(TlsRejection::PlainHttp);
         }
-        _ => return Err(TlsRejection::Strange),
+        _ => return Err(TlsRejection::UnknownProtocol),
     }
-    let stream = WriteTimeoutStream::new(stream, patience);
-    let stream = TlsAcceptor::from(face()).accept(stream).await?;
-    let shown = stream.get_ref().1.peer_certificates();
-    let client = shown
-        .map(VerifiedClient::of)
+    let stream = WriteTimeoutStream::new(stream, write_timeout);
+    let stream = TlsAcceptor::from(provider()).accept(stream).await?;
+    let certificates = stream.get_ref().1.peer_certificates();
+    let client = certificates
+        .map(VerifiedClient::from_chain)
         .transpose()
         .map_err(io::Error::other)?;
     Ok(TlsConnection {
@@ -106,10 +111,11 @@ async fn shaken(
     })
 }
 
-/// Tells whoever speaks plain HTTP what to do. What it has sent is taken from the socket, or it would hear of a broken connection only.
-async fn hint(stream: &mut TcpStream) -> io::Result<()> {
-    let mut sent = [0; 4096];
-    let _bytes = stream.read(&mut sent).await?;
-    stream.write_all(HINT).await?;
+/// Tells a plain HTTP client to use TLS. Reads the request first, because the client would
+/// otherwise only see a connection reset.
+async fn send_tls_hint(stream: &mut TcpStream) -> io::Result<()> {
+    let mut request = [0; 4096];
+    let _bytes = stream.read(&mut request).await?;
+    stream.write_all(TLS_REQUIRED_RESPONSE).await?;
     stream.shutdown().await
 }

@@ -14,56 +14,56 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{cursor, limit, page};
 use crate::submit::unexpected;
-use crate::{answer, auth};
+use crate::{auth, response};
 
-/// Longest name, characters.
+/// Maximum length of a token name, in characters.
 const NAME_MAX: usize = 100;
-/// Most namespaces of one token.
-const LISTED_MAX: usize = 64;
+/// Maximum number of entries in each list of a token's scope.
+const SCOPE_ENTRIES_MAX: usize = 64;
 
 fn view(state: &State, record: &TokenRecord) -> TokenView {
     TokenView {
         id: record.id,
         name: record.name.clone(),
         role: auth::wire_role(record.role),
-        namespaces: listed(record.scope.namespaces.as_ref()),
-        resources: listed(record.scope.nouns.as_ref()),
-        verbs: listed(record.scope.verbs.as_ref()),
-        owner: state.owner(record.id.0).map(|by| by.name.to_string()),
-        owner_token: state.owner(record.id.0).map(|by| by.token),
+        namespaces: to_list(record.scope.namespaces.as_ref()),
+        resources: to_list(record.scope.nouns.as_ref()),
+        verbs: to_list(record.scope.verbs.as_ref()),
+        owner: state.owner(record.id.0).map(|owner| owner.name.to_string()),
+        owner_token: state.owner(record.id.0).map(|owner| owner.token),
         allow_plain: Some(state.may_run_plain(record)),
         created: record.created,
         expires: record.expires,
     }
 }
 
-pub(crate) fn listed<T: Clone>(some: Option<&BTreeSet<T>>) -> Option<Vec<T>> {
-    some.map(|some| some.iter().cloned().collect())
+pub(crate) fn to_list<T: Clone>(entries: Option<&BTreeSet<T>>) -> Option<Vec<T>> {
+    entries.map(|entries| entries.iter().cloned().collect())
 }
 
-/// A part of a scope as it was asked for. None at all would be a token for nothing.
-pub(crate) fn limit_of<T: Ord + Clone>(
+/// Validates one list of a requested scope. An empty list is rejected, because it would permit nothing.
+pub(crate) fn scope_entries<T: Ord + Clone>(
     field: &str,
-    some: Option<&Vec<T>>,
+    entries: Option<&Vec<T>>,
 ) -> ApiResult<Option<BTreeSet<T>>> {
-    let some: Option<BTreeSet<T>> = some.map(|some| some.iter().cloned().collect());
-    if some
+    let entries: Option<BTreeSet<T>> = entries.map(|entries| entries.iter().cloned().collect());
+    if entries
         .as_ref()
-        .is_some_and(|s| s.is_empty() || s.len() > LISTED_MAX)
+        .is_some_and(|s| s.is_empty() || s.len() > SCOPE_ENTRIES_MAX)
     {
         return Err(ApiError::invalid(format!(
-            "{field} must have 1 to {LISTED_MAX} entries; omit it for no limit"
+            "{field} must have 1 to {SCOPE_ENTRIES_MAX} entries; omit it for no limit"
         ))
         .detail("field", field));
     }
-    Ok(some)
+    Ok(entries)
 }
 
 fn scope_of(body: &TokenCreate) -> ApiResult<Scope> {
     Ok(Scope {
-        namespaces: limit_of("namespaces", body.namespaces.as_ref())?,
-        nouns: limit_of("resources", body.resources.as_ref())?,
-        verbs: limit_of("verbs", body.verbs.as_ref())?,
+        namespaces: scope_entries("namespaces", body.namespaces.as_ref())?,
+        nouns: scope_entries("resources", body.resources.as_ref())?,
+        verbs: scope_entries("verbs", body.verbs.as_ref())?,
     })
 }
 
@@ -83,13 +83,13 @@ pub fn check_storable(format: DataFormat, scope: &Scope) -> ApiResult<()> {
     Ok(())
 }
 
-/// Whether a token is there for whoever asks: one that they could have made.
-fn there(request: &ApiRequest, record: &TokenRecord) -> bool {
+/// Whether the caller may see a token, which requires that the caller's scope covers it.
+fn is_visible(request: &ApiRequest, record: &TokenRecord) -> bool {
     let caller = request.caller.as_ref();
     caller.is_none_or(|caller| caller.scope.covers(&record.scope))
 }
 
-/// Refuses what is no name of a token.
+/// Validates a token name.
 pub(crate) fn check_name(name: &str) -> ApiResult<()> {
     let fits = (1..=NAME_MAX).contains(&name.chars().count());
     if !fits || name.chars().any(char::is_control) {
@@ -108,15 +108,15 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     app.control
         .read(|s| check_storable(s.data_format(), &scope))
         .await?;
-    let length = body.expires_in.as_deref().map(parse_duration).transpose();
-    let length = length.map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
-    if length.is_some_and(|length| length.0 == 0) {
+    let lifetime = body.expires_in.as_deref().map(parse_duration).transpose();
+    let lifetime = lifetime.map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
+    if lifetime.is_some_and(|lifetime| lifetime.0 == 0) {
         return Err(
             ApiError::invalid("expires_in must be greater than zero").detail("field", "expires_in")
         );
     }
-    let expires = length.map(|length| app.control.now().after(length));
-    let (ms, entropy) = app.control.mint();
+    let expires = lifetime.map(|lifetime| app.control.now().after(lifetime));
+    let (ms, entropy) = app.control.new_id_parts();
     let minted = TokenId::new(ms, entropy);
     let token = auth::random_token(minted)?;
     let command = Command::CreateToken {
@@ -134,9 +134,9 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         other => return Err(unexpected(&other)),
     };
     let stored = app.control.read(|s| s.token(id).map(|t| t.expires)).await;
-    answer::json(&TokenCreated {
+    response::json(&TokenCreated {
         id,
-        // A repeated request is answered with the first token's id; its secret is gone.
+        // A retried request gets the original token's ID, but the secret is no longer available.
         token: (id == minted).then_some(token.text),
         name: body.name,
         role: body.role,
@@ -154,13 +154,13 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         .control
         .read(|s| {
             s.tokens()
-                .filter(|t| after.is_none_or(|id| t.id > id) && there(request, t))
+                .filter(|t| after.is_none_or(|id| t.id > id) && is_visible(request, t))
                 .take(limit + 1)
                 .map(|t| view(s, t))
                 .collect()
         })
         .await;
-    answer::json(&page(items, limit, "k", |t: &TokenView| t.id.to_string()))
+    response::json(&page(items, limit, "k", |t: &TokenView| t.id.to_string()))
 }
 
 pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
@@ -168,20 +168,21 @@ pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     let id: TokenId = text
         .parse()
         .map_err(|e| ApiError::not_found(format!("there is no token {text:?}: {e}")))?;
-    let hidden = |s: &State| s.token(id).is_some_and(|t| !there(&request, t));
+    let hidden = |s: &State| s.token(id).is_some_and(|t| !is_visible(&request, t));
     if app.control.read(hidden).await {
         return Err(ApiError::not_found(format!("there is no token {id}")));
     }
-    // All tokens come from a server's own one, and careful people revoke that once they have theirs.
+    // All tokens descend from the server's root token, which administrators often revoke once they
+    // have their own. So its descendants are kept by default.
     let is_root = |s: &State| s.token(id).is_some_and(|t| s.is_root_token(t));
-    let keeps_made = match request.query.text("made") {
-        Some(what) => what == "keep",
+    let keep_descendants = match request.query.text("made") {
+        Some(choice) => choice == "keep",
         None => app.control.read(is_root).await,
     };
-    let command = match keeps_made {
+    let command = match keep_descendants {
         true => Command::RevokeToken { id },
-        false => Command::RevokeWithMade { id },
+        false => Command::RevokeTokenTree { id },
     };
     app.propose(&request, command).await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }

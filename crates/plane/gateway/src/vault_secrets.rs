@@ -85,10 +85,10 @@ pub(crate) async fn link(app: &App, request: &ApiRequest) -> ApiResult<Response<
 }
 
 pub(crate) async fn refresh_while_leading(router: Arc<LeaderRouter>) {
-    let mut seats = router.deps.seats.clone();
+    let mut seats = router.deps.leader_watch.clone();
     loop {
-        if matches!(seats.look(), prism_control::LeaderState::Here(_))
-            && let Ok(RouteTarget::Here(app)) = router.place().await
+        if matches!(seats.observe(), prism_control::LeaderState::Local(_))
+            && let Ok(RouteTarget::Local(app)) = router.target().await
         {
             app.stop
                 .run_until_cancelled(refresh_periodically(&app))

@@ -12,10 +12,10 @@ use prism_spec::NamedVolume;
 use prism_state::{Command, NodeMisfit, State, Subject, VolumeCommand, VolumeRecord, VolumeState};
 use prism_types::{Bytes, Name, NodeId, NodeState, Outcome, Reason, Rejection};
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
 pub(crate) use remove::remove;
 pub(crate) use view::{get, list};
@@ -261,7 +261,11 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     check(request, &namespace, &body)?;
     let _turn = app.volumes.lock().await;
     let mut among = app.control.read(permanent_nodes).await;
-    among.retain(|id| app.control.node(*id).is_none_or(|node| node.stages()));
+    among.retain(|id| {
+        app.control
+            .node(*id)
+            .is_none_or(|node| node.supports_staging())
+    });
     refuse_offered(app, &key).await?;
     let node = app
         .control
@@ -274,7 +278,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     })
     .await?;
     let created = |s: &State| Some(view::view(s, s.volume_on(&key, node)?, &s.volume_users()));
-    answer::json(&app.control.read(created).await)
+    response::json(&app.control.read(created).await)
 }
 
 fn choose_node(

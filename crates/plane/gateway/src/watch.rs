@@ -20,28 +20,32 @@ use crate::app::App;
 use crate::auth::{self, Caller};
 use crate::logins::has_logged_out;
 
-/// A body that breaks off when something is over.
+/// A body that aborts when a future completes.
 struct CancellableBody {
     body: Body,
-    over: Pin<Box<dyn Future<Output = ()> + Send>>,
+    cancelled: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
-/// The same answer, broken off soon after the caller's token is no longer good. One that is whole already goes as it is.
-pub(crate) fn while_good(
+/// Aborts a streaming response soon after the caller's token becomes invalid. A fully buffered
+/// response is returned unchanged.
+pub(crate) fn while_token_valid(
     app: &Arc<App>,
     caller: &Caller,
-    answer: Response<Body>,
+    response: Response<Body>,
 ) -> Response<Body> {
-    if answer.body().size_hint().exact().is_some() {
-        return answer;
+    if response.body().size_hint().exact().is_some() {
+        return response;
     }
-    let over = Box::pin(over(app.clone(), caller.clone()));
-    answer.map(|body| Body::new(CancellableBody { body, over }))
+    let cancelled = Box::pin(token_invalidated(app.clone(), caller.clone()));
+    response.map(|body| Body::new(CancellableBody { body, cancelled }))
 }
 
-/// A place for a request that follows something, to be held as long as its answer.
-pub(crate) fn place(app: &App, request: &ApiRequest) -> ApiResult<Option<OwnedSemaphorePermit>> {
-    let waits = !request.route.changes() && request.query.text("wait").is_some()
+/// Acquires a slot for a streaming or long-polling request. Hold it until the response ends.
+pub(crate) fn acquire_slot(
+    app: &App,
+    request: &ApiRequest,
+) -> ApiResult<Option<OwnedSemaphorePermit>> {
+    let waits = !request.route.is_mutating() && request.query.text("wait").is_some()
         || matches!(
             request.route.op,
             Op::AgentStep | Op::AgentWait | Op::AgentCallCreate
@@ -65,7 +69,7 @@ pub(crate) fn place(app: &App, request: &ApiRequest) -> ApiResult<Option<OwnedSe
         })
 }
 
-/// Waits until a job is over, for so long at most, and no longer than this server serves.
+/// Waits until a job finishes, `limit` elapses or the server shuts down.
 pub(crate) async fn job_end(
     app: &Arc<App>,
     request: &ApiRequest,
@@ -78,14 +82,14 @@ pub(crate) async fn job_end(
     .await
 }
 
-/// The same for anything that may come to hold of a job or sandbox.
+/// Like [`job_end`], for any condition on a job or sandbox.
 pub(crate) async fn until(
     app: &Arc<App>,
     request: &ApiRequest,
     target: (prism_types::Id, Duration),
-    holds: impl Fn(&prism_state::State) -> bool,
+    condition: impl Fn(&prism_state::State) -> bool,
 ) -> ApiResult<()> {
-    let check = move |state: &prism_state::State| match holds(state) {
+    let check = move |state: &prism_state::State| match condition(state) {
         true => ControlFlow::Break(()),
         false => ControlFlow::Continue(Duration::ZERO),
     };
@@ -115,7 +119,7 @@ pub(crate) async fn until_paced(
     bounded(app, request, limit, ended).await
 }
 
-/// Waits for `ended` until the time limit, the server's stop or the end of the caller's token.
+/// Waits for `ended` until the time limit, server shutdown, or the expiry or revocation of the caller's token.
 pub(crate) async fn bounded(
     app: &Arc<App>,
     request: &ApiRequest,
@@ -123,7 +127,7 @@ pub(crate) async fn bounded(
     ended: impl Future<Output = ()>,
 ) -> ApiResult<()> {
     let token_ends = async {
-        over(app.clone(), request.caller.clone()?).await;
+        token_invalidated(app.clone(), request.caller.clone()?).await;
         Some(())
     };
     tokio::select! {
@@ -137,12 +141,12 @@ pub(crate) async fn bounded(
 }
 
 /// Waits until the token is revoked or has expired, or the session has ended.
-async fn over(app: Arc<App>, caller: Caller) {
+async fn token_invalidated(app: Arc<App>, caller: Caller) {
     loop {
-        let left = caller.expires.map(|at| at.since(app.control.now()).0);
-        let left = left.map_or(Duration::MAX, |ms| Duration::from_millis(ms + 1));
-        tokio::time::sleep(app.config.token_check.min(left)).await;
-        if !auth::is_good(&app.control, &caller).await
+        let remaining = caller.expires.map(|at| at.since(app.control.now()).0);
+        let remaining = remaining.map_or(Duration::MAX, |ms| Duration::from_millis(ms + 1));
+        tokio::time::sleep(app.config.token_check_interval.min(remaining)).await;
+        if !auth::is_still_valid(&app.control, &caller).await
             || has_logged_out(&app.control, &caller).await
         {
             tracing::info!(token = %caller.token, "closed a stream because its token or session is no longer valid");
@@ -159,7 +163,7 @@ impl HttpBody for CancellableBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        if self.over.as_mut().poll(context).is_ready() {
+        if self.cancelled.as_mut().poll(context).is_ready() {
             let why = std::io::Error::other("the token is no longer valid");
             return Poll::Ready(Some(Err(axum::Error::new(why))));
         }

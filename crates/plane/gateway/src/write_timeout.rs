@@ -12,27 +12,29 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
-/// A stream holds little memory, so its reader may pause. The kernel notices one whose machine is gone.
-const PAUSE_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// Write timeout for streams. They hold little memory, so the reader may pause. The kernel detects
+/// a reader whose machine is gone.
+const STREAM_WRITE_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 /// How long one connection's writes may make no progress.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteTimeout {
-    usual: Duration,
+    default_limit: Duration,
     may_pause: Arc<AtomicBool>,
     ends_by_close: Arc<AtomicBool>,
 }
 
 impl WriteTimeout {
-    pub(crate) fn new(usual: Duration) -> Self {
+    pub(crate) fn new(default_limit: Duration) -> Self {
         Self {
-            usual,
+            default_limit,
             may_pause: Arc::default(),
             ends_by_close: Arc::default(),
         }
     }
 
-    /// Says of the answer that is written now whether its reader may pause, and whether only the end of the connection marks its end.
+    /// Configures the current response: whether its reader may pause, and whether only closing the
+    /// connection marks its end.
     pub(crate) fn set(&self, may_pause: bool, ends_by_close: bool) {
         self.ends_by_close.store(ends_by_close, Ordering::Relaxed);
         self.may_pause.store(may_pause, Ordering::Relaxed);
@@ -40,8 +42,8 @@ impl WriteTimeout {
 
     fn limit(&self) -> Duration {
         match self.may_pause.load(Ordering::Relaxed) {
-            true => PAUSE_MAX,
-            false => self.usual,
+            true => STREAM_WRITE_TIMEOUT,
+            false => self.default_limit,
         }
     }
 }
@@ -50,43 +52,44 @@ impl WriteTimeout {
 #[derive(Debug)]
 pub(crate) struct WriteTimeoutStream {
     stream: TcpStream,
-    patience: WriteTimeout,
-    /// Runs while a write is stuck.
-    stuck: Option<Pin<Box<Sleep>>>,
+    timeout: WriteTimeout,
+    /// Timer that runs while a write is blocked.
+    stall_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl WriteTimeoutStream {
-    pub(crate) fn new(stream: TcpStream, patience: WriteTimeout) -> Self {
+    pub(crate) fn new(stream: TcpStream, timeout: WriteTimeout) -> Self {
         Self {
             stream,
-            patience,
-            stuck: None,
+            timeout,
+            stall_timer: None,
         }
     }
 
-    /// nginx speaks HTTP/1.0, where a close says that the answer is whole. So until that is true a close is a reset, also the kernel's after `kill -9`.
+    /// nginx uses HTTP/1.0, where a clean close means that the response is complete. Until it is,
+    /// any close must send a reset, including the kernel's close after `kill -9`.
     fn reset_unless_finished(&self) -> io::Result<()> {
-        match self.patience.ends_by_close.swap(false, Ordering::Relaxed) {
+        match self.timeout.ends_by_close.swap(false, Ordering::Relaxed) {
             true => SockRef::from(&self.stream).set_linger(Some(Duration::ZERO)),
             false => Ok(()),
         }
     }
 
-    /// Passes progress on; without any, says when it is enough.
-    fn judged<T>(
+    /// Returns `progress` if it is ready. Otherwise fails once the write has been blocked for too long.
+    fn enforce_timeout<T>(
         &mut self,
         context: &mut Context<'_>,
         progress: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         if progress.is_ready() {
-            self.stuck = None;
+            self.stall_timer = None;
             return progress;
         }
-        let patience = self.patience.limit();
-        let stuck = self
-            .stuck
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(Instant::now() + patience)));
-        ready!(stuck.as_mut().poll(context));
+        let timeout = self.timeout.limit();
+        let stall_timer = self
+            .stall_timer
+            .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(Instant::now() + timeout)));
+        ready!(stall_timer.as_mut().poll(context));
         Poll::Ready(Err(io::Error::new(
             io::ErrorKind::TimedOut,
             "timed out waiting for the client to read",
@@ -98,9 +101,9 @@ impl AsyncRead for WriteTimeoutStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        into: &mut ReadBuf<'_>,
+        buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, into)
+        Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
 
@@ -108,21 +111,21 @@ impl AsyncWrite for WriteTimeoutStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        from: &[u8],
+        data: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.reset_unless_finished()?;
-        let progress = Pin::new(&mut self.stream).poll_write(context, from);
-        self.judged(context, progress)
+        let progress = Pin::new(&mut self.stream).poll_write(context, data);
+        self.enforce_timeout(context, progress)
     }
 
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        from: &[io::IoSlice<'_>],
+        data: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.reset_unless_finished()?;
-        let progress = Pin::new(&mut self.stream).poll_write_vectored(context, from);
-        self.judged(context, progress)
+        let progress = Pin::new(&mut self.stream).poll_write_vectored(context, data);
+        self.enforce_timeout(context, progress)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -5,49 +5,52 @@ use crate::harness;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use harness::{Answer, Request, Server, bare, config, http, server};
+use harness::{HttpResponse, Request, Server, config, http, server, without_node};
 use prism_api::Role;
 use prism_gateway::GatewayConfig;
 use prism_types::{Millis, Scope};
 use serde_json::{Value, json};
 
-fn within(namespace: &str) -> Scope {
+fn namespace_scope(namespace: &str) -> Scope {
     Scope {
         namespaces: Some(BTreeSet::from([namespace.parse().unwrap()])),
         ..Scope::default()
     }
 }
 
-async fn send(server: &Server, token: &str, method: &str, path: &str, body: Value) -> Answer {
+async fn send(server: &Server, token: &str, method: &str, path: &str, body: Value) -> HttpResponse {
     let mut request = Request::new(method, path).token(token);
     if !body.is_null() {
         request.body = body.to_string().into_bytes();
     }
-    server.ask(request).await
+    server.send(request).await
 }
 
 async fn audits(server: &Server, token: &str) -> Vec<Value> {
     let path = "/api/v1/events?kind=audit&limit=1000";
-    let page = server.ask(Request::get(path).token(token)).await.ok();
+    let page = server.send(Request::get(path).token(token)).await.ok();
     page.json()["items"].as_array().unwrap().clone()
 }
 
-/// Somebody who asks.
-struct As<'a>(&'a Server, &'a str);
+/// An API client that uses one token.
+struct ApiClient<'a>(&'a Server, &'a str);
 
-impl As<'_> {
-    /// Asks, and is answered with success.
+impl ApiClient<'_> {
+    /// Sends a request and expects success.
     async fn ok(&self, method: &str, path: &str, body: Value) -> Value {
         let path = format!("/api/v1{path}");
-        let answer = send(self.0, self.1, method, &path, body).await.ok();
-        serde_json::from_slice(&answer.body).unwrap_or_default()
+        let response = send(self.0, self.1, method, &path, body).await.ok();
+        serde_json::from_slice(&response.body).unwrap_or_default()
     }
 
-    /// Asks, and is refused; why.
-    async fn no(&self, status: u16, method: &str, path: &str, body: Value) -> String {
+    /// Sends a request, expects the error `status` and returns the message.
+    async fn rejected(&self, status: u16, method: &str, path: &str, body: Value) -> String {
         let path = format!("/api/v1{path}");
-        let answer = send(self.0, self.1, method, &path, body).await;
-        answer.error(status)["message"].as_str().unwrap().to_owned()
+        let response = send(self.0, self.1, method, &path, body).await;
+        response.error(status)["message"]
+            .as_str()
+            .unwrap()
+            .to_owned()
     }
 
     async fn post(&self, path: &str, body: Value) -> Value {
@@ -58,23 +61,24 @@ impl As<'_> {
 const TEAM: &str = "/namespaces/team";
 
 #[tokio::test]
-async fn a_namespace_is_made_shown_changed_and_removed() {
+async fn a_namespace_is_created_listed_updated_and_removed() {
     let server = server().await;
     let admin = server.token(Role::Admin).await;
-    let a = As(&server, &admin);
+    let a = ApiClient(&server, &admin);
     let new = format!("{TEAM}?new=true");
     let quota = json!({"cpu": "2", "memory": "1Gi", "sandboxes": 1});
-    let made = a.ok("PUT", &new, quota.clone()).await;
-    assert_eq!(made["quota"]["cpu"], "2");
-    a.no(409, "PUT", &new, quota).await;
+    let created = a.ok("PUT", &new, quota.clone()).await;
+    assert_eq!(created["quota"]["cpu"], "2");
+    a.rejected(409, "PUT", &new, quota).await;
     let why = a
-        .no(404, "PUT", "/namespaces/taem?new=false", json!({}))
+        .rejected(404, "PUT", "/namespaces/taem?new=false", json!({}))
         .await;
     assert!(why.contains("did you mean team"), "{why}");
-    a.no(400, "PUT", "/namespaces/Team%20A", json!({})).await;
-    a.no(400, "PUT", TEAM, json!({"cpus": 1})).await;
+    a.rejected(400, "PUT", "/namespaces/Team%20A", json!({}))
+        .await;
+    a.rejected(400, "PUT", TEAM, json!({"cpus": 1})).await;
     let why = a
-        .no(409, "DELETE", "/namespaces/default", Value::Null)
+        .rejected(409, "DELETE", "/namespaces/default", Value::Null)
         .await;
     assert!(why.contains("default namespace cannot be removed"), "{why}");
     let list = a.ok("GET", "/namespaces", Value::Null).await;
@@ -86,14 +90,14 @@ async fn a_namespace_is_made_shown_changed_and_removed() {
         .collect();
     assert_eq!(names, ["default", "team"]);
     a.ok("DELETE", TEAM, Value::Null).await;
-    a.no(404, "GET", TEAM, Value::Null).await;
+    a.rejected(404, "GET", TEAM, Value::Null).await;
 }
 
 #[tokio::test]
-async fn what_a_quota_does_not_hold_is_refused_and_usage_is_shown() {
+async fn work_over_quota_is_rejected_and_usage_is_reported() {
     let server = server().await;
     let admin = server.token(Role::Admin).await;
-    let a = As(&server, &admin);
+    let a = ApiClient(&server, &admin);
     a.ok("PUT", TEAM, json!({"cpu": "2", "sandboxes": 1})).await;
     let sandbox = |name: &str, namespace: &str| json!({"name": name, "namespace": namespace, "resources": {"cpu": "1", "memory": "256Mi"}});
     a.post("/sandboxes", sandbox("box", "team")).await;
@@ -103,38 +107,38 @@ async fn what_a_quota_does_not_hold_is_refused_and_usage_is_shown() {
         (&json!(1), &json!("1"))
     );
     let full = a
-        .no(429, "POST", "/sandboxes", sandbox("box2", "team"))
+        .rejected(429, "POST", "/sandboxes", sandbox("box2", "team"))
         .await;
     assert!(full.contains("sandboxes 1 of 1 in use"), "{full}");
-    // The same name elsewhere is another sandbox.
+    // The same name in another namespace is a different sandbox.
     a.post("/sandboxes", sandbox("box", "default")).await;
-    a.no(409, "GET", "/sandboxes/box", Value::Null).await;
+    a.rejected(409, "GET", "/sandboxes/box", Value::Null).await;
     let found = a
         .ok("GET", "/sandboxes/box?namespace=team", Value::Null)
         .await;
     assert_eq!(found["namespace"], "team");
-    a.no(400, "GET", "/sandboxes/box?namespace=Team", Value::Null)
+    a.rejected(400, "GET", "/sandboxes/box?namespace=Team", Value::Null)
         .await;
     let large =
         json!({"job": "x", "namespace": "team", "command": ["x"], "resources": {"cpu": "3"}});
-    let why = a.no(400, "POST", "/jobs", large).await;
+    let why = a.rejected(400, "POST", "/jobs", large).await;
     assert!(why.contains("3 cpu (quota: 2)"), "{why}");
-    let why = a.no(409, "DELETE", TEAM, Value::Null).await;
+    let why = a.rejected(409, "DELETE", TEAM, Value::Null).await;
     assert!(why.contains("1 sandboxes"), "{why}");
-    let gone = format!("/sandboxes/{}", found["id"].as_str().unwrap());
-    a.ok("DELETE", &gone, Value::Null).await;
+    let sandbox_path = format!("/sandboxes/{}", found["id"].as_str().unwrap());
+    a.ok("DELETE", &sandbox_path, Value::Null).await;
     let empty = |c: prism_control::Control| async move {
         let team = "team".parse().unwrap();
         c.read(|s| s.usage(&team).sandboxes == 0).await
     };
-    server.until(empty).await;
+    server.wait_until(empty).await;
     a.ok("DELETE", TEAM, Value::Null).await;
 }
 
 #[tokio::test]
 async fn explain_says_which_part_of_the_quota_is_too_small() {
-    // No node is connected, so nothing ever ends.
-    let server = bare(config()).await;
+    // No node is connected, so nothing ever finishes.
+    let server = without_node(config()).await;
     let admin = server.token(Role::Admin).await;
     let path = "/api/v1/namespaces/team";
     send(&server, &admin, "PUT", path, json!({"instances": 0}))
@@ -150,8 +154,8 @@ async fn explain_says_which_part_of_the_quota_is_too_small() {
         .await
         .ok();
     let explain = Request::get("/api/v1/explain/box").token(&admin);
-    let said = server.ask(explain).await.ok().json();
-    let summary = said["summary"].as_str().unwrap();
+    let explanation = server.send(explain).await.ok().json();
+    let summary = explanation["summary"].as_str().unwrap();
     assert_eq!(
         summary,
         "the quota of namespace team is too small: it needs 1 cpu (quota: 500m)"
@@ -159,19 +163,19 @@ async fn explain_says_which_part_of_the_quota_is_too_small() {
 }
 
 #[tokio::test]
-async fn a_scoped_token_is_made_shown_and_makes_no_larger_one() {
-    let server = bare(config()).await;
+async fn a_scoped_token_cannot_create_or_see_a_broader_token() {
+    let server = without_node(config()).await;
     server.namespace("team").await;
     let admin = server.token(Role::Admin).await;
     let path = "/api/v1/tokens";
     let body = json!({"name": "lead", "role": "admin", "namespaces": ["team"],
         "resources": ["jobs", "tokens"], "expires_in": "1h"});
-    let made = send(&server, &admin, "POST", path, body.clone())
+    let created = send(&server, &admin, "POST", path, body.clone())
         .await
         .ok()
         .json();
-    assert_eq!(made["namespaces"], json!(["team"]));
-    let lead = made["token"].as_str().unwrap();
+    assert_eq!(created["namespaces"], json!(["team"]));
+    let lead = created["token"].as_str().unwrap();
     let smaller = json!({"name": "eyes", "role": "viewer", "namespaces": ["team"],
         "resources": ["jobs"], "verbs": ["read"], "expires_in": "1m"});
     send(&server, lead, "POST", path, smaller.clone())
@@ -196,14 +200,16 @@ async fn a_scoped_token_is_made_shown_and_makes_no_larger_one() {
         ("resources", json!(["job"])),
         ("namespaces", json!(["A"])),
     ] {
-        let mut odd = smaller.clone();
-        odd[field] = value;
-        send(&server, &admin, "POST", path, odd).await.error(400);
+        let mut invalid = smaller.clone();
+        invalid[field] = value;
+        send(&server, &admin, "POST", path, invalid)
+            .await
+            .error(400);
     }
     let list = |token: &str| Request::get(path).token(token);
-    let all = server.ask(list(&admin)).await.ok().json();
+    let all = server.send(list(&admin)).await.ok().json();
     assert_eq!(all["items"].as_array().unwrap().len(), 3);
-    let own = server.ask(list(lead)).await.ok().json();
+    let own = server.send(list(lead)).await.ok().json();
     assert_eq!(own["items"].as_array().unwrap().len(), 2);
     let is_own = |token: &&Value| own["items"].as_array().unwrap().contains(token);
     let mut others = all["items"].as_array().unwrap().iter();
@@ -212,34 +218,38 @@ async fn a_scoped_token_is_made_shown_and_makes_no_larger_one() {
     send(&server, lead, "DELETE", &root, Value::Null)
         .await
         .error(404);
-    server.ask(list(&admin)).await.ok();
+    server.send(list(&admin)).await.ok();
 }
 
-fn quick() -> GatewayConfig {
+fn fast_token_check() -> GatewayConfig {
     GatewayConfig {
-        token_check: Duration::from_millis(100),
+        token_check_interval: Duration::from_millis(100),
         ..config()
     }
 }
 
-/// Opens a stream and reads it to its end, which a test brings about once it has begun.
-async fn until_it_ends(server: &Server, token: &str, end: impl Future<Output = ()>) -> Answer {
+/// Opens an event stream, runs `end` and reads until the stream closes.
+async fn read_stream_until_closed(
+    server: &Server,
+    token: &str,
+    end: impl Future<Output = ()>,
+) -> HttpResponse {
     let request = Request::get("/api/v1/events?follow=true&since=0").token(token);
     let address = server.address;
     let stream = tokio::spawn(async move { http::raw(address, &request.bytes()).await });
     end.await;
-    // It reads for 30 s at most.
+    // The read times out after 30 s.
     let bytes = stream.await.unwrap();
     http::parse(&bytes)
 }
 
 #[tokio::test]
-async fn a_stream_ends_when_its_token_is_revoked_and_others_go_on() {
-    let server = bare(quick()).await;
+async fn revoking_a_token_closes_only_its_streams() {
+    let server = without_node(fast_token_check()).await;
     let admin = server.token(Role::Admin).await;
     server.namespace("team").await;
-    let (id, token) = server.scoped(Role::Viewer, Scope::default()).await;
-    let answer = until_it_ends(&server, &token, async {
+    let (id, token) = server.scoped_token(Role::Viewer, Scope::default()).await;
+    let response = read_stream_until_closed(&server, &token, async {
         tokio::time::sleep(Duration::from_millis(300)).await;
         let path = format!("/api/v1/tokens/{id}");
         send(&server, &admin, "DELETE", &path, Value::Null)
@@ -247,34 +257,37 @@ async fn a_stream_ends_when_its_token_is_revoked_and_others_go_on() {
             .ok();
     })
     .await;
-    assert_eq!(answer.status, 200);
-    assert!(answer.text().contains("team"));
-    // Broken off and not ended in order: the reader sees that there would have been more.
-    let good = Request::get("/api/v1/events?follow=true")
+    assert_eq!(response.status, 200);
+    assert!(response.text().contains("team"));
+    // A stream with a valid token stays open.
+    let valid_request = Request::get("/api/v1/events?follow=true")
         .token(&admin)
         .bytes();
-    let still = tokio::time::timeout(Duration::from_secs(1), http::raw(server.address, &good));
-    assert!(still.await.is_err(), "a good token's stream goes on");
+    let read = tokio::time::timeout(
+        Duration::from_secs(1),
+        http::raw(server.address, &valid_request),
+    );
+    assert!(read.await.is_err(), "a good token's stream goes on");
 }
 
 #[tokio::test]
 async fn a_stream_ends_when_its_token_expires() {
     let slow = GatewayConfig {
-        token_check: Duration::from_secs(600),
+        token_check_interval: Duration::from_secs(600),
         ..config()
     };
-    let server = bare(slow).await;
+    let server = without_node(slow).await;
     let soon = server.control.now().after(Millis(800));
-    let made = server.token_until(Role::Viewer, Scope::default(), Some(soon));
-    let (_, token) = made.await;
-    let answer = until_it_ends(&server, &token, async {}).await;
-    assert_eq!(answer.status, 200);
+    let created = server.token_until(Role::Viewer, Scope::default(), Some(soon));
+    let (_, token) = created.await;
+    let response = read_stream_until_closed(&server, &token, async {}).await;
+    assert_eq!(response.status, 200);
     assert!(server.control.now() >= soon);
 }
 
 #[tokio::test]
-async fn jobs_that_wait_are_paused_resumed_and_cancelled_with_audit_events() {
-    let server = bare(config()).await;
+async fn pausing_resuming_and_cancelling_queued_jobs_is_audited() {
+    let server = without_node(config()).await;
     let admin = server.token(Role::Admin).await;
     let job = json!({"job": "j", "command": ["x"]});
     send(&server, &admin, "POST", "/api/v1/jobs", job)
@@ -285,8 +298,8 @@ async fn jobs_that_wait_are_paused_resumed_and_cancelled_with_audit_events() {
         .await
         .ok();
     for verb in ["pause", "resume", "cancel"] {
-        for thing in ["jobs/j", "sweeps/s"] {
-            let path = format!("/api/v1/{thing}/{verb}");
+        for target in ["jobs/j", "sweeps/s"] {
+            let path = format!("/api/v1/{target}/{verb}");
             send(&server, &admin, "POST", &path, Value::Null).await.ok();
         }
     }
@@ -295,7 +308,7 @@ async fn jobs_that_wait_are_paused_resumed_and_cancelled_with_audit_events() {
         .iter()
         .map(|e| e["audit"]["op"].as_str().unwrap())
         .collect();
-    let wanted = [
+    let expected = [
         "job_submit",
         "sweep_submit",
         "job_pause",
@@ -305,8 +318,8 @@ async fn jobs_that_wait_are_paused_resumed_and_cancelled_with_audit_events() {
         "job_cancel",
         "sweep_cancel",
     ];
-    assert_eq!(ops, wanted);
-    // Once more changes nothing, so there is nothing to keep.
+    assert_eq!(ops, expected);
+    // A repeated cancel changes nothing, so it is not audited.
     send(
         &server,
         &admin,
@@ -320,8 +333,8 @@ async fn jobs_that_wait_are_paused_resumed_and_cancelled_with_audit_events() {
 }
 
 #[tokio::test]
-async fn audit_events_are_for_administrators_and_of_their_namespaces() {
-    let server = bare(config()).await;
+async fn audit_events_are_visible_only_to_admins_of_their_namespace() {
+    let server = without_node(config()).await;
     server.namespace("team").await;
     let admin = server.token(Role::Admin).await;
     for namespace in ["team", "default"] {
@@ -331,7 +344,9 @@ async fn audit_events_are_for_administrators_and_of_their_namespaces() {
             .ok();
     }
     assert_eq!(audits(&server, &admin).await.len(), 2);
-    let (_, lead) = server.scoped(Role::Admin, within("team")).await;
+    let (_, lead) = server
+        .scoped_token(Role::Admin, namespace_scope("team"))
+        .await;
     let own = audits(&server, &lead).await;
     assert_eq!(own.len(), 1);
     assert_eq!(own[0]["namespace"], "team");
@@ -340,21 +355,21 @@ async fn audit_events_are_for_administrators_and_of_their_namespaces() {
         for kind in ["audit", "audit.job_submit"] {
             let path = format!("/api/v1/events?kind={kind}");
             server
-                .ask(Request::get(&path).token(&token))
+                .send(Request::get(&path).token(&token))
                 .await
                 .error(403);
         }
         let all = server
-            .ask(Request::get("/api/v1/events").token(&token))
+            .send(Request::get("/api/v1/events").token(&token))
             .await
             .ok();
         assert!(!all.text().contains("audit"));
         assert!(all.text().contains("job.submitted"));
         let verify = Request::get("/api/v1/events/verify").token(&token);
-        server.ask(verify).await.error(403);
+        server.send(verify).await.error(403);
     }
     let family = Request::get("/api/v1/events?kind=job&namespace=team").token(&admin);
-    let family = server.ask(family).await.ok().json();
+    let family = server.send(family).await.ok().json();
     let kinds: Vec<&Value> = family["items"]
         .as_array()
         .unwrap()
@@ -366,18 +381,18 @@ async fn audit_events_are_for_administrators_and_of_their_namespaces() {
 
 #[tokio::test]
 async fn only_administrators_see_token_events() {
-    let server = bare(config()).await;
+    let server = without_node(config()).await;
     for role in [Role::Admin, Role::Operator, Role::Submitter, Role::Viewer] {
         let token = server.token(role).await;
         let request = Request::get("/api/v1/events").token(&token);
-        let events = server.ask(request).await.ok();
+        let events = server.send(request).await.ok();
         assert_eq!(events.text().contains("token.created"), role == Role::Admin);
     }
 }
 
 #[tokio::test]
-async fn what_is_denied_is_counted_and_never_stored() {
-    let server = bare(config()).await;
+async fn denied_requests_are_counted_but_not_stored() {
+    let server = without_node(config()).await;
     let viewer = server.token(Role::Viewer).await;
     let before = server.control.read(|s| s.meta().events_next).await;
     let revision = server.control.store().status().revision;
@@ -386,11 +401,11 @@ async fn what_is_denied_is_counted_and_never_stored() {
         send(&server, &viewer, "POST", "/api/v1/jobs", job)
             .await
             .error(403);
-        server.ask(Request::get("/api/v1/jobs")).await.error(401);
+        server.send(Request::get("/api/v1/jobs")).await.error(401);
     }
     assert_eq!(server.control.read(|s| s.meta().events_next).await, before);
     assert_eq!(server.control.store().status().revision, revision);
-    let metrics = server.ask(Request::get("/metrics")).await.ok().text();
+    let metrics = server.send(Request::get("/metrics")).await.ok().text();
     for line in [
         "prism_denied_total{route=\"JobSubmit\",reason=\"forbidden\"} 30",
         "prism_denied_total{route=\"JobList\",reason=\"unauthenticated\"} 30",

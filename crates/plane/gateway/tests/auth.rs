@@ -2,28 +2,28 @@
 
 use crate::harness;
 
-use harness::{Request, bare, config};
+use harness::{Request, config, without_node};
 use prism_api::{Access, ROUTES, Role};
 use prism_state::Command;
 
-/// A path of a route that names nothing that exists.
+/// Fills a route template with IDs that do not exist.
 fn target(path: &str) -> String {
     path.replace("{id}", "nothing-here")
         .replace("{exec}", "nothing")
 }
 
 #[tokio::test]
-async fn without_any_token_everything_is_refused_with_how_to_set_one() {
-    let server = bare(config()).await;
+async fn a_server_without_tokens_rejects_requests_with_a_setup_hint() {
+    let server = without_node(config()).await;
     for route in ROUTES {
-        let answer = server
-            .ask(Request::new(route.method.as_str(), &target(route.path)))
+        let response = server
+            .send(Request::new(route.method.as_str(), &target(route.path)))
             .await;
         match route.access {
-            Access::Open if route.op == prism_api::Op::StackPush => drop(answer.error(401)),
-            Access::Open => assert!(answer.status < 300, "{}", route.path),
+            Access::Open if route.op == prism_api::Op::StackPush => drop(response.error(401)),
+            Access::Open => assert!(response.status < 300, "{}", route.path),
             Access::Token(_) => {
-                let error = answer.error(503);
+                let error = response.error(503);
                 assert_eq!(error["reason"], "unauthenticated", "{}", route.path);
                 assert!(error["message"].as_str().unwrap().contains("prismd dev"));
             }
@@ -32,88 +32,88 @@ async fn without_any_token_everything_is_refused_with_how_to_set_one() {
 }
 
 #[tokio::test]
-async fn a_token_that_is_wrong_in_any_way_is_refused() {
-    let server = bare(config()).await;
-    let good = server.token(Role::Admin).await;
+async fn invalid_tokens_are_rejected() {
+    let server = without_node(config()).await;
+    let valid = server.token(Role::Admin).await;
     let flipped = {
-        let mut text = good.clone().into_bytes();
+        let mut text = valid.clone().into_bytes();
         let last = text.last_mut().unwrap();
         *last = if *last == b'0' { b'1' } else { b'0' };
         String::from_utf8(text).unwrap()
     };
     let other = format!("pt_{}_{}", "0".repeat(26), "0".repeat(64));
     let cluster = || Request::get("/api/v1/cluster");
-    server.ask(cluster().token(&good)).await.ok();
+    server.send(cluster().token(&valid)).await.ok();
     for bad in [
         flipped.as_str(),
         &other,
-        &good[..good.len() - 1],
+        &valid[..valid.len() - 1],
         "",
         "pt_",
         "x y z",
-        &good.to_uppercase(),
+        &valid.to_uppercase(),
     ] {
-        server.ask(cluster().token(bad)).await.error(401);
+        server.send(cluster().token(bad)).await.error(401);
     }
-    for header in ["Basic YTpi", "Bearer", &good, "bearer\tx"] {
+    for header in ["Basic YTpi", "Bearer", &valid, "bearer\tx"] {
         server
-            .ask(cluster().header("authorization", header))
+            .send(cluster().header("authorization", header))
             .await
             .error(401);
     }
-    let lower = format!("bearer {good}");
+    let lower = format!("bearer {valid}");
     server
-        .ask(cluster().header("authorization", &lower))
+        .send(cluster().header("authorization", &lower))
         .await
         .ok();
 }
 
 #[tokio::test]
-async fn tokens_are_made_shown_once_listed_and_revoked() {
-    let server = bare(config()).await;
+async fn tokens_are_created_shown_once_listed_and_revoked() {
+    let server = without_node(config()).await;
     let admin = server.token(Role::Admin).await;
-    let make = Request::post(
+    let create = Request::post(
         "/api/v1/tokens",
         r#"{"name": "ci", "role": "submitter", "expires_in": "1h"}"#,
     )
     .token(&admin)
     .header("idempotency-key", "make-ci");
-    let made = server.ask(make.clone()).await.ok();
-    assert_eq!(made.status, 201);
-    let made = made.json();
-    let token = made["token"].as_str().unwrap().to_owned();
+    let created = server.send(create.clone()).await.ok();
+    assert_eq!(created.status, 201);
+    let created = created.json();
+    let token = created["token"].as_str().unwrap().to_owned();
     server
-        .ask(Request::get("/api/v1/jobs").token(&token))
+        .send(Request::get("/api/v1/jobs").token(&token))
         .await
         .ok();
-    let again = server.ask(make).await.ok().json();
+    let retried = server.send(create).await.ok().json();
     assert_eq!(
-        (&again["id"], &again["token"]),
-        (&made["id"], &serde_json::Value::Null)
+        (&retried["id"], &retried["token"]),
+        (&created["id"], &serde_json::Value::Null)
     );
     let list = server
-        .ask(Request::get("/api/v1/tokens").token(&admin))
+        .send(Request::get("/api/v1/tokens").token(&admin))
         .await
         .ok();
     assert!(!list.text().contains(&token[30..]));
     assert_eq!(list.json()["items"].as_array().unwrap().len(), 2);
-    let path = format!("/api/v1/tokens/{}", made["id"].as_str().unwrap());
-    let gone = server
-        .ask(Request::new("DELETE", &path).token(&admin))
+    let path = format!("/api/v1/tokens/{}", created["id"].as_str().unwrap());
+    let revoked = server
+        .send(Request::new("DELETE", &path).token(&admin))
         .await
         .ok();
-    assert_eq!(gone.status, 204);
+    assert_eq!(revoked.status, 204);
     server
-        .ask(Request::get("/api/v1/jobs").token(&token))
+        .send(Request::get("/api/v1/jobs").token(&token))
         .await
         .error(401);
 }
 
 #[tokio::test]
 async fn an_expired_token_is_refused() {
-    let server = bare(config()).await;
+    let server = without_node(config()).await;
     let admin = server.token(Role::Admin).await;
-    let (ms, entropy) = server.control.mint();
+    let (ms, entropy) = server.control.new_id_parts();
     let id = prism_types::TokenId::new(ms, entropy);
     let token = prism_gateway::new_token(id, [9; 32]);
     let command = Command::CreateToken {
@@ -129,12 +129,12 @@ async fn an_expired_token_is_refused() {
     server.control.propose(command, None).await.unwrap();
     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     let error = server
-        .ask(Request::get("/api/v1/jobs").token(&token.text))
+        .send(Request::get("/api/v1/jobs").token(&token.text))
         .await
         .error(401);
     assert!(error["message"].as_str().unwrap().contains("token"));
     server
-        .ask(Request::get("/api/v1/jobs").token(&admin))
+        .send(Request::get("/api/v1/jobs").token(&admin))
         .await
         .ok();
 }

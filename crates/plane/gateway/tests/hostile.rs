@@ -3,10 +3,10 @@
 
 use crate::harness;
 
-use harness::{Request, Server, bare, config, http, server};
+use harness::{Request, Server, config, http, server, without_node};
 use prism_api::Role;
 
-/// What a case expects: the status, and a word of the message.
+/// A request, its expected status and a substring of the expected message.
 struct Case(Request, u16, &'static str);
 
 /// Bodies of `POST /jobs`.
@@ -192,7 +192,7 @@ fn job(body: impl Into<Vec<u8>>) -> Request {
     Request::post("/api/v1/jobs", body)
 }
 
-fn bodies() -> Vec<Case> {
+fn body_cases() -> Vec<Case> {
     let deep =
         |open: &str, close: &str| format!("{}{}", open.repeat(100_000), close.repeat(100_000));
     let long_name = format!(r#"{{"job": "{}", "command": ["x"]}}"#, "a".repeat(64));
@@ -215,7 +215,7 @@ fn bodies() -> Vec<Case> {
     cases
 }
 
-fn targets() -> Vec<Case> {
+fn target_cases() -> Vec<Case> {
     let get = Request::get;
     let long = format!("/api/v1/jobs?name={}", "a".repeat(20_000));
     let many = format!("/api/v1/jobs?{}", "label=a=b&".repeat(100));
@@ -246,7 +246,7 @@ fn targets() -> Vec<Case> {
 
 async fn check(server: &Server, token: &str, cases: Vec<Case>) {
     for (i, Case(request, status, word)) in cases.into_iter().enumerate() {
-        let shown: String = format!(
+        let description: String = format!(
             "{} {} {}",
             request.method,
             request.target,
@@ -255,17 +255,17 @@ async fn check(server: &Server, token: &str, cases: Vec<Case>) {
         .chars()
         .take(160)
         .collect();
-        let answer = server.ask(request.token(token)).await;
+        let response = server.send(request.token(token)).await;
         assert_eq!(
-            answer.status,
+            response.status,
             status,
-            "case {i}: {shown}: {}",
-            answer.text()
+            "case {i}: {description}: {}",
+            response.text()
         );
-        let error = answer.error(status);
+        let error = response.error(status);
         let message = error["message"].as_str().unwrap();
-        assert!(message.contains(word), "case {i}: {shown}: {message}");
-        assert!(message.len() < 1000, "case {i}: {shown}");
+        assert!(message.contains(word), "case {i}: {description}: {message}");
+        assert!(message.len() < 1000, "case {i}: {description}");
     }
 }
 
@@ -274,14 +274,14 @@ async fn hostile_bodies_are_refused_with_a_field_and_change_nothing() {
     let server = server().await;
     let token = server.token(Role::Admin).await;
     let before = server.control.store().status().revision;
-    let cases = bodies();
+    let cases = body_cases();
     assert!(cases.len() >= 30);
     check(&server, &token, cases).await;
-    let (jobs, boxes, tokens) = server
+    let (jobs, sandboxes, tokens) = server
         .control
         .read(|s| (s.jobs().count(), s.sandboxes().count(), s.tokens().count()))
         .await;
-    assert_eq!((jobs, boxes, tokens), (0, 0, 1));
+    assert_eq!((jobs, sandboxes, tokens), (0, 0, 1));
     assert!(server.control.store().status().revision >= before);
 }
 
@@ -289,14 +289,14 @@ async fn hostile_bodies_are_refused_with_a_field_and_change_nothing() {
 async fn hostile_targets_and_headers_are_refused() {
     let server = server().await;
     let token = server.token(Role::Admin).await;
-    let cases = targets();
+    let cases = target_cases();
     assert!(cases.len() >= 40);
     check(&server, &token, cases).await;
 }
 
 #[tokio::test]
 async fn a_body_that_is_too_large_is_refused_before_it_is_read() {
-    let server = bare(config()).await;
+    let server = without_node(config()).await;
     let token = server.token(Role::Admin).await;
     for (path, announced) in [("/api/v1/tokens", 5 << 20), ("/api/v1/jobs", 65usize << 20)] {
         let head = format!(
@@ -309,8 +309,8 @@ async fn a_body_that_is_too_large_is_refused_before_it_is_read() {
 }
 
 #[tokio::test]
-async fn a_chunked_body_is_counted_as_it_comes() {
-    let server = bare(config()).await;
+async fn the_size_limit_applies_to_chunked_bodies() {
+    let server = without_node(config()).await;
     let token = server.token(Role::Admin).await;
     let mut bytes = format!(
         "POST /api/v1/tokens HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\ntransfer-encoding: chunked\r\n\r\n"
@@ -325,8 +325,8 @@ async fn a_chunked_body_is_counted_as_it_comes() {
 }
 
 #[tokio::test]
-async fn broken_http_ends_the_connection_and_nothing_else() {
-    let server = bare(config()).await;
+async fn malformed_http_closes_only_its_connection() {
+    let server = without_node(config()).await;
     let token = server.token(Role::Admin).await;
     let many: String = (0..200).map(|i| format!("x-{i}: y\r\n")).collect();
     let long = format!("GET /health HTTP/1.1\r\nx: {}\r\n\r\n", "y".repeat(200_000));
@@ -343,36 +343,36 @@ async fn broken_http_ends_the_connection_and_nothing_else() {
         long.into_bytes(),
     ];
     for case in cases {
-        let shown: String = String::from_utf8_lossy(&case).chars().take(60).collect();
-        // A client that sends garbage and no more: whatever comes back, the connection ends.
+        let description: String = String::from_utf8_lossy(&case).chars().take(60).collect();
+        // Send garbage and close the write half. The server must close the connection, whatever it responds.
         let mut stream = tokio::net::TcpStream::connect(server.address)
             .await
             .unwrap();
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         let _ = stream.write_all(&case).await;
         let _ = stream.shutdown().await;
-        let mut answer = Vec::new();
-        let read = stream.read_to_end(&mut answer);
+        let mut response = Vec::new();
+        let read = stream.read_to_end(&mut response);
         let _ = tokio::time::timeout(std::time::Duration::from_secs(20), read)
             .await
             .expect("it ends");
-        assert!(!answer.starts_with(b"HTTP/1.1 2"), "{shown:?}");
+        assert!(!response.starts_with(b"HTTP/1.1 2"), "{description:?}");
     }
     server
-        .ask(Request::get("/api/v1/cluster").token(&token))
+        .send(Request::get("/api/v1/cluster").token(&token))
         .await
         .ok();
 }
 
 #[tokio::test]
-async fn a_request_id_is_kept_if_it_is_fit_for_logs() {
-    let server = bare(config()).await;
-    let ask = |id: &str| Request::get("/nothing").header("x-request-id", id);
-    let kept = server.ask(ask("abc-1.2_3")).await;
+async fn a_request_id_is_kept_only_if_safe_to_log() {
+    let server = without_node(config()).await;
+    let request_with_id = |id: &str| Request::get("/nothing").header("x-request-id", id);
+    let kept = server.send(request_with_id("abc-1.2_3")).await;
     assert_eq!(kept.error(404)["request_id"], "abc-1.2_3");
     for bad in ["a b", "\u{e4}", &"x".repeat(129), "a;b"] {
-        let answer = server.ask(ask(bad)).await;
-        assert_ne!(answer.error(404)["request_id"], bad);
+        let response = server.send(request_with_id(bad)).await;
+        assert_ne!(response.error(404)["request_id"], bad);
     }
 }
 
@@ -380,18 +380,18 @@ async fn a_request_id_is_kept_if_it_is_fit_for_logs() {
 async fn a_panic_in_a_handler_is_a_500_with_an_id() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
-    let made = server
-        .ask(Request::post("/api/v1/sandboxes", "{}").token(&token))
+    let created = server
+        .send(Request::post("/api/v1/sandboxes", "{}").token(&token))
         .await
         .ok();
     let path = format!(
         "/api/v1/sandboxes/{}/exec",
-        made.json()["id"].as_str().unwrap()
+        created.json()["id"].as_str().unwrap()
     );
-    let answer = server
-        .ask(Request::post(&path, r#"{"argv": ["panic"]}"#).token(&token))
+    let response = server
+        .send(Request::post(&path, r#"{"argv": ["panic"]}"#).token(&token))
         .await;
-    let error = answer.error_with(500, "unknown");
+    let error = response.error_with(500, "unknown");
     assert_eq!(error["reason"], "internal");
-    server.ask(Request::get("/health")).await.ok();
+    server.send(Request::get("/health")).await.ok();
 }

@@ -8,21 +8,21 @@ use harness::{Request, Server, server};
 use prism_api::Role;
 use serde_json::{Value, json};
 
-const JOB: &str = "/api/v1/jobs";
+const JOBS_PATH: &str = "/api/v1/jobs";
 
 async fn submit(server: &Server, token: &str, path: &str, body: &Value) -> Value {
-    let answer = server
-        .ask(Request::post(path, body.to_string()).token(token))
+    let response = server
+        .send(Request::post(path, body.to_string()).token(token))
         .await
         .ok();
-    assert_eq!(answer.status, 201);
-    answer.json()
+    assert_eq!(response.status, 201);
+    response.json()
 }
 
-async fn finished(server: &Server, id: &Value) {
+async fn wait_until_finished(server: &Server, id: &Value) {
     let id = id.as_str().unwrap().parse().unwrap();
     server
-        .until(|c| async move {
+        .wait_until(|c| async move {
             c.read(|s| s.job(id).is_some_and(|j| j.record().state.is_final()))
                 .await
         })
@@ -31,7 +31,7 @@ async fn finished(server: &Server, id: &Value) {
 
 async fn get(server: &Server, token: &str, target: &str) -> Value {
     server
-        .ask(Request::get(target).token(token))
+        .send(Request::get(target).token(token))
         .await
         .ok()
         .json()
@@ -48,15 +48,15 @@ async fn a_job_runs_and_its_results_are_one_line_each() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
     let body = json!({"job": "count", "command": ["x"], "array": 1200, "labels": {"team": "blue"}});
-    let job = submit(&server, &token, JOB, &body).await;
-    finished(&server, &job["id"]).await;
-    let shown = get(&server, &token, &format!("{JOB}/count")).await;
-    assert_eq!(shown["status"], "PARTIALLY_COMPLETED");
-    assert_eq!(shown["counts"]["total"], 1200);
-    assert_eq!(shown["counts"]["failed"], 171);
+    let job = submit(&server, &token, JOBS_PATH, &body).await;
+    wait_until_finished(&server, &job["id"]).await;
+    let view = get(&server, &token, &format!("{JOBS_PATH}/count")).await;
+    assert_eq!(view["status"], "PARTIALLY_COMPLETED");
+    assert_eq!(view["counts"]["total"], 1200);
+    assert_eq!(view["counts"]["failed"], 171);
     let id = job["id"].as_str().unwrap();
     let results = server
-        .ask(Request::get(&format!("{JOB}/{id}/results")).token(&token))
+        .send(Request::get(&format!("{JOBS_PATH}/{id}/results")).token(&token))
         .await
         .ok();
     assert_eq!(results.header("content-type"), Some("application/x-ndjson"));
@@ -67,29 +67,32 @@ async fn a_job_runs_and_its_results_are_one_line_each() {
     assert_eq!(rows[6]["reason"], "exit_code");
     assert_eq!(rows[6]["message"], "it broke");
     let failed = server
-        .ask(Request::get(&format!("{JOB}/{id}/results?state=FAILED")).token(&token))
+        .send(Request::get(&format!("{JOBS_PATH}/{id}/results?state=FAILED")).token(&token))
         .await;
     assert_eq!(lines(&failed.text()).len(), 171);
     let all = server
-        .ask(Request::get(&format!("{JOB}/{id}/results?follow")).token(&token))
+        .send(Request::get(&format!("{JOBS_PATH}/{id}/results?follow")).token(&token))
         .await;
     assert_eq!(all.body, results.body);
 }
 
 #[tokio::test]
 async fn results_are_followed_while_the_job_runs() {
-    let server = harness::bare(harness::config()).await;
+    let server = harness::without_node(harness::config()).await;
     let token = server.token(Role::Submitter).await;
     let job = submit(
         &server,
         &token,
-        JOB,
+        JOBS_PATH,
         &json!({"job": "a", "command": ["x"], "array": 700}),
     )
     .await;
-    let target = format!("{JOB}/{}/results?follow=true", job["id"].as_str().unwrap());
+    let target = format!(
+        "{JOBS_PATH}/{}/results?follow=true",
+        job["id"].as_str().unwrap()
+    );
     let request = Request::get(&target).token(&token);
-    let following = tokio::spawn(harness::http::ask(server.address, request));
+    let following = tokio::spawn(harness::http::send(server.address, request));
     server.connect().await;
     let rows = lines(&following.await.unwrap().text());
     let mut indexes: Vec<u64> = rows.iter().map(|r| r["index"].as_u64().unwrap()).collect();
@@ -98,24 +101,24 @@ async fn results_are_followed_while_the_job_runs() {
 }
 
 #[tokio::test]
-async fn tasks_are_paged_and_selected() {
+async fn tasks_are_paged_and_filtered() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
     let job = submit(
         &server,
         &token,
-        JOB,
+        JOBS_PATH,
         &json!({"job": "a", "command": ["x"], "array": 600}),
     )
     .await;
-    finished(&server, &job["id"]).await;
+    wait_until_finished(&server, &job["id"]).await;
     let mut seen = 0;
-    let mut target = format!("{JOB}/a/tasks?limit=250");
+    let mut target = format!("{JOBS_PATH}/a/tasks?limit=250");
     loop {
         let page = get(&server, &token, &target).await;
         seen += page["items"].as_array().unwrap().len();
         match page["next"].as_str() {
-            Some(next) => target = format!("{JOB}/a/tasks?limit=250&cursor={next}"),
+            Some(next) => target = format!("{JOBS_PATH}/a/tasks?limit=250&cursor={next}"),
             None => break,
         }
     }
@@ -123,7 +126,7 @@ async fn tasks_are_paged_and_selected() {
     let failed = get(
         &server,
         &token,
-        &format!("{JOB}/a/tasks?state=FAILED&limit=3"),
+        &format!("{JOBS_PATH}/a/tasks?state=FAILED&limit=3"),
     )
     .await;
     let indexes: Vec<_> = failed["items"]
@@ -141,26 +144,29 @@ async fn the_same_key_submits_once_and_another_body_is_refused() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
     let request = |body: &str| {
-        Request::post(JOB, body)
+        Request::post(JOBS_PATH, body)
             .token(&token)
             .header("idempotency-key", "k-1")
     };
     let body = r#"{"job": "once", "command": ["x"]}"#;
-    let first = server.ask(request(body)).await.ok().json();
-    let second = server.ask(request(body)).await.ok();
+    let first = server.send(request(body)).await.ok().json();
+    let second = server.send(request(body)).await.ok();
     assert_eq!(second.status, 201);
     assert_eq!(second.json()["id"], first["id"]);
     let other = server
-        .ask(request(r#"{"job": "other", "command": ["x"]}"#))
+        .send(request(r#"{"job": "other", "command": ["x"]}"#))
         .await;
     assert_eq!(other.error(422)["reason"], "key_reused");
-    let jobs = get(&server, &token, JOB).await;
+    let jobs = get(&server, &token, JOBS_PATH).await;
     assert_eq!(jobs["items"].as_array().unwrap().len(), 1);
-    let someone = server.token(Role::Submitter).await;
-    let theirs = Request::post(JOB, body)
-        .token(&someone)
+    let other_token = server.token(Role::Submitter).await;
+    let other_request = Request::post(JOBS_PATH, body)
+        .token(&other_token)
         .header("idempotency-key", "k-1");
-    assert_eq!(server.ask(theirs).await.ok().json()["id"], first["id"]);
+    assert_eq!(
+        server.send(other_request).await.ok().json()["id"],
+        first["id"]
+    );
 }
 
 #[tokio::test]
@@ -170,9 +176,9 @@ async fn lists_are_newest_first_with_cursors_labels_and_namespaces() {
     server.namespace("even").await;
     server.namespace("odd").await;
     for i in 0..7 {
-        let space = if i % 2 == 0 { "even" } else { "odd" };
-        let body = json!({"job": format!("j{i}"), "command": ["x"], "namespace": space, "labels": {"n": i.to_string()}});
-        submit(&server, &token, JOB, &body).await;
+        let namespace = if i % 2 == 0 { "even" } else { "odd" };
+        let body = json!({"job": format!("j{i}"), "command": ["x"], "namespace": namespace, "labels": {"n": i.to_string()}});
+        submit(&server, &token, JOBS_PATH, &body).await;
     }
     let names = |page: &Value| -> Vec<String> {
         page["items"]
@@ -182,8 +188,8 @@ async fn lists_are_newest_first_with_cursors_labels_and_namespaces() {
             .map(|j| j["name"].as_str().unwrap().to_owned())
             .collect()
     };
-    // By the time in their ids, which is the asking's: what was asked for in one millisecond has an order of its own, but always the same.
-    let whole = get(&server, &token, JOB).await;
+    // Jobs are sorted by the submission time in their IDs. Within one millisecond, the order is arbitrary but stable.
+    let whole = get(&server, &token, JOBS_PATH).await;
     let ids: Vec<&str> = whole["items"]
         .as_array()
         .unwrap()
@@ -191,42 +197,50 @@ async fn lists_are_newest_first_with_cursors_labels_and_namespaces() {
         .map(|j| j["id"].as_str().unwrap())
         .collect();
     assert!(ids.is_sorted_by(|a, b| a > b), "{ids:?}");
-    let first = get(&server, &token, &format!("{JOB}?limit=3")).await;
+    let first = get(&server, &token, &format!("{JOBS_PATH}?limit=3")).await;
     let next = first["next"].as_str().unwrap();
-    let second = get(&server, &token, &format!("{JOB}?limit=4&cursor={next}")).await;
+    let second = get(
+        &server,
+        &token,
+        &format!("{JOBS_PATH}?limit=4&cursor={next}"),
+    )
+    .await;
     assert_eq!(second["next"], Value::Null);
     assert_eq!([names(&first), names(&second)].concat(), names(&whole));
-    let odd = get(&server, &token, &format!("{JOB}?namespace=odd")).await;
+    let odd = get(&server, &token, &format!("{JOBS_PATH}?namespace=odd")).await;
     let mut odd = names(&odd);
     odd.sort();
     assert_eq!(odd, ["j1", "j3", "j5"]);
-    let labelled = get(&server, &token, &format!("{JOB}?label=n%3D4")).await;
+    let labelled = get(&server, &token, &format!("{JOBS_PATH}?label=n%3D4")).await;
     assert_eq!(names(&labelled), ["j4"]);
 }
 
 #[tokio::test]
 async fn a_job_is_paused_resumed_cancelled_and_retried() {
-    let server = harness::bare(harness::config()).await;
+    let server = harness::without_node(harness::config()).await;
     let token = server.token(Role::Submitter).await;
     let job = submit(
         &server,
         &token,
-        JOB,
+        JOBS_PATH,
         &json!({"job": "a", "command": ["x"], "array": 3}),
     )
     .await;
-    let act = |verb: &str| Request::new("POST", &format!("{JOB}/a/{verb}")).token(&token);
-    assert_eq!(server.ask(act("pause")).await.ok().json()["paused"], true);
-    assert_eq!(server.ask(act("resume")).await.ok().json()["paused"], false);
-    let cancelled = server.ask(act("cancel")).await.ok().json();
+    let act = |verb: &str| Request::new("POST", &format!("{JOBS_PATH}/a/{verb}")).token(&token);
+    assert_eq!(server.send(act("pause")).await.ok().json()["paused"], true);
+    assert_eq!(
+        server.send(act("resume")).await.ok().json()["paused"],
+        false
+    );
+    let cancelled = server.send(act("cancel")).await.ok().json();
     assert_eq!(cancelled["status"], "CANCELLED");
     assert_eq!(cancelled["counts"]["cancelled"], 3);
-    let again = server.ask(act("pause")).await;
+    let again = server.send(act("pause")).await;
     assert_eq!(again.error(409)["reason"], "wrong_state");
     server.connect().await;
-    server.ask(act("retry")).await.ok();
-    finished(&server, &job["id"]).await;
-    let done = get(&server, &token, &format!("{JOB}/a")).await;
+    server.send(act("retry")).await.ok();
+    wait_until_finished(&server, &job["id"]).await;
+    let done = get(&server, &token, &format!("{JOBS_PATH}/a")).await;
     assert_eq!(done["status"], "COMPLETED");
     assert!(done["spec"]["work"].is_object());
 }
@@ -238,23 +252,23 @@ async fn logs_of_a_task_are_read_from_its_node() {
     let job = submit(
         &server,
         &token,
-        JOB,
+        JOBS_PATH,
         &json!({"job": "a", "command": ["x"], "array": 3}),
     )
     .await;
-    finished(&server, &job["id"]).await;
-    let logs = |query: &str| Request::get(&format!("{JOB}/a/logs?{query}")).token(&token);
-    let whole = server.ask(logs("task=2")).await.ok();
+    wait_until_finished(&server, &job["id"]).await;
+    let logs = |query: &str| Request::get(&format!("{JOBS_PATH}/a/logs?{query}")).token(&token);
+    let whole = server.send(logs("task=2")).await.ok();
     assert_eq!(whole.text(), "output of 2 attempt 1\n");
     assert_eq!(whole.header("x-offset"), Some("0"));
-    let rest = server.ask(logs("task=2&offset=10&follow")).await.ok();
+    let rest = server.send(logs("task=2&offset=10&follow")).await.ok();
     assert_eq!(rest.text(), "2 attempt 1\n");
-    server.ask(logs("task=3")).await.error(404);
-    server.ask(logs("task=1&attempt=9")).await.error(409);
+    server.send(logs("task=3")).await.error(404);
+    server.send(logs("task=1&attempt=9")).await.error(409);
 }
 
 #[tokio::test]
-async fn a_sweep_has_its_beams_its_best_and_its_table() {
+async fn a_sweep_reports_its_beams_best_beam_and_results_table() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
     let body = json!({
@@ -266,7 +280,7 @@ async fn a_sweep_has_its_beams_its_best_and_its_table() {
         sweep["pending"].as_array().unwrap().len() + sweep["completed"].as_array().unwrap().len(),
         8
     );
-    finished(&server, &sweep["id"]).await;
+    wait_until_finished(&server, &sweep["id"]).await;
     let view = get(&server, &token, "/api/v1/sweeps/digits").await;
     assert_eq!(
         (&view["task"], &view["status"]),
@@ -293,7 +307,7 @@ async fn a_sweep_has_its_beams_its_best_and_its_table() {
     );
     assert_eq!(view["results"], Value::Null);
     let csv = server
-        .ask(Request::get("/api/v1/sweeps/digits/results?format=csv").token(&token))
+        .send(Request::get("/api/v1/sweeps/digits/results?format=csv").token(&token))
         .await
         .ok();
     assert_eq!(csv.header("content-type"), Some("text/csv; charset=utf-8"));
@@ -310,25 +324,25 @@ async fn a_sweep_has_its_beams_its_best_and_its_table() {
     submit(
         &server,
         &token,
-        JOB,
+        JOBS_PATH,
         &json!({"job": "plain", "command": ["x"]}),
     )
     .await;
     server
-        .ask(Request::get("/api/v1/sweeps/plain").token(&token))
+        .send(Request::get("/api/v1/sweeps/plain").token(&token))
         .await
         .error(404);
 }
 
 #[tokio::test]
-async fn several_runners_answer_one_task() {
+async fn a_sweep_reports_one_result_per_runner() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
     let body = json!({"sweep": "abc", "task": "one task in", "runners": {
         "a": {"command": ["x"]}, "b": {"command": ["y"]}, "c": {"command": ["z"]},
     }});
     let sweep = submit(&server, &token, "/api/v1/sweeps", &body).await;
-    finished(&server, &sweep["id"]).await;
+    wait_until_finished(&server, &sweep["id"]).await;
     let view = get(&server, &token, "/api/v1/sweeps/abc").await;
     assert_eq!(
         view["results"][1],
@@ -338,7 +352,7 @@ async fn several_runners_answer_one_task() {
 }
 
 #[tokio::test]
-async fn nodes_and_the_cluster_show_what_is_there() {
+async fn node_and_cluster_routes_report_the_current_state() {
     let server = server().await;
     let token = server.token(Role::Operator).await;
     let cluster = get(&server, &token, "/api/v1/cluster").await;
@@ -351,22 +365,28 @@ async fn nodes_and_the_cluster_show_what_is_there() {
     assert_eq!(node["state"], "HEALTHY");
     let id = node["id"].as_str().unwrap();
     let cordon = Request::new("POST", &format!("/api/v1/nodes/{id}/cordon")).token(&token);
-    assert_eq!(server.ask(cordon).await.ok().json()["cordoned"], true);
+    assert_eq!(server.send(cordon).await.ok().json()["cordoned"], true);
     let health = get(&server, &token, "/api/v1/nodes/n1/health").await;
     assert_eq!(health["ready"], false);
     assert!(health["reasons"][0].as_str().unwrap().contains("uncordon"));
-    let waiting = submit(&server, &token, JOB, &json!({"job": "w", "command": ["x"]})).await;
-    let why = get(&server, &token, "/api/v1/explain/w").await;
+    let waiting = submit(
+        &server,
+        &token,
+        JOBS_PATH,
+        &json!({"job": "w", "command": ["x"]}),
+    )
+    .await;
+    let explanation = get(&server, &token, "/api/v1/explain/w").await;
     assert_eq!(
-        (&why["kind"], &why["candidates"][0]["fits"]),
+        (&explanation["kind"], &explanation["candidates"][0]["fits"]),
         (&json!("job"), &json!(false))
     );
     let uncordon = Request::new("POST", "/api/v1/nodes/n1/uncordon").token(&token);
-    server.ask(uncordon).await.ok();
-    finished(&server, &waiting["id"]).await;
-    let why = get(&server, &token, "/api/v1/explain/w.0").await;
+    server.send(uncordon).await.ok();
+    wait_until_finished(&server, &waiting["id"]).await;
+    let explanation = get(&server, &token, "/api/v1/explain/w.0").await;
     assert_eq!(
-        (&why["kind"], &why["status"]),
+        (&explanation["kind"], &explanation["status"]),
         (&json!("task"), &json!("COMPLETED"))
     );
     assert_eq!(
@@ -384,11 +404,17 @@ async fn nodes_and_the_cluster_show_what_is_there() {
 }
 
 #[tokio::test]
-async fn events_are_paged_and_followed_from_where_one_stood() {
+async fn events_are_paged_and_resumed_from_a_sequence_number() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
-    let job = submit(&server, &token, JOB, &json!({"job": "a", "command": ["x"]})).await;
-    finished(&server, &job["id"]).await;
+    let job = submit(
+        &server,
+        &token,
+        JOBS_PATH,
+        &json!({"job": "a", "command": ["x"]}),
+    )
+    .await;
+    wait_until_finished(&server, &job["id"]).await;
     let all = get(&server, &token, "/api/v1/events").await;
     let events = all["items"].as_array().unwrap();
     let seqs: Vec<u64> = events.iter().map(|e| e["seq"].as_u64().unwrap()).collect();
@@ -396,17 +422,17 @@ async fn events_are_paged_and_followed_from_where_one_stood() {
     let since = seqs[1];
     let rest = get(&server, &token, &format!("/api/v1/events?since={since}")).await;
     assert_eq!(rest["items"][0]["seq"], seqs[2]);
-    let about = get(
+    let by_subject = get(
         &server,
         &token,
         &format!("/api/v1/events?subject={}", job["id"].as_str().unwrap()),
     )
     .await;
-    assert!(!about["items"].as_array().unwrap().is_empty());
+    assert!(!by_subject["items"].as_array().unwrap().is_empty());
     let follow = Request::get("/api/v1/events?follow")
         .token(&token)
         .header("last-event-id", &since.to_string());
-    let text = read_some(&server, &follow, |text| {
+    let text = read_until(&server, &follow, |text| {
         text.contains(": alive") && text.contains("data: ")
     })
     .await;
@@ -417,8 +443,8 @@ async fn events_are_paged_and_followed_from_where_one_stood() {
     assert!(!text.contains(&format!("id: {since}\n")));
 }
 
-/// Reads an answer that never ends until it has what is looked for.
-async fn read_some(server: &Server, request: &Request, enough: impl Fn(&str) -> bool) -> String {
+/// Reads an endless response until `is_done` accepts the text so far.
+async fn read_until(server: &Server, request: &Request, is_done: impl Fn(&str) -> bool) -> String {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let work = async {
         let mut stream = tokio::net::TcpStream::connect(server.address)
@@ -427,11 +453,11 @@ async fn read_some(server: &Server, request: &Request, enough: impl Fn(&str) -> 
         stream.write_all(&request.bytes()).await.unwrap();
         let mut all = Vec::new();
         loop {
-            let mut piece = [0; 4096];
-            let n = stream.read(&mut piece).await.unwrap();
-            all.extend_from_slice(&piece[..n]);
+            let mut buffer = [0; 4096];
+            let n = stream.read(&mut buffer).await.unwrap();
+            all.extend_from_slice(&buffer[..n]);
             let text = String::from_utf8_lossy(&all).into_owned();
-            if n == 0 || enough(&text) {
+            if n == 0 || is_done(&text) {
                 return text;
             }
         }
@@ -442,14 +468,14 @@ async fn read_some(server: &Server, request: &Request, enough: impl Fn(&str) -> 
 }
 
 #[tokio::test]
-async fn health_metrics_and_the_document_need_no_token() {
+async fn health_metrics_and_openapi_need_no_token() {
     let server = server().await;
-    let health = server.ask(Request::get("/health")).await.ok().json();
+    let health = server.send(Request::get("/health")).await.ok().json();
     assert_eq!(
         (&health["live"], &health["ready"]),
         (&json!(true), &json!(true))
     );
-    let text = server.ask(Request::get("/metrics")).await.ok().text();
+    let text = server.send(Request::get("/metrics")).await.ok().text();
     for name in [
         "prism_http_requests_total{route=\"Health\",status=\"200\"} 1",
         "prism_tasks{state=\"QUEUED\"}",
@@ -459,16 +485,16 @@ async fn health_metrics_and_the_document_need_no_token() {
     ] {
         assert!(text.contains(name), "{name} in {text}");
     }
-    let named = text.lines().filter(|l| l.starts_with("# TYPE")).count();
+    let type_lines = text.lines().filter(|l| l.starts_with("# TYPE")).count();
     let unique: std::collections::BTreeSet<_> =
         text.lines().filter(|l| l.starts_with("# TYPE")).collect();
-    assert_eq!(named, unique.len());
-    let document = server.ask(Request::get("/openapi.json")).await.ok().json();
+    assert_eq!(type_lines, unique.len());
+    let document = server.send(Request::get("/openapi.json")).await.ok().json();
     assert_eq!(document["info"]["version"], "1.2.3");
-    server.ask(Request::get("/api/v1/openapi.json")).await.ok();
+    server.send(Request::get("/api/v1/openapi.json")).await.ok();
 }
 
-/// A filter refuses a kind that is not listed.
+/// The event filter rejects kinds that are missing from `EVENT_KINDS`.
 #[test]
 fn every_kind_of_event_is_listed() {
     let mut found = std::collections::BTreeSet::new();

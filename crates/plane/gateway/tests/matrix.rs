@@ -5,24 +5,24 @@ use crate::harness;
 
 use std::collections::BTreeSet;
 
-use harness::{Answer, Request, Server, server};
+use harness::{HttpResponse, Request, Server, server};
 use prism_api::{Access, Method, Op, ROUTES, Reach, Role, Route};
 use prism_state::Command;
 use prism_types::{Millis, Noun, Scope, Verb};
 use serde_json::{Value, json};
 
-/// Names that are nowhere but in the namespace `amber`.
-const MARK: &str = "zebra";
+/// A name that is used only in the namespace `amber`.
+const MARKER: &str = "zebra";
 
-/// Where a token is good.
+/// The namespaces in which a token is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Good {
+enum ValidIn {
     Own,
     Other,
     All,
 }
 
-impl Good {
+impl ValidIn {
     const EACH: [Self; 3] = [Self::Own, Self::Other, Self::All];
 
     fn scope(self) -> Scope {
@@ -39,7 +39,7 @@ impl Good {
 }
 
 /// A server with one of everything in the namespace `amber`, and nothing in `birch`.
-struct World {
+struct Fixture {
     server: Server,
     admin: String,
     job: String,
@@ -52,37 +52,37 @@ struct World {
 async fn create_workload(server: &Server, token: &str, name: &str) -> String {
     let body = json!({"workload": name, "namespace": "amber", "command": ["x"]});
     let request = Request::put(&format!("/api/v1/workloads/{name}"), body.to_string());
-    let applied = server.ask(request.token(token)).await.ok().json();
+    let applied = server.send(request.token(token)).await.ok().json();
     applied["workload"]["id"].as_str().unwrap().to_owned()
 }
 
-async fn world() -> World {
+async fn fixture() -> Fixture {
     let server = server().await;
     server.namespace("amber").await;
     server.namespace("birch").await;
     let admin = server.token(Role::Admin).await;
-    let make = |path: &str, body: Value| {
+    let create = |path: &str, body: Value| {
         let request = Request::post(path, body.to_string()).token(&admin);
         let server = &server;
         async move {
-            let made = server.ask(request).await.ok().json();
-            made["id"].as_str().unwrap().to_owned()
+            let created = server.send(request).await.ok().json();
+            created["id"].as_str().unwrap().to_owned()
         }
     };
-    let job = json!({"job": MARK, "namespace": "amber", "command": ["x"], "array": 3});
-    let job = make("/api/v1/jobs", job).await;
-    let sweep = json!({"sweep": MARK, "namespace": "amber", "command": ["x"],
+    let job = json!({"job": MARKER, "namespace": "amber", "command": ["x"], "array": 3});
+    let job = create("/api/v1/jobs", job).await;
+    let sweep = json!({"sweep": MARKER, "namespace": "amber", "command": ["x"],
         "space": {"x": [1, 2]}});
-    let sweep = make("/api/v1/sweeps", sweep).await;
-    let sandbox = make(
+    let sweep = create("/api/v1/sweeps", sweep).await;
+    let sandbox = create(
         "/api/v1/sandboxes",
-        json!({"name": MARK, "namespace": "amber"}),
+        json!({"name": MARKER, "namespace": "amber"}),
     )
     .await;
     let snapshots = Request::new("POST", &format!("/api/v1/sandboxes/{sandbox}/snapshots"));
-    server.ask(snapshots.token(&admin)).await.ok();
-    let workload = create_workload(&server, &admin, MARK).await;
-    World {
+    server.send(snapshots.token(&admin)).await.ok();
+    let workload = create_workload(&server, &admin, MARKER).await;
+    Fixture {
         server,
         admin,
         job,
@@ -92,15 +92,15 @@ async fn world() -> World {
     }
 }
 
-impl World {
-    /// What a route is asked about: a thing of the namespace `amber`, where it is about one.
+impl Fixture {
+    /// Returns the ID or name for a route's path. Namespaced objects are in `amber`.
     async fn subject(&self, route: &Route) -> String {
         match route.noun {
-            // Each is removed by the first who may.
+            // Create a new one each time, because the first authorised caller deletes it.
             Noun::Jobs | Noun::Sweeps if route.method == Method::Delete => {
                 let sweep = json!({"sweep": "spare", "namespace": "amber", "command": ["x"], "space": {"x": [1]}});
-                let made = Request::post("/api/v1/sweeps", sweep.to_string()).token(&self.admin);
-                self.server.ask(made).await.ok().json()["id"]
+                let create = Request::post("/api/v1/sweeps", sweep.to_string()).token(&self.admin);
+                self.server.send(create).await.ok().json()["id"]
                     .as_str()
                     .unwrap()
                     .to_owned()
@@ -113,12 +113,15 @@ impl World {
                 "applied".to_owned()
             }
             Noun::Workloads if route.op == Op::WorkloadDelete => {
-                let name = format!("spare-{:x}", self.server.control.mint().1);
+                let name = format!("spare-{:x}", self.server.control.new_id_parts().1);
                 create_workload(&self.server, &self.admin, &name).await
             }
             Noun::Workloads => self.workload.clone(),
             Noun::Tokens => {
-                let (id, _) = self.server.scoped(Role::Viewer, Good::Own.scope()).await;
+                let (id, _) = self
+                    .server
+                    .scoped_token(Role::Viewer, ValidIn::Own.scope())
+                    .await;
                 id.to_string()
             }
             Noun::Namespaces => "amber".to_owned(),
@@ -126,12 +129,12 @@ impl World {
         }
     }
 
-    async fn ask(&self, route: &Route, subject: &str, token: &str) -> Answer {
-        self.server.ask(request(route, subject).token(token)).await
+    async fn send(&self, route: &Route, subject: &str, token: &str) -> HttpResponse {
+        self.server.send(request(route, subject).token(token)).await
     }
 }
 
-/// A whole request, so that nothing but the right to ask decides.
+/// Builds a valid request, so that only authorisation decides the outcome.
 fn request(route: &Route, subject: &str) -> Request {
     let mut path = route
         .path
@@ -162,9 +165,12 @@ fn request(route: &Route, subject: &str) -> Request {
     request
 }
 
-/// Secrets, volumes and webhooks have no id: a name means that of the caller's own namespace. The tests of projects try another's.
-/// The same holds for stacks and agents, and for applying or planning a workload.
-fn is_about_one(route: &Route) -> bool {
+/// Whether a route addresses one existing object that may be in another namespace.
+///
+/// Secrets, volumes and webhooks have no ID, so a name refers to the caller's own namespace. The
+/// project tests cover cross-namespace access to them. The same applies to stacks, agents, and
+/// applying or planning a workload.
+fn addresses_one_object(route: &Route) -> bool {
     route.path_params().next().is_some()
         && !route.path.contains("/templates/")
         && !route.path.contains("/stacks/")
@@ -175,21 +181,21 @@ fn is_about_one(route: &Route) -> bool {
         )
 }
 
-/// The message of an error, without what was asked about.
-fn message(answer: &Answer, subject: &str) -> String {
-    let body = answer.json();
+/// Returns the error message with `subject` replaced by a placeholder.
+fn message(response: &HttpResponse, subject: &str) -> String {
+    let body = response.json();
     body["message"].as_str().unwrap().replace(subject, "IT")
 }
 
 #[tokio::test]
-async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
-    let w = world().await;
-    let (mut cells, mut hidden) = (0, 0);
+async fn authorisation_matches_the_route_table_for_every_role_and_namespace() {
+    let w = fixture().await;
+    let (mut cases, mut hidden) = (0, 0);
     for route in ROUTES {
         let Access::Token(needed) = route.access else {
-            let answer = w.server.ask(request(route, "x")).await;
+            let response = w.server.send(request(route, "x")).await;
             assert_eq!(
-                answer.status < 300,
+                response.status < 300,
                 route.op != Op::StackPush,
                 "{}",
                 route.path
@@ -197,30 +203,34 @@ async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
             continue;
         };
         for role in Role::ALL {
-            for good in Good::EACH {
-                let (_, token) = w.server.scoped(*role, good.scope()).await;
+            for valid_in in ValidIn::EACH {
+                let (_, token) = w.server.scoped_token(*role, valid_in.scope()).await;
                 let subject = w.subject(route).await;
-                let answer = w.ask(route, &subject, &token).await;
-                let cell = format!("{} {role} {good:?}: {}", route.op.name(), answer.status);
-                cells += 1;
+                let response = w.send(route, &subject, &token).await;
+                let case = format!(
+                    "{} {role} {valid_in:?}: {}",
+                    route.op.name(),
+                    response.status
+                );
+                cases += 1;
                 if !role.satisfies(needed) {
-                    let error = answer.error(403);
-                    assert_eq!(error["details"]["needed"], needed.as_str(), "{cell}");
-                } else if route.reach == Reach::Cluster && good != Good::All {
-                    answer.error(403);
+                    let error = response.error(403);
+                    assert_eq!(error["details"]["needed"], needed.as_str(), "{case}");
+                } else if route.reach == Reach::Cluster && valid_in != ValidIn::All {
+                    response.error(403);
                 } else if route.reach == Reach::Namespaced
-                    && is_about_one(route)
-                    && good == Good::Other
+                    && addresses_one_object(route)
+                    && valid_in == ValidIn::Other
                 {
                     hidden += 1;
-                    answer.error(404);
+                    response.error(404);
                 } else {
-                    assert!(!matches!(answer.status, 401 | 403), "{cell}");
+                    assert!(!matches!(response.status, 401 | 403), "{case}");
                     assert!(
-                        answer.status < 500 || matches!(answer.status, 501 | 503),
-                        "{cell}"
+                        response.status < 500 || matches!(response.status, 501 | 503),
+                        "{case}"
                     );
-                    if answer.status == 404
+                    if response.status == 404
                         && !route.path.contains("/templates/")
                         && !route.path.contains("/stacks/")
                         && route.reach == Reach::Namespaced
@@ -229,116 +239,119 @@ async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
                             Noun::Secrets | Noun::Webhooks | Noun::Schedules | Noun::Agents
                         )
                     {
-                        let said = message(&answer, &subject);
-                        assert!(!said.contains("IT"), "{cell}: {said}");
+                        let text = message(&response, &subject);
+                        assert!(!text.contains("IT"), "{case}: {text}");
                     }
                 }
             }
         }
     }
-    assert!(cells > 600 && hidden > 60, "{cells} cells, {hidden} hidden");
+    assert!(cases > 600 && hidden > 60, "{cases} cells, {hidden} hidden");
 }
 
 #[tokio::test]
-async fn the_served_document_says_for_every_route_and_role_who_may() {
-    let w = world().await;
+async fn openapi_documents_the_required_role_of_every_route() {
+    let w = fixture().await;
     let document = w
         .server
-        .ask(Request::get("/openapi.json"))
+        .send(Request::get("/openapi.json"))
         .await
         .ok()
         .json();
-    let mut cells = 0;
+    let mut cases = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
-            let is_it =
+            let is_match =
                 |r: &&Route| r.path == path && r.method.as_str().eq_ignore_ascii_case(method);
-            let route = ROUTES.iter().find(is_it).unwrap();
+            let route = ROUTES.iter().find(is_match).unwrap();
             let needed = Role::ALL
                 .iter()
                 .position(|role| operation["x-role"] == role.as_str());
-            let without = w.server.ask(request(route, "nothing-here")).await;
+            let anonymous = w.server.send(request(route, "nothing-here")).await;
             assert_eq!(
-                without.status == 401,
+                anonymous.status == 401,
                 needed.is_some() || route.op == Op::StackPush,
                 "{method} {path}"
             );
             for (rank, role) in Role::ALL.iter().enumerate() {
                 let token = w.server.token(*role).await;
-                let is_refused = w.ask(route, "nothing-here", &token).await.status == 403;
+                let is_refused = w.send(route, "nothing-here", &token).await.status == 403;
                 assert_eq!(is_refused, Some(rank) < needed, "{role}: {method} {path}");
-                cells += 1;
+                cases += 1;
             }
         }
     }
-    assert_eq!(cells, ROUTES.len() * Role::ALL.len());
+    assert_eq!(cases, ROUTES.len() * Role::ALL.len());
 }
 
 #[tokio::test]
-async fn no_token_an_expired_one_and_a_revoked_one_open_nothing() {
-    let w = world().await;
+async fn missing_expired_and_revoked_tokens_are_rejected_everywhere() {
+    let w = fixture().await;
     let soon = w.server.control.now().after(Millis(1));
     let expired = w
         .server
         .token_until(Role::Admin, Scope::default(), Some(soon))
         .await;
-    let revoked = w.server.scoped(Role::Admin, Scope::default()).await;
+    let revoked = w.server.scoped_token(Role::Admin, Scope::default()).await;
     let revoke = Command::RevokeToken { id: revoked.0 };
     w.server.control.propose(revoke, None).await.unwrap();
-    let over = |c: prism_control::Control| async move { c.now() > soon };
-    w.server.until(over).await;
+    let has_expired = |c: prism_control::Control| async move { c.now() > soon };
+    w.server.wait_until(has_expired).await;
     for route in ROUTES.iter().filter(|r| r.access != Access::Open) {
         let subject = w.subject(route).await;
-        w.server.ask(request(route, &subject)).await.error(401);
-        w.ask(route, &subject, &expired.1).await.error(401);
-        w.ask(route, &subject, &revoked.1).await.error(401);
+        w.server.send(request(route, &subject)).await.error(401);
+        w.send(route, &subject, &expired.1).await.error(401);
+        w.send(route, &subject, &revoked.1).await.error(401);
     }
-    // None of them did anything.
+    // None of the requests had any effect.
     let path = format!("/api/v1/sandboxes/{}", w.sandbox);
-    let answer = w.server.ask(Request::get(&path).token(&w.admin)).await;
-    assert_eq!(answer.ok().json()["status"], "RUNNING");
+    let response = w.server.send(Request::get(&path).token(&w.admin)).await;
+    assert_eq!(response.ok().json()["status"], "RUNNING");
 }
 
 #[tokio::test]
-async fn what_is_in_another_namespace_looks_as_what_is_not_there() {
-    let w = world().await;
-    let (_, token) = w.server.scoped(Role::Admin, Good::Other.scope()).await;
+async fn objects_in_other_namespaces_look_like_missing_ones() {
+    let w = fixture().await;
+    let (_, token) = w
+        .server
+        .scoped_token(Role::Admin, ValidIn::Other.scope())
+        .await;
     let mut compared = 0;
     for route in ROUTES {
-        if route.reach != Reach::Namespaced || !is_about_one(route) {
+        if route.reach != Reach::Namespaced || !addresses_one_object(route) {
             continue;
         }
         let id = w.subject(route).await;
-        // By id, by the begin of one, by name, and as a task.
-        let mut pairs = vec![(id.clone(), nobody(&id))];
+        // By ID, ID prefix, name and task.
+        let mut pairs = vec![(id.clone(), unused_id(&id))];
         if route.noun != Noun::Namespaces
             && route.noun != Noun::Tokens
             && route.op != Op::SnapshotDelete
         {
-            pairs.push((id[..12].to_owned(), nobody(&id)[..12].to_owned()));
-            pairs.push((MARK.to_owned(), "zzzzz".to_owned()));
+            pairs.push((id[..12].to_owned(), unused_id(&id)[..12].to_owned()));
+            pairs.push((MARKER.to_owned(), "zzzzz".to_owned()));
         }
         if route.op == Op::Explain {
-            pairs.push((format!("{id}.0"), format!("{}.0", nobody(&id))));
-            pairs.push((w.sandbox.clone(), nobody(&w.sandbox)));
-            pairs.push((w.workload.clone(), nobody(&w.workload)));
+            pairs.push((format!("{id}.0"), format!("{}.0", unused_id(&id))));
+            pairs.push((w.sandbox.clone(), unused_id(&w.sandbox)));
+            pairs.push((w.workload.clone(), unused_id(&w.workload)));
         }
-        for (there, nowhere) in pairs {
-            let hidden = w.ask(route, &there, &token).await;
-            let unknown = w.ask(route, &nowhere, &token).await;
+        for (existing, missing) in pairs {
+            let hidden = w.send(route, &existing, &token).await;
+            let unknown = w.send(route, &missing, &token).await;
             let name = route.op.name();
             hidden.error(404);
             unknown.error(404);
-            let texts = (message(&hidden, &there), message(&unknown, &nowhere));
-            assert_eq!(texts.0, texts.1, "{name} {there}");
+            let texts = (message(&hidden, &existing), message(&unknown, &missing));
+            assert_eq!(texts.0, texts.1, "{name} {existing}");
             compared += 1;
         }
     }
     assert!(compared > 80, "{compared}");
 }
 
-/// An id or name of the same form that nothing has.
-fn nobody(id: &str) -> String {
+/// Returns an unused ID or name of the same form.
+fn unused_id(id: &str) -> String {
     if id.len() == 26 {
         format!("{}{}", &id[..25], if id.ends_with('1') { '2' } else { '1' }).replacen(
             &id[..4],
@@ -352,16 +365,19 @@ fn nobody(id: &str) -> String {
 
 #[tokio::test]
 async fn lists_and_events_leave_other_namespaces_out() {
-    let w = world().await;
+    let w = fixture().await;
     let exec = format!("/api/v1/sandboxes/{}/exec", w.sandbox);
     let body = json!({"argv": ["true"]}).to_string();
     w.server
-        .ask(Request::post(&exec, body).token(&w.admin))
+        .send(Request::post(&exec, body).token(&w.admin))
         .await
         .ok();
-    let (own, _) = w.server.scoped(Role::Viewer, Good::Own.scope()).await;
-    let marks = [
-        MARK,
+    let (own, _) = w
+        .server
+        .scoped_token(Role::Viewer, ValidIn::Own.scope())
+        .await;
+    let markers = [
+        MARKER,
         &w.job,
         &w.sweep,
         &w.sandbox,
@@ -376,21 +392,24 @@ async fn lists_and_events_leave_other_namespaces_out() {
         if route.access == Access::Open || !lists || not_lists.contains(&route.op) {
             continue;
         }
-        for good in Good::EACH {
-            let (_, token) = w.server.scoped(Role::Admin, good.scope()).await;
-            let text = w.ask(route, "x", &token).await;
-            if route.reach == Reach::Cluster && good != Good::All {
+        for valid_in in ValidIn::EACH {
+            let (_, token) = w.server.scoped_token(Role::Admin, valid_in.scope()).await;
+            let text = w.send(route, "x", &token).await;
+            if route.reach == Reach::Cluster && valid_in != ValidIn::All {
                 continue;
             }
             let text = text.ok().text();
-            let found: Vec<_> = marks.iter().filter(|mark| text.contains(**mark)).collect();
+            let found: Vec<_> = markers
+                .iter()
+                .filter(|mark| text.contains(**mark))
+                .collect();
             let name = route.op.name();
-            match good {
-                Good::Other => assert!(found.is_empty(), "{name}: {found:?}"),
-                Good::Own | Good::All if !found.is_empty() => {
+            match valid_in {
+                ValidIn::Other => assert!(found.is_empty(), "{name}: {found:?}"),
+                ValidIn::Own | ValidIn::All if !found.is_empty() => {
                     seen.insert(name);
                 }
-                Good::Own | Good::All => {}
+                ValidIn::Own | ValidIn::All => {}
             }
         }
     }
@@ -409,24 +428,27 @@ async fn lists_and_events_leave_other_namespaces_out() {
             "{name} shows nothing to anybody: {seen:?}"
         );
     }
-    let count = |good: Good| {
+    let count = |valid_in: ValidIn| {
         let w = &w;
         async move {
-            let (_, token) = w.server.scoped(Role::Viewer, good.scope()).await;
-            let ask = Request::get("/api/v1/cluster").token(&token);
-            w.server.ask(ask).await.ok().json()["jobs_total"].clone()
+            let (_, token) = w.server.scoped_token(Role::Viewer, valid_in.scope()).await;
+            let get_cluster = Request::get("/api/v1/cluster").token(&token);
+            w.server.send(get_cluster).await.ok().json()["jobs_total"].clone()
         }
     };
     assert_eq!(
-        (count(Good::Own).await, count(Good::Other).await),
+        (count(ValidIn::Own).await, count(ValidIn::Other).await),
         (json!(2), json!(0))
     );
 }
 
 #[tokio::test]
-async fn work_in_a_namespace_that_is_not_the_tokens_is_refused_as_in_one_that_is_none() {
-    let w = world().await;
-    let (_, token) = w.server.scoped(Role::Submitter, Good::Other.scope()).await;
+async fn submitting_to_a_forbidden_namespace_fails_like_a_missing_one() {
+    let w = fixture().await;
+    let (_, token) = w
+        .server
+        .scoped_token(Role::Submitter, ValidIn::Other.scope())
+        .await;
     let bodies = [
         ("/api/v1/jobs", json!({"job": "a", "command": ["x"]})),
         ("/api/v1/sandboxes", json!({"name": "a"})),
@@ -437,7 +459,7 @@ async fn work_in_a_namespace_that_is_not_the_tokens_is_refused_as_in_one_that_is
             body["namespace"] = json!(namespace);
             let request = Request::post(path, body.to_string()).token(&token);
             let server = &w.server;
-            async move { server.ask(request).await }
+            async move { server.send(request).await }
         };
         let (hidden, unknown) = (submit("amber").await, submit("cedar").await);
         hidden.error(404);
@@ -455,8 +477,8 @@ async fn work_in_a_namespace_that_is_not_the_tokens_is_refused_as_in_one_that_is
 }
 
 #[tokio::test]
-async fn a_token_for_one_noun_and_one_verb_opens_exactly_their_rows() {
-    let w = world().await;
+async fn a_token_for_one_noun_and_verb_allows_exactly_their_routes() {
+    let w = fixture().await;
     for noun in Noun::ALL {
         for verb in Verb::ALL {
             let scope = Scope {
@@ -464,13 +486,13 @@ async fn a_token_for_one_noun_and_one_verb_opens_exactly_their_rows() {
                 verbs: Some(BTreeSet::from([*verb])),
                 ..Scope::default()
             };
-            let (_, token) = w.server.scoped(Role::Admin, scope).await;
+            let (_, token) = w.server.scoped_token(Role::Admin, scope).await;
             for route in ROUTES.iter().filter(|r| r.access != Access::Open) {
-                let open =
+                let is_allowed =
                     route.reach == Reach::Caller || (route.noun, route.verb) == (*noun, *verb);
-                let answer = w.ask(route, "nothing-here", &token).await;
-                let cell = format!("{} {noun} {verb}: {}", route.op.name(), answer.status);
-                assert_eq!(answer.status != 403, open, "{cell}");
+                let response = w.send(route, "nothing-here", &token).await;
+                let case = format!("{} {noun} {verb}: {}", route.op.name(), response.status);
+                assert_eq!(response.status != 403, is_allowed, "{case}");
             }
         }
     }
@@ -478,15 +500,15 @@ async fn a_token_for_one_noun_and_one_verb_opens_exactly_their_rows() {
 
 #[tokio::test]
 async fn no_sandbox_route_reaches_an_instance_of_a_workload() {
-    let w = world().await;
+    let w = fixture().await;
     let id = create_workload(&w.server, &w.admin, "web").await;
     let settled = Request::get(&format!("/api/v1/workloads/{id}?wait=20s"));
-    let view = w.server.ask(settled.token(&w.admin)).await.ok().json();
+    let view = w.server.send(settled.token(&w.admin)).await.ok().json();
     let instance = view["instances"][0]["id"].as_str().unwrap();
     for route in ROUTES.iter().filter(|r| r.path.contains("/sandboxes/")) {
         for subject in [instance, "web"] {
-            let answer = w.ask(route, subject, &w.admin).await;
-            assert_eq!(answer.status, 404, "{} {subject}", route.op.name());
+            let response = w.send(route, subject, &w.admin).await;
+            assert_eq!(response.status, 404, "{} {subject}", route.op.name());
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::harness;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use harness::{Answer, Request, Server, bare, config, http};
+use harness::{HttpResponse, Request, Server, config, http, without_node};
 use prism_api::Role;
 use prism_control::{LeaderState, LeaderWatch};
 use prism_gateway::{Gateway, GatewayDeps, ServerDialer, ServerStream, serve};
@@ -17,9 +17,9 @@ async fn follower(of: &Server, seats: LeaderWatch, reach: Option<ServerDialer>) 
     let address = listener.local_addr().unwrap();
     let store = of.control.store().clone();
     let deps = GatewayDeps {
-        seats,
+        leader_watch: seats,
         store,
-        reach,
+        dialer: reach,
     };
     let gateway = Gateway::new(address, deps, config(), of.stop.clone());
     tokio::spawn(serve(listener, gateway));
@@ -36,10 +36,10 @@ fn by_tcp() -> ServerDialer {
 }
 
 /// Asks a follower. The leader's answer is lost, and `next` leads from then on.
-async fn lose_answer(leader: &Server, request: Request, next: LeaderState) -> Answer {
+async fn lose_answer(leader: &Server, request: Request, next: LeaderState) -> HttpResponse {
     let (seat, seats) = LeaderWatch::new();
     let between = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    seat.send_replace(LeaderState::There(
+    seat.send_replace(LeaderState::Remote(
         between.local_addr().unwrap().to_string(),
     ));
     let address = follower(leader, seats, Some(by_tcp())).await;
@@ -54,19 +54,19 @@ async fn lose_answer(leader: &Server, request: Request, next: LeaderState) -> An
         };
     };
     let request = request.header("idempotency-key", "k").token(&token);
-    tokio::join!(http::ask(address, request), lose).0
+    tokio::join!(http::send(address, request), lose).0
 }
 
 /// The same of a change that the leader makes.
-async fn change_unanswered(leader: &Server, next: LeaderState) -> Answer {
+async fn change_unanswered(leader: &Server, next: LeaderState) -> HttpResponse {
     let (path, token) = ("/api/v1/namespaces/lab", leader.token(Role::Viewer).await);
     let answer = lose_answer(leader, Request::put(path, "{}"), next).await;
-    leader.ask(Request::get(path).token(&token)).await.ok();
+    leader.send(Request::get(path).token(&token)).await.ok();
     answer
 }
 
 #[track_caller]
-fn is_in_doubt(answer: &Answer) {
+fn is_in_doubt(answer: &HttpResponse) {
     let said = answer.text();
     assert_eq!(answer.status, 503, "{said}");
     assert_eq!(answer.json()["outcome"], "unknown", "{said}");
@@ -75,8 +75,8 @@ fn is_in_doubt(answer: &Answer) {
 
 #[tokio::test]
 async fn the_next_leader_gives_the_answer_that_was_lost() {
-    let leader = bare(config()).await;
-    let next = LeaderState::There(leader.address.to_string());
+    let leader = without_node(config()).await;
+    let next = LeaderState::Remote(leader.address.to_string());
     assert_eq!(
         change_unanswered(&leader, next).await.ok().json()["name"],
         "lab"
@@ -85,8 +85,8 @@ async fn the_next_leader_gives_the_answer_that_was_lost() {
 
 #[tokio::test]
 async fn a_follower_that_has_become_the_leader_gives_the_answer_that_was_lost() {
-    let leader = bare(config()).await;
-    let next = LeaderState::Here(leader.control.clone());
+    let leader = without_node(config()).await;
+    let next = LeaderState::Local(leader.control.clone());
     assert_eq!(
         change_unanswered(&leader, next).await.ok().json()["name"],
         "lab"
@@ -95,34 +95,35 @@ async fn a_follower_that_has_become_the_leader_gives_the_answer_that_was_lost() 
 
 #[tokio::test]
 async fn a_lost_answer_stays_unknown_when_no_leader_takes_the_request_again() {
-    let after = async |next| is_in_doubt(&change_unanswered(&bare(config()).await, next).await);
-    let other = bare(config()).await;
+    let after =
+        async |next| is_in_doubt(&change_unanswered(&without_node(config()).await, next).await);
+    let other = without_node(config()).await;
     let refuses = follower(&other, LeaderWatch::new().1, None).await;
     tokio::join!(
-        after(LeaderState::Nowhere),
-        after(LeaderState::There("unreachable".to_owned())),
-        after(LeaderState::There(refuses.to_string())),
+        after(LeaderState::Unknown),
+        after(LeaderState::Remote("unreachable".to_owned())),
+        after(LeaderState::Remote(refuses.to_string())),
     );
 }
 
 #[tokio::test]
 async fn a_request_that_reached_no_leader_was_not_applied() {
-    let server = bare(config()).await;
+    let server = without_node(config()).await;
     let (seat, seats) = LeaderWatch::new();
-    seat.send_replace(LeaderState::There("unreachable".to_owned()));
+    seat.send_replace(LeaderState::Remote("unreachable".to_owned()));
     let address = follower(&server, seats, Some(by_tcp())).await;
     let put = Request::put("/api/v1/namespaces/lab", "{}").header("idempotency-key", "k");
     assert_eq!(
-        http::ask(address, put).await.json()["outcome"],
+        http::send(address, put).await.json()["outcome"],
         "not_applied"
     );
 }
 
 #[tokio::test]
 async fn a_body_that_breaks_off_is_not_handed_on() {
-    let server = bare(config()).await;
+    let server = without_node(config()).await;
     let (seat, seats) = LeaderWatch::new();
-    seat.send_replace(LeaderState::There("unreachable".to_owned()));
+    seat.send_replace(LeaderState::Remote("unreachable".to_owned()));
     let address = follower(&server, seats, Some(by_tcp())).await;
     let whole = Request::put("/api/v1/namespaces/lab", r#"{"instances": 3}"#).bytes();
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -135,12 +136,12 @@ async fn a_body_that_breaks_off_is_not_handed_on() {
 
 #[tokio::test]
 async fn input_is_not_sent_to_the_next_leader_too() {
-    let leader = bare(config()).await;
+    let leader = without_node(config()).await;
     let input = Request::post("/api/v1/sandboxes/box/execs/e/input", "one line");
     let answer = lose_answer(
         &leader,
         input,
-        LeaderState::There(leader.address.to_string()),
+        LeaderState::Remote(leader.address.to_string()),
     )
     .await;
     answer.error_with(504, "unknown");

@@ -7,7 +7,7 @@ use prism_state::{Command, CreateOutcome, PoolCommand};
 use prism_types::{Name, Noun, Scope, TokenId};
 use serde_json::{Value, json};
 
-use crate::harness::{self, Answer, Request, Server};
+use crate::harness::{self, HttpResponse, Request, Server};
 
 const PATH: &str = "/api/v1/pools/burst";
 /// More than the fake node has.
@@ -39,7 +39,7 @@ pub fn spec() -> Value {
 
 impl Fixture {
     async fn new(config: GatewayConfig) -> Self {
-        let server = harness::bare(config).await;
+        let server = harness::without_node(config).await;
         server.connect().await;
         server.node.data.enable();
         let admin = server.token(Role::Admin).await;
@@ -52,23 +52,23 @@ impl Fixture {
         fixture
     }
 
-    async fn ask(&self, method: &str, path: &str) -> Answer {
+    async fn ask(&self, method: &str, path: &str) -> HttpResponse {
         self.server
-            .ask(Request::new(method, path).token(&self.admin))
+            .send(Request::new(method, path).token(&self.admin))
             .await
     }
 
-    async fn apply(&self, spec: Value) -> Answer {
+    async fn apply(&self, spec: Value) -> HttpResponse {
         self.server
-            .ask(Request::put(PATH, spec.to_string()).token(&self.admin))
+            .send(Request::put(PATH, spec.to_string()).token(&self.admin))
             .await
     }
 
-    async fn submit(&self, cpu: u32, pools: &[&str]) -> Answer {
+    async fn submit(&self, cpu: u32, pools: &[&str]) -> HttpResponse {
         let job =
             json!({"job": "big", "command": ["x"], "resources": {"cpu": cpu}, "pools": pools});
         self.server
-            .ask(Request::post("/api/v1/jobs?fit=true", job.to_string()).token(&self.admin))
+            .send(Request::post("/api/v1/jobs?fit=true", job.to_string()).token(&self.admin))
             .await
     }
 
@@ -77,7 +77,7 @@ impl Fixture {
         self.submit(LARGE_CPU, &["burst"]).await.ok();
         let (control, pool) = (&self.server.control, &"burst".parse::<Name>().unwrap());
         self.server
-            .until(|c| async move { c.read(|s| s.machine_count(pool) == 1).await })
+            .wait_until(|c| async move { c.read(|s| s.machine_count(pool) == 1).await })
             .await;
         let machine = control
             .read(|s| s.machines(pool).next().unwrap().name.clone())
@@ -112,7 +112,7 @@ async fn a_viewer_sees_the_pool_without_its_spec() {
     let viewer = f.server.token(Role::Viewer).await;
     let list = f
         .server
-        .ask(Request::get("/api/v1/pools").token(&viewer))
+        .send(Request::get("/api/v1/pools").token(&viewer))
         .await
         .ok()
         .json();
@@ -150,9 +150,9 @@ async fn a_token_that_cannot_create_join_tokens_cannot_apply_a_pool() {
         nouns: Some([Noun::Nodes].into()),
         ..Scope::default()
     };
-    let (_, token) = f.server.scoped(Role::Admin, scope).await;
+    let (_, token) = f.server.scoped_token(Role::Admin, scope).await;
     f.server
-        .ask(Request::put(PATH, spec().to_string()).token(&token))
+        .send(Request::put(PATH, spec().to_string()).token(&token))
         .await
         .error(403);
 }
@@ -167,7 +167,7 @@ async fn a_pools_secret_must_exist_as_long_as_the_pool() {
         "command"
     );
     f.server
-        .ask(Request::put("/api/v1/secrets/cloud", "value").token(&f.admin))
+        .send(Request::put("/api/v1/secrets/cloud", "value").token(&f.admin))
         .await
         .ok();
     f.apply(spec).await.ok();
@@ -208,7 +208,7 @@ async fn a_repeated_removal_succeeds_with_its_key() {
         let request = Request::new("DELETE", PATH)
             .token(&f.admin)
             .header("idempotency-key", "k");
-        f.server.ask(request).await.ok();
+        f.server.send(request).await.ok();
     }
     f.ask("DELETE", PATH).await.error(404);
 }
@@ -278,7 +278,7 @@ async fn explain_reports_why_a_jobs_pool_does_not_grow() {
 async fn the_preview_of_a_removal_leaves_out_nodes_outside_the_pool() {
     let f = Fixture::with_pool().await;
     let volume = Request::put("/api/v1/volumes/db", r#"{"size": "1Gi"}"#);
-    f.server.ask(volume.token(&f.admin)).await.ok();
+    f.server.send(volume.token(&f.admin)).await.ok();
     f.start_machine().await;
     let path = |name: &str| format!("/api/v1/data-impact?operation=PoolRemove&name={name}");
     let preview = f.ask("GET", &path("burst")).await.ok().json();

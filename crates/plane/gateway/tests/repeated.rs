@@ -3,7 +3,7 @@
 
 use crate::harness;
 
-use harness::{Answer, Request, Server, bare, config};
+use harness::{HttpResponse, Request, Server, config, without_node};
 use prism_api::Role;
 use prism_state::{
     Command, Join, JoinTokenRecord, MemberRole, NodeFacts, Registration, State, Visibility,
@@ -11,36 +11,36 @@ use prism_state::{
 use prism_types::{Millis, NodeId, Resources, TimeMs, TokenId};
 use serde_json::json;
 
-async fn send(server: &Server, token: &str, method: &str, path: &str, key: &str) -> Answer {
+async fn send(server: &Server, token: &str, method: &str, path: &str, key: &str) -> HttpResponse {
     let request = Request::new(method, &format!("/api/v1{path}")).token(token);
-    server.ask(request.header("idempotency-key", key)).await
+    server.send(request.header("idempotency-key", key)).await
 }
 
-/// A PUT whose namespace a DELETE removes before the PUT is answered was carried out all the same: it is answered so. Here the
-/// answer is given again after the DELETE, which is the same moment of the handler without a race.
+/// If a DELETE removes the namespace before the PUT responds, the PUT still reports that it was
+/// applied. Retrying the PUT after the DELETE reaches the same point in the handler without a race.
 #[tokio::test]
-async fn a_put_that_a_delete_overtook_says_that_it_was_applied() {
-    let server = bare(config()).await;
+async fn a_put_overtaken_by_a_delete_reports_that_it_was_applied() {
+    let server = without_node(config()).await;
     let token = server.token(Role::Admin).await;
     let path = "/namespaces/team";
     send(&server, &token, "PUT", path, "put").await.ok();
     send(&server, &token, "DELETE", path, "delete").await.ok();
-    let again = send(&server, &token, "PUT", path, "put").await;
-    let why = again.json();
+    let retry = send(&server, &token, "PUT", path, "put").await;
+    let error = retry.json();
     assert_eq!(
-        (again.status, &why["outcome"]),
+        (retry.status, &error["outcome"]),
         (404, &json!("applied")),
-        "{why}"
+        "{error}"
     );
     assert!(
-        why["message"]
+        error["message"]
             .as_str()
             .unwrap()
             .contains("has since removed it"),
-        "{why}"
+        "{error}"
     );
-    let there = |s: &State| s.find_namespace("team", &Visibility::everything()).is_ok();
-    assert!(!server.control.read(there).await, "it was not put anew");
+    let exists = |s: &State| s.find_namespace("team", &Visibility::everything()).is_ok();
+    assert!(!server.control.read(exists).await, "it was not put anew");
     send(&server, &token, "DELETE", path, "delete").await.ok();
     let other = send(&server, &token, "DELETE", path, "other").await;
     other.error(404);
@@ -91,14 +91,14 @@ async fn become_member(server: &Server, n: u128) {
     }
 }
 
-async fn is_there(server: &Server) -> (bool, bool) {
-    let there = |s: &State| (s.node(NODE).is_some(), s.member(NODE).is_some());
-    server.control.read(there).await
+async fn node_and_member_exist(server: &Server) -> (bool, bool) {
+    let exists = |s: &State| (s.node(NODE).is_some(), s.member(NODE).is_some());
+    server.control.read(exists).await
 }
 
 #[tokio::test]
 async fn a_node_that_is_removed_twice_under_one_key_is_removed_once() {
-    let server = bare(config()).await;
+    let server = without_node(config()).await;
     let token = server.token(Role::Admin).await;
     let by_id = format!("/nodes/{NODE}");
     for (path, member) in [("/nodes/w7", false), (by_id.as_str(), true)] {
@@ -106,22 +106,22 @@ async fn a_node_that_is_removed_twice_under_one_key_is_removed_once() {
         if member {
             become_member(&server, 1).await;
         }
-        assert_eq!(is_there(&server).await, (true, member));
+        assert_eq!(node_and_member_exist(&server).await, (true, member));
         let key = format!("remove-{member}");
         for _ in 0..3 {
-            let answer = send(&server, &token, "DELETE", path, &key).await;
-            assert_eq!(answer.status, 204, "{}", answer.head);
+            let response = send(&server, &token, "DELETE", path, &key).await;
+            assert_eq!(response.status, 204, "{}", response.head);
         }
-        assert_eq!(is_there(&server).await, (false, false));
+        assert_eq!(node_and_member_exist(&server).await, (false, false));
         let other = send(&server, &token, "DELETE", path, "another").await;
         assert_eq!(other.error(404)["reason"], "not_found");
-        // Its key is for that request alone.
+        // The key is bound to the original request.
         let other = send(&server, &token, "DELETE", "/nodes/w8", &key).await;
         assert_eq!(other.error(422)["reason"], "key_reused");
     }
-    // It is let in again, and a repetition that comes late leaves it alone.
+    // After the node rejoins, a late retry does not remove it.
     let allow = Command::Allow {
-        whom: prism_state::DenyTarget::Node(NODE),
+        target: prism_state::DenyTarget::Node(NODE),
     };
     server.control.propose(allow, None).await.unwrap();
     become_member(&server, 2).await;
@@ -129,20 +129,20 @@ async fn a_node_that_is_removed_twice_under_one_key_is_removed_once() {
     send(&server, &token, "DELETE", &by_id, "remove-true")
         .await
         .ok();
-    assert_eq!(is_there(&server).await, (true, true));
+    assert_eq!(node_and_member_exist(&server).await, (true, true));
 }
 
-/// The server ended between the two steps: a repetition does the second.
+/// If the server stops between the two removal steps, a retry performs the second.
 #[tokio::test]
-async fn a_removal_that_was_cut_short_is_finished_by_its_repetition() {
-    let server = bare(config()).await;
+async fn a_retry_completes_an_interrupted_removal() {
+    let server = without_node(config()).await;
     let token = server.token(Role::Admin).await;
     become_member(&server, 1).await;
-    // Of a member that never came only the second step is done.
+    // A member that never connected needs only the second step.
     for _ in 0..2 {
         send(&server, &token, "DELETE", "/nodes/w7", "cut")
             .await
             .ok();
-        assert_eq!(is_there(&server).await, (false, false));
+        assert_eq!(node_and_member_exist(&server).await, (false, false));
     }
 }

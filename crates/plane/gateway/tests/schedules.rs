@@ -16,13 +16,13 @@ fn body(cron: &str) -> String {
 #[tokio::test]
 async fn the_leader_submits_the_job_as_the_schedules_owner() {
     let server = server().await;
-    let (id, token) = server.scoped(Role::Submitter, Scope::default()).await;
+    let (id, token) = server.scoped_token(Role::Submitter, Scope::default()).await;
     server
-        .ask(Request::put(PATH, body("* * * * * *")).token(&token))
+        .send(Request::put(PATH, body("* * * * * *")).token(&token))
         .await
         .ok();
     server
-        .until(|control| async move { control.read(|s| s.jobs().next().is_some()).await })
+        .wait_until(|control| async move { control.read(|s| s.jobs().next().is_some()).await })
         .await;
     let owner = server
         .control
@@ -36,7 +36,7 @@ async fn a_scheduled_job_is_not_run_once_by_mistake() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
     let answer = server
-        .ask(Request::post("/api/v1/jobs", body("@daily")).token(&token))
+        .send(Request::post("/api/v1/jobs", body("@daily")).token(&token))
         .await;
     assert_eq!(answer.error(400)["details"]["field"], "schedule");
 }
@@ -48,9 +48,9 @@ async fn a_token_that_cannot_submit_jobs_cannot_schedule_them() {
         nouns: Some([Noun::Schedules].into()),
         ..Scope::default()
     };
-    let (_, token) = server.scoped(Role::Submitter, scope).await;
+    let (_, token) = server.scoped_token(Role::Submitter, scope).await;
     server
-        .ask(Request::put(PATH, body("@daily")).token(&token))
+        .send(Request::put(PATH, body("@daily")).token(&token))
         .await
         .error(403);
 }
@@ -63,10 +63,10 @@ async fn a_schedule_is_hidden_from_other_namespaces() {
         namespaces: Some(["other".parse().unwrap()].into()),
         ..Scope::default()
     };
-    let (_, other) = server.scoped(Role::Admin, scope).await;
+    let (_, other) = server.scoped_token(Role::Admin, scope).await;
     let token = server.token(Role::Submitter).await;
     let view = server
-        .ask(Request::put(PATH, body("@daily")).token(&token))
+        .send(Request::put(PATH, body("@daily")).token(&token))
         .await
         .ok()
         .json();
@@ -76,7 +76,7 @@ async fn a_schedule_is_hidden_from_other_namespaces() {
         view["id"].as_str().unwrap(),
     ] {
         server
-            .ask(Request::get(&format!("/api/v1/schedules/{name}")).token(&other))
+            .send(Request::get(&format!("/api/v1/schedules/{name}")).token(&other))
             .await
             .error(404);
     }
@@ -85,10 +85,10 @@ async fn a_schedule_is_hidden_from_other_namespaces() {
 #[tokio::test]
 async fn resume_takes_over_from_a_revoked_owner() {
     let server = server().await;
-    let (id, first) = server.scoped(Role::Submitter, Scope::default()).await;
+    let (id, first) = server.scoped_token(Role::Submitter, Scope::default()).await;
     let second = server.token(Role::Admin).await;
     server
-        .ask(Request::put(PATH, body("0 0 29 2 *")).token(&first))
+        .send(Request::put(PATH, body("0 0 29 2 *")).token(&first))
         .await
         .ok();
     server
@@ -97,10 +97,10 @@ async fn resume_takes_over_from_a_revoked_owner() {
         .await
         .unwrap();
     let action = |name: &str| Request::post(&format!("{PATH}/{name}"), "").token(&second);
-    server.ask(action("run")).await.error(403);
-    server.ask(action("resume")).await.ok();
+    server.send(action("run")).await.error(403);
+    server.send(action("resume")).await.ok();
     assert_eq!(
-        server.ask(action("run")).await.ok().json()["name"],
+        server.send(action("run")).await.ok().json()["name"],
         "report"
     );
 }
@@ -117,9 +117,9 @@ async fn every_change_is_audited() {
         ("run", action("run")),
         ("remove", Request::new("DELETE", PATH)),
     ] {
-        server.ask(request.token(&token)).await.ok();
+        server.send(request.token(&token)).await.ok();
         let events = Request::get(&format!("/api/v1/events?kind=audit.schedule_{verb}"));
-        let events = server.ask(events.token(&token)).await.ok().json();
+        let events = server.send(events.token(&token)).await.ok().json();
         assert_eq!(events["items"].as_array().unwrap().len(), 1, "{verb}");
     }
 }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use harness::{Answer, Request, config, http};
+use harness::{HttpResponse, Request, config, http};
 use prism_control::{Control, open};
 use prism_gateway::{Gateway, GatewayConfig, GatewayDeps, TlsProvider, new_token, serve_tls};
 use prism_pki::{
@@ -36,16 +36,16 @@ fn node(n: u128) -> NodeId {
     NodeId::new(1, n)
 }
 
-/// A root and the issuer of its server.
-struct Authority {
+/// A root CA and the server's intermediate issuer.
+struct TestCa {
     root: Root,
     issuer: Issuer,
 }
 
-impl Authority {
+impl TestCa {
     fn new(n: u128) -> Self {
         let cluster = ClusterId(Id::new(1, n));
-        let root = Root::found(cluster, Lifetime::decade(now())).unwrap();
+        let root = Root::generate(cluster, Lifetime::decade(now())).unwrap();
         let key = Key::generate().unwrap();
         let request = key.request().unwrap();
         let certificate = root.sign_issuer(&request, node(SERVER), Lifetime::year(now()));
@@ -53,68 +53,68 @@ impl Authority {
         Self { root, issuer }
     }
 
-    fn signed(&self, role: Role, id: NodeId, life: Lifetime) -> (Key, Vec<Vec<u8>>) {
+    fn issue(&self, role: Role, id: NodeId, lifetime: Lifetime) -> (Key, Vec<Vec<u8>>) {
         let key = Key::generate().unwrap();
-        let issued = self.issuer.sign(&key.request().unwrap(), (role, id), life);
+        let issued = self
+            .issuer
+            .sign(&key.request().unwrap(), (role, id), lifetime);
         (key, issued.unwrap().chain)
     }
 }
 
-struct Site {
+struct TlsServer {
     address: SocketAddr,
     control: Control,
-    authority: Authority,
+    ca: TestCa,
     trust: Arc<TrustStore>,
     stop: CancellationToken,
 }
 
-impl Drop for Site {
+impl Drop for TlsServer {
     fn drop(&mut self) {
         self.stop.cancel();
     }
 }
 
-async fn site(config: GatewayConfig) -> Site {
+async fn tls_server(config: GatewayConfig) -> TlsServer {
     let stop = CancellationToken::new();
     let (control, leader) = open(Arc::new(FakeStore::default())).await.unwrap();
     tokio::spawn(leader.run(stop.clone()));
-    let authority = Authority::new(9);
-    let cluster = authority.root.cluster();
-    let roots = [authority.root.certificate().to_vec()];
+    let ca = TestCa::new(9);
+    let cluster = ca.root.cluster();
+    let roots = [ca.root.certificate().to_vec()];
     let trust = Arc::new(TrustStore::new(cluster, &roots).unwrap());
     let key = Key::generate().unwrap();
     let names = ["localhost".to_owned(), "127.0.0.1".to_owned()];
-    let (request, life) = (key.request().unwrap(), Lifetime::day(now()));
-    let issued = authority
-        .issuer
-        .sign_api(&request, node(SERVER), &names, life);
+    let (request, lifetime) = (key.request().unwrap(), Lifetime::day(now()));
+    let issued = ca.issuer.sign_api(&request, node(SERVER), &names, lifetime);
     let mut chain = issued.unwrap().chain;
     chain.extend(roots);
-    let noted = Arc::new(|_: &NotTrusted| {});
-    let face: Arc<ServerConfig> =
-        Arc::new(accept_api(trust.clone(), (&key, &chain), noted).unwrap());
+    let on_untrusted = Arc::new(|_: &NotTrusted| {});
+    let tls_config: Arc<ServerConfig> =
+        Arc::new(accept_api(trust.clone(), (&key, &chain), on_untrusted).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let deps = GatewayDeps::alone(control.clone());
+    let deps = GatewayDeps::standalone(control.clone());
     let config = GatewayConfig {
         tls: true,
         ..config
     };
     let gateway = Gateway::new(address, deps, config, stop.clone());
-    let face: TlsProvider = Arc::new(move || face.clone());
-    tokio::spawn(serve_tls(listener, gateway, face));
-    Site {
+    let tls_config: TlsProvider = Arc::new(move || tls_config.clone());
+    tokio::spawn(serve_tls(listener, gateway, tls_config));
+    TlsServer {
         address,
         control,
-        authority,
+        ca,
         trust,
         stop,
     }
 }
 
-type Shown<'a> = Option<(&'a Key, &'a [Vec<u8>])>;
+type ClientIdentity<'a> = Option<(&'a Key, &'a [Vec<u8>])>;
 
-impl Site {
+impl TlsServer {
     async fn token(&self, id: TokenId, role: prism_state::Role, hash: [u8; 32]) {
         self.token_until(id, (role, hash), None).await;
     }
@@ -140,10 +140,10 @@ impl Site {
 
     async fn connect(
         &self,
-        shown: Shown<'_>,
+        identity: ClientIdentity<'_>,
     ) -> std::io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
-        let client = shown.map(|(key, chain)| (chain.to_vec(), key.for_tls()));
-        let config = connect_api(Anchor::Pin(self.authority.root.pin()), client).unwrap();
+        let client = identity.map(|(key, chain)| (chain.to_vec(), key.for_tls()));
+        let config = connect_api(Anchor::Pin(self.ca.root.pin()), client).unwrap();
         let stream = TcpStream::connect(self.address).await?;
         let name = ServerName::try_from("prism.invalid").unwrap();
         TlsConnector::from(Arc::new(config))
@@ -151,9 +151,13 @@ impl Site {
             .await
     }
 
-    /// The answer to a request, or why there is none.
-    async fn ask(&self, shown: Shown<'_>, request: Request) -> std::io::Result<Answer> {
-        let mut stream = self.connect(shown).await?;
+    /// Sends a request on a new TLS connection.
+    async fn send(
+        &self,
+        identity: ClientIdentity<'_>,
+        request: Request,
+    ) -> std::io::Result<HttpResponse> {
+        let mut stream = self.connect(identity).await?;
         let request = request.header("connection", "close");
         stream.write_all(&request.bytes()).await?;
         let mut all = Vec::new();
@@ -162,14 +166,14 @@ impl Site {
         Ok(http::parse(&all))
     }
 
-    async fn refused(&self, reason: &str) -> u64 {
+    async fn rejection_count(&self, reason: &str) -> u64 {
         let text = self
-            .ask(None, Request::get("/metrics"))
+            .send(None, Request::get("/metrics"))
             .await
             .unwrap()
             .text();
-        let wanted = format!("prism_refused_total{{listener=\"api\",reason=\"{reason}\"}} ");
-        let found = text.lines().find_map(|l| l.strip_prefix(&wanted));
+        let prefix = format!("prism_refused_total{{listener=\"api\",reason=\"{reason}\"}} ");
+        let found = text.lines().find_map(|l| l.strip_prefix(&prefix));
         found.map_or(0, |n| n.parse().unwrap())
     }
 }
@@ -179,17 +183,23 @@ fn list() -> Request {
 }
 
 #[tokio::test]
-async fn certificates_are_judged_by_who_signed_them_and_by_the_token_that_they_stand_for() {
+async fn client_certificates_are_checked_by_issuer_and_bound_token() {
     use prism_state::Role::{Admin, Viewer};
-    let s = site(config()).await;
+    let s = tls_server(config()).await;
     let id = |n: u128| TokenId::new(1, n);
-    let life = Lifetime::day(now());
-    let of = |n: u128| s.authority.signed(Role::Client, NodeId(id(n).0), life);
-    // The library refuses to make one that is over.
-    let (viewer, admin, unbound, other, expired) = (of(10), of(11), of(12), of(13), of(14));
+    let lifetime = Lifetime::day(now());
+    let client_cert = |n: u128| s.ca.issue(Role::Client, NodeId(id(n).0), lifetime);
+    // The library does not create one that has already expired.
+    let (viewer, admin, unbound, other, expired) = (
+        client_cert(10),
+        client_cert(11),
+        client_cert(12),
+        client_cert(13),
+        client_cert(14),
+    );
     s.token(id(10), Viewer, viewer.0.pin().0).await;
     s.token(id(11), Admin, admin.0.pin().0).await;
-    // A token of that id, and another key.
+    // A token with that ID, but bound to a different key.
     s.token(id(13), Admin, [7; 32]).await;
     let soon = s.control.now().after(Millis(1));
     s.token_until(id(14), (Admin, expired.0.pin().0), Some(soon))
@@ -197,15 +207,18 @@ async fn certificates_are_judged_by_who_signed_them_and_by_the_token_that_they_s
     let bearer = new_token(id(20), [3; 32]);
     s.token(id(20), Viewer, bearer.hash).await;
     tokio::time::sleep(Duration::from_millis(20)).await;
-    let status = async |shown: Shown<'_>, request: Request| -> Option<u16> {
-        s.ask(shown, request).await.ok().map(|answer| answer.status)
+    let status = async |identity: ClientIdentity<'_>, request: Request| -> Option<u16> {
+        s.send(identity, request)
+            .await
+            .ok()
+            .map(|response| response.status)
     };
-    fn with((key, chain): &(Key, Vec<Vec<u8>>)) -> Shown<'_> {
+    fn with((key, chain): &(Key, Vec<Vec<u8>>)) -> ClientIdentity<'_> {
         Some((key, chain))
     }
     let mut cases = 0;
-    // Let in: by certificate, by token, by both.
-    for (what, shown, request, wanted) in [
+    // The handshake succeeds. Authentication is by certificate, token or both.
+    for (case, identity, request, expected) in [
         ("a viewer", with(&viewer), list(), 200),
         (
             "an administrator",
@@ -260,11 +273,11 @@ async fn certificates_are_judged_by_who_signed_them_and_by_the_token_that_they_s
             401,
         ),
     ] {
-        assert_eq!(status(shown, request).await, Some(wanted), "{what}");
+        assert_eq!(status(identity, request).await, Some(expected), "{case}");
         cases += 1;
     }
-    // Forged: as one server tells another whom it has seen.
-    let told = format!(
+    // Forge the header with which servers forward a client's identity.
+    let forged = format!(
         "{} {} {} {}",
         id(11),
         hex(admin.0.pin()),
@@ -272,14 +285,14 @@ async fn certificates_are_judged_by_who_signed_them_and_by_the_token_that_they_s
         node(1)
     );
     assert_eq!(
-        status(None, list().header("x-prism-client", &told)).await,
+        status(None, list().header("x-prism-client", &forged)).await,
         Some(401)
     );
     cases += 1;
-    // Not let in at all: the handshake fails, and says why in the metrics.
-    let far = Authority::new(10);
-    let member = |role| s.authority.signed(role, NodeId(id(10).0), life);
-    let over = Lifetime {
+    // The handshake fails, and the metrics record the reason.
+    let foreign_ca = TestCa::new(10);
+    let member = |role| s.ca.issue(role, NodeId(id(10).0), lifetime);
+    let past = Lifetime {
         from: now() - 900,
         until: now() - 5,
     };
@@ -287,60 +300,60 @@ async fn certificates_are_judged_by_who_signed_them_and_by_the_token_that_they_s
         from: now() + 900,
         until: now() + 9_000,
     };
-    let shown = [
+    let identity = [
         ("a worker's", "wrong_role", member(Role::Worker)),
         ("a server's", "wrong_role", member(Role::Server)),
         (
             "another cluster's",
             "stranger",
-            far.signed(Role::Client, NodeId(id(10).0), life),
+            foreign_ca.issue(Role::Client, NodeId(id(10).0), lifetime),
         ),
         (
             "one that is over",
             "expired",
-            s.authority.signed(Role::Client, NodeId(id(10).0), over),
+            s.ca.issue(Role::Client, NodeId(id(10).0), past),
         ),
         (
             "one of tomorrow",
             "not_yet",
-            s.authority.signed(Role::Client, NodeId(id(10).0), later),
+            s.ca.issue(Role::Client, NodeId(id(10).0), later),
         ),
         ("one without its issuer", "stranger", {
             let (key, chain) = member(Role::Client);
             (key, chain[..1].to_vec())
         }),
         ("an issuer's own", "unfit", {
-            let key = Key::from_pem(&s.authority.issuer.key().to_pem()).unwrap();
-            (key, vec![s.authority.issuer.certificate().to_vec()])
+            let key = Key::from_pem(&s.ca.issuer.key().to_pem()).unwrap();
+            (key, vec![s.ca.issuer.certificate().to_vec()])
         }),
     ];
-    for (what, reason, shown) in &shown {
-        let before = s.refused(reason).await;
+    for (case, reason, identity) in &identity {
+        let before = s.rejection_count(reason).await;
         assert_eq!(
-            status(with(shown), Request::get("/health")).await,
+            status(with(identity), Request::get("/health")).await,
             None,
-            "{what}"
+            "{case}"
         );
-        assert_eq!(s.refused(reason).await, before + 1, "{what}");
+        assert_eq!(s.rejection_count(reason).await, before + 1, "{case}");
         cases += 1;
     }
-    // Revoked, denied by its fingerprint, and by its issuer: on the connection that is open already.
-    let print = |n: usize| DenyTarget::Certificate(Fingerprint::of(&viewer.1[n]).0);
-    for whom in [
-        print(0),
-        print(1),
+    // Denying the certificate, its issuer or their nodes takes effect immediately, as does revoking the token.
+    let fingerprint = |n: usize| DenyTarget::Certificate(Fingerprint::of(&viewer.1[n]).0);
+    for target in [
+        fingerprint(0),
+        fingerprint(1),
         DenyTarget::Node(node(SERVER)),
         DenyTarget::Node(NodeId(id(10).0)),
     ] {
         let why = "stolen".to_owned();
-        assert_eq!(status(with(&viewer), list()).await, Some(200), "{whom}");
+        assert_eq!(status(with(&viewer), list()).await, Some(200), "{target}");
         s.control
-            .propose(Command::Deny { whom, why }, None)
+            .propose(Command::Deny { target, why }, None)
             .await
             .unwrap();
-        assert_eq!(status(with(&viewer), list()).await, Some(401), "{whom}");
+        assert_eq!(status(with(&viewer), list()).await, Some(401), "{target}");
         s.control
-            .propose(Command::Allow { whom }, None)
+            .propose(Command::Allow { target }, None)
             .await
             .unwrap();
         cases += 1;
@@ -351,9 +364,9 @@ async fn certificates_are_judged_by_who_signed_them_and_by_the_token_that_they_s
         .unwrap();
     assert_eq!(status(with(&viewer), list()).await, Some(401));
     cases += 1;
-    // The trust of the listener is that of its cluster now.
+    // The listener uses the cluster's current trust roots.
     s.trust
-        .set_roots(&[far.root.certificate().to_vec()])
+        .set_roots(&[foreign_ca.root.certificate().to_vec()])
         .unwrap();
     assert_eq!(status(with(&admin), list()).await, None);
     cases += 1;
@@ -366,31 +379,29 @@ fn hex(pin: Pin) -> String {
 
 #[tokio::test]
 async fn a_stream_ends_when_its_certificate_is_denied() {
-    let s = site(GatewayConfig {
-        token_check: Duration::from_millis(50),
+    let s = tls_server(GatewayConfig {
+        token_check_interval: Duration::from_millis(50),
         ..config()
     })
     .await;
     let id = TokenId::new(1, 10);
-    let (key, chain) = s
-        .authority
-        .signed(Role::Client, NodeId(id.0), Lifetime::day(now()));
+    let (key, chain) = s.ca.issue(Role::Client, NodeId(id.0), Lifetime::day(now()));
     s.token(id, prism_state::Role::Viewer, key.pin().0).await;
     let mut stream = s.connect(Some((&key, &chain))).await.unwrap();
     let request = Request::get("/api/v1/events?follow=true").header("accept", "text/event-stream");
     stream.write_all(&request.bytes()).await.unwrap();
-    let mut some = [0; 12];
-    stream.read_exact(&mut some).await.unwrap();
-    assert_eq!(&some, b"HTTP/1.1 200");
-    let whom = DenyTarget::Certificate(Fingerprint::of(&chain[0]).0);
+    let mut status_line = [0; 12];
+    stream.read_exact(&mut status_line).await.unwrap();
+    assert_eq!(&status_line, b"HTTP/1.1 200");
+    let target = DenyTarget::Certificate(Fingerprint::of(&chain[0]).0);
     let why = "stolen".to_owned();
     s.control
-        .propose(Command::Deny { whom, why }, None)
+        .propose(Command::Deny { target, why }, None)
         .await
         .unwrap();
     let end = async {
         let mut rest = Vec::new();
-        let _cut_off = stream.read_to_end(&mut rest).await;
+        let _ = stream.read_to_end(&mut rest).await;
     };
     tokio::time::timeout(Duration::from_secs(5), end)
         .await
@@ -398,25 +409,25 @@ async fn a_stream_ends_when_its_certificate_is_denied() {
 }
 
 #[tokio::test]
-async fn whoever_pins_another_key_sends_nothing() {
-    let s = site(config()).await;
-    let far = Authority::new(10);
-    let leafless = Anchor::Authorities(vec![far.root.certificate().to_vec()]);
+async fn the_handshake_fails_if_the_client_pins_another_key() {
+    let s = tls_server(config()).await;
+    let foreign_ca = TestCa::new(10);
+    let foreign_root = Anchor::Authorities(vec![foreign_ca.root.certificate().to_vec()]);
     let mut cases = 0;
     for anchor in [
         Anchor::Pin(Pin([0; 32])),
-        Anchor::Pin(far.root.pin()),
-        Anchor::Pin(far.issuer.key().pin()),
-        leafless,
+        Anchor::Pin(foreign_ca.root.pin()),
+        Anchor::Pin(foreign_ca.issuer.key().pin()),
+        foreign_root,
         Anchor::Authorities(Vec::new()),
     ] {
         let config = connect_api(anchor.clone(), None).unwrap();
         let stream = TcpStream::connect(s.address).await.unwrap();
         let name = ServerName::try_from("localhost").unwrap();
-        let shaken = TlsConnector::from(Arc::new(config))
+        let handshake = TlsConnector::from(Arc::new(config))
             .connect(name, stream)
             .await;
-        let why = shaken.expect_err("it is not the one").to_string();
+        let why = handshake.expect_err("it is not the one").to_string();
         assert!(
             why.contains("invalid peer certificate"),
             "{anchor:?}: {why}"
@@ -424,29 +435,29 @@ async fn whoever_pins_another_key_sends_nothing() {
         cases += 1;
     }
     for anchor in [
-        Anchor::Pin(s.authority.root.pin()),
-        Anchor::Pin(s.authority.issuer.key().pin()),
-        Anchor::Authorities(vec![s.authority.root.certificate().to_vec()]),
+        Anchor::Pin(s.ca.root.pin()),
+        Anchor::Pin(s.ca.issuer.key().pin()),
+        Anchor::Authorities(vec![s.ca.root.certificate().to_vec()]),
         Anchor::Authorities(vec![
-            far.root.certificate().to_vec(),
-            s.authority.root.certificate().to_vec(),
+            foreign_ca.root.certificate().to_vec(),
+            s.ca.root.certificate().to_vec(),
         ]),
     ] {
         let config = connect_api(anchor.clone(), None).unwrap();
         let stream = TcpStream::connect(s.address).await.unwrap();
-        // An intermediate authority is known by its names as any other: by the address.
+        // With an intermediate CA too, the certificate's names are checked against the address.
         let name = ServerName::try_from("127.0.0.1").unwrap();
-        let shaken = TlsConnector::from(Arc::new(config))
+        let handshake = TlsConnector::from(Arc::new(config))
             .connect(name, stream)
             .await;
-        assert!(shaken.is_ok(), "{anchor:?}: {:?}", shaken.err());
+        assert!(handshake.is_ok(), "{anchor:?}: {:?}", handshake.err());
         cases += 1;
     }
     println!("{cases} anchors");
 }
 
-/// What a hello of TLS 1.2 looks like: one without the extension that names versions.
-fn old_hello() -> Vec<u8> {
+/// A TLS 1.2 `ClientHello`, which lacks the `supported_versions` extension.
+fn tls12_hello() -> Vec<u8> {
     let mut body = vec![3, 3];
     body.extend([7; 32]);
     // No session id; two suites; no compression; no extensions.
@@ -458,7 +469,7 @@ fn old_hello() -> Vec<u8> {
     record
 }
 
-fn resident() -> u64 {
+fn rss_kib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status
         .lines()
@@ -468,8 +479,8 @@ fn resident() -> u64 {
 }
 
 #[tokio::test]
-async fn whatever_else_is_sent_first_gets_nothing_and_is_counted() {
-    let s = site(config()).await;
+async fn invalid_handshakes_are_rejected_and_counted() {
+    let s = tls_server(config()).await;
     let huge = |length: u32, body: usize| {
         let [_, a, b, c] = length.to_be_bytes();
         let mut bytes = vec![22, 3, 1, 0x3f, 0xff, 1, a, b, c];
@@ -496,14 +507,14 @@ async fn whatever_else_is_sent_first_gets_nothing_and_is_counted() {
         (vec![0; 5], "malformed"),
         (vec![0x80, 0x2e, 1, 0, 2], "malformed"),
         (vec![0xff; 70_000], "malformed"),
-        (old_hello(), "incompatible"),
+        (tls12_hello(), "incompatible"),
         (
             b"\x16\x03\x01\x00\x05\x01\x00\x00\x01\x03".to_vec(),
             "malformed",
         ),
         (huge(0xff_ffff, 16_000), "broken_off"),
         (huge(0x00_ffff, 3_000_000), "malformed"),
-        (old_hello()[..20].to_vec(), "broken_off"),
+        (tls12_hello()[..20].to_vec(), "broken_off"),
         (vec![22], "broken_off"),
         (vec![22, 3, 1], "broken_off"),
     ];
@@ -515,21 +526,22 @@ async fn whatever_else_is_sent_first_gets_nothing_and_is_counted() {
         });
         let mut bytes: Vec<u8> = bytes.collect();
         if length % 2 == 0 {
-            // As a handshake begins.
+            // Start like a TLS handshake.
             bytes.splice(0..0, *b"\x16\x03\x01\x00\x80\x01");
         }
         noise.push((bytes, ""));
     }
     let cases = noise.len();
-    let before = resident();
+    let before = rss_kib();
     for (bytes, reason) in noise {
-        let counted = s.refused(reason).await;
+        let count_before = s.rejection_count(reason).await;
         let mut stream = TcpStream::connect(s.address).await.unwrap();
-        let _cut_off = stream.write_all(&bytes).await;
-        let _cut_off = stream.shutdown().await;
+        let _ = stream.write_all(&bytes).await;
+        let _ = stream.shutdown().await;
         let mut rest = Vec::new();
         let read = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut rest));
-        let _closed_or_reset = read.await.unwrap();
+        // The connection may be closed or reset.
+        let _ = read.await.unwrap();
         let text = String::from_utf8_lossy(&rest);
         let hint = text.starts_with("HTTP/1.1 400 ") && text.contains("TLS only");
         assert!(
@@ -539,31 +551,31 @@ async fn whatever_else_is_sent_first_gets_nothing_and_is_counted() {
         );
         assert!(!text.contains(" 200 "), "{text}");
         if !reason.is_empty() {
-            let all = async || s.refused(reason).await;
-            let mut known = all().await;
+            let all = async || s.rejection_count(reason).await;
+            let mut count = all().await;
             for _ in 0..100 {
-                if known > counted {
+                if count > count_before {
                     break;
                 }
                 tokio::time::sleep(Duration::from_millis(10)).await;
-                known = all().await;
+                count = all().await;
             }
             assert_eq!(
-                known,
-                counted + 1,
+                count,
+                count_before + 1,
                 "{:?}: {reason}",
                 &bytes[..bytes.len().min(20)]
             );
         }
     }
-    let grown = resident().saturating_sub(before);
+    let grown = rss_kib().saturating_sub(before);
     assert!(grown < 64 << 10, "{grown} KiB");
     println!("{cases} kinds of noise");
 }
 
 #[tokio::test]
-async fn those_who_shake_no_hands_have_no_place_for_long_and_keep_nobody_out() {
-    let s = site(GatewayConfig {
+async fn stalled_handshakes_are_evicted_for_new_clients() {
+    let s = tls_server(GatewayConfig {
         connections_max: 8,
         ..config()
     })
@@ -572,31 +584,31 @@ async fn those_who_shake_no_hands_have_no_place_for_long_and_keep_nobody_out() {
     for _ in 0..40 {
         silent.push(TcpStream::connect(s.address).await.unwrap());
     }
-    // Half a hello, and then nothing.
+    // Send part of a `ClientHello`, then stall.
     for stream in &mut silent {
         stream
-            .write_all(&old_hello()[..9])
+            .write_all(&tls12_hello()[..9])
             .await
             .unwrap_or_default();
     }
-    let answer = s.ask(None, Request::get("/health")).await.unwrap();
-    assert!(matches!(answer.status, 200 | 503), "{}", answer.status);
-    // The first of them had to go.
+    let response = s.send(None, Request::get("/health")).await.unwrap();
+    assert!(matches!(response.status, 200 | 503), "{}", response.status);
+    // The oldest connection was evicted.
     let mut byte = [0];
     let end = tokio::time::timeout(Duration::from_secs(5), silent[0].read(&mut byte)).await;
     assert!(matches!(end, Ok(Ok(0) | Err(_))));
-    assert!(s.refused("too_many").await >= 30);
+    assert!(s.rejection_count("too_many").await >= 30);
 }
 
 #[tokio::test]
-async fn a_reader_that_stops_reading_is_cut_off_over_tls_too() {
-    let s = site(GatewayConfig {
+async fn a_tls_client_that_stops_reading_is_disconnected() {
+    let s = tls_server(GatewayConfig {
         write_timeout: Duration::from_millis(300),
         ..config()
     })
     .await;
     let mut stream = s.connect(None).await.unwrap();
-    // Many answers that are not taken.
+    // Request many responses without reading them.
     let request = Request::get("/openapi.json").bytes();
     let flood = async {
         loop {

@@ -9,7 +9,7 @@ use prism_state::SecretRecord;
 use prism_store::BoxFuture;
 use prism_types::{Reason, Rejection};
 
-use crate::harness::{Request, Server, bare, config};
+use crate::harness::{Request, Server, config, without_node};
 
 /// `None` is an outage.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ impl SecretReader for FakeReader {
 
 async fn secret_when(server: &Server, test: fn(&SecretRecord) -> bool) -> SecretRecord {
     server
-        .until(|control| async move { control.read(|s| s.secrets().any(test)).await })
+        .wait_until(|control| async move { control.read(|s| s.secrets().any(test)).await })
         .await;
     server
         .control
@@ -36,7 +36,7 @@ async fn secret_when(server: &Server, test: fn(&SecretRecord) -> bool) -> Secret
 #[tokio::test]
 async fn a_secret_is_updated_only_when_its_value_in_vault_changes() {
     let vault = Arc::new(FakeReader(Mutex::new(Some("one"))));
-    let server = bare(GatewayConfig {
+    let server = without_node(GatewayConfig {
         secret_reader: Some(vault.clone()),
         secret_refresh: Duration::from_millis(10),
         ..config()
@@ -46,7 +46,7 @@ async fn a_secret_is_updated_only_when_its_value_in_vault_changes() {
     server.node.data.enable();
     let token = server.token(Role::Admin).await;
     let link = Request::put("/api/v1/secrets/key/vault", r#"{"vault": "kv/app#key"}"#);
-    server.ask(link.token(&token)).await.ok();
+    server.send(link.token(&token)).await.ok();
     let first = secret_when(&server, |_| true).await;
     for value in ["one", "two"] {
         *vault.0.lock().unwrap() = None;

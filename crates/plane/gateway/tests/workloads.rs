@@ -15,7 +15,7 @@ use prism_store_kit::FakeStore;
 use prism_types::{NodeId, Scope, Verb};
 use serde_json::{Value, json};
 
-use crate::harness::{Answer, Request, Server, config, server, with_store};
+use crate::harness::{HttpResponse, Request, Server, config, server, with_store};
 
 const WEB: &str = "/api/v1/workloads/web";
 
@@ -47,11 +47,11 @@ impl TestClient {
         Self { server, token }
     }
 
-    async fn send(&self, request: Request) -> Answer {
-        self.server.ask(request.token(&self.token)).await
+    async fn send(&self, request: Request) -> HttpResponse {
+        self.server.send(request.token(&self.token)).await
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    async fn get(&self, path: &str) -> HttpResponse {
         self.send(Request::get(&format!("/api/v1/{path}"))).await
     }
 
@@ -97,7 +97,9 @@ impl TestClient {
     /// Gives the secret `KEY` a new version, which is its time of change.
     async fn set_secret(&self) {
         let before = self.server.control.now();
-        self.server.until(|c| async move { c.now() > before }).await;
+        self.server
+            .wait_until(|c| async move { c.now() > before })
+            .await;
         self.send(Request::put("/api/v1/secrets/KEY", "value"))
             .await
             .ok();
@@ -117,7 +119,7 @@ impl TestClient {
         // The harness's tokens have no creator, which gives them that right.
         let admin = self.server.token(Role::Admin).await;
         let create = Request::post("/api/v1/tokens", r#"{"name": "ci", "role": "submitter"}"#);
-        let created = self.server.ask(create.token(&admin)).await.json();
+        let created = self.server.send(create.token(&admin)).await.json();
         self.token = created["token"].as_str().unwrap().to_owned();
     }
 }
@@ -226,7 +228,7 @@ async fn a_workload_that_fits_no_node_is_refused_or_explained() {
     client.send(large()).await.ok();
     client
         .server
-        .until(|c| async move { c.read(|s| s.instances().next().is_some()).await })
+        .wait_until(|c| async move { c.read(|s| s.instances().next().is_some()).await })
         .await;
     let view = client.json("workloads/web").await;
     assert_eq!(
@@ -284,11 +286,11 @@ async fn a_token_without_the_create_verb_can_only_update() {
         verbs: Some([Verb::Change].into()),
         ..Scope::default()
     };
-    let (_, token) = client.server.scoped(Role::Submitter, scope).await;
+    let (_, token) = client.server.scoped_token(Role::Submitter, scope).await;
     let scale = || put_web(json!({"replicas": 2})).token(&token);
-    client.server.ask(scale()).await.error(403);
+    client.server.send(scale()).await.error(403);
     client.deploy(json!({})).await;
-    client.server.ask(scale()).await.ok();
+    client.server.send(scale()).await.ok();
 }
 
 #[tokio::test]
@@ -300,7 +302,7 @@ async fn apply_is_confined_to_the_namespaces_of_the_token() {
         namespaces: Some(["birch".parse().unwrap()].into()),
         ..Scope::default()
     };
-    client.token = client.server.scoped(Role::Submitter, scope).await.1;
+    client.token = client.server.scoped_token(Role::Submitter, scope).await.1;
     client
         .send(put_web(json!({"namespace": "amber"})))
         .await
@@ -458,7 +460,7 @@ async fn an_unfinished_upgrade_is_reported_before_admission() {
     let token = server.token(Role::Submitter).await;
     let mut request = put_web(json!({"resources": {"memory": "500Gi"}}));
     request.target += "?fit=true";
-    let answer = server.ask(request.token(&token)).await;
+    let answer = server.send(request.token(&token)).await;
     assert!(answer.text().contains("upgrade all servers"));
 }
 

@@ -6,35 +6,36 @@ use prism_types::Id;
 
 use crate::protocol::{KeyRing, MemberIdentity, Tags, Timing};
 
-/// What gossip is started with.
+/// Settings for starting gossip.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The cluster: bound to every datagram.
+    /// The cluster ID, which is authenticated with every datagram.
     pub cluster: Id,
-    /// Who this node is.
-    pub who: MemberIdentity,
-    /// Its tags.
+    /// This node's identity.
+    pub identity: MemberIdentity,
+    /// This node's tags.
     pub tags: Tags,
-    /// Its keys.
+    /// The encryption keys.
     pub ring: KeyRing,
-    /// Where to listen. `0.0.0.0` and `::` are fine; `::` listens on IPv4 too. Port 0 takes any.
+    /// The listen address. Wildcards are allowed, and `::` also listens on IPv4. Port 0 picks a free port.
     pub bind: SocketAddr,
-    /// What others are told to send to; port 0 means the one that was bound. `None`: see [`AdvertisedAddress`].
+    /// The address advertised to other nodes. Port 0 means the bound port. If `None`,
+    /// [`AdvertisedAddress`] chooses one.
     pub advertise: Option<SocketAddr>,
-    /// Members to look for. They are looked for until they answer.
+    /// Seed addresses, which are retried until they respond.
     pub join: Vec<SocketAddr>,
-    /// Most members that are remembered. Default 1,024.
+    /// Maximum number of tracked members. Default 1,024.
     pub max_members: usize,
-    /// The failure detector's times.
+    /// Failure detector intervals and timeouts.
     pub timing: Timing,
 }
 
 impl Config {
-    /// With defaults for what has any; listens on every address, on a free port.
-    pub fn new(cluster: Id, who: MemberIdentity, ring: KeyRing) -> Self {
+    /// Creates a default configuration that listens on a free port of every address.
+    pub fn new(cluster: Id, identity: MemberIdentity, ring: KeyRing) -> Self {
         Self {
             cluster,
-            who,
+            identity,
             tags: Tags::default(),
             ring,
             bind: SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
@@ -46,30 +47,30 @@ impl Config {
     }
 }
 
-/// The address that others are told, and why this one.
+/// The address advertised to other nodes, and why it was chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdvertisedAddress {
     /// The address.
     pub address: SocketAddr,
-    /// Why, in words.
-    pub why: String,
+    /// The reason for the choice, for logs.
+    pub reason: String,
 }
 
 impl AdvertisedAddress {
-    /// Chooses. What is given is taken; else the address that is bound; else the one that the route towards the first peer begins with;
-    /// else the one that the route to the rest of the world begins with; else loopback. Nothing is sent.
+    /// Chooses the first available of: the configured address, the bound address, the source
+    /// address of the route to a peer, that of the default route, and loopback. Sends no packets.
     #[doc(hidden)]
-    pub fn choose(given: Option<SocketAddr>, bound: SocketAddr, join: &[SocketAddr]) -> Self {
+    pub fn choose(configured: Option<SocketAddr>, bound: SocketAddr, join: &[SocketAddr]) -> Self {
         let port = bound.port();
-        let chosen = |ip: IpAddr, why: String| Self {
+        let chosen = |ip: IpAddr, reason: String| Self {
             address: SocketAddr::new(ip, port),
-            why,
+            reason,
         };
-        match given {
+        match configured {
             Some(address) if address.port() != 0 => {
                 return Self {
                     address,
-                    why: "configured explicitly".to_owned(),
+                    reason: "configured explicitly".to_owned(),
                 };
             }
             Some(address) => {
@@ -88,19 +89,20 @@ impl AdvertisedAddress {
         }
         let usable = |peer: &&SocketAddr| bound.is_ipv6() || peer.is_ipv4();
         for peer in join.iter().filter(usable) {
-            if let Some(ip) = route(*peer) {
+            if let Some(ip) = source_address(*peer) {
                 return chosen(ip, format!("source address of the route to {peer}"));
             }
         }
         // Addresses for documentation (RFC 5737, RFC 3849): no packet is sent to them, only the route is looked up.
-        let world = [
+        let external = [
             SocketAddr::from((Ipv4Addr::new(192, 0, 2, 1), 9)),
             SocketAddr::from((Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9)),
         ];
-        for far in world.iter().filter(usable) {
-            if let Some(ip) = route(*far) {
-                let why = "no peer was listed, so the source address of the default route is used";
-                return chosen(ip, why.to_owned());
+        for destination in external.iter().filter(usable) {
+            if let Some(ip) = source_address(*destination) {
+                let reason =
+                    "no peer was listed, so the source address of the default route is used";
+                return chosen(ip, reason.to_owned());
             }
         }
         let loopback = if bound.is_ipv4() {
@@ -108,13 +110,14 @@ impl AdvertisedAddress {
         } else {
             IpAddr::V6(Ipv6Addr::LOCALHOST)
         };
-        let why = "this machine has no network route, so only local processes can reach this node";
-        chosen(loopback, why.to_owned())
+        let reason =
+            "this machine has no network route, so only local processes can reach this node";
+        chosen(loopback, reason.to_owned())
     }
 }
 
-/// Which address of this machine packets towards another would come from.
-fn route(towards: SocketAddr) -> Option<IpAddr> {
+/// Returns the local source address of the route to `towards`.
+fn source_address(towards: SocketAddr) -> Option<IpAddr> {
     let any = match towards {
         SocketAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         SocketAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
@@ -122,6 +125,6 @@ fn route(towards: SocketAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind((any, 0)).ok()?;
     socket.connect(towards).ok()?;
     let ip = socket.local_addr().ok()?.ip();
-    let fit = crate::protocol::Peer::new(prism_types::NodeId::default(), 0, (ip, 9).into());
-    fit.ok().map(|_| ip)
+    let validated = crate::protocol::Peer::new(prism_types::NodeId::default(), 0, (ip, 9).into());
+    validated.ok().map(|_| ip)
 }

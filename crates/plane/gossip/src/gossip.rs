@@ -12,17 +12,18 @@ use crate::config::{AdvertisedAddress, Config};
 use crate::error::GossipError;
 use crate::keyring::Keyring;
 use crate::protocol::{
-    BootNonce, Counts, Engine, KeyRing, Member, NodeAnswer, QueryOutcome, Setup, Tags,
+    BootNonce, Counts, Engine, KeyRing, Member, QueryOutcome, QueryResponse, Setup, Tags,
 };
 use crate::socket::listen;
-use crate::task::{AskError, Command, Log, Task};
+use crate::task::{Command, Log, QueryError, Task};
 
-/// Commands that may wait for the task.
-const QUEUE: usize = 64;
-/// How much longer than a deadline that the task keeps the handle waits for it.
+/// Capacity of the task's command queue.
+const QUEUE_CAPACITY: usize = 64;
+/// Extra time that the handle waits beyond a deadline enforced by the task.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// This node's gossip. It ends when this is dropped; the others will then find it down. See [`Gossip::leave`].
+/// Handle to this node's gossip. Dropping it stops gossip, and other nodes then mark this one as
+/// down. Use [`Gossip::leave`] to leave gracefully.
 #[derive(Debug)]
 pub struct Gossip {
     commands: mpsc::Sender<Command>,
@@ -34,25 +35,25 @@ pub struct Gossip {
     task: JoinHandle<()>,
 }
 
-/// Who heard that a node leaves.
+/// Which members acknowledged this node's departure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaveReport {
-    /// Members that said so.
-    pub heard: usize,
-    /// Members that did not within the deadline: they will find this node down, or hear from others that it left.
-    pub silent: Vec<NodeAnswer>,
+    /// Number of members that acknowledged it.
+    pub acknowledged: usize,
+    /// Members that did not respond in time. They will mark this node as down, or learn from others that it left.
+    pub unresponsive: Vec<QueryResponse>,
 }
 
 impl Gossip {
-    /// Binds, looks for members, and goes on in a task of its own. Needs a tokio runtime.
+    /// Binds the socket, contacts the seeds and spawns the gossip task. Requires a tokio runtime.
     ///
     /// # Errors
-    /// When the configuration is not sound or the socket cannot be had. Nothing runs then.
+    /// Fails if the configuration is invalid or the socket cannot be bound. Nothing is left running.
     pub async fn start(config: Config) -> Result<Self, GossipError> {
-        if !config.timing.is_sound() {
+        if !config.timing.is_valid() {
             return Err(GossipError::Timing);
         }
-        config.who.check()?;
+        config.identity.check()?;
         let bind = config.bind;
         let fail = |why| GossipError::Bind { address: bind, why };
         let socket = listen(bind).map_err(fail)?;
@@ -65,7 +66,7 @@ impl Gossip {
         let unix = unix.unwrap_or(Duration::ZERO).as_millis();
         let setup = Setup {
             cluster: config.cluster,
-            who: config.who,
+            identity: config.identity,
             incarnation: u64::try_from(unix).unwrap_or(0),
             address: advertised.address,
             tags: config.tags,
@@ -78,9 +79,9 @@ impl Gossip {
         let start = Instant::now();
         let mut engine = Engine::new(setup, Duration::ZERO)?;
         engine.join(Duration::ZERO, &config.join);
-        let (address, why) = (advertised.address, &advertised.why);
+        let (address, why) = (advertised.address, &advertised.reason);
         tracing::info!(%bound, advertised = %address, "gossip started, advertising {address}: {why}");
-        let (commands, receiver) = mpsc::channel(QUEUE);
+        let (commands, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let (members_out, members) = watch::channel(Arc::new(engine.members()));
         let (ring_out, ring) = watch::channel(config.ring);
         let counts = Arc::new(Mutex::new(Counts::default()));
@@ -95,7 +96,7 @@ impl Gossip {
             start,
             waiting: std::collections::BTreeMap::new(),
             log: Log::default(),
-            own: Counts::default(),
+            send_counts: Counts::default(),
         };
         Ok(Self {
             commands,
@@ -108,96 +109,102 @@ impl Gossip {
         })
     }
 
-    /// Where it listens.
+    /// The listen address.
     pub fn bound(&self) -> SocketAddr {
         self.bound
     }
 
-    /// The address that others are told, and why this one.
+    /// The address advertised to other nodes, and why it was chosen.
     pub fn advertised(&self) -> &AdvertisedAddress {
         &self.advertised
     }
 
-    /// All that are known, this node first. A hint.
+    /// Returns all known members, this node first. The list is only a hint.
     pub fn members(&self) -> Arc<Vec<Member>> {
         Arc::clone(&self.members.borrow())
     }
 
-    /// The members as they change. Only the newest state is kept for who is slow.
+    /// Subscribes to the member list. A slow receiver sees only the latest version.
     pub fn changed(&self) -> watch::Receiver<Arc<Vec<Member>>> {
         self.members.clone()
     }
 
-    /// What went in and out, and what was refused and why.
+    /// Returns the counts of sent, received and dropped datagrams.
     pub fn counts(&self) -> Counts {
         *self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks for members at these addresses, until one answers there. At most 64 are kept, the newest. That it found any is shown by
-    /// [`Self::changed`].
+    /// Adds seed addresses, which are retried until a member responds. Only the newest 64 are
+    /// retained. New members appear in [`Self::changed`].
     ///
     /// # Errors
-    /// When gossip has stopped.
+    /// Fails if gossip has stopped.
     pub async fn join(&self, addresses: &[SocketAddr]) -> Result<(), GossipError> {
         self.command(Command::Join(addresses.to_vec())).await
     }
 
-    /// Replaces this node's tags and tells the others.
+    /// Replaces this node's tags and notifies the other members.
     ///
     /// # Errors
-    /// When gossip has stopped.
+    /// Fails if gossip has stopped.
     pub async fn set_tags(&self, tags: Tags) -> Result<(), GossipError> {
         self.command(Command::SetTags(tags)).await
     }
 
-    /// All that are known, this node first, with their round-trip times as they are now.
+    /// Returns all known members, this node first, with current round-trip times.
     ///
     /// # Errors
-    /// When gossip has stopped or is busy.
-    pub async fn look(&self) -> Result<Vec<Member>, GossipError> {
-        let (answer, answered) = oneshot::channel();
-        self.command(Command::Look(answer)).await?;
-        match timeout(GRACE, answered).await {
+    /// Fails if gossip has stopped or is busy.
+    pub async fn fetch_members(&self) -> Result<Vec<Member>, GossipError> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        self.command(Command::Members(reply_tx)).await?;
+        match timeout(GRACE, reply_rx).await {
             Ok(Ok(members)) => Ok(members),
             Ok(Err(_)) => Err(GossipError::Stopped),
             Err(_) => Err(GossipError::Busy),
         }
     }
 
-    /// Replaces this node's ring by one that was agreed upon elsewhere.
+    /// Replaces the local keyring with one that was agreed outside gossip.
     ///
     /// # Errors
-    /// When gossip has stopped.
+    /// Fails if gossip has stopped.
     pub async fn set_ring(&self, ring: KeyRing) -> Result<(), GossipError> {
         self.command(Command::SetRing(ring)).await
     }
 
-    /// The keys, here and everywhere.
+    /// Returns a handle for managing the keys of all members.
     pub fn keyring(&self) -> Keyring {
         Keyring::new(self.commands.clone(), self.ring.clone())
     }
 
-    /// Leaves, so that the others see this node as left and not as down; at the latest at the deadline gossip has stopped here.
+    /// Leaves gracefully, so that other nodes mark this one as left instead of down. Gossip stops
+    /// by the deadline at the latest.
     ///
     /// # Errors
-    /// When gossip has stopped already.
+    /// Fails if gossip has already stopped.
     pub async fn leave(self, within: Duration) -> Result<LeaveReport, GossipError> {
-        let (answer, answered) = oneshot::channel();
-        self.command(Command::Leave(within, answer)).await?;
-        let answers = wait(answered, within).await?;
+        let (reply_tx, reply_rx) = oneshot::channel();
+        self.command(Command::Leave(within, reply_tx)).await?;
+        let responses = wait_for_responses(reply_rx, within).await?;
         self.stop().await;
-        let done = |a: &&NodeAnswer| a.outcome == QueryOutcome::Done;
-        // This node's own answer is the first.
-        let heard = answers.iter().skip(1).filter(done).count();
-        let silent = answers.into_iter().skip(1).filter(|a| !done(&a));
-        let silent = silent.filter(|a| a.outcome != QueryOutcome::Away).collect();
-        Ok(LeaveReport { heard, silent })
+        let done = |a: &&QueryResponse| a.outcome == QueryOutcome::Done;
+        // The first response is this node's own.
+        let acknowledged = responses.iter().skip(1).filter(done).count();
+        let unresponsive = responses.into_iter().skip(1).filter(|a| !done(&a));
+        let unresponsive = unresponsive
+            .filter(|a| a.outcome != QueryOutcome::Down)
+            .collect();
+        Ok(LeaveReport {
+            acknowledged,
+            unresponsive,
+        })
     }
 
-    /// Stops at once, without a word: the others will find this node down.
+    /// Stops immediately without notifying other nodes, which will mark this one as down.
     pub async fn stop(mut self) {
         self.task.abort();
-        // It ends at its next pause.
+        // An aborted task stops at its next await point.
         let _ = timeout(GRACE, &mut self.task).await;
     }
 
@@ -212,7 +219,7 @@ impl Drop for Gossip {
     }
 }
 
-/// Hands a command to the task.
+/// Sends a command to the task.
 pub(crate) async fn send(to: &mpsc::Sender<Command>, command: Command) -> Result<(), GossipError> {
     match timeout(GRACE, to.send(command)).await {
         Ok(Ok(())) => Ok(()),
@@ -221,15 +228,15 @@ pub(crate) async fn send(to: &mpsc::Sender<Command>, command: Command) -> Result
     }
 }
 
-/// Waits for the answers of all; the task ends the question itself.
-pub(crate) async fn wait(
-    answered: oneshot::Receiver<crate::task::QueryResult>,
+/// Waits for the responses to a query. The task enforces the query's deadline.
+pub(crate) async fn wait_for_responses(
+    reply_rx: oneshot::Receiver<crate::task::QueryResult>,
     within: Duration,
-) -> Result<Vec<NodeAnswer>, GossipError> {
-    match timeout(within + GRACE, answered).await {
-        Ok(Ok(Ok(answers))) => Ok(answers),
-        Ok(Ok(Err(AskError::Ring(why)))) => Err(why.into()),
-        Ok(Ok(Err(AskError::Busy))) | Err(_) => Err(GossipError::Busy),
+) -> Result<Vec<QueryResponse>, GossipError> {
+    match timeout(within + GRACE, reply_rx).await {
+        Ok(Ok(Ok(responses))) => Ok(responses),
+        Ok(Ok(Err(QueryError::Ring(why)))) => Err(why.into()),
+        Ok(Ok(Err(QueryError::Busy))) | Err(_) => Err(GossipError::Busy),
         Ok(Err(_)) => Err(GossipError::Stopped),
     }
 }

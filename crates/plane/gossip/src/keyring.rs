@@ -5,15 +5,18 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::GossipError;
-use crate::gossip::{send, wait};
-use crate::protocol::{GossipKey, KeyId, KeyRefusal, KeyRing, NodeAnswer, Op, QueryOutcome};
+use crate::gossip::{send, wait_for_responses};
+use crate::protocol::{GossipKey, KeyId, KeyRejection, KeyRing, Op, QueryOutcome, QueryResponse};
 use crate::task::Command;
 
-/// The rings of all members, through one of them. Each call returns what each node answered, this one's answer first. Nodes that are
-/// down are named as away, and were not asked: they need the key before they can come back.
+/// Manages the keyrings of all members through this node.
 ///
-/// What is asked travels sealed with the present primary. So a rotation protects what comes later from who finds the old key later; from
-/// who has the old key and listens now, only a new key given to each node by another way does.
+/// Each call returns every node's response, this node's first. Nodes that are down are skipped and
+/// reported as such. They need the key before they can rejoin.
+///
+/// Queries are encrypted with the current primary key. Rotation therefore protects later traffic
+/// from an attacker who obtains the old key later. If an attacker already has the old key and is
+/// listening, distribute the new key out of band.
 #[derive(Clone, Debug)]
 pub struct Keyring {
     commands: mpsc::Sender<Command>,
@@ -25,95 +28,97 @@ impl Keyring {
         Self { commands, ring }
     }
 
-    /// This node's ring.
+    /// Returns the local keyring.
     pub fn ring(&self) -> KeyRing {
         self.ring.borrow().clone()
     }
 
-    /// This node's ring as it changes, by whomever: to be kept on disk.
+    /// Subscribes to changes of the local keyring, from any source, so that it can be persisted.
     pub fn changed(&self) -> watch::Receiver<KeyRing> {
         self.ring.clone()
     }
 
-    /// Which keys each member has.
+    /// Lists the keys of each member.
     ///
     /// # Errors
-    /// When gossip has stopped or is busy.
-    pub async fn report(&self, within: Duration) -> Result<Vec<NodeAnswer>, GossipError> {
-        self.ask(Op::Report, within).await
+    /// Fails if gossip has stopped or is busy.
+    pub async fn report(&self, within: Duration) -> Result<Vec<QueryResponse>, GossipError> {
+        self.query(Op::Report, within).await
     }
 
-    /// Gives a key to all: they open with it, and do not seal with it yet. Repeat it until all have it.
+    /// Installs a key on all members, for decryption only. Repeat until all members have it.
     ///
     /// # Errors
-    /// When this node's ring has no room for it, or gossip has stopped or is busy.
+    /// Fails if the local keyring is full, or gossip has stopped or is busy.
     pub async fn install(
         &self,
         key: GossipKey,
         within: Duration,
-    ) -> Result<Vec<NodeAnswer>, GossipError> {
-        self.ask(Op::Install(key), within).await
+    ) -> Result<Vec<QueryResponse>, GossipError> {
+        self.query(Op::Install(key), within).await
     }
 
-    /// Lets all seal with a key that all have. Takes up to twice the time: all are asked first whether they have it.
+    /// Makes a key the primary on all members. First checks that they all have it, so this takes up to twice `within`.
     ///
     /// # Errors
-    /// [`GossipError::NotReady`] when a member that is not known to be down lacks it or does not answer; and as above. No ring was
-    /// changed.
+    /// Returns [`GossipError::NotReady`], and changes no keyring, if a live member lacks the key or
+    /// does not respond. Also fails if gossip has stopped or is busy.
     pub async fn use_key(
         &self,
         id: KeyId,
         within: Duration,
-    ) -> Result<Vec<NodeAnswer>, GossipError> {
-        self.ready(within, |keys| {
-            (!keys.contains(&id)).then_some(KeyRefusal::Unknown)
+    ) -> Result<Vec<QueryResponse>, GossipError> {
+        self.check_ready(within, |keys| {
+            (!keys.contains(&id)).then_some(KeyRejection::Unknown)
         })
         .await?;
-        self.ask(Op::Use(id), within).await
+        self.query(Op::Use(id), within).await
     }
 
-    /// Lets all forget a key that none seals with. Takes up to twice the time: all are asked first.
+    /// Removes a key from all members. First checks that none uses it as its primary, so this takes
+    /// up to twice `within`.
     ///
     /// # Errors
-    /// [`GossipError::NotReady`] when a member that is not known to be down seals with it or does not answer; and as above. No ring was
-    /// changed.
+    /// Returns [`GossipError::NotReady`], and changes no keyring, if a live member uses it as its
+    /// primary or does not respond. Also fails if gossip has stopped or is busy.
     pub async fn remove(
         &self,
         id: KeyId,
         within: Duration,
-    ) -> Result<Vec<NodeAnswer>, GossipError> {
-        self.ready(within, |keys| {
-            (keys.first() == Some(&id)).then_some(KeyRefusal::Primary)
+    ) -> Result<Vec<QueryResponse>, GossipError> {
+        self.check_ready(within, |keys| {
+            (keys.first() == Some(&id)).then_some(KeyRejection::Primary)
         })
         .await?;
-        self.ask(Op::Remove(id), within).await
+        self.query(Op::Remove(id), within).await
     }
 
-    /// Whether all that are not known to be down have rings that allow it.
-    async fn ready(
+    /// Checks that the keyring of every live member permits a change.
+    async fn check_ready(
         &self,
         within: Duration,
-        objection: impl Fn(&[KeyId]) -> Option<KeyRefusal>,
+        check: impl Fn(&[KeyId]) -> Option<KeyRejection>,
     ) -> Result<(), GossipError> {
-        let mut answers = self.report(within).await?;
-        for answer in &mut answers {
-            if let QueryOutcome::Keys(keys) = &answer.outcome
-                && let Some(why) = objection(keys)
+        let mut responses = self.report(within).await?;
+        for response in &mut responses {
+            if let QueryOutcome::Keys(keys) = &response.outcome
+                && let Some(why) = check(keys)
             {
-                answer.outcome = QueryOutcome::Refused(why);
+                response.outcome = QueryOutcome::Rejected(why);
             }
         }
-        let fine = |a: &NodeAnswer| matches!(a.outcome, QueryOutcome::Keys(_) | QueryOutcome::Away);
-        if answers.iter().all(fine) {
+        let is_ready =
+            |a: &QueryResponse| matches!(a.outcome, QueryOutcome::Keys(_) | QueryOutcome::Down);
+        if responses.iter().all(is_ready) {
             Ok(())
         } else {
-            Err(GossipError::NotReady(answers))
+            Err(GossipError::NotReady(responses))
         }
     }
 
-    async fn ask(&self, op: Op, within: Duration) -> Result<Vec<NodeAnswer>, GossipError> {
-        let (answer, answered) = oneshot::channel();
-        send(&self.commands, Command::Ask(op, within, answer)).await?;
-        wait(answered, within).await
+    async fn query(&self, op: Op, within: Duration) -> Result<Vec<QueryResponse>, GossipError> {
+        let (reply_tx, reply_rx) = oneshot::channel();
+        send(&self.commands, Command::Query(op, within, reply_tx)).await?;
+        wait_for_responses(reply_rx, within).await
     }
 }

@@ -21,8 +21,8 @@ pub use error::GossipError;
 pub use gossip::{Gossip, LeaveReport};
 pub use keyring::Keyring;
 pub use protocol::{
-    Counts, DropReason, GossipKey, KeyError, KeyId, KeyRefusal, KeyRing, MAX_KEYS, Member,
-    MemberIdentity, MemberState, NodeAnswer, PeerError, ProfileError, QueryOutcome, RingError,
+    Counts, DropReason, GossipKey, KeyError, KeyId, KeyRejection, KeyRing, MAX_KEYS, Member,
+    MemberIdentity, MemberState, PeerError, ProfileError, QueryOutcome, QueryResponse, RingError,
     Tags, Timing,
 };
 pub use sealed::{SealError, open_ring, seal_ring};

@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 use mdns_sd::{ServiceDaemon, ServiceEvent, ServiceInfo};
 use prism_types::{Id, Name};
 
-/// The type of our service.
+/// The DNS-SD service type.
 pub const SERVICE: &str = "_prism._udp.local.";
 
-/// Most servers that are remembered in one search.
-const MOST: usize = 256;
-/// Most addresses of one.
-const MOST_ADDRESSES: usize = 16;
-/// How long a goodbye may take.
-const GOODBYE: Duration = Duration::from_secs(2);
+/// Maximum number of servers collected in one search.
+const MAX_SERVERS: usize = 256;
+/// Maximum number of addresses per server.
+const MAX_ADDRESSES: usize = 16;
+/// Maximum time to wait for the mDNS goodbye packet to be sent.
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why multicast DNS does not work here. Nothing else is affected.
+/// Multicast DNS is unavailable. Other features are unaffected.
 #[derive(Debug, thiserror::Error)]
 #[error("multicast DNS is unavailable: {0}; list the servers in --join instead")]
 pub struct MdnsError(String);
@@ -39,34 +39,34 @@ impl std::fmt::Debug for Announcement {
 
 impl Drop for Announcement {
     fn drop(&mut self) {
-        // The goodbye is sent by its thread; nobody waits for longer.
+        // The daemon's thread sends the goodbye packet. Wait for it only briefly.
         if let Ok(done) = self.daemon.unregister(&self.name) {
-            let _ = done.recv_timeout(GOODBYE);
+            let _ = done.recv_timeout(GOODBYE_TIMEOUT);
         }
         let _ = self.daemon.shutdown();
     }
 }
 
-/// A server that was found.
+/// A server discovered by multicast DNS.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DiscoveredServer {
-    /// Its cluster.
+    /// The server's cluster ID.
     pub cluster: Id,
-    /// Its name.
+    /// The server's name.
     pub name: Name,
-    /// Where it says that it listens.
+    /// The announced, unverified listen address.
     pub address: SocketAddr,
 }
 
-/// Announces a node, on all addresses of this machine but loopback, in clear text: the cluster's id, the node's name and a port.
+/// Announces the cluster ID, node name and port, unencrypted, on all non-loopback addresses.
 ///
 /// # Errors
-/// When the machine has no sockets for it.
+/// Fails if the multicast sockets cannot be opened.
 pub fn announce(cluster: Id, node: &Name, port: u16) -> Result<Announcement, MdnsError> {
     let fail = |why: mdns_sd::Error| MdnsError(why.to_string());
     let daemon = ServiceDaemon::new().map_err(fail)?;
     let properties = [("cluster", cluster.to_string()), ("name", node.to_string())];
-    // Two clusters may have a node of one name.
+    // Two clusters may have nodes with the same name.
     let instance = format!("{node}-{}", &cluster.to_string()[18..]);
     let instance: String = instance.chars().rev().take(63).collect();
     let instance: String = instance.chars().rev().collect();
@@ -79,10 +79,10 @@ pub fn announce(cluster: Id, node: &Name, port: u16) -> Result<Announcement, Mdn
     Ok(Announcement { daemon, name })
 }
 
-/// Looks for servers for as long as it is given, and returns all that were found, sorted. Blocks: call it where that is allowed.
+/// Searches for servers and returns them sorted. Blocks the thread for the duration `within`.
 ///
 /// # Errors
-/// When the machine has no sockets for it.
+/// Fails if the multicast sockets cannot be opened.
 pub fn find(within: Duration) -> Result<Vec<DiscoveredServer>, MdnsError> {
     let fail = |why: mdns_sd::Error| MdnsError(why.to_string());
     let deadline = Instant::now() + within;
@@ -92,7 +92,7 @@ pub fn find(within: Duration) -> Result<Vec<DiscoveredServer>, MdnsError> {
     while let Ok(event) = events.recv_deadline(deadline) {
         match event {
             ServiceEvent::ServiceResolved(service)
-                if found.len() < MOST || found.contains_key(&service.fullname) =>
+                if found.len() < MAX_SERVERS || found.contains_key(&service.fullname) =>
             {
                 found.insert(service.fullname.clone(), servers(&service));
             }
@@ -109,7 +109,7 @@ pub fn find(within: Duration) -> Result<Vec<DiscoveredServer>, MdnsError> {
     Ok(all)
 }
 
-/// What one answer says, as far as it makes sense.
+/// Extracts the valid server addresses from one response.
 fn servers(service: &mdns_sd::ResolvedService) -> Vec<DiscoveredServer> {
     let text = |key| service.txt_properties.get_property_val_str(key);
     let cluster = text("cluster").and_then(|t| t.parse().ok());
@@ -117,12 +117,13 @@ fn servers(service: &mdns_sd::ResolvedService) -> Vec<DiscoveredServer> {
     let (Some(cluster), Some(name)) = (cluster, name) else {
         return Vec::new();
     };
-    let fit = |address: &SocketAddr| crate::protocol::Peer::new(Default::default(), 0, *address);
+    let validate =
+        |address: &SocketAddr| crate::protocol::Peer::new(Default::default(), 0, *address);
     let ips = service.addresses.iter().map(mdns_sd::ScopedIp::to_ip_addr);
     let addresses = ips.map(|ip| SocketAddr::new(ip, service.port));
     addresses
-        .filter(|a| fit(a).is_ok())
-        .take(MOST_ADDRESSES)
+        .filter(|a| validate(a).is_ok())
+        .take(MAX_ADDRESSES)
         .map(|address| DiscoveredServer {
             cluster,
             name: name.clone(),

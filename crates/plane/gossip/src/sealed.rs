@@ -5,33 +5,33 @@ use prism_types::Id;
 
 use crate::protocol::{GossipKey, KeyRing};
 
-/// The version of the form, its first byte.
+/// The format version, stored in the first byte.
 const VERSION: u8 = 1;
-/// Bytes of a key.
-const KEY: usize = 32;
+/// Length of a key, in bytes.
+const KEY_LEN: usize = 32;
 
-/// Why a sealed ring is not read, or none is made.
+/// An error from encrypting or decrypting a keyring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the gossip keys {0}")]
 pub struct SealError(&'static str);
 
-fn cipher(secret: &[u8; KEY]) -> Result<LessSafeKey, SealError> {
+fn cipher(secret: &[u8; KEY_LEN]) -> Result<LessSafeKey, SealError> {
     let key = UnboundKey::new(&AES_256_GCM, secret);
     Ok(LessSafeKey::new(key.map_err(|_| {
         SealError("cannot be encrypted with this secret")
     })?))
 }
 
-fn bound(cluster: Id) -> Aad<[u8; 17]> {
+fn additional_data(cluster: Id) -> Aad<[u8; 17]> {
     let mut aad = [VERSION; 17];
     aad[1..].copy_from_slice(&cluster.0.to_be_bytes());
     Aad::from(aad)
 }
 
-/// Seals all keys of a ring, the primary first.
+/// Encrypts all keys of a keyring, primary first.
 ///
 /// # Errors
-/// When the system gives no random numbers.
+/// Fails if the system random number generator fails.
 pub fn seal_ring(ring: &KeyRing, cluster: Id, secret: &[u8; 32]) -> Result<Vec<u8>, SealError> {
     let mut nonce = [0; NONCE_LEN];
     getrandom::fill(&mut nonce)
@@ -43,17 +43,17 @@ pub fn seal_ring(ring: &KeyRing, cluster: Id, secret: &[u8; 32]) -> Result<Vec<u
     let tag = cipher(secret)?
         .seal_in_place_separate_tag(
             Nonce::assume_unique_for_key(nonce),
-            bound(cluster),
+            additional_data(cluster),
             &mut body,
         )
         .map_err(|_| SealError("cannot be encrypted"))?;
     Ok([&[VERSION], &nonce[..], &body, tag.as_ref()].concat())
 }
 
-/// Reads a sealed ring.
+/// Decrypts a keyring.
 ///
 /// # Errors
-/// When it was sealed with another secret or for another cluster, was changed, or is of a form that is not known here.
+/// Fails if it was encrypted with another secret or for another cluster, was altered, or has an unknown format.
 pub fn open_ring(sealed: &[u8], cluster: Id, secret: &[u8; 32]) -> Result<KeyRing, SealError> {
     let damaged = SealError("were encrypted with another secret or have been altered");
     let Some((&VERSION, rest)) = sealed.split_first() else {
@@ -61,17 +61,17 @@ pub fn open_ring(sealed: &[u8], cluster: Id, secret: &[u8; 32]) -> Result<KeyRin
     };
     let (nonce, body) = rest.split_first_chunk::<NONCE_LEN>().ok_or(damaged)?;
     let mut body = body.to_vec();
-    let opened = cipher(secret)?
+    let plaintext = cipher(secret)?
         .open_in_place(
             Nonce::assume_unique_for_key(*nonce),
-            bound(cluster),
+            additional_data(cluster),
             &mut body,
         )
         .map_err(|_| damaged)?;
-    let (keys, rest) = opened.as_chunks::<KEY>();
+    let (keys, rest) = plaintext.as_chunks::<KEY_LEN>();
     let keys: Vec<GossipKey> = keys.iter().map(|k| GossipKey::from_bytes(*k)).collect();
     match keys.split_first() {
-        Some((primary, others)) if rest.is_empty() => KeyRing::with(primary.clone(), others)
+        Some((primary, others)) if rest.is_empty() => KeyRing::from_keys(primary.clone(), others)
             .map_err(|_| SealError("exceed the keyring's capacity or contain duplicates")),
         _ => Err(damaged),
     }

@@ -10,34 +10,34 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
 use crate::protocol::{
-    Counts, DropReason, Engine, Event, KeyRing, MAX_DATAGRAM, Member, NodeAnswer, Op, RingError,
+    Counts, DropReason, Engine, Event, KeyRing, MAX_DATAGRAM, Member, Op, QueryResponse, RingError,
     Tags,
 };
-use crate::socket::{outward, plain};
+use crate::socket::{to_socket_family, unmap_ipv4};
 
-/// Datagrams that are read before the time is looked at again.
-const BURST: usize = 128;
-/// How often a reason for refusals is written to the log at most.
-const QUIET: Duration = Duration::from_secs(10);
+/// Maximum number of datagrams read between timer checks.
+const RECEIVE_BATCH: usize = 128;
+/// Minimum interval between log lines for the same drop reason.
+const DROP_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What came of a question to all.
-pub(crate) type QueryResult = Result<Vec<NodeAnswer>, AskError>;
+/// The result of a cluster-wide query.
+pub(crate) type QueryResult = Result<Vec<QueryResponse>, QueryError>;
 
-/// Why nobody was asked.
+/// Why a query was not sent.
 #[derive(Debug)]
-pub(crate) enum AskError {
+pub(crate) enum QueryError {
     Ring(RingError),
     Busy,
 }
 
-/// What the handle asks of the task.
+/// A request from the handle to the task.
 pub(crate) enum Command {
     Join(Vec<SocketAddr>),
     SetTags(Tags),
     SetRing(KeyRing),
-    /// The members as they are now, with their round-trip times.
-    Look(oneshot::Sender<Vec<Member>>),
-    Ask(Op, Duration, oneshot::Sender<QueryResult>),
+    /// Returns the current members with their round-trip times.
+    Members(oneshot::Sender<Vec<Member>>),
+    Query(Op, Duration, oneshot::Sender<QueryResult>),
     Leave(Duration, oneshot::Sender<QueryResult>),
 }
 
@@ -52,31 +52,31 @@ pub(crate) struct Task {
     pub(crate) waiting: BTreeMap<u64, oneshot::Sender<QueryResult>>,
     pub(crate) log: Log,
     pub(crate) v6: bool,
-    /// Sent and unsent ones; the engine counts the rest.
-    pub(crate) own: Counts,
+    /// Counts of sent and unsent datagrams. The engine counts the rest.
+    pub(crate) send_counts: Counts,
 }
 
 impl Task {
-    /// Until the handle is gone.
+    /// Runs until the handle is dropped.
     pub(crate) async fn run(mut self) {
-        // One byte more than may be: a longer datagram shows.
+        // The extra byte detects oversized datagrams.
         let mut buffer = vec![0; MAX_DATAGRAM + 1];
-        self.deliver();
+        self.flush();
         loop {
             let idle = Instant::now() + Duration::from_secs(1);
             let due = self.engine.next_due().map_or(idle, |at| self.start + at);
             tokio::select! {
                 biased;
                 command = self.commands.recv() => match command {
-                    Some(command) => self.obey(command),
+                    Some(command) => self.handle_command(command),
                     None => return,
                 },
-                // An error here is that of an earlier send, which is lost as datagrams may be.
+                // An error here belongs to an earlier send, and is treated as packet loss.
                 _ = self.socket.readable() => {}
                 () = sleep_until(due) => {}
             }
-            // What has arrived comes before what is due: it may be the answer that is waited for.
-            for _ in 0..BURST {
+            // Handle datagrams before timers, because they may contain awaited responses.
+            for _ in 0..RECEIVE_BATCH {
                 match self.socket.try_recv_from(&mut buffer) {
                     Ok((length, from)) => self.receive(&mut buffer[..length], from),
                     Err(why) if why.kind() == std::io::ErrorKind::WouldBlock => break,
@@ -85,7 +85,7 @@ impl Task {
             }
             let now = self.now();
             self.engine.tick(now);
-            self.deliver();
+            self.flush();
         }
     }
 
@@ -96,58 +96,63 @@ impl Task {
     fn receive(&mut self, datagram: &mut [u8], from: SocketAddr) {
         let now = self.now();
         if let Err(why) = self.engine.receive(now, datagram) {
-            self.log.refused(now, why, plain(from));
+            self.log.dropped(now, why, unmap_ipv4(from));
         }
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle_command(&mut self, command: Command) {
         let now = self.now();
-        let (asked, answer) = match command {
+        let (started, reply_tx) = match command {
             Command::Join(addresses) => return self.engine.join(now, &addresses),
             Command::SetTags(tags) => return self.engine.set_tags(now, tags),
             Command::SetRing(ring) => return self.engine.set_ring(ring),
-            // Who asked and does not wait any more is not told.
-            Command::Look(answer) => return drop(answer.send(self.members())),
-            Command::Ask(op, within, answer) => (self.engine.ask(now, op, within), answer),
-            Command::Leave(within, answer) => (Ok(self.engine.leave(now, within)), answer),
-        };
-        match asked {
-            Ok(Some(request)) => {
-                self.waiting.insert(request, answer);
+            // The caller may have stopped waiting.
+            Command::Members(reply_tx) => return drop(reply_tx.send(self.members())),
+            Command::Query(op, within, reply_tx) => {
+                (self.engine.start_query(now, op, within), reply_tx)
             }
-            // Who asked and does not wait any more is not told.
-            Ok(None) => drop(answer.send(Err(AskError::Busy))),
-            Err(why) => drop(answer.send(Err(AskError::Ring(why)))),
+            Command::Leave(within, reply_tx) => (Ok(self.engine.leave(now, within)), reply_tx),
+        };
+        match started {
+            Ok(Some(request)) => {
+                self.waiting.insert(request, reply_tx);
+            }
+            // The caller may have stopped waiting.
+            Ok(None) => drop(reply_tx.send(Err(QueryError::Busy))),
+            Err(why) => drop(reply_tx.send(Err(QueryError::Ring(why)))),
         }
     }
 
-    /// Sends what is to be sent, and tells what happened.
-    fn deliver(&mut self) {
-        for (to, datagram) in self.engine.take_out() {
-            match self.socket.try_send_to(&datagram, outward(to, self.v6)) {
+    /// Sends the outgoing datagrams, and publishes events and counters.
+    fn flush(&mut self) {
+        for (to, datagram) in self.engine.take_outgoing() {
+            match self
+                .socket
+                .try_send_to(&datagram, to_socket_family(to, self.v6))
+            {
                 Ok(_) => {
-                    self.own.sent += 1;
-                    self.own.sent_bytes += datagram.len() as u64;
+                    self.send_counts.sent += 1;
+                    self.send_counts.sent_bytes += datagram.len() as u64;
                 }
                 Err(why) => {
-                    self.own.unsent += 1;
+                    self.send_counts.unsent += 1;
                     tracing::debug!(%to, %why, "cannot send a gossip datagram; the protocol will retry");
                 }
             }
         }
         for event in self.engine.take_events() {
-            self.tell(event);
+            self.publish(event);
         }
         let counts = Counts {
-            sent: self.own.sent,
-            sent_bytes: self.own.sent_bytes,
-            unsent: self.own.unsent,
+            sent: self.send_counts.sent,
+            sent_bytes: self.send_counts.sent_bytes,
+            unsent: self.send_counts.unsent,
             ..self.engine.counts()
         };
         *self.counts.lock().unwrap_or_else(PoisonError::into_inner) = counts;
     }
 
-    fn tell(&mut self, event: Event) {
+    fn publish(&mut self, event: Event) {
         match event {
             Event::Members => {
                 let members = self.members();
@@ -159,13 +164,13 @@ impl Task {
                 let primary = self.engine.ring().primary().id();
                 tracing::info!(%primary, keys = ?self.engine.ring().ids(), "the gossip keys changed");
             }
-            Event::Answered { request, answers } => {
+            Event::QueryFinished { request, responses } => {
                 if let Some(waiting) = self.waiting.remove(&request) {
-                    // Who asked and does not wait any more is not told.
-                    let _ = waiting.send(Ok(answers));
+                    // The caller may have stopped waiting.
+                    let _ = waiting.send(Ok(responses));
                 }
             }
-            Event::SameId(address) => tracing::error!(
+            Event::DuplicateId(address) => tracing::error!(
                 id = %self.engine.me().id,
                 %address,
                 "another process claims to be this node; stop one of them, and do not start nodes from a copied data directory"
@@ -173,7 +178,7 @@ impl Task {
         }
     }
 
-    /// With their times as Unix time.
+    /// Returns the members with `since` converted to Unix time.
     fn members(&self) -> Vec<Member> {
         let now = self.now();
         let unix = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -186,32 +191,32 @@ impl Task {
     }
 }
 
-/// What is written to the log, and how often.
+/// Logs membership changes and, with a rate limit, dropped datagrams.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
-    /// For each reason: when it was written last, and how many were not since.
-    refused: [Option<(Duration, u64)>; DropReason::KINDS],
+    /// For each reason, the time of the last log line and the number suppressed since.
+    dropped: [Option<(Duration, u64)>; DropReason::KINDS],
 }
 
 impl Log {
-    fn refused(&mut self, now: Duration, why: DropReason, from: SocketAddr) {
-        let last = &mut self.refused[why.index()];
-        let unsaid = match last {
-            Some((at, more)) if now.saturating_sub(*at) < QUIET => {
-                *more += 1;
+    fn dropped(&mut self, now: Duration, why: DropReason, from: SocketAddr) {
+        let last = &mut self.dropped[why.index()];
+        let suppressed = match last {
+            Some((at, count)) if now.saturating_sub(*at) < DROP_LOG_INTERVAL => {
+                *count += 1;
                 return;
             }
-            Some((_, more)) => *more,
+            Some((_, count)) => *count,
             None => 0,
         };
         *last = Some((now, 0));
-        tracing::warn!(%from, reason = why.name(), unsaid, "a gossip datagram was refused: {why}");
+        tracing::warn!(%from, reason = why.name(), unsaid = suppressed, "a gossip datagram was refused: {why}");
     }
 
     fn members(&self, before: &[Member], after: &[Member]) {
-        for member in after.iter().filter(|m| !m.me) {
-            let was = before.iter().find(|b| b.id == member.id).map(|b| b.state);
-            if was != Some(member.state) {
+        for member in after.iter().filter(|m| !m.is_local) {
+            let previous = before.iter().find(|b| b.id == member.id).map(|b| b.state);
+            if previous != Some(member.state) {
                 let name = member.name.as_ref().map(ToString::to_string);
                 let name = name.unwrap_or_else(|| member.id.to_string());
                 tracing::info!(%name, address = %member.address, state = %member.state, "gossip: a member changed");

@@ -9,8 +9,9 @@ use prism_types::Id;
 /// Set for the process inside the namespace.
 const INSIDE: &str = "PRISM_TEST_MDNS_INSIDE";
 
-/// One interface that multicast can go out of, which leads nowhere. A kernel without dummies has pairs, of which both ends have to be up.
-const NETWORK: &str = "set -e
+/// Sets up one isolated, multicast-capable interface. Without dummy interface support, uses a veth
+/// pair, both ends of which must be up.
+const SETUP_SCRIPT: &str = "set -e
 ip link set lo up
 if ! ip link add mdns0 type dummy; then
     ip link add mdns0 type veth peer name mdns1
@@ -24,35 +25,35 @@ exec \"$0\" --exact mdns::servers_of_a_local_network_are_found --nocapture";
 #[test]
 fn servers_of_a_local_network_are_found() {
     if std::env::var_os(INSIDE).is_some() {
-        return inside();
+        return run_in_namespace();
     }
     let probe = Command::new("unshare")
         .args(["--net", "ip", "link", "set", "lo", "up"])
         .output();
     let why = match probe {
-        Ok(done) if done.status.success() => None,
-        Ok(done) => Some(String::from_utf8_lossy(&done.stderr).into_owned()),
+        Ok(output) if output.status.success() => None,
+        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).into_owned()),
         Err(why) => Some(format!("unshare (util-linux) cannot be run: {why}")),
     };
     if let Some(why) = why {
         prism_test_kit::skip!("cannot create a network namespace: {why}");
     }
-    let me = std::env::current_exe().unwrap();
-    let done = Command::new("unshare")
-        .args(["--net", "sh", "-c", NETWORK])
-        .arg(&me)
+    let test_binary = std::env::current_exe().unwrap();
+    let output = Command::new("unshare")
+        .args(["--net", "sh", "-c", SETUP_SCRIPT])
+        .arg(&test_binary)
         .env(INSIDE, "1")
         .output()
         .unwrap();
-    let out = String::from_utf8_lossy(&done.stdout).into_owned();
-    let err = String::from_utf8_lossy(&done.stderr).into_owned();
+    let out = String::from_utf8_lossy(&output.stdout).into_owned();
+    let err = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
-        done.status.success() && out.contains("found both"),
+        output.status.success() && out.contains("found both"),
         "{out}{err}"
     );
 }
 
-fn inside() {
+fn run_in_namespace() {
     let (one, two) = (Id(1 << 100), Id(2 << 100));
     let first = announce(one, &"srv-1".parse().unwrap(), 7946).unwrap();
     let second = announce(two, &"srv-2".parse().unwrap(), 7947).unwrap();
@@ -72,7 +73,7 @@ fn inside() {
         assert!(Instant::now() < deadline, "{found:?}");
     }
     println!("found both");
-    // Who says goodbye is not found any more.
+    // A withdrawn announcement is no longer discovered.
     drop(first);
     let found = find(Duration::from_secs(2)).unwrap();
     assert!(found.iter().all(|f| f.cluster != one), "{found:?}");

@@ -8,39 +8,51 @@ use kit::{PERIOD, World, address, id, tags};
 use prism_gossip::protocol::{Event, Timing};
 use prism_gossip::{DropReason, KeyRing, MemberState};
 
-/// The most periods that an observer of n nodes takes to see a death: each node is probed within two rounds, then suspected, then told of.
-fn bound(nodes: u32) -> u32 {
+/// Maximum number of periods to detect a failure: up to two probe rounds, then the suspicion
+/// timeout, then dissemination.
+fn detection_periods(nodes: u32) -> u32 {
     2 * nodes.min(8) + 5 + 8
 }
 
 #[test]
-fn members_meet_on_a_bad_network() {
+fn membership_converges_on_a_lossy_network() {
     for (nodes, seeds) in [(3, 20), (5, 10), (12, 4), (50, 1)] {
         for seed in 0..seeds {
             let mut world = World::new(nodes, seed);
-            (world.loss, world.twice, world.slow) = (10, 10, 150);
+            (
+                world.loss_percent,
+                world.duplicate_percent,
+                world.max_delay_ms,
+            ) = (10, 10, 150);
             for n in 1..nodes {
                 world.join(n, (n - 1) / 2);
             }
-            world.until("all see all", 40, World::whole);
+            world.until("all see all", 40, World::is_converged);
         }
     }
 }
 
 #[test]
-fn nobody_is_declared_dead_while_all_live_and_a_tenth_is_lost() {
+fn ten_percent_loss_causes_no_false_failures() {
     for (nodes, seeds, periods) in [(2, 6, 300), (3, 10, 300), (5, 6, 300), (12, 2, 150)] {
         for seed in 0..seeds {
             let mut world = World::joined(nodes, seed);
-            (world.loss, world.twice, world.slow) = (10, 5, 100);
-            world.until("all see all", 60, World::whole);
+            (
+                world.loss_percent,
+                world.duplicate_percent,
+                world.max_delay_ms,
+            ) = (10, 5, 100);
+            world.until("all see all", 60, World::is_converged);
             world.run(PERIOD * periods);
-            let slandered: Vec<_> = world
-                .seen
+            let false_positives: Vec<_> = world
+                .observations
                 .iter()
                 .filter(|(_, _, state)| *state >= MemberState::Down)
                 .collect();
-            assert!(slandered.is_empty(), "seed {seed}: {slandered:?}");
+            assert!(
+                false_positives.is_empty(),
+                "seed {seed}: {false_positives:?}"
+            );
             for n in 0..nodes {
                 let refuted = world.engine(n).counts().refuted;
                 assert_eq!(refuted, 0, "seed {seed}: {n} was told that it is dead");
@@ -50,13 +62,13 @@ fn nobody_is_declared_dead_while_all_live_and_a_tenth_is_lost() {
 }
 
 #[test]
-fn round_trips_are_measured_by_probes_and_forgotten_with_who_is_gone() {
+fn probes_measure_round_trip_times() {
     for seed in 0..5 {
         let mut world = World::joined(3, seed);
-        world.until("all see all", 60, World::whole);
+        world.until("all see all", 60, World::is_converged);
         world.until("round trips to be known", 60, |w| {
             (0..3).all(|n| {
-                let others = w.members(n).into_iter().filter(|m| !m.me);
+                let others = w.members(n).into_iter().filter(|m| !m.is_local);
                 let mut trips = others.map(|m| m.round_trip);
                 trips.all(|t| t.is_some_and(|t| !t.is_zero() && t <= PERIOD))
             })
@@ -65,33 +77,33 @@ fn round_trips_are_measured_by_probes_and_forgotten_with_who_is_gone() {
             world
                 .members(0)
                 .iter()
-                .all(|m| !m.me || m.round_trip.is_none())
+                .all(|m| !m.is_local || m.round_trip.is_none())
         );
     }
 }
 
 #[test]
-fn a_ring_that_was_agreed_upon_elsewhere_is_taken_over_while_gossip_goes_on() {
+fn replacing_the_keyring_does_not_interrupt_gossip() {
     let mut world = World::joined(3, 1);
-    world.until("all see all", 60, World::whole);
-    // First all open with the new key, then all seal with it.
+    world.until("all see all", 60, World::is_converged);
+    // All nodes first decrypt with the new key, then encrypt with it.
     let rings = [
-        KeyRing::with(kit::key(1), &[kit::key(2)]).unwrap(),
-        KeyRing::with(kit::key(2), &[kit::key(1)]).unwrap(),
+        KeyRing::from_keys(kit::key(1), &[kit::key(2)]).unwrap(),
+        KeyRing::from_keys(kit::key(2), &[kit::key(1)]).unwrap(),
         KeyRing::new(kit::key(2)),
     ];
     for ring in rings {
         for n in 0..3 {
             world.engine(n).set_ring(ring.clone());
             world.run(PERIOD);
-            let told = world.engine(n).ring().clone();
-            assert_eq!(told, ring);
+            let installed = world.engine(n).ring().clone();
+            assert_eq!(installed, ring);
         }
         world.run(PERIOD * 20);
-        assert!(world.whole(), "nobody is lost");
+        assert!(world.is_converged(), "nobody is lost");
     }
     for n in 0..3 {
-        assert_eq!(world.engine(n).counts().refused_all(), 0);
+        assert_eq!(world.engine(n).counts().dropped_total(), 0);
     }
 }
 
@@ -100,11 +112,11 @@ fn a_dead_member_is_seen_down_in_time() {
     for (nodes, seeds) in [(2, 10), (3, 20), (5, 10), (12, 3), (50, 1)] {
         for seed in 0..seeds {
             let mut world = World::joined(nodes, seed);
-            world.loss = 5;
-            world.until("all see all", 60, World::whole);
+            world.loss_percent = 5;
+            world.until("all see all", 60, World::is_converged);
             world.kill(1);
-            let bound = bound(u32::try_from(nodes).unwrap());
-            world.until("the death is seen", bound, |w| {
+            let periods = detection_periods(u32::try_from(nodes).unwrap());
+            world.until("the death is seen", periods, |w| {
                 w.all_see(1, MemberState::Down)
             });
         }
@@ -114,26 +126,30 @@ fn a_dead_member_is_seen_down_in_time() {
 #[test]
 fn a_restarted_member_is_alive_again_even_with_its_clock_set_back() {
     for seed in 0..20 {
-        for (back, elsewhere) in [(false, false), (true, false), (false, true), (true, true)] {
+        for (clock_set_back, new_address) in
+            [(false, false), (true, false), (false, true), (true, true)]
+        {
             for seen_down in [true, false] {
                 let mut world = World::joined(4, seed);
-                world.loss = 5;
-                world.until("all see all", 60, World::whole);
+                world.loss_percent = 5;
+                world.until("all see all", 60, World::is_converged);
                 world.kill(3);
                 if seen_down {
-                    world.until("down", bound(4), |w| w.all_see(3, MemberState::Down));
+                    world.until("down", detection_periods(4), |w| {
+                        w.all_see(3, MemberState::Down)
+                    });
                 }
                 world.add(3, |setup| {
-                    if back {
+                    if clock_set_back {
                         setup.incarnation = 3;
                     }
-                    if elsewhere {
+                    if new_address {
                         setup.address = address(9);
                     }
                 });
                 world.join(3, 0);
-                world.until("alive again", 30, World::whole);
-                let at = if elsewhere { address(9) } else { address(3) };
+                world.until("alive again", 30, World::is_converged);
+                let at = if new_address { address(9) } else { address(3) };
                 world.until("its address is known", 10, |w| {
                     let members = w.members(0);
                     members.iter().any(|m| m.id == id(3) && m.address == at)
@@ -144,37 +160,43 @@ fn a_restarted_member_is_alive_again_even_with_its_clock_set_back() {
 }
 
 #[test]
-fn who_leaves_is_seen_to_have_left_and_never_down() {
+fn a_leaving_node_is_marked_left_and_never_down() {
     for seed in 0..20 {
         let mut world = World::joined(5, seed);
-        world.loss = 10;
-        world.until("all see all", 60, World::whole);
-        world.seen.clear();
+        world.loss_percent = 10;
+        world.until("all see all", 60, World::is_converged);
+        world.observations.clear();
         let request = world.with(2, |e, now| e.leave(now, PERIOD * 5)).unwrap();
-        let answers = world.answers(2, request);
-        assert_eq!(answers.len(), 5);
+        let responses = world.responses(2, request);
+        assert_eq!(responses.len(), 5);
         world.kill(2);
         world.until("left", 20, |w| w.all_see(2, MemberState::Left));
         world.run(PERIOD * 40);
-        assert!(world.all_see(2, MemberState::Left), "{}", world.picture());
+        assert!(
+            world.all_see(2, MemberState::Left),
+            "{}",
+            world.debug_dump()
+        );
         let down = |s: &&(usize, _, MemberState)| s.2 == MemberState::Down && s.0 != 2;
-        assert_eq!(world.seen.iter().find(down), None);
+        assert_eq!(world.observations.iter().find(down), None);
     }
 }
 
 #[test]
-fn a_leave_that_nobody_hears_ends_at_its_deadline() {
+fn an_unacknowledged_leave_ends_at_its_deadline() {
     let mut world = World::joined(3, 1);
-    world.until("all see all", 60, World::whole);
-    world.split(&[2], &[0, 1]);
+    world.until("all see all", 60, World::is_converged);
+    world.partition(&[2], &[0, 1]);
     let before = world.now;
     let request = world.with(2, |e, now| e.leave(now, PERIOD * 4)).unwrap();
-    world.answers(2, request);
+    world.responses(2, request);
     assert!(world.now - before <= PERIOD * 6);
     assert_eq!(world.with(2, |e, now| e.leave(now, PERIOD)), None);
     world.cut.clear();
-    // The parting gossip is lost too: to the others it is simply not there any more.
-    world.until("down", bound(3), |w| w.all_see(2, MemberState::Down));
+    // The final gossip was lost too, so the other nodes see a failure.
+    world.until("down", detection_periods(3), |w| {
+        w.all_see(2, MemberState::Down)
+    });
 }
 
 #[test]
@@ -186,9 +208,9 @@ fn both_sides_of_a_partition_find_each_other_again() {
     ] {
         for seed in 0..10 {
             let mut world = World::joined(one.len() + other.len(), seed);
-            world.loss = 5;
-            world.until("all see all", 60, World::whole);
-            world.split(&one, &other);
+            world.loss_percent = 5;
+            world.until("all see all", 60, World::is_converged);
+            world.partition(&one, &other);
             world.until("each side sees the other down", 40, |w| {
                 let pairs = one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b)));
                 let mut pairs: Vec<(usize, usize)> = pairs.collect();
@@ -198,100 +220,98 @@ fn both_sides_of_a_partition_find_each_other_again() {
                     .all(|(a, b)| w.state(*a, *b) == Some(MemberState::Down))
             });
             world.cut.clear();
-            world.until("all see all again", 30, World::whole);
+            world.until("all see all again", 30, World::is_converged);
         }
     }
 }
 
 #[test]
-fn a_one_way_cut_kills_nobody_for_good() {
+fn a_one_way_link_failure_marks_no_node_down() {
     for seed in 0..10 {
         let mut world = World::joined(4, seed);
-        world.until("all see all", 60, World::whole);
-        // 0 does not hear 1; the others carry the question and the answer.
+        world.until("all see all", 60, World::is_converged);
+        // Node 0 receives nothing from node 1, so the others relay the probes and acknowledgements.
         world.cut.insert((1, 0));
-        world.seen.clear();
+        world.observations.clear();
         world.run(PERIOD * 60);
-        let down = world.seen.iter().find(|s| s.2 >= MemberState::Down);
+        let down = world.observations.iter().find(|s| s.2 >= MemberState::Down);
         assert_eq!(down, None, "seed {seed}");
         world.cut.clear();
-        world.until("all see all again", 20, World::whole);
+        world.until("all see all again", 20, World::is_converged);
     }
 }
 
 #[test]
-fn a_node_that_was_stopped_accuses_nobody_when_it_goes_on() {
+fn a_resumed_node_marks_no_peer_down() {
     for seed in 0..20 {
         for pause in [3, 10, 60] {
             let mut world = World::joined(4, seed);
-            world.loss = 5;
-            world.until("all see all", 60, World::whole);
+            world.loss_percent = 5;
+            world.until("all see all", 60, World::is_converged);
             world.run(Duration::from_millis(seed * 97));
-            world.seen.clear();
+            world.observations.clear();
             let until = world.now + PERIOD * pause;
             world.nodes[1].stopped_until = Some(until);
             world.run(PERIOD * pause + PERIOD * 20);
-            let accused = world
-                .seen
-                .iter()
-                .find(|(by, of, state)| *by == 1 && *of != id(1) && *state >= MemberState::Down);
-            assert_eq!(accused, None, "seed {seed}, {pause} periods");
-            assert!(world.engine(1).counts().held_up >= 1);
+            let false_positive = world.observations.iter().find(|(observer, member, state)| {
+                *observer == 1 && *member != id(1) && *state >= MemberState::Down
+            });
+            assert_eq!(false_positive, None, "seed {seed}, {pause} periods");
+            assert!(world.engine(1).counts().stalls >= 1);
             let others = world
-                .seen
+                .observations
                 .iter()
-                .find(|(_, of, state)| *of != id(1) && *state >= MemberState::Down);
+                .find(|(_, member, state)| *member != id(1) && *state >= MemberState::Down);
             assert_eq!(others, None, "seed {seed}, {pause} periods");
-            world.until("all see all again", 30, World::whole);
+            world.until("all see all again", 30, World::is_converged);
         }
     }
 }
 
 #[test]
-fn a_node_that_was_stopped_does_not_even_suspect_the_others() {
+fn a_resumed_node_suspects_no_peer() {
     for seed in 0..20 {
         let mut world = World::joined(4, seed);
-        world.until("all see all", 60, World::whole);
-        // In the midst of a probe, whose answer is lost.
+        world.until("all see all", 60, World::is_converged);
+        // Pause the node during a probe whose acknowledgement is lost.
         world.run(Duration::from_millis(seed * 97));
         for n in [0, 2, 3] {
             world.cut.insert((n, 1));
         }
         world.run(Duration::from_millis(300));
         world.nodes[1].stopped_until = Some(world.now + PERIOD * 4);
-        world.seen.clear();
+        world.observations.clear();
         world.run(PERIOD * 4 - Duration::from_millis(1));
         world.cut.clear();
-        // Others may suspect it, and none of them another.
+        // Others may suspect the paused node, but it must not suspect them.
         world.run(Duration::from_millis(80));
-        let suspected = world
-            .seen
-            .iter()
-            .find(|(by, of, state)| *by == 1 && *of != id(1) && *state >= MemberState::Suspect);
+        let suspected = world.observations.iter().find(|(observer, member, state)| {
+            *observer == 1 && *member != id(1) && *state >= MemberState::Suspect
+        });
         assert_eq!(suspected, None, "seed {seed}");
-        assert!(world.engine(1).counts().held_up >= 1);
+        assert!(world.engine(1).counts().stalls >= 1);
     }
 }
 
 #[test]
-fn a_starved_node_slanders_nobody() {
+fn a_cpu_starved_node_marks_no_peer_down() {
     for seed in 0..10 {
         let mut world = World::joined(5, seed);
-        world.until("all see all", 60, World::whole);
-        world.seen.clear();
+        world.until("all see all", 60, World::is_converged);
+        world.observations.clear();
         for _ in 0..60 {
-            // It gets to run for a moment, then for a while not at all.
-            let pause = 300 + world.dice.below(2500);
+            // The node alternates between short runs and long pauses.
+            let pause = 300 + world.rng.below(2500);
             world.nodes[2].stopped_until = Some(world.now + Duration::from_millis(pause));
-            let run = 20 + world.dice.below(100);
+            let run = 20 + world.rng.below(100);
             world.run(Duration::from_millis(pause + run));
         }
-        let slandered = world
-            .seen
+        let false_positives = world
+            .observations
             .iter()
-            .find(|(_, of, state)| *of != id(2) && *state >= MemberState::Down);
-        assert_eq!(slandered, None, "seed {seed}");
-        world.until("all see all again", 30, World::whole);
+            .find(|(_, member, state)| *member != id(2) && *state >= MemberState::Down);
+        assert_eq!(false_positives, None, "seed {seed}");
+        world.until("all see all again", 30, World::is_converged);
     }
 }
 
@@ -299,11 +319,15 @@ fn a_starved_node_slanders_nobody() {
 fn the_newest_tags_win_everywhere_through_a_partition() {
     for seed in 0..5 {
         let mut world = World::joined(5, seed);
-        (world.loss, world.twice, world.slow) = (10, 10, 150);
-        world.until("all see all", 60, World::whole);
+        (
+            world.loss_percent,
+            world.duplicate_percent,
+            world.max_delay_ms,
+        ) = (10, 10, 150);
+        world.until("all see all", 60, World::is_converged);
         for flip in 0..200 {
             if flip == 50 {
-                world.split(&[0, 1], &[2, 3, 4]);
+                world.partition(&[0, 1], &[2, 3, 4]);
             }
             if flip == 120 {
                 world.cut.clear();
@@ -325,12 +349,12 @@ fn the_newest_tags_win_everywhere_through_a_partition() {
 #[test]
 fn a_copied_identity_is_noticed() {
     let mut world = World::joined(3, 5);
-    world.until("all see all", 60, World::whole);
-    // Another process with node 1's id, elsewhere; the first goes on.
-    world.add(3, |setup| setup.who = kit::who(1));
+    world.until("all see all", 60, World::is_converged);
+    // Start a second process with node 1's ID at another address, while the first keeps running.
+    world.add(3, |setup| setup.identity = kit::identity(1));
     world.join(3, 0);
     world.until("somebody notices", 60, |w| {
-        let copied = |e: &Event| matches!(e, Event::SameId(_));
+        let copied = |e: &Event| matches!(e, Event::DuplicateId(_));
         w.nodes[1]
             .events
             .iter()
@@ -340,7 +364,7 @@ fn a_copied_identity_is_noticed() {
 }
 
 #[test]
-fn a_member_that_is_long_gone_is_forgotten() {
+fn a_down_member_eventually_expires() {
     let mut world = World::new(3, 8);
     for n in 0..3 {
         world.add(n, |setup| {
@@ -352,9 +376,11 @@ fn a_member_that_is_long_gone_is_forgotten() {
     }
     world.join(1, 0);
     world.join(2, 0);
-    world.until("all see all", 60, World::whole);
+    world.until("all see all", 60, World::is_converged);
     world.kill(2);
-    world.until("down", bound(3), |w| w.all_see(2, MemberState::Down));
+    world.until("down", detection_periods(3), |w| {
+        w.all_see(2, MemberState::Down)
+    });
     world.until("forgotten", 100, |w| {
         w.state(0, 2).is_none() && w.state(1, 2).is_none()
     });
@@ -364,19 +390,19 @@ fn a_member_that_is_long_gone_is_forgotten() {
 }
 
 #[test]
-fn members_are_bounded_and_those_that_are_gone_make_room() {
+fn the_member_list_is_bounded_and_evicts_down_members() {
     let mut world = World::new(12, 3);
     world.add(0, |setup| setup.max_members = 6);
     for n in 1..12 {
         world.join(n, 0);
     }
     world.run(PERIOD * 60);
-    assert!(world.members(0).len() <= 7, "{}", world.picture());
-    assert!(world.engine(0).counts().refused_as(DropReason::Full) > 0);
-    let kept = world.engine(0).kept();
+    assert!(world.members(0).len() <= 7, "{}", world.debug_dump());
+    assert!(world.engine(0).counts().dropped_for(DropReason::Full) > 0);
+    let entries = world.engine(0).entry_count();
     world.run(PERIOD * 200);
-    assert!(world.engine(0).kept() < kept + 64);
-    // The ones it knows die: others take their places.
+    assert!(world.engine(0).entry_count() < entries + 64);
+    // When the known members die, others replace them.
     let known: Vec<usize> = (1..12).filter(|n| world.state(0, *n).is_some()).collect();
     for n in &known {
         world.kill(*n);
@@ -392,10 +418,14 @@ fn members_are_bounded_and_those_that_are_gone_make_room() {
 }
 
 #[test]
-fn a_seed_gives_the_same_run_again() {
+fn runs_are_deterministic_for_a_seed() {
     let run = |seed| {
         let mut world = World::joined(5, seed);
-        (world.loss, world.twice, world.slow) = (10, 10, 150);
+        (
+            world.loss_percent,
+            world.duplicate_percent,
+            world.max_delay_ms,
+        ) = (10, 10, 150);
         world.run(PERIOD * 60);
         world.trace
     };
@@ -409,13 +439,13 @@ fn a_seed_gives_the_same_run_again() {
 fn no_name_tag_or_address_is_readable_on_the_wire() {
     let mut world = World::joined(4, 4);
     world.record = Some(Vec::new());
-    world.until("all see all", 60, World::whole);
+    world.until("all see all", 60, World::is_converged);
     world.with(2, |e, now| {
         e.set_tags(now, tags(&[("purpose", "very-secret-purpose")]))
     });
     world.run(PERIOD * 20);
     let request = world.with(3, |e, now| e.leave(now, PERIOD * 5)).unwrap();
-    world.answers(3, request);
+    world.responses(3, request);
     let record = world.record.take().unwrap();
     assert!(record.len() > 200);
     let id = id(2).0.0.to_le_bytes();
@@ -432,9 +462,9 @@ fn no_name_tag_or_address_is_readable_on_the_wire() {
     ];
     for datagram in &record {
         for needle in needles {
-            let there = datagram.windows(needle.len()).any(|w| w == needle);
+            let found = datagram.windows(needle.len()).any(|w| w == needle);
             assert!(
-                !there,
+                !found,
                 "{:?} in {datagram:x?}",
                 String::from_utf8_lossy(needle)
             );
@@ -443,99 +473,115 @@ fn no_name_tag_or_address_is_readable_on_the_wire() {
 }
 
 #[test]
-fn a_key_is_replaced_while_one_node_is_away_and_comes_back() {
+fn key_rotation_survives_a_temporary_partition() {
     use prism_gossip::QueryOutcome;
     use prism_gossip::protocol::Op;
     for seed in 0..10 {
         let mut world = World::joined(4, seed);
-        (world.loss, world.twice, world.slow) = (10, 10, 100);
-        world.until("all see all", 60, World::whole);
-        world.seen.clear();
-        let ask = |world: &mut World, op: Op| {
+        (
+            world.loss_percent,
+            world.duplicate_percent,
+            world.max_delay_ms,
+        ) = (10, 10, 100);
+        world.until("all see all", 60, World::is_converged);
+        world.observations.clear();
+        let query = |world: &mut World, op: Op| {
             let request = world
-                .with(0, |e, now| e.ask(now, op, PERIOD * 4))
+                .with(0, |e, now| e.start_query(now, op, PERIOD * 4))
                 .unwrap()
                 .unwrap();
-            world.answers(0, request)
+            world.responses(0, request)
         };
         let (old, new) = (kit::key(1), kit::key(2));
-        // Node 3 is cut off, and nobody knows yet.
-        world.split(&[3], &[0, 1, 2]);
-        let answers = ask(&mut world, Op::Install(new.clone()));
-        let of = |n: usize, answers: &[prism_gossip::NodeAnswer]| {
-            answers
+        // Node 3 is partitioned, which no node has detected yet.
+        world.partition(&[3], &[0, 1, 2]);
+        let responses = query(&mut world, Op::Install(new.clone()));
+        let outcome_of = |n: usize, responses: &[prism_gossip::QueryResponse]| {
+            responses
                 .iter()
                 .find(|a| a.id == id(n))
                 .unwrap()
                 .outcome
                 .clone()
         };
-        assert_eq!(of(1, &answers), QueryOutcome::Done);
-        assert_eq!(of(3, &answers), QueryOutcome::NoAnswer);
-        assert_eq!(answers[0].id, id(0), "this node's answer is first");
+        assert_eq!(outcome_of(1, &responses), QueryOutcome::Done);
+        assert_eq!(outcome_of(3, &responses), QueryOutcome::NoResponse);
+        assert_eq!(responses[0].id, id(0), "this node's answer is first");
         world.cut.clear();
-        world.until("all see all again", 40, World::whole);
-        // It lacks the key, says so, and gets it.
-        let answers = ask(&mut world, Op::Report);
-        assert_eq!(of(3, &answers), QueryOutcome::Keys(vec![old.id()]));
+        world.until("all see all again", 40, World::is_converged);
+        // Node 3 reports that it lacks the key, then receives it.
+        let responses = query(&mut world, Op::Report);
         assert_eq!(
-            of(1, &answers),
+            outcome_of(3, &responses),
+            QueryOutcome::Keys(vec![old.id()])
+        );
+        assert_eq!(
+            outcome_of(1, &responses),
             QueryOutcome::Keys(vec![old.id(), new.id()])
         );
-        let answers = ask(&mut world, Op::Install(new.clone()));
+        let responses = query(&mut world, Op::Install(new.clone()));
         assert!(
-            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{answers:?}"
+            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
+            "{responses:?}"
         );
-        let answers = ask(&mut world, Op::Remove(new.id()));
+        let responses = query(&mut world, Op::Remove(new.id()));
         assert!(
-            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{answers:?}"
+            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
+            "{responses:?}"
         );
-        let answers = ask(&mut world, Op::Install(new.clone()));
+        let responses = query(&mut world, Op::Install(new.clone()));
         assert!(
-            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{answers:?}"
+            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
+            "{responses:?}"
         );
-        let answers = ask(&mut world, Op::Use(new.id()));
+        let responses = query(&mut world, Op::Use(new.id()));
         assert!(
-            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{answers:?}"
+            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
+            "{responses:?}"
         );
-        let refused = world.with(0, |e, now| e.ask(now, Op::Remove(new.id()), PERIOD));
+        let refused = world.with(0, |e, now| e.start_query(now, Op::Remove(new.id()), PERIOD));
         assert!(refused.is_err(), "the primary stays");
-        let answers = ask(&mut world, Op::Remove(old.id()));
+        let responses = query(&mut world, Op::Remove(old.id()));
         assert!(
-            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
-            "{answers:?}"
+            responses.iter().all(|a| a.outcome == QueryOutcome::Done),
+            "{responses:?}"
         );
         world.run(PERIOD * 20);
         for n in 0..4 {
             assert_eq!(world.engine(n).ring().ids(), [new.id()]);
         }
-        world.until("all see all with the new key alone", 10, World::whole);
+        world.until(
+            "all see all with the new key alone",
+            10,
+            World::is_converged,
+        );
     }
 }
 
 #[test]
-fn who_lacks_a_key_cannot_even_be_asked_with_it() {
+fn a_node_without_the_primary_key_cannot_be_queried() {
     use prism_gossip::QueryOutcome;
     use prism_gossip::protocol::Op;
     let mut world = World::joined(3, 1);
-    world.until("all see all", 60, World::whole);
-    // Only node 0 has the new key: as if nobody had asked the others first.
-    let ring = |n: u8| prism_gossip::KeyRing::with(kit::key(1), &[kit::key(n)]).unwrap();
+    world.until("all see all", 60, World::is_converged);
+    // Only node 0 has the new key, as if the readiness check had been skipped.
+    let ring = |n: u8| prism_gossip::KeyRing::from_keys(kit::key(1), &[kit::key(n)]).unwrap();
     world.kill(0);
     world.add(0, |setup| setup.ring = ring(2));
     world.join(0, 1);
-    world.until("all see all", 60, World::whole);
+    world.until("all see all", 60, World::is_converged);
     let request = world
-        .with(0, |e, now| e.ask(now, Op::Use(kit::key(2).id()), PERIOD))
+        .with(0, |e, now| {
+            e.start_query(now, Op::Use(kit::key(2).id()), PERIOD)
+        })
         .unwrap()
         .unwrap();
-    let answers = world.answers(0, request);
-    let outcomes: Vec<&QueryOutcome> = answers.iter().skip(1).map(|a| &a.outcome).collect();
-    // They could not even open the question: it is sealed with that key.
-    assert_eq!(outcomes, [&QueryOutcome::NoAnswer, &QueryOutcome::NoAnswer]);
-    assert!(world.engine(1).counts().refused[4] > 0);
+    let responses = world.responses(0, request);
+    let outcomes: Vec<&QueryOutcome> = responses.iter().skip(1).map(|a| &a.outcome).collect();
+    // The others cannot decrypt the query, because it is encrypted with the new key.
+    assert_eq!(
+        outcomes,
+        [&QueryOutcome::NoResponse, &QueryOutcome::NoResponse]
+    );
+    assert!(world.engine(1).counts().dropped[4] > 0);
 }

@@ -30,7 +30,7 @@ pub fn run(mut leaders: LeaderWatch, settings: HistorySettings) -> BoxFuture<'st
         loop {
             let control = leaders.control().await;
             tokio::select! {
-                () = leaders.over(&control) => {}
+                () = leaders.wait_deposed(&control) => {}
                 () = export_with_retries(&control, &settings) => {}
             }
             global().clear(&catalog::HISTORY_UP);

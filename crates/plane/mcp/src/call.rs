@@ -117,7 +117,7 @@ impl ToolCall {
         let mut request = request
             .maybe("namespace", namespace)
             .maybe("offset", offset);
-        if Route::of(request.op).changes() {
+        if Route::of(request.op).is_mutating() {
             request.key = self.optional("idempotency_key").map(str::to_owned);
         }
         let exchange = async {

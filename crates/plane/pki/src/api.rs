@@ -18,52 +18,53 @@ use rustls::{CertificateError, ClientConfig, OtherError, RootCertStore, ServerCo
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use crate::authority::{params, public_key, sign};
-use crate::holder::{CertSubject, ClusterId, Role};
-use crate::peers::{PeerVerifier, shown};
+use crate::peers::{PeerVerifier, to_tls_chain};
 use crate::signatures::signatures;
-use crate::trust::reason;
+use crate::subject::{CertSubject, ClusterId, Role};
+use crate::trust::rejection_reason;
 use crate::{
     Fingerprint, IdentityError, IssuedCert, Issuer, Key, Lifetime, NotTrusted, Peer, Pin,
     RejectionHook, TrustStore,
 };
 
-/// What the subject of a cluster's root begins with; its id follows.
-const ROOT: &str = "prism root ";
+/// Prefix of the common name of a cluster's root CA. The cluster ID follows it.
+const ROOT_NAME_PREFIX: &str = "prism root ";
 
-/// What the API speaks.
-const HTTP: &[u8] = b"http/1.1";
+/// The API's ALPN protocol.
+const ALPN_HTTP1: &[u8] = b"http/1.1";
 
 impl Issuer {
-    /// Signs what a server shows to those who use its API: good for these names and addresses. It is of no use among members.
+    /// Signs a server's API certificate for the given DNS names and IP addresses. It is not valid
+    /// between cluster members.
     ///
     /// # Errors
-    /// When the request is damaged or not signed by its own key, or a name is none.
+    /// Fails if the request is malformed or not signed by its own key, or a name is invalid.
     pub fn sign_api(
         &self,
         request: &[u8],
         server: NodeId,
         names: &[String],
-        life: Lifetime,
+        validity: Lifetime,
     ) -> Result<IssuedCert, IdentityError> {
         let key = public_key(request)?;
-        let until = life.until.min(self.life.until);
-        if until <= life.from {
-            return Err(IdentityError::IssuerEnds {
-                ends: self.life.until,
+        let until = validity.until.min(self.validity.until);
+        if until <= validity.from {
+            return Err(IdentityError::IssuerExpiring {
+                ends: self.validity.until,
             });
         }
-        let life = Lifetime { until, ..life };
-        let mut params = params(format!("prism api {server}"), life)?;
+        let validity = Lifetime { until, ..validity };
+        let mut params = params(format!("prism api {server}"), validity)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let own = CertSubject {
+        let subject = CertSubject {
             cluster: self.cluster,
             role: Role::Server,
             id: server,
         };
-        let uri = own.to_string().try_into();
+        let uri = subject.to_string().try_into();
         params.subject_alt_names = vec![SanType::URI(
-            uri.map_err(IdentityError::make("a subject alternative name"))?,
+            uri.map_err(IdentityError::create("a subject alternative name"))?,
         )];
         for name in names {
             let name = match name.parse::<IpAddr>() {
@@ -71,7 +72,7 @@ impl Issuer {
                 Err(_) => {
                     let name = name.as_str().try_into();
                     SanType::DnsName(
-                        name.map_err(IdentityError::make("a subject alternative name"))?,
+                        name.map_err(IdentityError::create("a subject alternative name"))?,
                     )
                 }
             };
@@ -80,38 +81,39 @@ impl Issuer {
         let leaf = sign(&params, &key, &self.certificate, &self.key)?;
         Ok(IssuedCert {
             chain: vec![leaf, self.certificate.clone()],
-            life,
+            validity,
         })
     }
 }
 
-/// A client that has shown a certificate, which was judged.
+/// A client with a verified certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedClient {
-    /// Whom it names. Its id is that of the token that it stands for.
-    pub holder: CertSubject,
-    /// Its key.
+    /// The certificate's subject. Its ID is that of the token that the certificate is bound to.
+    pub subject: CertSubject,
+    /// The pin of the client's public key.
     pub key: Pin,
-    /// It and those above it.
+    /// Fingerprints of all certificates in the chain.
     pub certificates: Vec<Fingerprint>,
-    /// It and whose issuers signed for it.
+    /// The subject's ID, then the IDs of the servers whose issuers are in the chain.
     pub nodes: Vec<NodeId>,
 }
 
 impl VerifiedClient {
-    /// Who shows this chain, which was judged before.
+    /// Extracts the client's identity from an already verified chain.
     ///
     /// # Errors
-    /// When its certificates name nobody.
-    pub fn of(chain: &[CertificateDer<'_>]) -> Result<Self, NotTrusted> {
-        let nameless = |why: &str| NotTrusted::Nameless(why.to_owned());
-        let (leaf, rest) = chain
+    /// Fails if the chain has no valid identity.
+    pub fn from_chain(chain: &[CertificateDer<'_>]) -> Result<Self, NotTrusted> {
+        let no_identity = |why: &str| NotTrusted::NoIdentity(why.to_owned());
+        let (leaf, intermediates) = chain
             .split_first()
-            .ok_or_else(|| nameless("no certificate was presented"))?;
-        let peer = Peer::of(leaf, rest)?;
-        let (_, parsed) = X509Certificate::from_der(leaf).map_err(|e| nameless(&e.to_string()))?;
+            .ok_or_else(|| no_identity("no certificate was presented"))?;
+        let peer = Peer::from_chain(leaf, intermediates)?;
+        let (_, parsed) =
+            X509Certificate::from_der(leaf).map_err(|e| no_identity(&e.to_string()))?;
         Ok(Self {
-            holder: peer.holder,
+            subject: peer.subject,
             key: Pin::of(parsed.public_key().raw),
             certificates: peer.certificates,
             nodes: peer.nodes,
@@ -119,106 +121,105 @@ impl VerifiedClient {
     }
 }
 
-fn finished(mut config: ServerConfig) -> ServerConfig {
+fn with_api_settings(mut config: ServerConfig) -> ServerConfig {
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    config.alpn_protocols = vec![HTTP.to_vec()];
+    config.alpn_protocols = vec![ALPN_HTTP1.to_vec()];
     config
 }
 
-/// For the API: shows `chain`, and takes those in who show no certificate, or one of a client of this cluster.
+/// Builds the API's TLS configuration. It presents `chain`, and accepts clients with no certificate
+/// or with a client certificate of this cluster.
 ///
 /// # Errors
-/// When the chain is not of this key.
+/// Fails if the chain does not match the key.
 pub fn accept_api(
     trust: Arc<TrustStore>,
     (key, chain): (&Key, &[Vec<u8>]),
-    refused: RejectionHook,
+    on_rejected: RejectionHook,
 ) -> Result<ServerConfig, IdentityError> {
-    accept_as(Some((trust, refused)), shown(chain), key.for_tls())
+    api_server_config(
+        Some((trust, on_rejected)),
+        to_tls_chain(chain),
+        key.for_tls(),
+    )
 }
 
-/// The same with files (PEM) that somebody else has signed. Without `trust` no client certificate is asked for.
+/// Like [`accept_api`], with externally issued PEM files. Without `trust`, no client certificate is requested.
 ///
 /// # Errors
-/// When they are damaged, or do not belong together.
+/// Fails if the files are malformed or do not match.
 pub fn accept_api_files(
     trust: Option<(Arc<TrustStore>, RejectionHook)>,
     certificate: &[u8],
     key: &[u8],
 ) -> Result<ServerConfig, IdentityError> {
-    let chain = certificates_in(certificate)?;
-    accept_as(trust, shown(&chain), key_in(key)?)
+    let chain = parse_pem_certificates(certificate)?;
+    api_server_config(trust, to_tls_chain(&chain), parse_pem_key(key)?)
 }
 
-fn accept_as(
+fn api_server_config(
     trust: Option<(Arc<TrustStore>, RejectionHook)>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, IdentityError> {
-    let wrong = |why: rustls::Error| IdentityError::read("the API certificate", why);
+    let invalid = |why: rustls::Error| IdentityError::invalid("the API certificate", why);
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(wrong)?;
+        .map_err(invalid)?;
     let builder = match trust {
-        Some((trust, refused)) => builder.with_client_cert_verifier(Arc::new(PeerVerifier {
+        Some((trust, on_rejected)) => builder.with_client_cert_verifier(Arc::new(PeerVerifier {
             trust,
             roles: &[Role::Client],
-            refused,
+            on_rejected,
             mandatory: false,
-            at_any_time: false,
+            ignore_validity: false,
         })),
         None => builder.with_no_client_auth(),
     };
     builder
         .with_single_cert(chain, key)
-        .map(finished)
-        .map_err(wrong)
+        .map(with_api_settings)
+        .map_err(invalid)
 }
 
-/// All certificates of a PEM text, DER.
+/// Parses all certificates in a PEM file into DER.
 ///
 /// # Errors
-/// When there is none, or one is damaged.
-pub fn certificates_in(pem: &[u8]) -> Result<Vec<Vec<u8>>, IdentityError> {
+/// Fails if there is none, or one is malformed.
+pub fn parse_pem_certificates(pem: &[u8]) -> Result<Vec<Vec<u8>>, IdentityError> {
     let what = "a certificate file (PEM)";
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let all = all.map_err(|why| IdentityError::read(what, why))?;
+    let all = all.map_err(|why| IdentityError::invalid(what, why))?;
     if all.is_empty() {
-        return Err(IdentityError::read(what, "it has no certificate"));
+        return Err(IdentityError::invalid(what, "it has no certificate"));
     }
     Ok(all.into_iter().map(|c| c.to_vec()).collect())
 }
 
-/// The first private key of a PEM text.
-///
-/// # Errors
-/// When there is none.
-pub fn key_in(pem: &[u8]) -> Result<PrivateKeyDer<'static>, IdentityError> {
-    // What is wrong with a key is not told: it is a secret.
-    let none = |_| {
-        IdentityError::read(
+/// Parses the first private key in a PEM file.
+pub fn parse_pem_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, IdentityError> {
+    // Omit the parser's error, which could reveal the secret.
+    let no_key = |_| {
+        IdentityError::invalid(
             "a private key file (PEM)",
             "it contains no key in a supported format",
         )
     };
-    PrivateKeyDer::from_pem_slice(pem).map_err(none)
+    PrivateKeyDer::from_pem_slice(pem).map_err(no_key)
 }
 
-/// The request for a certificate (PKCS #10) in a PEM text, DER.
-///
-/// # Errors
-/// When there is none.
-pub fn request_in(pem: &[u8]) -> Result<Vec<u8>, IdentityError> {
+/// Parses a PEM certificate signing request (PKCS #10) into DER.
+pub fn parse_pem_request(pem: &[u8]) -> Result<Vec<u8>, IdentityError> {
     let read = CertificateSigningRequestDer::from_pem_slice(pem);
     let read =
-        read.map_err(|why| IdentityError::read("a certificate signing request (PEM)", why))?;
+        read.map_err(|why| IdentityError::invalid("a certificate signing request (PEM)", why))?;
     Ok(read.to_vec())
 }
 
-/// Certificates (DER) as PEM.
-pub fn pem_of(chain: &[Vec<u8>]) -> String {
+/// Encodes DER certificates as PEM.
+pub fn chain_to_pem(chain: &[Vec<u8>]) -> String {
     use base64::Engine;
     let mut text = String::new();
     for certificate in chain {
@@ -233,39 +234,39 @@ pub fn pem_of(chain: &[Vec<u8>]) -> String {
     text
 }
 
-/// Digests of the keys of certificates (DER), in their order.
+/// Returns the public key pin of each DER certificate, in order.
 ///
 /// # Errors
-/// When one is no certificate.
-pub fn pins_in(certificates: &[Vec<u8>]) -> Result<Vec<Pin>, IdentityError> {
+/// Fails if a certificate is malformed.
+pub fn certificate_pins(certificates: &[Vec<u8>]) -> Result<Vec<Pin>, IdentityError> {
     let pin = |der: &Vec<u8>| {
         let parsed = X509Certificate::from_der(der);
-        let (_, parsed) = parsed.map_err(|why| IdentityError::read("a certificate", why))?;
+        let (_, parsed) = parsed.map_err(|why| IdentityError::invalid("a certificate", why))?;
         Ok(Pin::of(parsed.public_key().raw))
     };
     certificates.iter().map(pin).collect()
 }
 
-/// How a client knows the server that it means.
+/// The trust anchor with which a client verifies the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Anchor {
-    /// A key stands behind it: the server's own, or that of an authority above it.
+    /// A pinned key: the server's own, or that of a CA in its chain.
     Pin(Pin),
-    /// One of these authorities does (DER).
+    /// Trusted CA certificates (DER).
     Authorities(Vec<Vec<u8>>),
 }
 
-/// The key of a server is not the one that is pinned.
+/// No key in the server's chain matches the pin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("server key does not match the pin (got {got}, want {want})")]
 pub struct WrongKey {
-    /// The last of the keys that it shows, which stands behind the others.
+    /// The pin of the topmost certificate in the server's chain.
     pub got: Pin,
-    /// The pin.
+    /// The expected pin.
     pub want: Pin,
 }
 
-/// What a client shows: its chain and key.
+/// A client's certificate chain and private key.
 pub type Client = (Vec<Vec<u8>>, PrivateKeyDer<'static>);
 
 #[derive(Debug)]
@@ -274,14 +275,14 @@ struct AnchorVerifier {
     provider: Arc<CryptoProvider>,
 }
 
-/// The cluster whose root this is, if it is one.
+/// Returns the cluster ID if `root` is a Prism root CA.
 fn cluster_of(root: &[u8]) -> Option<ClusterId> {
     let (_, parsed) = X509Certificate::from_der(root).ok()?;
     let name = parsed.subject().iter_common_name().next()?.as_str().ok()?;
-    name.strip_prefix(ROOT)?.parse().ok()
+    name.strip_prefix(ROOT_NAME_PREFIX)?.parse().ok()
 }
 
-/// The server that a certificate of the API names beside the addresses.
+/// Returns the server identity in an API certificate's URI name.
 fn server_of(leaf: &[u8]) -> Option<CertSubject> {
     let (_, parsed) = X509Certificate::from_der(leaf).ok()?;
     let names = parsed.subject_alternative_name().ok()??;
@@ -300,11 +301,12 @@ fn server_of(leaf: &[u8]) -> Option<CertSubject> {
 }
 
 impl AnchorVerifier {
-    /// Judges a chain by one authority above it. A cluster's root knows its servers by their ids, others by their addresses.
-    fn beneath(
+    /// Verifies a chain against one CA. Under a cluster's root, the server is identified by its URI
+    /// name. Under any other CA, it is identified by its host name or address.
+    fn verify_with_root(
         &self,
         root: &CertificateDer<'_>,
-        (leaf, rest): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
         name: &ServerName<'_>,
         at: UnixTime,
     ) -> Result<(), rustls::Error> {
@@ -312,14 +314,16 @@ impl AnchorVerifier {
         roots.add(root.clone().into_owned())?;
         let parsed = ParsedCertificate::try_from(leaf)?;
         let algorithms = self.provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &roots, rest, at, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, at, algorithms)?;
         match cluster_of(root) {
             Some(cluster) => match server_of(leaf) {
-                Some(named) if named.cluster == cluster && named.role == Role::Server => Ok(()),
-                Some(named) if named.cluster != cluster => {
-                    Err(other(NotTrusted::Foreign(named.cluster)))
+                Some(subject) if subject.cluster == cluster && subject.role == Role::Server => {
+                    Ok(())
                 }
-                _ => Err(other(NotTrusted::Nameless(
+                Some(subject) if subject.cluster != cluster => {
+                    Err(certificate_error(NotTrusted::WrongCluster(subject.cluster)))
+                }
+                _ => Err(certificate_error(NotTrusted::NoIdentity(
                     "it does not belong to a server of this cluster".to_owned(),
                 ))),
             },
@@ -327,37 +331,37 @@ impl AnchorVerifier {
         }
     }
 
-    fn judge(
+    fn verify(
         &self,
         chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
         name: &ServerName<'_>,
         at: UnixTime,
     ) -> Result<(), rustls::Error> {
         match &self.anchor {
-            Anchor::Pin(pin) => self.pinned(*pin, chain, name, at),
+            Anchor::Pin(pin) => self.verify_pinned(*pin, chain, name, at),
             Anchor::Authorities(all) => {
-                let mut last = other(NotTrusted::Stranger);
+                let mut last_error = certificate_error(NotTrusted::UnknownIssuer);
                 for root in all {
                     let root = CertificateDer::from(root.as_slice());
-                    match self.beneath(&root, chain, name, at) {
+                    match self.verify_with_root(&root, chain, name, at) {
                         Ok(()) => return Ok(()),
-                        Err(why) => last = why,
+                        Err(why) => last_error = why,
                     }
                 }
-                Err(last)
+                Err(last_error)
             }
         }
     }
 
-    fn pinned(
+    fn verify_pinned(
         &self,
         want: Pin,
-        (leaf, rest): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
         name: &ServerName<'_>,
         at: UnixTime,
     ) -> Result<(), rustls::Error> {
         let mut got = want;
-        for certificate in std::iter::once(leaf).chain(rest) {
+        for certificate in std::iter::once(leaf).chain(intermediates) {
             let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
                 continue;
             };
@@ -366,22 +370,26 @@ impl AnchorVerifier {
                 continue;
             }
             if certificate != leaf {
-                return self.beneath(certificate, (leaf, rest), name, at);
+                return self.verify_with_root(certificate, (leaf, intermediates), name, at);
             }
-            // The very key is known, whoever signed for it; only its time counts.
+            // The leaf key itself is pinned, so check only the validity period and not the issuer.
             let now = i64::try_from(at.as_secs()).unwrap_or(i64::MAX);
-            let life = parsed.validity();
+            let validity = parsed.validity();
             return match now {
-                _ if now > life.not_after.timestamp() => Err(other(NotTrusted::Expired)),
-                _ if now < life.not_before.timestamp() => Err(other(NotTrusted::NotYet)),
+                _ if now > validity.not_after.timestamp() => {
+                    Err(certificate_error(NotTrusted::Expired))
+                }
+                _ if now < validity.not_before.timestamp() => {
+                    Err(certificate_error(NotTrusted::NotYetValid))
+                }
                 _ => Ok(()),
             };
         }
-        Err(other(WrongKey { got, want }))
+        Err(certificate_error(WrongKey { got, want }))
     }
 }
 
-fn other(why: impl std::error::Error + Send + Sync + 'static) -> rustls::Error {
+fn certificate_error(why: impl std::error::Error + Send + Sync + 'static) -> rustls::Error {
     let why = OtherError(Arc::new(why));
     rustls::Error::InvalidCertificate(CertificateError::Other(why))
 }
@@ -390,48 +398,48 @@ impl ServerCertVerifier for AnchorVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let judged = self.judge((leaf, rest), name, now);
-        let told = |why: rustls::Error| match &why {
+        let result = self.verify((leaf, intermediates), name, now);
+        let explain = |why: rustls::Error| match &why {
             rustls::Error::InvalidCertificate(
                 CertificateError::Other(_) | CertificateError::NotValidForNameContext { .. },
             ) => why,
-            _ => other(reason(&why)),
+            _ => certificate_error(rejection_reason(&why)),
         };
-        judged
+        result
             .map(|()| ServerCertVerified::assertion())
-            .map_err(told)
+            .map_err(explain)
     }
 
     signatures!();
 }
 
-/// For a client of the API: talks to servers behind which `anchor` stands, and shows `client`, if it has something to show.
+/// Builds an API client's TLS configuration. It verifies the server against `anchor` and presents `client`, if given.
 ///
 /// # Errors
-/// When what is to be shown does not belong together.
+/// Fails if the client's chain does not match its key.
 pub fn connect_api(anchor: Anchor, client: Option<Client>) -> Result<ClientConfig, IdentityError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let known = Arc::new(AnchorVerifier {
+    let verifier = Arc::new(AnchorVerifier {
         anchor,
         provider: provider.clone(),
     });
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|why| IdentityError::read("the TLS version", why))?
+        .map_err(|why| IdentityError::invalid("the TLS version", why))?
         .dangerous()
-        .with_custom_certificate_verifier(known);
+        .with_custom_certificate_verifier(verifier);
     let mut config = match client {
         Some((chain, key)) => builder
-            .with_client_auth_cert(shown(&chain), key)
-            .map_err(|why| IdentityError::read("the client certificate", why))?,
+            .with_client_auth_cert(to_tls_chain(&chain), key)
+            .map_err(|why| IdentityError::invalid("the client certificate", why))?,
         None => builder.with_no_client_auth(),
     };
     config.resumption = Resumption::disabled();
-    config.alpn_protocols = vec![HTTP.to_vec()];
+    config.alpn_protocols = vec![ALPN_HTTP1.to_vec()];
     Ok(config)
 }

@@ -11,13 +11,13 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::holder::{CertSubject, ClusterId, Role};
+use crate::subject::{CertSubject, ClusterId, Role};
 use crate::{IdentityError, Key, Lifetime, Pin};
 
-/// Most bytes of a request: ours have some 250.
+/// Maximum size of a signing request, in bytes. Prism's own are about 250.
 const REQUEST_MAX: usize = 4096;
 
-/// The root of a cluster. Its key signs issuers only, and can be kept where no server is.
+/// A cluster's root CA. Its key signs only issuers, so it can be stored off the servers.
 #[derive(Debug)]
 pub struct Root {
     cluster: ClusterId,
@@ -25,39 +25,39 @@ pub struct Root {
     certificate: Vec<u8>,
 }
 
-/// The issuer of one server.
+/// A server's intermediate CA.
 #[derive(Debug)]
 pub struct Issuer {
     pub(crate) cluster: ClusterId,
     pub(crate) key: Key,
     pub(crate) certificate: Vec<u8>,
-    pub(crate) life: Lifetime,
+    pub(crate) validity: Lifetime,
 }
 
-/// A certificate that was signed.
+/// A newly signed certificate.
 #[derive(Clone, Debug)]
 pub struct IssuedCert {
-    /// It and its issuer's, DER: what its holder shows.
+    /// The chain to present, in DER: the certificate, then its issuer's.
     pub chain: Vec<Vec<u8>>,
-    /// From when until when it is good.
-    pub life: Lifetime,
+    /// The validity period.
+    pub validity: Lifetime,
 }
 
-pub(crate) fn params(name: String, life: Lifetime) -> Result<CertificateParams, IdentityError> {
-    let at = |seconds: i64| {
+pub(crate) fn params(name: String, validity: Lifetime) -> Result<CertificateParams, IdentityError> {
+    let to_datetime = |seconds: i64| {
         OffsetDateTime::from_unix_timestamp(seconds)
-            .map_err(|why| IdentityError::read("a timestamp", why))
+            .map_err(|why| IdentityError::invalid("a timestamp", why))
     };
     let mut serial = [0; 16];
-    getrandom::fill(&mut serial).map_err(|why| IdentityError::Make {
+    getrandom::fill(&mut serial).map_err(|why| IdentityError::Create {
         what: "a serial number",
         why: why.to_string(),
     })?;
     // Positive, and of full length (RFC 5280, section 4.1.2.2).
     serial[0] = serial[0] & 0x7f | 0x40;
     let mut params = CertificateParams::default();
-    params.not_before = at(life.from)?;
-    params.not_after = at(life.until)?;
+    params.not_before = to_datetime(validity.from)?;
+    params.not_after = to_datetime(validity.until)?;
     params.serial_number = Some(SerialNumber::from_slice(&serial));
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -65,50 +65,50 @@ pub(crate) fn params(name: String, life: Lifetime) -> Result<CertificateParams, 
     Ok(params)
 }
 
-fn named(params: &mut CertificateParams, holder: CertSubject) -> Result<(), IdentityError> {
-    let uri = holder.to_string().try_into();
-    let uri = uri.map_err(IdentityError::make("a subject alternative name"))?;
+fn set_subject(params: &mut CertificateParams, subject: CertSubject) -> Result<(), IdentityError> {
+    let uri = subject.to_string().try_into();
+    let uri = uri.map_err(IdentityError::create("a subject alternative name"))?;
     params.subject_alt_names = vec![SanType::URI(uri)];
     Ok(())
 }
 
-fn signing(params: &mut CertificateParams, beneath: u8) {
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(beneath));
+fn set_ca(params: &mut CertificateParams, path_length: u8) {
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(path_length));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
 }
 
-/// The public key of a request, if whoever asks has the private one.
+/// Returns the public key of a signing request after verifying proof of possession.
 pub(crate) fn public_key(request: &[u8]) -> Result<rcgen::PublicKey, IdentityError> {
     let what = "a certificate signing request";
     if request.len() > REQUEST_MAX {
         let why = format!("it has {} bytes; the limit is {REQUEST_MAX}", request.len());
-        return Err(IdentityError::read(what, why));
+        return Err(IdentityError::invalid(what, why));
     }
-    let read =
+    let parsed =
         CertificateSigningRequestParams::from_der(&CertificateSigningRequestDer::from(request));
-    Ok(read
-        .map_err(|why| IdentityError::read(what, why))?
+    Ok(parsed
+        .map_err(|why| IdentityError::invalid(what, why))?
         .public_key)
 }
 
-/// The digest of the key that a request is for. Whoever made the request has its private half.
+/// Returns the pin of a signing request's key after verifying proof of possession.
 ///
 /// # Errors
-/// When the request is damaged or not signed by its own key.
-pub fn requested(request: &[u8]) -> Result<Pin, IdentityError> {
+/// Fails if the request is malformed or not signed by its own key.
+pub fn request_pin(request: &[u8]) -> Result<Pin, IdentityError> {
     Ok(Pin::of(&public_key(request)?.subject_public_key_info()))
 }
 
-/// From when until when a certificate is good.
+/// Returns a certificate's validity period.
 ///
 /// # Errors
-/// When it is none, or another key's.
-pub fn life_of(key: &Key, certificate: &[u8]) -> Result<Lifetime, IdentityError> {
-    belongs(key, certificate)
+/// Fails if the certificate is malformed or does not match `key`.
+pub fn validity_of(key: &Key, certificate: &[u8]) -> Result<Lifetime, IdentityError> {
+    check_key_matches(key, certificate)
 }
 
 impl Root {
-    /// A secret that follows from the root's key, for what is kept where others read too: every server has it, and nobody else.
+    /// Derives a secret from the root key, for encrypting data in storage that others can read. Only servers have it.
     pub fn sealing_secret(&self) -> [u8; 32] {
         let mut digest = Sha256::new();
         digest.update(b"prism sealing secret 1");
@@ -116,16 +116,16 @@ impl Root {
         digest.finalize().into()
     }
 
-    /// Founds a cluster: a new key and its certificate.
+    /// Generates the key and self-signed certificate of a new cluster's root.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
-    pub fn found(cluster: ClusterId, life: Lifetime) -> Result<Self, IdentityError> {
+    /// Fails if the system random number generator fails.
+    pub fn generate(cluster: ClusterId, validity: Lifetime) -> Result<Self, IdentityError> {
         let key = Key::generate()?;
-        let mut params = params(format!("prism root {cluster}"), life)?;
-        signing(&mut params, 1);
-        let made = params.self_signed(&key.0);
-        let certificate = made.map_err(IdentityError::make("a root certificate"))?;
+        let mut params = params(format!("prism root {cluster}"), validity)?;
+        set_ca(&mut params, 1);
+        let signed = params.self_signed(&key.0);
+        let certificate = signed.map_err(IdentityError::create("a root certificate"))?;
         Ok(Self {
             cluster,
             key,
@@ -133,12 +133,12 @@ impl Root {
         })
     }
 
-    /// One that was founded before.
+    /// Loads an existing root.
     ///
     /// # Errors
-    /// When the certificate is none, or another key's.
+    /// Fails if the certificate is malformed or does not match `key`.
     pub fn load(cluster: ClusterId, key: Key, certificate: Vec<u8>) -> Result<Self, IdentityError> {
-        belongs(&key, &certificate)?;
+        check_key_matches(&key, &certificate)?;
         Ok(Self {
             cluster,
             key,
@@ -146,58 +146,58 @@ impl Root {
         })
     }
 
-    /// Its certificate, DER: what every node of the cluster trusts.
+    /// The root certificate (DER), which every node of the cluster trusts.
     pub fn certificate(&self) -> &[u8] {
         &self.certificate
     }
 
-    /// Its key, to be kept.
+    /// The private key, for persisting.
     pub fn key(&self) -> &Key {
         &self.key
     }
 
-    /// Its cluster.
+    /// The cluster ID.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// What a join token pins.
+    /// The pin that join tokens embed.
     pub fn pin(&self) -> Pin {
         self.key.pin()
     }
 
-    /// Signs the issuer of a server, for the key that it asks for.
+    /// Signs a server's issuer certificate for the key in `request`.
     ///
     /// # Errors
-    /// When the request is damaged or not signed by its own key.
+    /// Fails if the request is malformed or not signed by its own key.
     pub fn sign_issuer(
         &self,
         request: &[u8],
         server: NodeId,
-        life: Lifetime,
+        validity: Lifetime,
     ) -> Result<Vec<u8>, IdentityError> {
         let key = public_key(request)?;
-        let mut params = params(format!("prism issuer {server}"), life)?;
-        signing(&mut params, 0);
-        let holder = CertSubject {
+        let mut params = params(format!("prism issuer {server}"), validity)?;
+        set_ca(&mut params, 0);
+        let subject = CertSubject {
             cluster: self.cluster,
             role: Role::Server,
             id: server,
         };
-        named(&mut params, holder)?;
+        set_subject(&mut params, subject)?;
         sign(&params, &key, &self.certificate, &self.key)
     }
 }
 
-/// The life of a certificate, if it is of this key.
-fn belongs(key: &Key, certificate: &[u8]) -> Result<Lifetime, IdentityError> {
-    let unread = |why: &dyn ToString| IdentityError::read("a certificate", why.to_string());
-    let (rest, parsed) = X509Certificate::from_der(certificate).map_err(|why| unread(&why))?;
+/// Checks that `certificate` matches `key`, and returns its validity period.
+fn check_key_matches(key: &Key, certificate: &[u8]) -> Result<Lifetime, IdentityError> {
+    let invalid = |why: &dyn ToString| IdentityError::invalid("a certificate", why.to_string());
+    let (rest, parsed) = X509Certificate::from_der(certificate).map_err(|why| invalid(&why))?;
     if !rest.is_empty() {
-        return Err(unread(&"it has trailing data"));
+        return Err(invalid(&"it has trailing data"));
     }
     if Pin::of(parsed.public_key().raw) != key.pin() {
-        return Err(unread(&"it does not match the private key"));
+        return Err(invalid(&"it does not match the private key"));
     }
     Ok(Lifetime {
         from: parsed.validity().not_before.timestamp(),
@@ -209,65 +209,65 @@ pub(crate) fn sign(
     params: &CertificateParams,
     key: &impl PublicKeyData,
     issuer: &[u8],
-    by: &Key,
+    issuer_key: &Key,
 ) -> Result<Vec<u8>, IdentityError> {
-    let issuer = rcgen::Issuer::from_ca_cert_der(&CertificateDer::from(issuer), &by.0)
-        .map_err(|why| IdentityError::read("the issuer's certificate", why))?;
-    let made = params.signed_by(key, &issuer);
-    let made = made.map_err(IdentityError::make("a certificate"))?;
-    Ok(made.der().to_vec())
+    let issuer = rcgen::Issuer::from_ca_cert_der(&CertificateDer::from(issuer), &issuer_key.0)
+        .map_err(|why| IdentityError::invalid("the issuer's certificate", why))?;
+    let signed = params.signed_by(key, &issuer);
+    let signed = signed.map_err(IdentityError::create("a certificate"))?;
+    Ok(signed.der().to_vec())
 }
 
 impl Issuer {
-    /// The issuer of a key and the certificate that the root gave it.
+    /// Creates an issuer from its key and its root-signed certificate.
     ///
     /// # Errors
-    /// When the certificate is none, or another key's.
+    /// Fails if the certificate is malformed or does not match `key`.
     pub fn new(cluster: ClusterId, key: Key, certificate: Vec<u8>) -> Result<Self, IdentityError> {
-        let life = belongs(&key, &certificate)?;
+        let validity = check_key_matches(&key, &certificate)?;
         Ok(Self {
             cluster,
             key,
             certificate,
-            life,
+            validity,
         })
     }
 
-    /// Its key, to be kept.
+    /// The private key, for persisting.
     pub fn key(&self) -> &Key {
         &self.key
     }
 
-    /// Its certificate, DER.
+    /// The issuer's certificate (DER).
     pub fn certificate(&self) -> &[u8] {
         &self.certificate
     }
 
-    /// From when until when it signs.
-    pub fn life(&self) -> Lifetime {
-        self.life
+    /// The validity period of the issuer's certificate.
+    pub fn validity(&self) -> Lifetime {
+        self.validity
     }
 
-    /// Signs a certificate for the key of a request. It ends no later than the issuer's own.
+    /// Signs a certificate for the key in `request`. It expires no later than the issuer's certificate.
     ///
     /// # Errors
-    /// When the request is damaged or not signed by its own key, or the issuer's own certificate ends too soon.
+    /// Fails if the request is malformed or not signed by its own key, or the issuer's certificate expires too soon.
     pub fn sign(
         &self,
         request: &[u8],
         (role, id): (Role, NodeId),
-        life: Lifetime,
+        validity: Lifetime,
     ) -> Result<IssuedCert, IdentityError> {
         let key = public_key(request)?;
-        let asked = life.until.saturating_sub(life.from);
-        let until = life.until.min(self.life.until);
-        if until.saturating_sub(life.from) < asked / 2 {
-            return Err(IdentityError::IssuerEnds {
-                ends: self.life.until,
+        let requested_seconds = validity.until.saturating_sub(validity.from);
+        let until = validity.until.min(self.validity.until);
+        if until.saturating_sub(validity.from) < requested_seconds / 2 {
+            return Err(IdentityError::IssuerExpiring {
+                ends: self.validity.until,
             });
         }
-        let life = Lifetime { until, ..life };
-        let mut params = params(format!("prism {role} {id}"), life)?;
+        let validity = Lifetime { until, ..validity };
+        let mut params = params(format!("prism {role} {id}"), validity)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         if role == Role::Server {
@@ -276,11 +276,11 @@ impl Issuer {
                 .push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         let cluster = self.cluster;
-        named(&mut params, CertSubject { cluster, role, id })?;
+        set_subject(&mut params, CertSubject { cluster, role, id })?;
         let leaf = sign(&params, &key, &self.certificate, &self.key)?;
         Ok(IssuedCert {
             chain: vec![leaf, self.certificate.clone()],
-            life,
+            validity,
         })
     }
 }

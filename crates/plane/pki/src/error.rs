@@ -1,44 +1,44 @@
 //! Errors from creating and parsing keys and certificates.
 
-/// Why a key, a request or a certificate could not be made or used. Nothing was changed.
+/// An error from creating or parsing a key, signing request or certificate. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The system gives no random numbers, or the library refuses what it was given.
+    /// The system random number generator failed, or the library rejected its input.
     #[error("cannot create {what}: {why}")]
-    Make {
-        /// What.
+    Create {
+        /// The item being created.
         what: &'static str,
-        /// Why.
+        /// The cause.
         why: String,
     },
-    /// What was read is not what it should be.
+    /// The input is invalid.
     #[error("{what} is invalid: {why}")]
-    Read {
-        /// What.
+    Invalid {
+        /// The item being parsed.
         what: &'static str,
-        /// Why.
+        /// The cause.
         why: String,
     },
-    /// The issuer's own certificate ends before what it is to sign would be of use.
+    /// The issuer's certificate expires too soon to sign a useful certificate.
     #[error(
         "this server cannot sign certificates: its issuing certificate is valid only until {ends} (Unix seconds); renew it from the root CA"
     )]
-    IssuerEnds {
-        /// When, in Unix seconds.
+    IssuerExpiring {
+        /// The expiry time, in Unix seconds.
         ends: i64,
     },
 }
 
 impl IdentityError {
-    pub(crate) fn make(what: &'static str) -> impl FnOnce(rcgen::Error) -> Self {
-        move |why| Self::Make {
+    pub(crate) fn create(what: &'static str) -> impl FnOnce(rcgen::Error) -> Self {
+        move |why| Self::Create {
             what,
             why: why.to_string(),
         }
     }
 
-    pub(crate) fn read(what: &'static str, why: impl ToString) -> Self {
-        Self::Read {
+    pub(crate) fn invalid(what: &'static str, why: impl ToString) -> Self {
+        Self::Invalid {
             what,
             why: why.to_string(),
         }

@@ -6,34 +6,34 @@ use rustls::{CertificateError, Error};
 
 use crate::NotTrusted;
 
-/// The verdict on a certificate in the error of a handshake, if that is what it is.
-pub fn verdict(error: &io::Error) -> Option<&NotTrusted> {
-    match tls(error)? {
+/// Extracts the certificate rejection from a handshake error, if there is one.
+pub fn certificate_rejection(error: &io::Error) -> Option<&NotTrusted> {
+    match tls_error(error)? {
         Error::InvalidCertificate(CertificateError::Other(why)) => why.0.downcast_ref(),
         _ => None,
     }
 }
 
-/// Whether a handshake failed by a verdict on the other end's certificate, which was told of where it was given. Who is kept out is
-/// refused in TLS's own word for it, so that it learns why.
-pub fn is_judged(error: &io::Error) -> bool {
+/// Whether this side rejected the peer's certificate, which the verifier has already reported.
+/// Denied peers are rejected with TLS's `Revoked` error, so that they learn why.
+pub fn is_certificate_rejection(error: &io::Error) -> bool {
     let revoked = matches!(
-        tls(error),
+        tls_error(error),
         Some(Error::InvalidCertificate(CertificateError::Revoked))
     );
-    revoked || verdict(error).is_some()
+    revoked || certificate_rejection(error).is_some()
 }
 
-fn tls(error: &io::Error) -> Option<&Error> {
+fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// One word for why a handshake failed.
+/// Returns the metric label for a handshake failure.
 pub fn handshake_kind(error: &io::Error) -> &'static str {
-    if let Some(why) = verdict(error) {
+    if let Some(why) = certificate_rejection(error) {
         return why.kind();
     }
-    match tls(error) {
+    match tls_error(error) {
         Some(Error::InvalidCertificate(CertificateError::Revoked)) => "denied",
         Some(Error::InvalidCertificate(_) | Error::NoCertificatesPresented) => "certificate",
         Some(Error::AlertReceived(_)) => "alert",

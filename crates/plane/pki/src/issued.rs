@@ -3,101 +3,102 @@
 use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::lifetime::SLACK;
-use crate::trust::{ConnectionSide, holder};
+use crate::lifetime::CLOCK_SKEW_SECS;
+use crate::trust::{ConnectionSide, certificate_subject};
 use crate::{CertSubject, IdentityError, IssuedCert, Lifetime, NotTrusted, Pin, Role, TrustStore};
 
-/// Most bytes of a certificate.
-const MOST: usize = 16 << 10;
+/// Maximum size of a certificate, in bytes.
+const CERTIFICATE_BYTES_MAX: usize = 16 << 10;
 
-/// What a certificate was asked for.
+/// The properties that a certificate was requested with.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpectedCert<'a> {
-    /// Whose it is to be.
-    pub holder: CertSubject,
-    /// The key of the request.
+    /// The requested subject.
+    pub subject: CertSubject,
+    /// The pin of the key in the signing request.
     pub key: Pin,
-    /// The roots that are trusted (DER), of which one has to have signed it.
+    /// The trusted roots (DER), one of which must have signed the certificate.
     pub roots: &'a [Vec<u8>],
-    /// Unix seconds.
+    /// The current time, in Unix seconds.
     pub now: i64,
-    /// For how many seconds from now it was asked.
+    /// The requested lifetime, in seconds from now.
     pub seconds: i64,
 }
 
-/// Why a certificate is not what was asked for.
+/// How a certificate differs from the request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotAsAsked {
-    /// It cannot be read.
+pub enum CertMismatch {
+    /// The certificate cannot be parsed.
     #[error("the certificate cannot be parsed: {0}")]
-    Damaged(String),
-    /// It could sign others.
+    Malformed(String),
+    /// The certificate could sign other certificates.
     #[error("it belongs to a certificate authority and could sign other certificates")]
-    Authority,
-    /// It is none of an authority.
+    IsCa,
+    /// The certificate is not that of a valid CA.
     #[error("its issuer is not a valid certificate authority: {0}")]
-    NoAuthority(&'static str),
-    /// It is for another key than that of the request.
+    InvalidCa(&'static str),
+    /// The public key differs from the request's.
     #[error("its public key does not match the request")]
-    OtherKey,
-    /// It names somebody else, or several.
+    WrongKey,
+    /// The certificate names another subject, or more than one.
     #[error("it must name only {wanted}: {found}")]
-    OtherName {
-        /// Who was asked for.
+    WrongName {
+        /// The requested subject.
         wanted: CertSubject,
-        /// What it says.
+        /// A description of the actual names.
         found: String,
     },
-    /// It is good for longer.
+    /// The certificate is valid for longer than requested.
     #[error("it is valid for another {seconds} s, but {wanted} s were requested")]
     TooLong {
-        /// Until when, from now.
+        /// The actual remaining lifetime, in seconds.
         seconds: i64,
-        /// What was asked for.
+        /// The requested lifetime, in seconds.
         wanted: i64,
     },
-    /// No member would take it.
+    /// Cluster members would reject the certificate.
     #[error("other nodes would reject it: {0}")]
     NotTrusted(NotTrusted),
 }
 
-fn parsed(certificate: &[u8]) -> Result<X509Certificate<'_>, NotAsAsked> {
-    let damaged = NotAsAsked::Damaged;
-    if certificate.len() > MOST {
-        return Err(damaged(format!("it has more than {MOST} bytes")));
+fn parsed(certificate: &[u8]) -> Result<X509Certificate<'_>, CertMismatch> {
+    let malformed = CertMismatch::Malformed;
+    if certificate.len() > CERTIFICATE_BYTES_MAX {
+        return Err(malformed(format!(
+            "it has more than {CERTIFICATE_BYTES_MAX} bytes"
+        )));
     }
     let (rest, parsed) =
-        X509Certificate::from_der(certificate).map_err(|why| damaged(why.to_string()))?;
+        X509Certificate::from_der(certificate).map_err(|why| malformed(why.to_string()))?;
     match rest.is_empty() {
         true => Ok(parsed),
-        false => Err(damaged("it has trailing data".to_owned())),
+        false => Err(malformed("it has trailing data".to_owned())),
     }
 }
 
-fn at(now: i64) -> UnixTime {
+fn unix_time(now: i64) -> UnixTime {
     UnixTime::since_unix_epoch(std::time::Duration::from_secs(
         u64::try_from(now).unwrap_or_default(),
     ))
 }
 
-/// Whether a certificate (DER) is that of an authority at this time (Unix seconds): something that a cluster may trust.
-///
-/// # Errors
-/// Why not.
-pub fn check_authority(certificate: &[u8], now: i64) -> Result<(), NotAsAsked> {
+/// Checks that a DER certificate is that of a CA and is valid at `now` (Unix seconds), so that a cluster can trust it.
+pub fn check_authority(certificate: &[u8], now: i64) -> Result<(), CertMismatch> {
     let parsed = parsed(certificate)?;
-    let damaged = |why: x509_parser::error::X509Error| NotAsAsked::Damaged(why.to_string());
-    let constraints = parsed.basic_constraints().map_err(damaged)?;
+    let malformed = |why: x509_parser::error::X509Error| CertMismatch::Malformed(why.to_string());
+    let constraints = parsed.basic_constraints().map_err(malformed)?;
     if !constraints.is_some_and(|c| c.value.ca) {
-        return Err(NotAsAsked::NoAuthority("it lacks the CA basic constraint"));
+        return Err(CertMismatch::InvalidCa("it lacks the CA basic constraint"));
     }
-    let uses = parsed.key_usage().map_err(damaged)?;
-    if uses.is_some_and(|uses| !uses.value.key_cert_sign()) {
-        return Err(NotAsAsked::NoAuthority("its key may not sign certificates"));
+    let key_usage = parsed.key_usage().map_err(malformed)?;
+    if key_usage.is_some_and(|key_usage| !key_usage.value.key_cert_sign()) {
+        return Err(CertMismatch::InvalidCa("its key may not sign certificates"));
     }
-    let life = parsed.validity();
-    if now < life.not_before.timestamp() - SLACK || now > life.not_after.timestamp() {
-        return Err(NotAsAsked::NoAuthority(
+    let validity = parsed.validity();
+    if now < validity.not_before.timestamp() - CLOCK_SKEW_SECS
+        || now > validity.not_after.timestamp()
+    {
+        return Err(CertMismatch::InvalidCa(
             "it has expired or is not yet valid",
         ));
     }
@@ -105,69 +106,75 @@ pub fn check_authority(certificate: &[u8], now: i64) -> Result<(), NotAsAsked> {
 }
 
 impl ExpectedCert<'_> {
-    /// Looks at a certificate (DER), as every member will who is shown it, and more closely. The chain is it and the root above it.
-    ///
-    /// # Errors
-    /// Why it is not what was asked for.
-    pub fn check(&self, certificate: &[u8]) -> Result<IssuedCert, NotAsAsked> {
+    /// Verifies a DER certificate as any member would, and checks it against the request. The
+    /// returned chain consists of the certificate and its root.
+    pub fn check(&self, certificate: &[u8]) -> Result<IssuedCert, CertMismatch> {
         let parsed = parsed(certificate)?;
-        let damaged = |why: x509_parser::error::X509Error| NotAsAsked::Damaged(why.to_string());
-        let constraints = parsed.basic_constraints().map_err(damaged)?;
-        let uses = parsed.key_usage().map_err(damaged)?;
+        let malformed =
+            |why: x509_parser::error::X509Error| CertMismatch::Malformed(why.to_string());
+        let constraints = parsed.basic_constraints().map_err(malformed)?;
+        let key_usage = parsed.key_usage().map_err(malformed)?;
         if constraints.is_some_and(|c| c.value.ca)
-            || uses.is_some_and(|uses| uses.value.key_cert_sign() || uses.value.crl_sign())
+            || key_usage.is_some_and(|key_usage| {
+                key_usage.value.key_cert_sign() || key_usage.value.crl_sign()
+            })
         {
-            return Err(NotAsAsked::Authority);
+            return Err(CertMismatch::IsCa);
         }
         if Pin::of(parsed.public_key().raw) != self.key {
-            return Err(NotAsAsked::OtherKey);
+            return Err(CertMismatch::WrongKey);
         }
-        let other = |found: String| NotAsAsked::OtherName {
-            wanted: self.holder,
+        let wrong_name = |found: String| CertMismatch::WrongName {
+            wanted: self.subject,
             found,
         };
-        match holder(certificate) {
-            Ok(found) if found == self.holder => {}
-            Ok(found) => return Err(other(format!("it names {found}"))),
-            Err(why) => return Err(other(why.to_string())),
+        match certificate_subject(certificate) {
+            Ok(found) if found == self.subject => {}
+            Ok(found) => return Err(wrong_name(format!("it names {found}"))),
+            Err(why) => return Err(wrong_name(why.to_string())),
         }
-        let life = Lifetime {
+        let validity = Lifetime {
             from: parsed.validity().not_before.timestamp(),
             until: parsed.validity().not_after.timestamp(),
         };
-        let seconds = life.until.saturating_sub(self.now);
-        // The clock of what signs may be ahead.
-        if seconds > self.seconds.saturating_add(SLACK) {
+        let seconds = validity.until.saturating_sub(self.now);
+        // The issuer's clock may be ahead.
+        if seconds > self.seconds.saturating_add(CLOCK_SKEW_SECS) {
             let wanted = self.seconds;
-            return Err(NotAsAsked::TooLong { seconds, wanted });
+            return Err(CertMismatch::TooLong { seconds, wanted });
         }
-        let root = self.above(certificate)?;
+        let root = self.find_root(certificate)?;
         Ok(IssuedCert {
             chain: vec![certificate.to_vec(), root],
-            life,
+            validity,
         })
     }
 
-    /// The root that stands behind it, at whichever end of a connection it will be shown.
-    fn above(&self, certificate: &[u8]) -> Result<Vec<u8>, NotAsAsked> {
+    /// Finds the root that verifies the certificate for every side of a connection on which it will be presented.
+    fn find_root(&self, certificate: &[u8]) -> Result<Vec<u8>, CertMismatch> {
         let leaf = CertificateDer::from(certificate);
-        let roles: &[Role] = &[self.holder.role];
-        let mut last = NotTrusted::Stranger;
+        let roles: &[Role] = &[self.subject.role];
+        let mut last_error = NotTrusted::UnknownIssuer;
         for root in self.roots {
-            let only = TrustStore::new(self.holder.cluster, std::slice::from_ref(root));
-            let only = only.map_err(|why: IdentityError| NotAsAsked::Damaged(why.to_string()))?;
-            let judge = |end| only.judge(end, (&leaf, &[]), roles, at(self.now)).map(drop);
-            let judged = judge(ConnectionSide::Dialling).and_then(|()| match self.holder.role {
-                Role::Server => judge(ConnectionSide::Dialled),
+            let trust = TrustStore::new(self.subject.cluster, std::slice::from_ref(root));
+            let trust =
+                trust.map_err(|why: IdentityError| CertMismatch::Malformed(why.to_string()))?;
+            let verify = |side| {
+                trust
+                    .verify(side, (&leaf, &[]), roles, unix_time(self.now))
+                    .map(drop)
+            };
+            let result = verify(ConnectionSide::Client).and_then(|()| match self.subject.role {
+                Role::Server => verify(ConnectionSide::Server),
                 Role::Worker | Role::Client => Ok(()),
             });
-            match judged {
+            match result {
                 Ok(()) => return Ok(root.clone()),
-                // What another root says of it tells more than that this one has not signed it.
-                Err(NotTrusted::Stranger) => {}
-                Err(why) => last = why,
+                // Any other error is more informative than an unknown issuer.
+                Err(NotTrusted::UnknownIssuer) => {}
+                Err(why) => last_error = why,
             }
         }
-        Err(NotAsAsked::NotTrusted(last))
+        Err(CertMismatch::NotTrusted(last_error))
     }
 }

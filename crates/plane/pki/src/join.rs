@@ -12,18 +12,18 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::IdentityError;
 
-/// What every one begins with; scanners for leaked secrets know it by that.
+/// Prefix of the token, which secret scanners can match.
 const PREFIX: &str = "pj1";
 
-/// Hex digits of the check.
-const CHECK: usize = 8;
+/// Length of the checksum, in hex digits.
+const CHECKSUM_DIGITS: usize = 8;
 
 /// SHA-256 of a public key (its `SubjectPublicKeyInfo`, DER), as in RFC 7469.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Pin(pub [u8; 32]);
 
 impl Pin {
-    /// Of a public key.
+    /// Computes the pin of a DER `SubjectPublicKeyInfo`.
     pub fn of(info: &[u8]) -> Self {
         Self(Sha256::digest(info).into())
     }
@@ -31,7 +31,7 @@ impl Pin {
     /// Parses a pin in hex or Base64.
     ///
     /// # Errors
-    /// The expected form.
+    /// Returns a message that describes the expected form.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let text = text.strip_prefix("sha256:").unwrap_or(text);
@@ -54,14 +54,14 @@ impl Pin {
     })
     }
 
-    /// Of the key of a certificate, DER.
+    /// Computes the pin of a DER certificate's key.
     ///
     /// # Errors
-    /// When it is none.
+    /// Fails if the certificate is malformed.
     pub fn of_certificate(der: &[u8]) -> Result<Self, IdentityError> {
         X509Certificate::from_der(der)
             .map(|(_, parsed)| Self::of(parsed.public_key().raw))
-            .map_err(|why| IdentityError::read("a certificate", why))
+            .map_err(|why| IdentityError::invalid("a certificate", why))
     }
 }
 
@@ -77,35 +77,35 @@ impl fmt::Debug for Pin {
     }
 }
 
-/// The secret half of a token. Never shown but as part of the string.
+/// The secret part of a join token. It is displayed only within the token's text form.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct JoinSecret([u8; 32]);
 
 impl JoinSecret {
-    /// A new one.
+    /// Generates a random secret.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
+    /// Fails if the system random number generator fails.
     pub fn generate() -> Result<Self, IdentityError> {
         let mut secret = [0; 32];
-        getrandom::fill(&mut secret).map_err(|why| IdentityError::Make {
+        getrandom::fill(&mut secret).map_err(|why| IdentityError::Create {
             what: "a secret",
             why: why.to_string(),
         })?;
         Ok(Self(secret))
     }
 
-    /// One that was received.
-    pub fn received(secret: [u8; 32]) -> Self {
+    /// Wraps an existing secret.
+    pub fn from_bytes(secret: [u8; 32]) -> Self {
         Self(secret)
     }
 
-    /// To be sent, over a connection that is pinned to the cluster's root.
+    /// The secret bytes. Send them only over a connection that is pinned to the cluster's root.
     pub fn expose(&self) -> [u8; 32] {
         self.0
     }
 
-    /// What a cluster keeps of it.
+    /// The hash that the cluster stores instead of the secret.
     pub fn hash(&self) -> [u8; 32] {
         Sha256::digest(self.0).into()
     }
@@ -117,19 +117,19 @@ impl fmt::Debug for JoinSecret {
     }
 }
 
-/// What the string says.
+/// A parsed join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinToken {
-    /// Its name in the cluster: what may be done with it is kept there.
+    /// The ID under which the cluster stores the token's permissions.
     pub id: TokenId,
-    /// Its secret.
+    /// The token's secret.
     pub secret: JoinSecret,
-    /// The cluster's root.
+    /// The pin of the cluster's root CA.
     pub pin: Pin,
 }
 
 impl JoinToken {
-    /// The string. Whoever has it can join; it is shown once.
+    /// The secret text form, which allows joining the cluster. It is displayed only once.
     pub fn expose(&self) -> String {
         let body = format!(
             "{PREFIX}.{}.{}.{}",
@@ -137,16 +137,16 @@ impl JoinToken {
             BASE64.encode(self.secret.0),
             self.pin
         );
-        format!("{body}.{}", check(&body))
+        format!("{body}.{}", checksum(&body))
     }
 }
 
-/// Tells a string that was cut or mistyped from one that is not good.
-pub(crate) fn check(body: &str) -> String {
+/// Computes the checksum that distinguishes a truncated or mistyped token from an invalid one.
+pub(crate) fn checksum(body: &str) -> String {
     let digest = Sha256::digest(body.as_bytes());
     digest
         .iter()
-        .take(CHECK / 2)
+        .take(CHECKSUM_DIGITS / 2)
         .map(|b| format!("{b:02x}"))
         .collect()
 }
@@ -158,16 +158,16 @@ fn bytes(text: &str) -> Option<[u8; 32]> {
 impl FromStr for JoinToken {
     type Err = String;
 
-    /// What is wrong is said without the string, which is a secret.
+    /// Errors never include the text, which is secret.
     fn from_str(text: &str) -> Result<Self, String> {
         const FORM: &str =
             "expected pj1.ID.SECRET.PIN.CHECK, as printed by `prismctl server join-token`";
-        let bad = |what: &str| format!("invalid join token: {what}; {FORM}");
-        // Through a terminal, as with `docker exec -t`, the notes are saved with it.
-        let mut own = text.lines().filter(|line| line.starts_with(PREFIX));
-        let text = own
+        let bad = |problem: &str| format!("invalid join token: {problem}; {FORM}");
+        // Output captured through a terminal, as with `docker exec -t`, includes the command's notes.
+        let mut token_lines = text.lines().filter(|line| line.starts_with(PREFIX));
+        let text = token_lines
             .next()
-            .filter(|_| own.next().is_none())
+            .filter(|_| token_lines.next().is_none())
             .unwrap_or(text)
             .trim();
         if text.is_empty() {
@@ -181,7 +181,7 @@ impl FromStr for JoinToken {
             return Err(bad("it does not begin with pj1"));
         }
         let body = text.rsplit_once('.').map_or("", |(body, _)| body);
-        if check(body) != sum {
+        if checksum(body) != sum {
             return Err(bad(
                 "its checksum does not match, so it was truncated or altered",
             ));
@@ -223,18 +223,18 @@ mod tests {
         }
 
         #[test]
-        fn no_text_breaks_the_reader(text: String) {
+        fn arbitrary_text_is_rejected_without_panic(text: String) {
             prop_assert!(text.parse::<JoinToken>().is_err());
         }
     }
 
     #[test]
-    fn every_change_of_a_character_shows_and_no_refusal_tells_the_secret() {
-        let good = token().expose();
+    fn alterations_are_detected_and_errors_hide_the_secret() {
+        let valid = token().expose();
         let secret = BASE64.encode([7; 32]);
-        for at in 0..good.len() {
+        for at in 0..valid.len() {
             for other in ['A', '.', '0', 'z', '\0', '-'] {
-                let mut bad = good.clone().into_bytes();
+                let mut bad = valid.clone().into_bytes();
                 if bad[at] == other as u8 {
                     continue;
                 }
@@ -243,9 +243,9 @@ mod tests {
                 let why = bad.parse::<JoinToken>().unwrap_err();
                 assert!(!why.contains(&secret[..8]), "{why}");
             }
-            assert!(good[..at].parse::<JoinToken>().is_err(), "cut at {at}");
+            assert!(valid[..at].parse::<JoinToken>().is_err(), "cut at {at}");
             assert!(
-                good[at + 1..].parse::<JoinToken>().is_err(),
+                valid[at + 1..].parse::<JoinToken>().is_err(),
                 "begun at {at}"
             );
         }
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_that_is_right_does_not_make_the_rest_right() {
+    fn malformed_tokens_with_a_valid_checksum_are_rejected() {
         let (id, s, p) = (
             TokenId::new(1, u128::MAX),
             BASE64.encode([7; 32]),
@@ -274,7 +274,7 @@ mod tests {
             format!("pj1.{id}.{s}.{p}.{p}"),
             format!("pj1.{id}.{}.{p}", s.replace('B', "+")),
         ] {
-            let text = format!("{body}.{}", check(&body));
+            let text = format!("{body}.{}", checksum(&body));
             assert!(text.parse::<JoinToken>().is_err(), "{text}");
         }
     }

@@ -7,7 +7,7 @@ use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use crate::{IdentityError, Pin};
 
-/// A key. Its `Debug` shows the public half only.
+/// A key pair. `Debug` prints only the pin of the public key.
 pub struct Key(pub(crate) KeyPair);
 
 impl fmt::Debug for Key {
@@ -17,51 +17,48 @@ impl fmt::Debug for Key {
 }
 
 impl Key {
-    /// Makes a new one.
+    /// Generates a key pair.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
+    /// Fails if the system random number generator fails.
     pub fn generate() -> Result<Self, IdentityError> {
-        let made = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256);
-        made.map(Self).map_err(IdentityError::make("a key"))
+        let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256);
+        pair.map(Self).map_err(IdentityError::create("a key"))
     }
 
-    /// Reads one from PKCS #8 in PEM.
+    /// Parses a PKCS #8 PEM key.
     ///
     /// # Errors
-    /// When the text is no such key.
+    /// Fails if the text is not an ECDSA P-256 key in that format.
     pub fn from_pem(text: &str) -> Result<Self, IdentityError> {
         KeyPair::from_pkcs8_pem_and_sign_algo(text, &PKCS_ECDSA_P256_SHA256)
             .map(Self)
-            .map_err(|why| IdentityError::read("a private key", why))
+            .map_err(|why| IdentityError::invalid("a private key", why))
     }
 
-    /// As PKCS #8 in PEM: to be written where only its owner reads.
+    /// Encodes the key as PKCS #8 PEM. Store it where only its owner can read it.
     pub fn to_pem(&self) -> String {
         self.0.serialize_pem()
     }
 
-    /// The digest of its public half.
+    /// The pin of the public key.
     pub fn pin(&self) -> Pin {
         Pin::of(&self.0.subject_public_key_info())
     }
 
-    /// A request (PKCS #10, DER) for a certificate of this key. It names nothing: whoever signs decides what it says.
+    /// Creates a certificate signing request (PKCS #10, DER). It has no names, because the issuer sets all fields.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
+    /// Fails if the system random number generator fails.
     pub fn request(&self) -> Result<Vec<u8>, IdentityError> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
-        let made = params.serialize_request(&self.0);
-        let made = made.map_err(IdentityError::make("a certificate signing request"))?;
-        Ok(made.der().to_vec())
+        let csr = params.serialize_request(&self.0);
+        let csr = csr.map_err(IdentityError::create("a certificate signing request"))?;
+        Ok(csr.der().to_vec())
     }
 
-    /// The same as PEM.
-    ///
-    /// # Errors
-    /// As of [`Key::request`].
+    /// Like [`Key::request`], but PEM-encoded.
     pub fn request_pem(&self) -> Result<String, IdentityError> {
         use base64::Engine;
         let body = base64::engine::general_purpose::STANDARD.encode(self.request()?);
@@ -70,7 +67,7 @@ impl Key {
         ))
     }
 
-    /// For rustls.
+    /// The private key in the form that rustls needs.
     pub fn for_tls(&self) -> PrivateKeyDer<'static> {
         PrivatePkcs8KeyDer::from(self.0.serialize_der()).into()
     }

@@ -4,10 +4,9 @@
 
 mod api;
 mod authority;
-mod common;
+mod bootstrap_token;
 mod error;
 mod handshake;
-mod holder;
 mod issued;
 mod join;
 mod key;
@@ -17,23 +16,24 @@ mod peers;
 mod pinned;
 mod renewal;
 mod signatures;
+mod subject;
 mod trust;
 
 pub use api::{
-    Anchor, Client, VerifiedClient, WrongKey, accept_api, accept_api_files, certificates_in,
-    connect_api, key_in, pem_of, pins_in, request_in,
+    Anchor, Client, VerifiedClient, WrongKey, accept_api, accept_api_files, certificate_pins,
+    chain_to_pem, connect_api, parse_pem_certificates, parse_pem_key, parse_pem_request,
 };
-pub use authority::{IssuedCert, Issuer, Root, life_of, requested};
-pub use common::CommonToken;
+pub use authority::{IssuedCert, Issuer, Root, request_pin, validity_of};
+pub use bootstrap_token::BootstrapToken;
 pub use error::IdentityError;
-pub use handshake::{handshake_kind, is_judged, verdict};
-pub use holder::{CertSubject, ClusterId, Role};
-pub use issued::{ExpectedCert, NotAsAsked, check_authority};
+pub use handshake::{certificate_rejection, handshake_kind, is_certificate_rejection};
+pub use issued::{CertMismatch, ExpectedCert, check_authority};
 pub use join::{JoinSecret, JoinToken, Pin};
 pub use key::Key;
-pub use lifetime::{Lifetime, again_in, renew_at};
-pub use peek::connect_unjudged;
+pub use lifetime::{Lifetime, renew_at, renewal_retry_secs};
+pub use peek::connect_unverified;
 pub use peers::{Peer, RejectionHook, accept, accept_returning, connect};
-pub use pinned::{accept_strangers, connect_pinned};
+pub use pinned::{accept_joining, connect_pinned};
 pub use renewal::no_renewal;
+pub use subject::{CertSubject, ClusterId, Role};
 pub use trust::{DenyList, Fingerprint, NotTrusted, TrustStore};

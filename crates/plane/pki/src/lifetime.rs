@@ -1,74 +1,76 @@
 //! Certificate lifetimes and renewal times.
 
-/// From when until when a certificate is good, in Unix seconds.
+/// A certificate's validity period, in Unix seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifetime {
-    /// Not good before.
+    /// The start of the period (`notBefore`).
     pub from: i64,
-    /// Not good after.
+    /// The end of the period (`notAfter`).
     pub until: i64,
 }
 
-/// A clock that is this much behind the issuer's (seconds) still takes a certificate that was just made.
-pub(crate) const SLACK: i64 = 5 * 60;
+/// How far a clock may lag behind the issuer's and still accept a new certificate, in seconds.
+pub(crate) const CLOCK_SKEW_SECS: i64 = 5 * 60;
 
-/// 2026-01-01, before which no cluster was founded.
-const FIRST_YEAR: i64 = 1_767_225_600;
+/// 2026-01-01. No cluster was created before this date.
+const EARLIEST_CLUSTER_TIME: i64 = 1_767_225_600;
 
 impl Lifetime {
-    /// One of `seconds` that begins now, and a little earlier for clocks that are behind.
+    /// A period that ends `seconds` from now. Its start is backdated to allow for clock skew.
     pub fn of(now: i64, seconds: i64) -> Self {
         Self {
-            // A clock without a battery starts in 1970, and no earlier date can be read.
-            from: now.saturating_sub(SLACK).max(0),
+            // A clock without a battery starts in 1970, and earlier dates cannot be parsed.
+            from: now.saturating_sub(CLOCK_SKEW_SECS).max(0),
             until: now.saturating_add(seconds),
         }
     }
 
-    /// A node's: a day.
+    /// One day, for node certificates.
     pub fn day(now: i64) -> Self {
         Self::of(now, 24 * 3600)
     }
 
-    /// An issuer's: a year.
+    /// One year, for issuer certificates.
     pub fn year(now: i64) -> Self {
         Self::of(now, 365 * 24 * 3600)
     }
 
-    /// A root's: ten years. It is never renewed, so it is good also when the clock that made it was wrong.
+    /// Ten years, for root certificates. A root is never renewed, so it must be valid even if the
+    /// clock was wrong at its creation.
     pub fn decade(now: i64) -> Self {
         Self {
-            from: Self::of(now.min(FIRST_YEAR), 0).from,
-            until: now.max(FIRST_YEAR).saturating_add(3653 * 24 * 3600),
+            from: Self::of(now.min(EARLIEST_CLUSTER_TIME), 0).from,
+            until: now
+                .max(EARLIEST_CLUSTER_TIME)
+                .saturating_add(3653 * 24 * 3600),
         }
     }
 
-    /// Whether it is good at this time.
+    /// Whether `now` is within the period.
     pub fn covers(self, now: i64) -> bool {
         (self.from..=self.until).contains(&now)
     }
 
-    /// Whether it is to be renewed: by [`renew_at`], or because the clock was ahead when it was made.
-    pub fn is_due(self, jitter: u32, now: i64) -> bool {
+    /// Whether renewal is due, either by [`renew_at`] or because the issuing clock was ahead.
+    pub fn is_renewal_due(self, jitter: u32, now: i64) -> bool {
         now >= renew_at(self, jitter) || now < self.from
     }
 }
 
-/// When a certificate is to be renewed: between 0.45 and 0.55 of its life, so that nodes which began together do not ask together.
-/// `jitter` is any number; the same gives the same time.
-pub fn renew_at(life: Lifetime, jitter: u32) -> i64 {
-    let length = i128::from(life.until) - i128::from(life.from);
+/// Returns the renewal time: between 45% and 55% of the lifetime, so that nodes that started
+/// together do not renew together. `jitter` is any number and selects the time deterministically.
+pub fn renew_at(validity: Lifetime, jitter: u32) -> i64 {
+    let length = i128::from(validity.until) - i128::from(validity.from);
     let tenth = length / 10;
-    let earlier = length * 45 / 100;
+    let min_offset = length * 45 / 100;
     let spread = tenth * i128::from(jitter) / i128::from(u32::MAX);
-    let at = i128::from(life.from) + earlier + spread;
-    i64::try_from(at).unwrap_or(life.from)
+    let at = i128::from(validity.from) + min_offset + spread;
+    i64::try_from(at).unwrap_or(validity.from)
 }
 
-/// How long after a renewal has failed it is tried again, in seconds: a minute, sooner when little of the life is left, and not at once
-/// when none is.
-pub fn again_in(life: Lifetime, now: i64) -> u64 {
-    match u64::try_from(life.until.saturating_sub(now)) {
+/// Returns the seconds to wait after a failed renewal: a minute, less close to expiry, and ten after expiry.
+pub fn renewal_retry_secs(validity: Lifetime, now: i64) -> u64 {
+    match u64::try_from(validity.until.saturating_sub(now)) {
         Ok(left @ 1..) => (left / 10).clamp(1, 60),
         _ => 10,
     }
@@ -81,29 +83,35 @@ mod tests {
 
     proptest! {
         #[test]
-        fn renewal_is_around_the_middle_of_any_life(from in any::<i64>(), length in 0_i64..1 << 40, jitter: u32) {
-            let life = Lifetime { from, until: from.saturating_add(length) };
-            let at = renew_at(life, jitter);
-            let length = life.until - life.from;
-            prop_assert!(at >= life.from + length / 100 * 45 - 100);
-            prop_assert!(at <= life.from.saturating_add(length / 100 * 55 + 100));
-            prop_assert!(at <= life.until);
+        fn renewal_is_near_the_middle_of_any_lifetime(from in any::<i64>(), length in 0_i64..1 << 40, jitter: u32) {
+            let validity = Lifetime { from, until: from.saturating_add(length) };
+            let at = renew_at(validity, jitter);
+            let length = validity.until - validity.from;
+            prop_assert!(at >= validity.from + length / 100 * 45 - 100);
+            prop_assert!(at <= validity.from.saturating_add(length / 100 * 55 + 100));
+            prop_assert!(at <= validity.until);
         }
     }
 
     #[test]
-    fn a_renewal_that_failed_is_tried_again_in_time() {
+    fn a_failed_renewal_is_retried_before_expiry() {
         let day = Lifetime::day(1_000_000);
-        let again = |left: i64| again_in(day, day.until - left);
-        assert_eq!((again(12 * 3600), again(600), again(599)), (60, 60, 59));
-        assert_eq!((again(15), again(1)), (1, 1));
-        assert_eq!((again(0), again(-1), again(i64::MIN / 2)), (10, 10, 10));
+        let retry_delay = |left: i64| renewal_retry_secs(day, day.until - left);
+        assert_eq!(
+            (retry_delay(12 * 3600), retry_delay(600), retry_delay(599)),
+            (60, 60, 59)
+        );
+        assert_eq!((retry_delay(15), retry_delay(1)), (1, 1));
+        assert_eq!(
+            (retry_delay(0), retry_delay(-1), retry_delay(i64::MIN / 2)),
+            (10, 10, 10)
+        );
     }
 
     #[test]
-    fn a_day_is_renewed_after_half_a_day() {
-        let life = Lifetime::day(1_000_000);
-        let (early, late) = (renew_at(life, 0), renew_at(life, u32::MAX));
+    fn a_one_day_certificate_is_renewed_after_about_twelve_hours() {
+        let validity = Lifetime::day(1_000_000);
+        let (early, late) = (renew_at(validity, 0), renew_at(validity, u32::MAX));
         assert!(early > 1_000_000 + 10 * 3600 && late < 1_000_000 + 14 * 3600 && early < late);
     }
 }

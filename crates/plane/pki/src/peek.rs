@@ -12,7 +12,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use crate::IdentityError;
 use crate::peers::too_old;
 
-/// Takes any certificate of whoever has its key.
+/// Accepts any certificate, provided that the server has its private key.
 #[derive(Debug)]
 struct AnyCertVerifier(Arc<CryptoProvider>);
 
@@ -56,16 +56,16 @@ impl ServerCertVerifier for AnyCertVerifier {
     }
 }
 
-/// Reads the certificate of whoever listens, and believes nothing of it. Nothing may be sent over such a connection, and nothing may be
-/// decided by it but to hold back.
+/// Builds a client configuration that reads the server's certificate without verifying it. Never
+/// send data over the connection, and use the result only to refrain from an action.
 ///
 /// # Errors
-/// When the library does not know TLS 1.3, which it does.
-pub fn connect_unjudged() -> Result<ClientConfig, IdentityError> {
+/// Fails if the library lacks TLS 1.3, which is not expected.
+pub fn connect_unverified() -> Result<ClientConfig, IdentityError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|why| IdentityError::read("the TLS version", why))?
+        .map_err(|why| IdentityError::invalid("the TLS version", why))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(AnyCertVerifier(provider)))
         .with_no_client_auth();

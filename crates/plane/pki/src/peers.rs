@@ -15,51 +15,54 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 
-use crate::holder::{CertSubject, Role};
-use crate::trust::{ConnectionSide, holder};
+use crate::subject::{CertSubject, Role};
+use crate::trust::{ConnectionSide, certificate_subject};
 use crate::{Fingerprint, IdentityError, Key, NotTrusted, TrustStore};
 
-/// Who is at the other end.
+/// The authenticated peer of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// What its certificate says.
-    pub holder: CertSubject,
-    /// It and whose issuer signed for it.
+    /// The subject of the peer's certificate.
+    pub subject: CertSubject,
+    /// The peer's ID, then the IDs of the servers whose issuers are in its chain.
     pub(crate) nodes: Vec<NodeId>,
-    /// Its certificate and those above it.
+    /// Fingerprints of all certificates in the chain.
     pub(crate) certificates: Vec<Fingerprint>,
 }
 
 impl Peer {
-    /// Who shows this chain, which was judged before.
+    /// Extracts the peer's identity from an already verified chain.
     ///
     /// # Errors
-    /// When its certificates name nobody.
-    pub fn of(leaf: &CertificateDer<'_>, rest: &[CertificateDer<'_>]) -> Result<Self, NotTrusted> {
-        let named = holder(leaf)?;
-        let above = rest
+    /// Fails if the leaf has no valid identity.
+    pub fn from_chain(
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<Self, NotTrusted> {
+        let subject = certificate_subject(leaf)?;
+        let issuer_ids = intermediates
             .iter()
-            .filter_map(|issuer| Some(holder(issuer).ok()?.id));
-        let all = std::iter::once(leaf).chain(rest);
+            .filter_map(|issuer| Some(certificate_subject(issuer).ok()?.id));
+        let all = std::iter::once(leaf).chain(intermediates);
         Ok(Self {
-            holder: named,
-            nodes: std::iter::once(named.id).chain(above).collect(),
+            subject,
+            nodes: std::iter::once(subject.id).chain(issuer_ids).collect(),
             certificates: all.map(|c| Fingerprint::of(c)).collect(),
         })
     }
 }
 
-/// Is told of everybody who is not let in.
+/// Called for every rejected peer.
 pub type RejectionHook = Arc<dyn Fn(&NotTrusted) + Send + Sync>;
 
 pub(crate) struct PeerVerifier {
     pub(crate) trust: Arc<TrustStore>,
     pub(crate) roles: &'static [Role],
-    pub(crate) refused: RejectionHook,
-    /// Whether nobody without a certificate is let in.
+    pub(crate) on_rejected: RejectionHook,
+    /// Whether a client certificate is required.
     pub(crate) mandatory: bool,
-    /// Whether a certificate counts that is good at any time, and not only now.
-    pub(crate) at_any_time: bool,
+    /// Whether to accept a certificate outside its validity period.
+    pub(crate) ignore_validity: bool,
 }
 
 impl fmt::Debug for PeerVerifier {
@@ -71,23 +74,23 @@ impl fmt::Debug for PeerVerifier {
 }
 
 impl PeerVerifier {
-    fn judge(
+    fn verify(
         &self,
-        end: ConnectionSide,
+        side: ConnectionSide,
         chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
         at: UnixTime,
     ) -> Result<(), rustls::Error> {
         let at = self
-            .at_any_time
-            .then(|| last_moment(chain.0))
+            .ignore_validity
+            .then(|| expiry_time(chain.0))
             .flatten()
             .unwrap_or(at);
-        let judged = self.trust.judge(end, chain, self.roles, at);
-        judged.map(drop).map_err(|why| {
-            (self.refused)(&why);
-            let why = match (end, why) {
-                // So that it is told at the other end, in the alert that TLS has for it.
-                (ConnectionSide::Dialling, NotTrusted::Denied(_)) => CertificateError::Revoked,
+        let result = self.trust.verify(side, chain, self.roles, at);
+        result.map(drop).map_err(|why| {
+            (self.on_rejected)(&why);
+            let why = match (side, why) {
+                // Use the standard TLS alert, so that the peer learns why it was rejected.
+                (ConnectionSide::Client, NotTrusted::Denied(_)) => CertificateError::Revoked,
                 (_, why) => CertificateError::Other(OtherError(Arc::new(why))),
             };
             rustls::Error::InvalidCertificate(why)
@@ -112,8 +115,8 @@ impl PeerVerifier {
     }
 }
 
-/// When a certificate ends; those above it are still good then.
-fn last_moment(certificate: &[u8]) -> Option<UnixTime> {
+/// Returns a certificate's expiry time, at which its issuers are still valid.
+fn expiry_time(certificate: &[u8]) -> Option<UnixTime> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let end = u64::try_from(parsed.validity().not_after.timestamp()).ok()?;
     Some(UnixTime::since_unix_epoch(std::time::Duration::from_secs(
@@ -125,7 +128,7 @@ pub(crate) fn too_old() -> rustls::Error {
     rustls::Error::General("only TLS 1.3 is supported".to_owned())
 }
 
-/// What both ends check of signatures: the same, and only TLS 1.3's.
+/// The TLS 1.3 signature checks shared by the client and server verifiers.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
@@ -154,7 +157,7 @@ macro_rules! signatures {
 
 impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // Members know whom to show.
+        // Members need no hint to choose their certificate.
         &[]
     }
 
@@ -165,10 +168,10 @@ impl ClientCertVerifier for PeerVerifier {
     fn verify_client_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        self.judge(ConnectionSide::Dialling, (leaf, rest), now)?;
+        self.verify(ConnectionSide::Client, (leaf, intermediates), now)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -176,113 +179,111 @@ impl ClientCertVerifier for PeerVerifier {
 }
 
 impl ServerCertVerifier for PeerVerifier {
-    /// Whom one dials is told by its certificate and not by the address, which may be any.
+    /// The server is identified by its certificate, so its address is not checked.
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        self.judge(ConnectionSide::Dialled, (leaf, rest), now)?;
+        self.verify(ConnectionSide::Server, (leaf, intermediates), now)?;
         Ok(ServerCertVerified::assertion())
     }
 
     signatures!();
 }
 
-pub(crate) fn shown(chain: &[Vec<u8>]) -> Vec<CertificateDer<'static>> {
+pub(crate) fn to_tls_chain(chain: &[Vec<u8>]) -> Vec<CertificateDer<'static>> {
     chain.iter().cloned().map(CertificateDer::from).collect()
 }
 
-/// For a listener: shows `chain`, and takes those in who have one of these roles.
+/// Builds a server configuration that presents `chain` and accepts peers with one of `roles`.
 ///
 /// # Errors
-/// When the chain is not of this key.
+/// Fails if the chain does not match the key.
 pub fn accept(
     trust: Arc<TrustStore>,
     roles: &'static [Role],
     (key, chain): (&Key, &[Vec<u8>]),
-    refused: RejectionHook,
+    on_rejected: RejectionHook,
 ) -> Result<ServerConfig, IdentityError> {
-    accept_by(
+    server_config(
         PeerVerifier {
             trust,
             roles,
-            refused,
+            on_rejected,
             mandatory: true,
-            at_any_time: false,
+            ignore_validity: false,
         },
         (key, chain),
     )
 }
 
-/// The same for workers that were away: all is judged but the time of their certificates. Only for giving them new ones.
-///
-/// # Errors
-/// As of [`accept`].
+/// Like [`accept`], for workers that return after being offline. Checks everything except the
+/// validity period, so use it only to renew their certificates.
 pub fn accept_returning(
     trust: Arc<TrustStore>,
-    shown: (&Key, &[Vec<u8>]),
-    refused: RejectionHook,
+    identity: (&Key, &[Vec<u8>]),
+    on_rejected: RejectionHook,
 ) -> Result<ServerConfig, IdentityError> {
-    accept_by(
+    server_config(
         PeerVerifier {
             trust,
             roles: &[Role::Worker],
-            refused,
+            on_rejected,
             mandatory: true,
-            at_any_time: true,
+            ignore_validity: true,
         },
-        shown,
+        identity,
     )
 }
 
-fn accept_by(
-    gate: PeerVerifier,
+fn server_config(
+    verifier: PeerVerifier,
     (key, chain): (&Key, &[Vec<u8>]),
 ) -> Result<ServerConfig, IdentityError> {
-    let wrong = |why: rustls::Error| IdentityError::read("this node's certificate", why);
-    let provider = gate.trust.provider().clone();
-    let gate = Arc::new(gate);
+    let invalid = |why: rustls::Error| IdentityError::invalid("this node's certificate", why);
+    let provider = verifier.trust.provider().clone();
+    let verifier = Arc::new(verifier);
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(wrong)?
-        .with_client_cert_verifier(gate)
-        .with_single_cert(shown(chain), key.for_tls())
-        .map_err(wrong)?;
+        .map_err(invalid)?
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(to_tls_chain(chain), key.for_tls())
+        .map_err(invalid)?;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
 }
 
-/// For whoever dials: shows `chain`, and talks to those who have one of these roles.
+/// Builds a client configuration that presents `chain` and accepts servers with one of `roles`.
 ///
 /// # Errors
-/// When the chain is not of this key.
+/// Fails if the chain does not match the key.
 pub fn connect(
     trust: Arc<TrustStore>,
     roles: &'static [Role],
     (key, chain): (&Key, &[Vec<u8>]),
-    refused: RejectionHook,
+    on_rejected: RejectionHook,
 ) -> Result<ClientConfig, IdentityError> {
-    let wrong = |why: rustls::Error| IdentityError::read("this node's certificate", why);
+    let invalid = |why: rustls::Error| IdentityError::invalid("this node's certificate", why);
     let provider = trust.provider().clone();
-    let gate = Arc::new(PeerVerifier {
+    let verifier = Arc::new(PeerVerifier {
         trust,
         roles,
-        refused,
+        on_rejected,
         mandatory: true,
-        at_any_time: false,
+        ignore_validity: false,
     });
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(wrong)?
+        .map_err(invalid)?
         .dangerous()
-        .with_custom_certificate_verifier(gate)
-        .with_client_auth_cert(shown(chain), key.for_tls())
-        .map_err(wrong)?;
+        .with_custom_certificate_verifier(verifier)
+        .with_client_auth_cert(to_tls_chain(chain), key.for_tls())
+        .map_err(invalid)?;
     config.resumption = Resumption::disabled();
     Ok(config)
 }

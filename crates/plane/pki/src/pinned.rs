@@ -12,45 +12,42 @@ use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::{CertificateError, ClientConfig, OtherError, RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::holder::{CertSubject, Role};
-use crate::peers::shown;
+use crate::peers::to_tls_chain;
 use crate::signatures::signatures;
-use crate::trust::{holder, reason};
+use crate::subject::{CertSubject, Role};
+use crate::trust::{certificate_subject, rejection_reason};
 use crate::{IdentityError, Key, NotTrusted, Pin};
 
-/// The root that is meant among the certificates that were shown.
-fn root_of<'a>(pin: Pin, shown: &'a [CertificateDer<'a>]) -> Option<&'a CertificateDer<'a>> {
-    shown.iter().find(|certificate| {
+/// Finds the pinned root in the presented chain.
+fn find_root<'a>(pin: Pin, chain: &'a [CertificateDer<'a>]) -> Option<&'a CertificateDer<'a>> {
+    chain.iter().find(|certificate| {
         X509Certificate::from_der(certificate)
             .is_ok_and(|(_, parsed)| Pin::of(parsed.public_key().raw) == pin)
     })
 }
 
-/// Who shows this chain, if the pinned root stands behind it and it is a server.
-///
-/// # Errors
-/// Why it is not to be talked to.
-fn judge(
+/// Verifies that the chain leads to the pinned root and belongs to a server. Returns its subject.
+fn verify_pinned(
     pin: Pin,
-    (leaf, rest): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+    (leaf, issuers): (&CertificateDer<'_>, &[CertificateDer<'_>]),
     at: UnixTime,
     provider: &CryptoProvider,
 ) -> Result<CertSubject, NotTrusted> {
-    let root = root_of(pin, rest).ok_or(NotTrusted::Stranger)?;
+    let root = find_root(pin, issuers).ok_or(NotTrusted::UnknownIssuer)?;
     let mut roots = RootCertStore::empty();
     roots
         .add(root.clone().into_owned())
-        .map_err(|why| reason(&why))?;
-    let parsed = ParsedCertificate::try_from(leaf).map_err(|why| reason(&why))?;
+        .map_err(|why| rejection_reason(&why))?;
+    let parsed = ParsedCertificate::try_from(leaf).map_err(|why| rejection_reason(&why))?;
     let algorithms = provider.signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, rest, at, algorithms)
-        .map_err(|why| reason(&why))?;
-    let named = holder(leaf)?;
-    if named.role == Role::Server {
-        Ok(named)
+    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, issuers, at, algorithms)
+        .map_err(|why| rejection_reason(&why))?;
+    let subject = certificate_subject(leaf)?;
+    if subject.role == Role::Server {
+        Ok(subject)
     } else {
         Err(NotTrusted::WrongRole {
-            found: named.role,
+            found: subject.role,
             wanted: "servers".to_owned(),
         })
     }
@@ -66,13 +63,13 @@ impl ServerCertVerifier for PinVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        rest: &[CertificateDer<'_>],
+        issuers: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let judged = judge(self.pin, (leaf, rest), now, &self.provider);
-        judged
+        let result = verify_pinned(self.pin, (leaf, issuers), now, &self.provider);
+        result
             .map(|_| ServerCertVerified::assertion())
             .map_err(|why| {
                 let why = OtherError(Arc::new(why));
@@ -83,39 +80,41 @@ impl ServerCertVerifier for PinVerifier {
     signatures!();
 }
 
-/// For a new node: talks to servers behind which the root of this pin stands, and shows nothing.
+/// Builds the client configuration for a joining node. It accepts servers under the pinned root and
+/// presents no certificate.
 ///
 /// # Errors
-/// When the library does not know TLS 1.3, which it does.
+/// Fails if the library lacks TLS 1.3, which is not expected.
 pub fn connect_pinned(pin: Pin) -> Result<ClientConfig, IdentityError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let pinned = Arc::new(PinVerifier {
+    let verifier = Arc::new(PinVerifier {
         pin,
         provider: provider.clone(),
     });
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|why| IdentityError::read("the TLS version", why))?
+        .map_err(|why| IdentityError::invalid("the TLS version", why))?
         .dangerous()
-        .with_custom_certificate_verifier(pinned)
+        .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-/// For a server that lets new nodes in: shows `chain`, which ends with the root, and asks for no certificate.
+/// Builds the server configuration for joining nodes. It presents `chain`, which must end with the
+/// root, and requests no client certificate.
 ///
 /// # Errors
-/// When the chain is not of this key.
-pub fn accept_strangers((key, chain): (&Key, &[Vec<u8>])) -> Result<ServerConfig, IdentityError> {
-    let wrong = |why: rustls::Error| IdentityError::read("this node's certificate", why);
+/// Fails if the chain does not match the key.
+pub fn accept_joining((key, chain): (&Key, &[Vec<u8>])) -> Result<ServerConfig, IdentityError> {
+    let invalid = |why: rustls::Error| IdentityError::invalid("this node's certificate", why);
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(wrong)?
+        .map_err(invalid)?
         .with_no_client_auth()
-        .with_single_cert(shown(chain), key.for_tls())
-        .map_err(wrong)?;
+        .with_single_cert(to_tls_chain(chain), key.for_tls())
+        .map_err(invalid)?;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

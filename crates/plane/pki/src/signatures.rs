@@ -1,6 +1,7 @@
 //! TLS 1.3 signature checks shared by all certificate verifiers.
 
-/// That the other end has the key, and not only a copy of the certificate, is shown by its signature.
+/// Verifies the handshake signature, which proves that the peer has the private key and not just a
+/// copy of the certificate.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(

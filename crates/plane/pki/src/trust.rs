@@ -15,7 +15,7 @@ use rustls::{CertificateError, RootCertStore};
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use crate::holder::{CertSubject, ClusterId, Role};
+use crate::subject::{CertSubject, ClusterId, Role};
 use crate::{IdentityError, Peer};
 
 /// SHA-256 of a certificate.
@@ -23,7 +23,7 @@ use crate::{IdentityError, Peer};
 pub struct Fingerprint(pub [u8; 32]);
 
 impl Fingerprint {
-    /// Of a certificate (DER).
+    /// Computes the fingerprint of a DER certificate.
     pub fn of(certificate: &[u8]) -> Self {
         Self(Sha256::digest(certificate).into())
     }
@@ -41,142 +41,143 @@ impl fmt::Debug for Fingerprint {
     }
 }
 
-/// Who is not let in although their certificates are good.
+/// Peers that are rejected even with a valid certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DenyList {
-    /// Nodes, with all that their issuers signed.
+    /// Denied nodes, including everything that their issuers signed.
     pub nodes: BTreeSet<NodeId>,
-    /// Nodes themselves, but not what their issuers signed: servers that have left in order.
-    pub holders: BTreeSet<NodeId>,
-    /// Certificates, with all that is beneath them.
+    /// Denied nodes whose issued certificates stay valid: servers that left gracefully.
+    pub removed: BTreeSet<NodeId>,
+    /// Denied certificates, including all that chain to them.
     pub certificates: BTreeSet<Fingerprint>,
-    /// If set, nodes that are not in it are denied.
-    pub all_but: Option<BTreeSet<NodeId>>,
+    /// If set, all nodes outside this set are denied.
+    pub allowlist: Option<BTreeSet<NodeId>>,
 }
 
-/// Why somebody is not let in.
+/// Why a peer was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotTrusted {
-    /// Its certificate is over.
+    /// The certificate has expired.
     #[error("its certificate has expired; check the clocks on both machines")]
     Expired,
-    /// Its certificate begins later.
+    /// The certificate is not yet valid.
     #[error("its certificate is not yet valid; check the clocks on both machines")]
-    NotYet,
-    /// Nobody we trust signed it.
+    NotYetValid,
+    /// The certificate does not chain to a trusted root.
     #[error("its certificate does not chain to a root CA of this cluster")]
-    Stranger,
-    /// The certificate is not made for this, or what is beneath a root is wrong.
+    UnknownIssuer,
+    /// The certificate is not valid for this purpose, or its chain is invalid.
     #[error("its certificate is invalid: {0}")]
-    Unfit(String),
-    /// The certificate does not say who holds it, or says it in several ways.
+    Invalid(String),
+    /// The certificate has no valid identity, or more than one.
     #[error("its certificate does not identify a cluster member: {0}")]
-    Nameless(String),
-    /// It is of another cluster.
+    NoIdentity(String),
+    /// The peer belongs to another cluster.
     #[error("it belongs to another cluster, {0}")]
-    Foreign(ClusterId),
-    /// Its role may not come here.
+    WrongCluster(ClusterId),
+    /// The peer's role is not allowed on this connection.
     #[error("it is a {found}; only {wanted} may connect here")]
     WrongRole {
-        /// Its role.
+        /// The peer's role.
         found: Role,
-        /// Who may come.
+        /// The allowed roles.
         wanted: String,
     },
-    /// It is on the list.
+    /// The peer is on the denylist.
     #[error("{0} is denied")]
     Denied(String),
 }
 
 impl NotTrusted {
-    /// One word, for metrics.
+    /// The metric label.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Expired => "expired",
-            Self::NotYet => "not_yet",
-            Self::Stranger => "stranger",
-            Self::Unfit(_) => "unfit",
-            Self::Nameless(_) => "nameless",
-            Self::Foreign(_) => "foreign",
+            Self::NotYetValid => "not_yet",
+            Self::UnknownIssuer => "stranger",
+            Self::Invalid(_) => "unfit",
+            Self::NoIdentity(_) => "nameless",
+            Self::WrongCluster(_) => "foreign",
             Self::WrongRole { .. } => "wrong_role",
             Self::Denied(_) => "denied",
         }
     }
 }
 
-/// At which end of a connection the one who is judged is.
+/// The side of the connection that the verified peer is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionSide {
-    Dialled,
-    Dialling,
+    Server,
+    Client,
 }
 
 struct TrustState {
-    /// As they were given.
-    shown: Vec<Vec<u8>>,
+    /// The root certificates, in DER.
+    root_certs: Vec<Vec<u8>>,
     roots: Arc<RootCertStore>,
-    clients: Arc<dyn ClientCertVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
     denied: DenyList,
 }
 
-/// What is trusted; shared by all connections of a node.
+/// The trusted roots and the denylist, shared by all of a node's connections.
 pub struct TrustStore {
     cluster: ClusterId,
     provider: Arc<CryptoProvider>,
-    now: RwLock<Arc<TrustState>>,
+    state: RwLock<Arc<TrustState>>,
 }
 
 impl fmt::Debug for TrustStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let now = self.now();
+        let state = self.state();
         f.debug_struct("TrustStore")
             .field("cluster", &self.cluster)
-            .field("roots", &now.roots.len())
-            .field("denied", &now.denied)
+            .field("roots", &state.roots.len())
+            .field("denied", &state.denied)
             .finish_non_exhaustive()
     }
 }
 
-fn made(
-    shown: &[Vec<u8>],
+fn build_state(
+    root_certs: &[Vec<u8>],
     provider: &Arc<CryptoProvider>,
     denied: DenyList,
 ) -> Result<Arc<TrustState>, IdentityError> {
     let mut store = RootCertStore::empty();
-    for root in shown {
+    for root in root_certs {
         let added = store.add(CertificateDer::from(root.clone()));
-        added.map_err(|why| IdentityError::read("a root certificate", why))?;
+        added.map_err(|why| IdentityError::invalid("a root certificate", why))?;
     }
     let roots = Arc::new(store);
-    let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-    let clients = clients
+    let client_verifier =
+        WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
+    let client_verifier = client_verifier
         .build()
-        .map_err(|why| IdentityError::read("the set of root certificates", why))?;
+        .map_err(|why| IdentityError::invalid("the set of root certificates", why))?;
     Ok(Arc::new(TrustState {
-        shown: shown.to_vec(),
+        root_certs: root_certs.to_vec(),
         roots,
-        clients,
+        client_verifier,
         denied,
     }))
 }
 
 impl TrustStore {
-    /// Trusts these roots (DER), of which there is at least one.
+    /// Creates a store that trusts `roots` (DER).
     ///
     /// # Errors
-    /// When one is no certificate, or there is none.
+    /// Fails if `roots` is empty or has a malformed certificate.
     pub fn new(cluster: ClusterId, roots: &[Vec<u8>]) -> Result<Self, IdentityError> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let now = RwLock::new(made(roots, &provider, DenyList::default())?);
+        let state = RwLock::new(build_state(roots, &provider, DenyList::default())?);
         Ok(Self {
             cluster,
             provider,
-            now,
+            state,
         })
     }
 
-    fn now(&self) -> Arc<TrustState> {
-        self.now
+    fn state(&self) -> Arc<TrustState> {
+        self.state
             .read()
             .expect("no holder of this lock panics")
             .clone()
@@ -186,104 +187,120 @@ impl TrustStore {
         &self.provider
     }
 
-    /// Trusts other roots from now on.
+    /// Replaces the trusted roots.
     ///
     /// # Errors
-    /// As of [`TrustStore::new`]; nothing changes then.
+    /// Fails like [`TrustStore::new`], and then changes nothing.
     pub fn set_roots(&self, roots: &[Vec<u8>]) -> Result<(), IdentityError> {
-        let mut now = self.now.write().expect("no holder of this lock panics");
-        *now = made(roots, &self.provider, now.denied.clone())?;
+        let mut state = self.state.write().expect("no holder of this lock panics");
+        *state = build_state(roots, &self.provider, state.denied.clone())?;
         Ok(())
     }
 
     /// The current denylist.
     pub fn denied(&self) -> DenyList {
-        self.now().denied.clone()
+        self.state().denied.clone()
     }
 
-    /// Denies these from now on. Those who are connected are to be judged again: [`TrustStore::still`].
+    /// Replaces the denylist. Check connected peers again with [`TrustStore::check_not_denied`].
     pub fn set_denied(&self, denied: DenyList) {
-        let mut now = self.now.write().expect("no holder of this lock panics");
-        *now = Arc::new(TrustState {
-            shown: now.shown.clone(),
-            roots: now.roots.clone(),
-            clients: now.clients.clone(),
+        let mut state = self.state.write().expect("no holder of this lock panics");
+        *state = Arc::new(TrustState {
+            root_certs: state.root_certs.clone(),
+            roots: state.roots.clone(),
+            client_verifier: state.client_verifier.clone(),
             denied,
         });
     }
 
-    /// Judges who shows this chain at one end of a connection where `roles` may be.
-    pub(crate) fn judge(
+    /// Verifies a peer's chain for one side of a connection, and checks its cluster, its role and the denylist.
+    pub(crate) fn verify(
         &self,
-        end: ConnectionSide,
-        (leaf, rest): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        side: ConnectionSide,
+        (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
         roles: &[Role],
         at: UnixTime,
     ) -> Result<Peer, NotTrusted> {
-        let now = self.now();
-        match end {
-            ConnectionSide::Dialling => now.clients.verify_client_cert(leaf, rest, at).map(drop),
-            ConnectionSide::Dialled => ParsedCertificate::try_from(leaf).and_then(|leaf| {
+        let state = self.state();
+        match side {
+            ConnectionSide::Client => state
+                .client_verifier
+                .verify_client_cert(leaf, intermediates, at)
+                .map(drop),
+            ConnectionSide::Server => ParsedCertificate::try_from(leaf).and_then(|leaf| {
                 let algorithms = self.provider.signature_verification_algorithms.all;
-                verify_server_cert_signed_by_trust_anchor(&leaf, &now.roots, rest, at, algorithms)
+                verify_server_cert_signed_by_trust_anchor(
+                    &leaf,
+                    &state.roots,
+                    intermediates,
+                    at,
+                    algorithms,
+                )
             }),
         }
-        .map_err(|why| reason(&why))?;
-        let peer = Peer::of(leaf, rest)?;
-        if peer.holder.cluster != self.cluster {
-            return Err(NotTrusted::Foreign(peer.holder.cluster));
+        .map_err(|why| rejection_reason(&why))?;
+        let peer = Peer::from_chain(leaf, intermediates)?;
+        if peer.subject.cluster != self.cluster {
+            return Err(NotTrusted::WrongCluster(peer.subject.cluster));
         }
-        if !roles.contains(&peer.holder.role) {
+        if !roles.contains(&peer.subject.role) {
             let wanted: Vec<String> = roles.iter().map(|r| format!("{r}s")).collect();
             return Err(NotTrusted::WrongRole {
-                found: peer.holder.role,
+                found: peer.subject.role,
                 wanted: wanted.join(" and "),
             });
         }
-        now.denied.check(&peer)?;
+        state.denied.check(&peer)?;
         Ok(peer)
     }
 
-    /// Whether this root (DER) stands behind a chain at this time (Unix seconds), whatever is trusted otherwise.
-    pub fn is_beneath(&self, root: &[u8], chain: &[CertificateDer<'_>], at: i64) -> bool {
-        let Some((leaf, rest)) = chain.split_first() else {
+    /// Whether `chain` verifies against `root` (DER) at time `at` (Unix seconds), ignoring the configured roots.
+    pub fn chains_to(&self, root: &[u8], chain: &[CertificateDer<'_>], at: i64) -> bool {
+        let Some((leaf, intermediates)) = chain.split_first() else {
             return false;
         };
-        let Ok(only) = made(&[root.to_vec()], &self.provider, DenyList::default()) else {
+        let Ok(state) = build_state(&[root.to_vec()], &self.provider, DenyList::default()) else {
             return false;
         };
         let at = UnixTime::since_unix_epoch(std::time::Duration::from_secs(
             u64::try_from(at).unwrap_or_default(),
         ));
-        only.clients.verify_client_cert(leaf, rest, at).is_ok()
+        state
+            .client_verifier
+            .verify_client_cert(leaf, intermediates, at)
+            .is_ok()
     }
 
-    /// Whether the issuers that a member shows and the roots that are trusted here do not belong together: an issuer of an unknown root, or
-    /// a root without an issuer. Then the root is being changed, and whoever sees it is to renew what it has.
-    pub fn differs(&self, chain: &[CertificateDer<'_>], at: i64) -> bool {
+    /// Whether a member's issuers and the local roots disagree: an issuer has an unknown root, or a
+    /// root has no issuer. This indicates a root rotation, so the caller should renew its
+    /// certificates.
+    pub fn roots_differ(&self, chain: &[CertificateDer<'_>], at: i64) -> bool {
         let Some((leaf, issuers)) = chain.split_first() else {
             return false;
         };
-        let known = self.now().shown.clone();
-        // Issuers are servers and say so. Where somebody else issues, the roots themselves are shown, all that are trusted.
-        if !issuers.is_empty() && issuers.iter().all(|issuer| holder(issuer).is_err()) {
-            let shown: BTreeSet<&[u8]> = issuers.iter().map(AsRef::as_ref).collect();
-            return shown != known.iter().map(Vec::as_slice).collect();
+        let known = self.state().root_certs.clone();
+        // Built-in issuers carry a server identity. With an external issuer, the member presents
+        // all of its trusted roots instead.
+        if !issuers.is_empty()
+            && issuers
+                .iter()
+                .all(|issuer| certificate_subject(issuer).is_err())
+        {
+            let presented: BTreeSet<&[u8]> = issuers.iter().map(AsRef::as_ref).collect();
+            return presented != known.iter().map(Vec::as_slice).collect();
         }
-        let beneath = |root: &Vec<u8>, issuer: &CertificateDer<'_>| {
-            self.is_beneath(root, &[leaf.clone(), issuer.clone()], at)
+        let is_signed_by = |root: &Vec<u8>, issuer: &CertificateDer<'_>| {
+            self.chains_to(root, &[leaf.clone(), issuer.clone()], at)
         };
-        let strange = |issuer: &&CertificateDer<'_>| !known.iter().any(|r| beneath(r, issuer));
-        let unused = |root: &&Vec<u8>| !issuers.iter().any(|issuer| beneath(root, issuer));
-        issuers.iter().any(|issuer| strange(&issuer)) || known.iter().any(|root| unused(&root))
+        let is_unknown =
+            |issuer: &&CertificateDer<'_>| !known.iter().any(|r| is_signed_by(r, issuer));
+        let unused = |root: &&Vec<u8>| !issuers.iter().any(|issuer| is_signed_by(root, issuer));
+        issuers.iter().any(|issuer| is_unknown(&issuer)) || known.iter().any(|root| unused(&root))
     }
 
-    /// Whether somebody who is connected is still let in.
-    ///
-    /// # Errors
-    /// Why not.
-    pub fn still(&self, peer: &Peer) -> Result<(), NotTrusted> {
-        self.now().denied.check(peer)
+    /// Checks a connected peer against the current denylist.
+    pub fn check_not_denied(&self, peer: &Peer) -> Result<(), NotTrusted> {
+        self.state().denied.check(peer)
     }
 }
 
@@ -294,17 +311,17 @@ impl DenyList {
                 return Err(NotTrusted::Denied(format!("node {id}")));
             }
         }
-        if self.holders.contains(&peer.holder.id) {
-            let what = format!("node {}, which was removed,", peer.holder.id);
+        if self.removed.contains(&peer.subject.id) {
+            let what = format!("node {}, which was removed,", peer.subject.id);
             return Err(NotTrusted::Denied(what));
         }
-        for print in &peer.certificates {
-            if self.certificates.contains(print) {
-                return Err(NotTrusted::Denied(format!("certificate {print}")));
+        for fingerprint in &peer.certificates {
+            if self.certificates.contains(fingerprint) {
+                return Err(NotTrusted::Denied(format!("certificate {fingerprint}")));
             }
         }
-        let id = peer.holder.id;
-        match &self.all_but {
+        let id = peer.subject.id;
+        match &self.allowlist {
             Some(list) if !list.contains(&id) => {
                 let what = format!("node {id}, which is not on the allowlist,");
                 Err(NotTrusted::Denied(what))
@@ -314,39 +331,43 @@ impl DenyList {
     }
 }
 
-pub(crate) fn reason(error: &rustls::Error) -> NotTrusted {
+pub(crate) fn rejection_reason(error: &rustls::Error) -> NotTrusted {
     match error {
         rustls::Error::InvalidCertificate(why) => match why {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
                 NotTrusted::Expired
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-                NotTrusted::NotYet
+                NotTrusted::NotYetValid
             }
-            // Somebody's who has the name of one that is trusted, and not its key: all roots of a cluster have one name.
+            // A bad signature means an issuer with a trusted root's name but another key. All roots
+            // of a cluster share one name.
             CertificateError::UnknownIssuer
             | CertificateError::BadSignature
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-                NotTrusted::Stranger
+                NotTrusted::UnknownIssuer
             }
-            other => NotTrusted::Unfit(format!("{other:?}")),
+            other => NotTrusted::Invalid(format!("{other:?}")),
         },
-        other => NotTrusted::Unfit(other.to_string()),
+        other => NotTrusted::Invalid(other.to_string()),
     }
 }
 
-/// The one name in a certificate.
-pub(crate) fn holder(certificate: &[u8]) -> Result<CertSubject, NotTrusted> {
-    let nameless = |why: &str| NotTrusted::Nameless(why.to_owned());
-    let (_, parsed) =
-        X509Certificate::from_der(certificate).map_err(|e| NotTrusted::Nameless(e.to_string()))?;
+/// Parses the subject from a certificate's single subject alternative name.
+pub(crate) fn certificate_subject(certificate: &[u8]) -> Result<CertSubject, NotTrusted> {
+    let no_identity = |why: &str| NotTrusted::NoIdentity(why.to_owned());
+    let (_, parsed) = X509Certificate::from_der(certificate)
+        .map_err(|e| NotTrusted::NoIdentity(e.to_string()))?;
     let names = parsed
         .subject_alternative_name()
-        .map_err(|e| NotTrusted::Nameless(e.to_string()))?
-        .ok_or_else(|| nameless("it has no subject alternative name"))?;
+        .map_err(|e| NotTrusted::NoIdentity(e.to_string()))?
+        .ok_or_else(|| no_identity("it has no subject alternative name"))?;
     match names.value.general_names[..] {
-        [GeneralName::URI(uri)] => uri.parse().map_err(NotTrusted::Nameless),
-        [_] => Err(nameless("its subject alternative name is not a URI")),
-        ref all => Err(NotTrusted::Nameless(format!("it has {} names", all.len()))),
+        [GeneralName::URI(uri)] => uri.parse().map_err(NotTrusted::NoIdentity),
+        [_] => Err(no_identity("its subject alternative name is not a URI")),
+        ref all => Err(NotTrusted::NoIdentity(format!(
+            "it has {} names",
+            all.len()
+        ))),
     }
 }

@@ -1,7 +1,7 @@
 //! Tests that externally issued certificates are accepted only if they match the request.
 
 use prism_pki::{
-    CertSubject, ClusterId, ExpectedCert, Issuer, Key, Lifetime, NotAsAsked, Role, Root,
+    CertMismatch, CertSubject, ClusterId, ExpectedCert, Issuer, Key, Lifetime, Role, Root,
     check_authority,
 };
 use prism_types::{Id, NodeId};
@@ -10,7 +10,7 @@ use proptest::prelude::*;
 const NOW: i64 = 1_800_000_000;
 const DAY: i64 = 24 * 3600;
 
-struct Above {
+struct ExternalCa {
     issuer: Issuer,
     roots: Vec<Vec<u8>>,
 }
@@ -19,106 +19,112 @@ fn cluster() -> ClusterId {
     ClusterId(Id::new(1, 2))
 }
 
-/// What signs, and is trusted itself.
-fn above() -> Above {
-    let root = Root::found(cluster(), Lifetime::decade(NOW)).unwrap();
+/// Creates an issuer that is itself the trust anchor.
+fn external_ca() -> ExternalCa {
+    let root = Root::generate(cluster(), Lifetime::decade(NOW)).unwrap();
     let key = Key::generate().unwrap();
     let request = key.request().unwrap();
-    let made = root.sign_issuer(&request, NodeId::new(1, 1), Lifetime::year(NOW));
-    let issuer = Issuer::new(cluster(), key, made.unwrap()).unwrap();
+    let certificate = root.sign_issuer(&request, NodeId::new(1, 1), Lifetime::year(NOW));
+    let issuer = Issuer::new(cluster(), key, certificate.unwrap()).unwrap();
     let roots = vec![issuer.certificate().to_vec()];
-    Above { issuer, roots }
+    ExternalCa { issuer, roots }
 }
 
-fn wanted<'a>(above: &'a Above, key: &Key, role: Role) -> ExpectedCert<'a> {
+fn expected<'a>(external_ca: &'a ExternalCa, key: &Key, role: Role) -> ExpectedCert<'a> {
     ExpectedCert {
-        holder: CertSubject {
+        subject: CertSubject {
             cluster: cluster(),
             role,
             id: NodeId::new(1, 7),
         },
         key: key.pin(),
-        roots: &above.roots,
+        roots: &external_ca.roots,
         now: NOW,
         seconds: DAY,
     }
 }
 
 #[test]
-fn what_was_asked_for_is_taken_and_no_byte_of_it_may_be_another() {
-    let (above, key) = (above(), Key::generate().unwrap());
+fn only_an_unaltered_matching_certificate_is_accepted() {
+    let (external_ca, key) = (external_ca(), Key::generate().unwrap());
     for role in [Role::Worker, Role::Server] {
-        let wanted = wanted(&above, &key, role);
-        let signed = above.issuer.sign(
+        let expected = expected(&external_ca, &key, role);
+        let signed = external_ca.issuer.sign(
             &key.request().unwrap(),
-            (role, wanted.holder.id),
+            (role, expected.subject.id),
             Lifetime::day(NOW),
         );
         let leaf = signed.unwrap().chain.remove(0);
-        let issued = wanted.check(&leaf).unwrap();
-        assert_eq!(issued.chain, [leaf.clone(), above.roots[0].clone()]);
-        assert_eq!(issued.life.until, NOW + DAY);
+        let issued = expected.check(&leaf).unwrap();
+        assert_eq!(issued.chain, [leaf.clone(), external_ca.roots[0].clone()]);
+        assert_eq!(issued.validity.until, NOW + DAY);
         for at in 0..leaf.len() {
             let mut bad = leaf.clone();
             bad[at] ^= 1;
-            assert!(wanted.check(&bad).is_err(), "byte {at}");
-            assert!(wanted.check(&leaf[..at]).is_err(), "cut at {at}");
+            assert!(expected.check(&bad).is_err(), "byte {at}");
+            assert!(expected.check(&leaf[..at]).is_err(), "cut at {at}");
         }
-        let mut more = leaf.clone();
-        more.push(0);
-        assert!(matches!(wanted.check(&more), Err(NotAsAsked::Damaged(_))));
-        // The clock of what signs may be five minutes ahead, and no more.
-        for (ahead, good) in [(300, true), (301, false)] {
+        let mut with_trailing_byte = leaf.clone();
+        with_trailing_byte.push(0);
+        assert!(matches!(
+            expected.check(&with_trailing_byte),
+            Err(CertMismatch::Malformed(_))
+        ));
+        // The issuer's clock may be at most five minutes ahead.
+        for (ahead, is_valid) in [(300, true), (301, false)] {
             let earlier = ExpectedCert {
                 now: NOW - ahead,
-                ..wanted
+                ..expected
             };
-            assert_eq!(earlier.check(&leaf).is_ok(), good, "{ahead}");
+            assert_eq!(earlier.check(&leaf).is_ok(), is_valid, "{ahead}");
         }
         let late = ExpectedCert {
             now: NOW + DAY + 1,
-            ..wanted
-        };
-        assert!(matches!(late.check(&leaf), Err(NotAsAsked::NotTrusted(_))));
-        let nobody = ExpectedCert {
-            roots: &[],
-            ..wanted
+            ..expected
         };
         assert!(matches!(
-            nobody.check(&leaf),
-            Err(NotAsAsked::NotTrusted(_))
+            late.check(&leaf),
+            Err(CertMismatch::NotTrusted(_))
+        ));
+        let no_roots = ExpectedCert {
+            roots: &[],
+            ..expected
+        };
+        assert!(matches!(
+            no_roots.check(&leaf),
+            Err(CertMismatch::NotTrusted(_))
         ));
     }
-    // A worker's is none for a server.
-    let wanted = wanted(&above, &key, Role::Server);
-    let other = above.issuer.sign(
+    // A worker certificate does not satisfy a request for a server.
+    let expected = expected(&external_ca, &key, Role::Server);
+    let other = external_ca.issuer.sign(
         &key.request().unwrap(),
-        (Role::Worker, wanted.holder.id),
+        (Role::Worker, expected.subject.id),
         Lifetime::day(NOW),
     );
-    let why = wanted.check(&other.unwrap().chain[0]).unwrap_err();
-    assert!(matches!(why, NotAsAsked::OtherName { .. }), "{why}");
-    // That of an authority is none of a member, and the other way round.
-    let why = wanted.check(&above.roots[0]).unwrap_err();
-    assert_eq!(why, NotAsAsked::Authority);
-    assert_eq!(check_authority(&above.roots[0], NOW), Ok(()));
+    let why = expected.check(&other.unwrap().chain[0]).unwrap_err();
+    assert!(matches!(why, CertMismatch::WrongName { .. }), "{why}");
+    // A CA certificate is not a valid member certificate, and vice versa.
+    let why = expected.check(&external_ca.roots[0]).unwrap_err();
+    assert_eq!(why, CertMismatch::IsCa);
+    assert_eq!(check_authority(&external_ca.roots[0], NOW), Ok(()));
     for wrong in [NOW - DAY, NOW + 2 * 365 * DAY] {
-        assert!(check_authority(&above.roots[0], wrong).is_err());
+        assert!(check_authority(&external_ca.roots[0], wrong).is_err());
     }
-    let signed = above.issuer.sign(
+    let signed = external_ca.issuer.sign(
         &key.request().unwrap(),
-        (Role::Server, wanted.holder.id),
+        (Role::Server, expected.subject.id),
         Lifetime::day(NOW),
     );
     let why = check_authority(&signed.unwrap().chain[0], NOW).unwrap_err();
-    assert!(matches!(why, NotAsAsked::NoAuthority(_)), "{why}");
+    assert!(matches!(why, CertMismatch::InvalidCa(_)), "{why}");
 }
 
 proptest! {
     #[test]
-    fn no_bytes_break_the_reader(bytes: Vec<u8>) {
-        let (above, key) = (Above { roots: vec![bytes.clone()], ..above() }, Key::generate().unwrap());
-        prop_assert!(wanted(&above, &key, Role::Worker).check(&bytes).is_err());
+    fn arbitrary_bytes_are_rejected_without_panic(bytes: Vec<u8>) {
+        let (external_ca, key) = (ExternalCa { roots: vec![bytes.clone()], ..external_ca() }, Key::generate().unwrap());
+        prop_assert!(expected(&external_ca, &key, Role::Worker).check(&bytes).is_err());
         prop_assert!(check_authority(&bytes, NOW).is_err());
     }
 }

@@ -28,8 +28,8 @@ fn node(n: u128) -> NodeId {
     NodeId::new(1, n)
 }
 
-/// What a node shows.
-struct Shown {
+/// A node's key and certificate chain.
+struct Credentials {
     key: Key,
     chain: Vec<Vec<u8>>,
 }
@@ -44,27 +44,27 @@ struct Cluster {
 impl Cluster {
     fn new(n: u128) -> Self {
         let id = ClusterId(Id::new(1, n));
-        let root = Root::found(id, Lifetime::decade(now())).unwrap();
+        let root = Root::generate(id, Lifetime::decade(now())).unwrap();
         let issuer = Self::issuer(&root, id, node(1), Lifetime::year(now()));
         Self { id, root, issuer }
     }
 
-    fn issuer(root: &Root, id: ClusterId, server: NodeId, life: Lifetime) -> Issuer {
+    fn issuer(root: &Root, id: ClusterId, server: NodeId, validity: Lifetime) -> Issuer {
         let key = Key::generate().unwrap();
         let request = key.request().unwrap();
-        let certificate = root.sign_issuer(&request, server, life).unwrap();
+        let certificate = root.sign_issuer(&request, server, validity).unwrap();
         Issuer::new(id, key, certificate).unwrap()
     }
 
-    fn member(&self, role: Role, n: u128) -> Shown {
+    fn member(&self, role: Role, n: u128) -> Credentials {
         self.member_of(&self.issuer, role, n, Lifetime::day(now()))
     }
 
-    fn member_of(&self, issuer: &Issuer, role: Role, n: u128, life: Lifetime) -> Shown {
+    fn member_of(&self, issuer: &Issuer, role: Role, n: u128, validity: Lifetime) -> Credentials {
         let key = Key::generate().unwrap();
         let request = key.request().unwrap();
-        let issued = issuer.sign(&request, (role, node(n)), life).unwrap();
-        Shown {
+        let issued = issuer.sign(&request, (role, node(n)), validity).unwrap();
+        Credentials {
             key,
             chain: issued.chain,
         }
@@ -75,25 +75,37 @@ impl Cluster {
     }
 }
 
-/// What was refused at either end, in order.
-type Refusals = Arc<Mutex<Vec<NotTrusted>>>;
+/// The rejections on both sides of a handshake, in order.
+type Rejections = Arc<Mutex<Vec<NotTrusted>>>;
 
-fn noting(refusals: &Refusals) -> Arc<dyn Fn(&NotTrusted) + Send + Sync> {
-    let refusals = refusals.clone();
-    Arc::new(move |why| refusals.lock().unwrap().push(why.clone()))
+fn recording_hook(rejections: &Rejections) -> Arc<dyn Fn(&NotTrusted) + Send + Sync> {
+    let rejections = rejections.clone();
+    Arc::new(move |why| rejections.lock().unwrap().push(why.clone()))
 }
 
-/// Shakes hands; answers who is at the dialling end, or why one of the two was not let in.
-fn shake(
-    (listener, its): (&Shown, &Arc<TrustStore>),
-    (dialler, theirs): (&Shown, &Arc<TrustStore>),
-    (may_come, may_answer): (&'static [Role], &'static [Role]),
+/// Performs a handshake. Returns the client's identity, or the first rejection by either side.
+fn handshake(
+    (listener, server_trust): (&Credentials, &Arc<TrustStore>),
+    (dialler, client_trust): (&Credentials, &Arc<TrustStore>),
+    (client_roles, server_roles): (&'static [Role], &'static [Role]),
 ) -> Result<Peer, NotTrusted> {
-    let refusals = Refusals::default();
+    let rejections = Rejections::default();
     let (key, chain) = (&listener.key, listener.chain.as_slice());
-    let server = accept(its.clone(), may_come, (key, chain), noting(&refusals)).unwrap();
+    let server = accept(
+        server_trust.clone(),
+        client_roles,
+        (key, chain),
+        recording_hook(&rejections),
+    )
+    .unwrap();
     let (key, chain) = (&dialler.key, dialler.chain.as_slice());
-    let client = connect(theirs.clone(), may_answer, (key, chain), noting(&refusals)).unwrap();
+    let client = connect(
+        client_trust.clone(),
+        server_roles,
+        (key, chain),
+        recording_hook(&rejections),
+    )
+    .unwrap();
     let name = ServerName::try_from("prism.invalid").unwrap();
     let mut server = ServerConnection::new(Arc::new(server)).unwrap();
     let mut client = ClientConnection::new(Arc::new(client), name).unwrap();
@@ -102,25 +114,25 @@ fn shake(
         while client.wants_write() {
             client.write_tls(&mut bytes).unwrap();
         }
-        let mut there = bytes.as_slice();
-        while !there.is_empty() && server.read_tls(&mut there).is_ok() {
-            // An error is an alert for the other end, and a refusal that was noted.
-            let _alert = server.process_new_packets();
+        let mut to_server = bytes.as_slice();
+        while !to_server.is_empty() && server.read_tls(&mut to_server).is_ok() {
+            // On error, rustls queues an alert for the peer and the hook records the rejection.
+            let _ = server.process_new_packets();
         }
         let mut bytes = Vec::new();
         while server.wants_write() {
             server.write_tls(&mut bytes).unwrap();
         }
-        let mut back = bytes.as_slice();
-        while !back.is_empty() && client.read_tls(&mut back).is_ok() {
-            let _alert = client.process_new_packets();
+        let mut to_client = bytes.as_slice();
+        while !to_client.is_empty() && client.read_tls(&mut to_client).is_ok() {
+            let _ = client.process_new_packets();
         }
     }
-    if let Some(why) = refusals.lock().unwrap().first() {
+    if let Some(why) = rejections.lock().unwrap().first() {
         assert!(server.is_handshaking() || client.writer().write(b"x").is_ok());
-        let told = server.reader().read(&mut [0; 8]);
+        let received = server.reader().read(&mut [0; 8]);
         assert!(
-            told.is_err() || told.is_ok_and(|n| n == 0),
+            received.is_err() || received.is_ok_and(|n| n == 0),
             "nothing goes through"
         );
         return Err(why.clone());
@@ -131,30 +143,34 @@ fn shake(
         Some(rustls::ProtocolVersion::TLSv1_3)
     );
     let chain = server.peer_certificates().unwrap();
-    Ok(Peer::of(&chain[0], &chain[1..]).unwrap())
+    Ok(Peer::from_chain(&chain[0], &chain[1..]).unwrap())
 }
 
-/// Shakes hands with the cluster's server; both ends trust the cluster.
-fn come(cluster: &Cluster, dialler: &Shown, may_come: &'static [Role]) -> Result<Peer, NotTrusted> {
+/// Performs a handshake with the cluster's server. Both sides trust the cluster's root.
+fn dial_server(
+    cluster: &Cluster,
+    dialler: &Credentials,
+    client_roles: &'static [Role],
+) -> Result<Peer, NotTrusted> {
     let (server, trust) = (cluster.member(Role::Server, 1), cluster.trust());
-    shake(
+    handshake(
         (&server, &trust),
         (dialler, &trust),
-        (may_come, &[Role::Server]),
+        (client_roles, &[Role::Server]),
     )
 }
 
 #[test]
-fn members_are_let_in_as_what_they_are() {
+fn members_are_accepted_with_their_identity() {
     let cluster = Cluster::new(1);
     for (n, role) in [(1, Role::Server), (2, Role::Worker), (3, Role::Client)] {
-        let peer = come(&cluster, &cluster.member(role, n), ANY).unwrap();
-        let holder = CertSubject {
+        let peer = dial_server(&cluster, &cluster.member(role, n), ANY).unwrap();
+        let subject = CertSubject {
             cluster: cluster.id,
             role,
             id: node(n),
         };
-        assert_eq!(peer.holder, holder);
+        assert_eq!(peer.subject, subject);
     }
 }
 
@@ -163,17 +179,17 @@ fn roles_are_checked_and_not_only_signatures() {
     let cluster = Cluster::new(1);
     let worker = cluster.member(Role::Worker, 2);
     let raft: &[Role] = &[Role::Server];
-    let why = come(&cluster, &worker, raft).unwrap_err();
+    let why = dial_server(&cluster, &worker, raft).unwrap_err();
     assert_eq!(why.kind(), "wrong_role");
     assert_eq!(
         why.to_string(),
         "it is a worker; only servers may connect here"
     );
-    // Nor is a worker or a client answered to that listens where a server should.
+    // A client also rejects a worker or client that poses as a server.
     let trust = cluster.trust();
     for role in [Role::Worker, Role::Client] {
         let false_server = cluster.member(role, 9);
-        let why = shake((&false_server, &trust), (&worker, &trust), (ANY, raft)).unwrap_err();
+        let why = handshake((&false_server, &trust), (&worker, &trust), (ANY, raft)).unwrap_err();
         assert_eq!(
             why.kind(),
             "unfit",
@@ -183,55 +199,60 @@ fn roles_are_checked_and_not_only_signatures() {
 }
 
 #[test]
-fn times_are_kept() {
+fn validity_periods_are_enforced() {
     let cluster = Cluster::new(1);
-    let life = |from: i64, until: i64| Lifetime {
+    let validity = |from: i64, until: i64| Lifetime {
         from: now() + from,
         until: now() + until,
     };
-    for (life, kind) in [
-        (life(-2 * DAY, -DAY), "expired"),
-        (life(-DAY, -1), "expired"),
-        (life(60, DAY), "not_yet"),
-        (life(DAY, 2 * DAY), "not_yet"),
+    for (validity, kind) in [
+        (validity(-2 * DAY, -DAY), "expired"),
+        (validity(-DAY, -1), "expired"),
+        (validity(60, DAY), "not_yet"),
+        (validity(DAY, 2 * DAY), "not_yet"),
     ] {
-        let member = cluster.member_of(&cluster.issuer, Role::Worker, 2, life);
+        let member = cluster.member_of(&cluster.issuer, Role::Worker, 2, validity);
         assert_eq!(
-            come(&cluster, &member, ANY).unwrap_err().kind(),
+            dial_server(&cluster, &member, ANY).unwrap_err().kind(),
             kind,
-            "{life:?}"
+            "{validity:?}"
         );
     }
-    let soon = cluster.member_of(&cluster.issuer, Role::Worker, 2, life(-60, 60));
-    assert!(come(&cluster, &soon, ANY).is_ok());
-    // An issuer that is over signs nothing that is good, whatever it writes into it.
-    let over = Cluster::issuer(&cluster.root, cluster.id, node(1), life(-2 * DAY, -DAY));
+    let soon = cluster.member_of(&cluster.issuer, Role::Worker, 2, validity(-60, 60));
+    assert!(dial_server(&cluster, &soon, ANY).is_ok());
+    // An expired issuer cannot sign, whatever validity is requested.
+    let expired = Cluster::issuer(&cluster.root, cluster.id, node(1), validity(-2 * DAY, -DAY));
     let request = Key::generate().unwrap().request().unwrap();
-    let refused = over.sign(&request, (Role::Worker, node(2)), life(-60, DAY));
+    let refused = expired.sign(&request, (Role::Worker, node(2)), validity(-60, DAY));
     assert!(
         refused
             .unwrap_err()
             .to_string()
             .contains("renew it from the root")
     );
-    let ending = Cluster::issuer(&cluster.root, cluster.id, node(1), life(-DAY, DAY * 2 / 3));
-    let issued = ending
+    let expiring = Cluster::issuer(
+        &cluster.root,
+        cluster.id,
+        node(1),
+        validity(-DAY, DAY * 2 / 3),
+    );
+    let issued = expiring
         .sign(&request, (Role::Worker, node(2)), Lifetime::day(now()))
         .unwrap();
     assert_eq!(
-        issued.life.until,
-        ending.life().until,
+        issued.validity.until,
+        expiring.validity().until,
         "no longer than its issuer"
     );
 }
 
 #[test]
-fn strangers_and_other_clusters_stay_outside() {
+fn unknown_issuers_and_other_clusters_are_rejected() {
     let (cluster, other) = (Cluster::new(1), Cluster::new(2));
     let foreign = other.member(Role::Worker, 2);
     assert_eq!(
-        come(&cluster, &foreign, ANY).unwrap_err(),
-        NotTrusted::Stranger
+        dial_server(&cluster, &foreign, ANY).unwrap_err(),
+        NotTrusted::UnknownIssuer
     );
     // A node does not talk to another cluster's server either.
     let (server, member) = (
@@ -240,10 +261,10 @@ fn strangers_and_other_clusters_stay_outside() {
     );
     let ends = ((&server, &other.trust()), (&member, &cluster.trust()));
     assert_eq!(
-        shake(ends.0, ends.1, (ANY, ANY)).unwrap_err(),
-        NotTrusted::Stranger
+        handshake(ends.0, ends.1, (ANY, ANY)).unwrap_err(),
+        NotTrusted::UnknownIssuer
     );
-    // A root that two clusters share does not make one of them.
+    // Two clusters stay separate even if they share a root.
     let id = ClusterId(Id::new(1, 3));
     let key = Key::from_pem(&cluster.root.key().to_pem()).unwrap();
     let same_root = Root::load(id, key, cluster.root.certificate().to_vec()).unwrap();
@@ -255,26 +276,26 @@ fn strangers_and_other_clusters_stay_outside() {
     };
     let member = sister.member(Role::Worker, 2);
     assert_eq!(
-        come(&cluster, &member, ANY).unwrap_err(),
-        NotTrusted::Foreign(id)
+        dial_server(&cluster, &member, ANY).unwrap_err(),
+        NotTrusted::WrongCluster(id)
     );
 }
 
 #[test]
-fn chains_that_are_put_together_lead_nowhere() {
+fn spliced_chains_are_rejected() {
     let (cluster, other) = (Cluster::new(1), Cluster::new(2));
     let (ours, theirs) = (
         cluster.member(Role::Worker, 2),
         other.member(Role::Worker, 2),
     );
     let root = cluster.root.certificate().to_vec();
-    let put = |key: &Shown, chain: Vec<Vec<u8>>| Shown {
+    let with_chain = |key: &Credentials, chain: Vec<Vec<u8>>| Credentials {
         key: Key::from_pem(&key.key.to_pem()).unwrap(),
         chain,
     };
     let (leaf, issuer) = (ours.chain[0].clone(), ours.chain[1].clone());
     let foreign = theirs.chain[0].clone();
-    for (what, chain) in [
+    for (label, chain) in [
         ("no issuer", vec![foreign.clone()]),
         (
             "our issuer above their leaf",
@@ -298,25 +319,28 @@ fn chains_that_are_put_together_lead_nowhere() {
             ],
         ),
     ] {
-        let why = come(&cluster, &put(&theirs, chain), ANY).unwrap_err();
-        assert!(["stranger", "unfit"].contains(&why.kind()), "{what}: {why}");
+        let why = dial_server(&cluster, &with_chain(&theirs, chain), ANY).unwrap_err();
+        assert!(
+            ["stranger", "unfit"].contains(&why.kind()),
+            "{label}: {why}"
+        );
     }
     assert_eq!(
-        come(&cluster, &put(&ours, vec![leaf.clone()]), ANY).unwrap_err(),
-        NotTrusted::Stranger
+        dial_server(&cluster, &with_chain(&ours, vec![leaf.clone()]), ANY).unwrap_err(),
+        NotTrusted::UnknownIssuer
     );
-    // More than is needed, in any order, harms nobody.
-    let more = put(&ours, vec![leaf, root, issuer]);
-    assert!(come(&cluster, &more, ANY).is_ok());
+    // Extra certificates, in any order, are harmless.
+    let more = with_chain(&ours, vec![leaf, root, issuer]);
+    assert!(dial_server(&cluster, &more, ANY).is_ok());
 }
 
-/// Certificates that our issuer could have been made to sign by somebody who holds its key.
+/// Tests certificates that an attacker with the issuer's key could sign.
 #[expect(
     clippy::too_many_lines,
     reason = "a table of cases reads best in one piece"
 )]
 #[test]
-fn what_no_issuer_of_ours_would_sign_is_refused_as_well() {
+fn malformed_certificates_from_a_trusted_issuer_are_rejected() {
     let cluster = Cluster::new(1);
     let key = Key::generate().unwrap();
     let request = key.request().unwrap();
@@ -328,7 +352,7 @@ fn what_no_issuer_of_ours_would_sign_is_refused_as_well() {
     let issuer =
         rcgen::Issuer::from_ca_cert_der(&CertificateDer::from(certificate.clone()), &pair).unwrap();
     let uri = |text: &str| SanType::URI(text.to_owned().try_into().unwrap());
-    let good = CertSubject {
+    let valid_uri = CertSubject {
         cluster: cluster.id,
         role: Role::Worker,
         id: node(2),
@@ -343,11 +367,19 @@ fn what_no_issuer_of_ours_would_sign_is_refused_as_well() {
     };
     let dns = SanType::DnsName("localhost".try_into().unwrap());
     let mut cases = vec![
-        ("the same as ours", base(vec![uri(&good)]), ""),
+        ("the same as ours", base(vec![uri(&valid_uri)]), ""),
         ("no name", base(vec![]), "nameless"),
         ("a host's name", base(vec![dns.clone()]), "nameless"),
-        ("a second name", base(vec![uri(&good), dns]), "nameless"),
-        ("two names", base(vec![uri(&good), uri(&good)]), "nameless"),
+        (
+            "a second name",
+            base(vec![uri(&valid_uri), dns]),
+            "nameless",
+        ),
+        (
+            "two names",
+            base(vec![uri(&valid_uri), uri(&valid_uri)]),
+            "nameless",
+        ),
         (
             "an address",
             base(vec![SanType::IpAddress([127, 0, 0, 1].into())]),
@@ -360,62 +392,72 @@ fn what_no_issuer_of_ours_would_sign_is_refused_as_well() {
         ),
         (
             "a role that is none",
-            base(vec![uri(&good.replace("worker", "root"))]),
+            base(vec![uri(&valid_uri.replace("worker", "root"))]),
             "nameless",
         ),
-        ("a path", base(vec![uri(&format!("{good}/x"))]), "nameless"),
+        (
+            "a path",
+            base(vec![uri(&format!("{valid_uri}/x"))]),
+            "nameless",
+        ),
         (
             "another cluster's",
-            base(vec![uri(&good.replace(
+            base(vec![uri(&valid_uri.replace(
                 &cluster.id.to_string(),
                 &ClusterId(Id::new(9, 9)).to_string(),
             ))]),
             "foreign",
         ),
     ];
-    let mut servers_only = base(vec![uri(&good)]);
+    let mut servers_only = base(vec![uri(&valid_uri)]);
     servers_only.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     cases.push(("for servers only", servers_only, "unfit"));
-    let mut mail = base(vec![uri(&good)]);
+    let mut mail = base(vec![uri(&valid_uri)]);
     mail.extended_key_usages = vec![ExtendedKeyUsagePurpose::EmailProtection];
     cases.push(("for mail", mail, "unfit"));
-    let mut signs = base(vec![uri(&good)]);
-    signs.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    cases.push(("one that signs", signs, "unfit"));
-    for (what, params, kind) in cases {
-        let own = Key::generate().unwrap();
-        let pair = KeyPair::from_pem(&own.to_pem()).unwrap();
+    let mut ca = base(vec![uri(&valid_uri)]);
+    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    cases.push(("one that signs", ca, "unfit"));
+    for (label, params, kind) in cases {
+        let leaf_key = Key::generate().unwrap();
+        let pair = KeyPair::from_pem(&leaf_key.to_pem()).unwrap();
         let leaf = params.signed_by(&pair, &issuer).unwrap().der().to_vec();
-        let shown = Shown {
-            key: own,
+        let credentials = Credentials {
+            key: leaf_key,
             chain: vec![leaf, certificate.clone()],
         };
-        match come(&cluster, &shown, ANY) {
-            Ok(_) => assert_eq!(kind, "", "{what}"),
-            Err(why) => assert_eq!(why.kind(), kind, "{what}: {why}"),
+        match dial_server(&cluster, &credentials, ANY) {
+            Ok(_) => assert_eq!(kind, "", "{label}"),
+            Err(why) => assert_eq!(why.kind(), kind, "{label}: {why}"),
         }
     }
 }
 
-/// Signs with the key of `upper`, whose certificate has this common name, whatever that certificate allows.
-fn by(upper: &Key, name: &str, params: &CertificateParams, key: &Key) -> Vec<u8> {
-    let mut of = CertificateParams::default();
-    of.distinguished_name = DistinguishedName::new();
-    of.distinguished_name.push(DnType::CommonName, name);
+/// Signs with `issuer_key` under the common name `name`, ignoring the constraints of its certificate.
+fn sign_as(issuer_key: &Key, name: &str, params: &CertificateParams, key: &Key) -> Vec<u8> {
+    let mut issuer_params = CertificateParams::default();
+    issuer_params.distinguished_name = DistinguishedName::new();
+    issuer_params
+        .distinguished_name
+        .push(DnType::CommonName, name);
     let pair = |key: &Key| KeyPair::from_pem(&key.to_pem()).unwrap();
-    let upper = rcgen::Issuer::new(of, pair(upper));
-    params.signed_by(&pair(key), &upper).unwrap().der().to_vec()
+    let issuer_key = rcgen::Issuer::new(issuer_params, pair(issuer_key));
+    params
+        .signed_by(&pair(key), &issuer_key)
+        .unwrap()
+        .der()
+        .to_vec()
 }
 
 #[test]
-fn an_issuer_makes_no_issuers_and_a_member_signs_nothing() {
+fn issuers_cannot_sign_issuers_and_members_cannot_sign() {
     let cluster = Cluster::new(1);
-    let holder = CertSubject {
+    let subject = CertSubject {
         cluster: cluster.id,
         role: Role::Worker,
         id: node(2),
     };
-    let name = SanType::URI(holder.to_string().try_into().unwrap());
+    let name = SanType::URI(subject.to_string().try_into().unwrap());
     let mut leaf = CertificateParams::default();
     leaf.subject_alt_names = vec![name];
     leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -430,64 +472,72 @@ fn an_issuer_makes_no_issuers_and_a_member_signs_nothing() {
     let year = Lifetime::year(now());
     let issuer = cluster.root.sign_issuer(&request, node(1), year).unwrap();
     let member = cluster.member(Role::Server, 5);
-    let (own, between) = (Key::generate().unwrap(), Key::generate().unwrap());
-    let come = |chain: Vec<Vec<u8>>| {
-        let key = Key::from_pem(&own.to_pem()).unwrap();
-        come(&cluster, &Shown { key, chain }, ANY)
+    let (leaf_key, middle_key) = (Key::generate().unwrap(), Key::generate().unwrap());
+    let connect_with = |chain: Vec<Vec<u8>>| {
+        let key = Key::from_pem(&leaf_key.to_pem()).unwrap();
+        dial_server(&cluster, &Credentials { key, chain }, ANY)
     };
     let (issuer_name, member_name) = (
         format!("prism issuer {}", node(1)),
         format!("prism server {}", node(5)),
     );
-    let direct = by(&issuer_key, &issuer_name, &leaf, &own);
+    let direct = sign_as(&issuer_key, &issuer_name, &leaf, &leaf_key);
     assert!(
-        come(vec![direct, issuer.clone()]).is_ok(),
+        connect_with(vec![direct, issuer.clone()]).is_ok(),
         "as it should be"
     );
-    let below = by(&between, "middle", &leaf, &own);
-    let made = by(&issuer_key, &issuer_name, &middle, &between);
+    let leaf_cert = sign_as(&middle_key, "middle", &leaf, &leaf_key);
+    let middle_cert = sign_as(&issuer_key, &issuer_name, &middle, &middle_key);
     assert!(
-        come(vec![below.clone(), made, issuer]).is_err(),
+        connect_with(vec![leaf_cert.clone(), middle_cert, issuer]).is_err(),
         "an issuer beneath an issuer"
     );
-    let made = by(&member.key, &member_name, &middle, &between);
-    let [shown, above] = [0, 1].map(|n| member.chain[n].clone());
-    let chain = vec![below, made, shown.clone(), above.clone()];
-    assert!(come(chain).is_err(), "an issuer beneath a member");
-    let direct = by(&member.key, &member_name, &leaf, &own);
+    let middle_cert = sign_as(&member.key, &member_name, &middle, &middle_key);
+    let [member_cert, member_issuer] = [0, 1].map(|n| member.chain[n].clone());
+    let chain = vec![
+        leaf_cert,
+        middle_cert,
+        member_cert.clone(),
+        member_issuer.clone(),
+    ];
+    assert!(connect_with(chain).is_err(), "an issuer beneath a member");
+    let direct = sign_as(&member.key, &member_name, &leaf, &leaf_key);
     assert!(
-        come(vec![direct, shown, above]).is_err(),
+        connect_with(vec![direct, member_cert, member_issuer]).is_err(),
         "a member beneath a member"
     );
 }
 
 #[test]
-fn a_request_gives_nothing_but_its_key() {
+fn only_the_key_of_a_signing_request_is_used() {
     let cluster = Cluster::new(1);
     let key = Key::generate().unwrap();
     let pair = KeyPair::from_pem(&key.to_pem()).unwrap();
-    let mut asks = CertificateParams::new(vec!["root.example".to_owned()]).unwrap();
-    asks.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    asks.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    asks.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    let request = asks.serialize_request(&pair).unwrap().der().to_vec();
+    let mut requested = CertificateParams::new(vec!["root.example".to_owned()]).unwrap();
+    requested.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    requested.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    requested.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let request = requested.serialize_request(&pair).unwrap().der().to_vec();
     let issued = cluster
         .issuer
         .sign(&request, (Role::Worker, node(2)), Lifetime::day(now()))
         .unwrap();
-    let shown = Shown {
+    let credentials = Credentials {
         key,
         chain: issued.chain,
     };
-    let peer = come(&cluster, &shown, ANY).unwrap();
-    assert_eq!((peer.holder.role, peer.holder.id), (Role::Worker, node(2)));
+    let peer = dial_server(&cluster, &credentials, ANY).unwrap();
+    assert_eq!(
+        (peer.subject.role, peer.subject.id),
+        (Role::Worker, node(2))
+    );
     let trust = cluster.trust();
     let member = cluster.member(Role::Worker, 3);
     assert!(
-        shake((&shown, &trust), (&member, &trust), (ANY, ANY)).is_err(),
+        handshake((&credentials, &trust), (&member, &trust), (ANY, ANY)).is_err(),
         "it is no server"
     );
-    // Damaged ones: each byte in turn.
+    // Corrupt each byte of the request in turn.
     let mut seen = BTreeSet::new();
     for at in 0..request.len() {
         let mut bad = request.clone();
@@ -499,9 +549,9 @@ fn a_request_gives_nothing_but_its_key() {
             Err(why) => {
                 seen.insert(why.to_string());
             }
-            // A bit that says nothing: it is the same key's all the same.
+            // The changed bits are insignificant, so the certificate is for the same key.
             Ok(issued) => {
-                let same = Key::from_pem(&shown.key.to_pem()).unwrap();
+                let same = Key::from_pem(&credentials.key.to_pem()).unwrap();
                 let leaf = issued.chain[0].clone();
                 assert!(Issuer::new(cluster.id, same, leaf).is_ok(), "byte {at}");
             }
@@ -526,7 +576,7 @@ fn a_request_gives_nothing_but_its_key() {
 }
 
 #[test]
-fn the_denied_are_denied_at_once_with_all_beneath_them() {
+fn denial_is_immediate_and_covers_issued_certificates() {
     let cluster = Cluster::new(1);
     let second = Cluster::issuer(&cluster.root, cluster.id, node(7), Lifetime::year(now()));
     let by_second = cluster.member_of(&second, Role::Worker, 4, Lifetime::day(now()));
@@ -535,9 +585,13 @@ fn the_denied_are_denied_at_once_with_all_beneath_them() {
         cluster.member(Role::Server, 1),
     );
     let trust = cluster.trust();
-    let come = |who: &Shown| shake((&server, &trust), (who, &cluster.trust()), (ANY, ANY));
-    let (peer, other) = (come(&worker).unwrap(), come(&by_second).unwrap());
-    assert!(trust.still(&peer).is_ok());
+    let connect_as =
+        |client: &Credentials| handshake((&server, &trust), (client, &cluster.trust()), (ANY, ANY));
+    let (peer, other) = (
+        connect_as(&worker).unwrap(),
+        connect_as(&by_second).unwrap(),
+    );
+    assert!(trust.check_not_denied(&peer).is_ok());
     let deny = |nodes: &[NodeId], certificates: &[&[u8]]| {
         trust.set_denied(DenyList {
             nodes: nodes.iter().copied().collect(),
@@ -546,44 +600,44 @@ fn the_denied_are_denied_at_once_with_all_beneath_them() {
         });
     };
     deny(&[node(2)], &[]);
-    assert_eq!(come(&worker).unwrap_err().kind(), "denied");
+    assert_eq!(connect_as(&worker).unwrap_err().kind(), "denied");
     assert_eq!(
-        trust.still(&peer).unwrap_err().kind(),
+        trust.check_not_denied(&peer).unwrap_err().kind(),
         "denied",
         "while it is connected"
     );
-    assert!(trust.still(&other).is_ok() && come(&by_second).is_ok());
+    assert!(trust.check_not_denied(&other).is_ok() && connect_as(&by_second).is_ok());
     deny(&[], &[&worker.chain[0]]);
-    assert!(come(&worker).is_err() && trust.still(&peer).is_err());
+    assert!(connect_as(&worker).is_err() && trust.check_not_denied(&peer).is_err());
     assert!(
-        come(&cluster.member(Role::Worker, 2)).is_ok(),
+        connect_as(&cluster.member(Role::Worker, 2)).is_ok(),
         "another certificate of the same node"
     );
     deny(&[], &[&by_second.chain[1]]);
     assert!(
-        come(&by_second).is_err() && trust.still(&other).is_err(),
+        connect_as(&by_second).is_err() && trust.check_not_denied(&other).is_err(),
         "an issuer, with what it signed"
     );
-    assert!(come(&worker).is_ok());
+    assert!(connect_as(&worker).is_ok());
     deny(&[node(7)], &[]);
     assert!(
-        come(&by_second).is_err(),
+        connect_as(&by_second).is_err(),
         "a server, with what its issuer signed"
     );
     trust.set_denied(DenyList {
-        all_but: Some([node(2)].into()),
+        allowlist: Some([node(2)].into()),
         ..DenyList::default()
     });
-    assert!(come(&worker).is_ok() && trust.still(&peer).is_ok());
-    assert!(come(&by_second).is_err());
+    assert!(connect_as(&worker).is_ok() && trust.check_not_denied(&peer).is_ok());
+    assert!(connect_as(&by_second).is_err());
     deny(&[], &[]);
-    assert!(come(&by_second).is_ok());
+    assert!(connect_as(&by_second).is_ok());
 }
 
 #[test]
-fn a_root_is_changed_without_a_moment_in_which_members_do_not_know_each_other() {
+fn root_rotation_leaves_no_gap_in_trust() {
     let cluster = Cluster::new(1);
-    let next = Root::found(cluster.id, Lifetime::decade(now())).unwrap();
+    let next = Root::generate(cluster.id, Lifetime::decade(now())).unwrap();
     let issuer = Cluster::issuer(&next, cluster.id, node(1), Lifetime::year(now()));
     let (old, new) = (
         cluster.root.certificate().to_vec(),
@@ -595,22 +649,23 @@ fn a_root_is_changed_without_a_moment_in_which_members_do_not_know_each_other() 
         cluster.member_of(&issuer, Role::Worker, 2, Lifetime::day(now())),
     );
     let trust = cluster.trust();
-    let come = |who: &Shown| shake((&server, &trust), (who, &cluster.trust()), (ANY, ANY));
-    assert!(come(&before).is_ok() && come(&after).is_err());
+    let connect_as =
+        |client: &Credentials| handshake((&server, &trust), (client, &cluster.trust()), (ANY, ANY));
+    assert!(connect_as(&before).is_ok() && connect_as(&after).is_err());
     trust.set_roots(&[old.clone(), new.clone()]).unwrap();
-    assert!(come(&before).is_ok() && come(&after).is_ok());
+    assert!(connect_as(&before).is_ok() && connect_as(&after).is_ok());
     trust.set_roots(&[new]).unwrap();
-    assert!(come(&before).is_err() && come(&after).is_ok());
+    assert!(connect_as(&before).is_err() && connect_as(&after).is_ok());
     assert!(
         trust.set_roots(&[]).is_err(),
         "nobody would be let in for ever"
     );
     assert!(trust.set_roots(&[b"nothing".to_vec()]).is_err());
-    assert!(come(&after).is_ok(), "and nothing changed");
+    assert!(connect_as(&after).is_ok(), "and nothing changed");
 }
 
 #[test]
-fn keys_and_roots_are_read_back_and_others_are_refused() {
+fn keys_and_roots_reload_and_invalid_ones_are_rejected() {
     let cluster = Cluster::new(1);
     let pem = cluster.root.key().to_pem();
     let key = Key::from_pem(&pem).unwrap();

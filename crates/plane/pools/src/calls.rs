@@ -75,7 +75,7 @@ impl ProviderCaller {
         let secret = JoinSecret::generate()
             .inspect_err(|error| tracing::error!(%error, "cannot create a join token"))
             .ok()?;
-        let (time, entropy) = self.control.mint();
+        let (time, entropy) = self.control.new_id_parts();
         let id = TokenId::new(time, entropy);
         let launch = PoolCommand::Launch {
             pool: pool.clone(),

@@ -27,7 +27,7 @@ pub fn run(mut leaders: LeaderWatch, settings: PoolSettings) -> BoxFuture<'stati
                 settings: Arc::clone(&settings),
             };
             tokio::select! {
-                () = leaders.over(&control) => {}
+                () = leaders.wait_deposed(&control) => {}
                 () = serve(&caller) => {}
             }
         }

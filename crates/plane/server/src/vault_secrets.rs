@@ -27,14 +27,18 @@ impl SecretReader for VaultReader {
 
 fn rejection(error: VaultError) -> Rejection {
     match error {
-        VaultError::Away { place, why, .. } => Rejection::retryable(
+        VaultError::Unavailable {
+            endpoint: place,
+            why,
+            ..
+        } => Rejection::retryable(
             Reason::WrongState,
             format!("Vault is unavailable: {place}: {why}; check it with: vault status"),
         ),
-        VaultError::Config { .. } | VaultError::Refused { .. } => {
+        VaultError::Config { .. } | VaultError::Rejected { .. } => {
             Rejection::new(Reason::Invalid, error.to_string())
         }
-        VaultError::File { .. } | VaultError::Strange { .. } => {
+        VaultError::File { .. } | VaultError::InvalidResponse { .. } => {
             Rejection::new(Reason::WrongState, error.to_string())
         }
     }

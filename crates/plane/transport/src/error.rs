@@ -2,40 +2,40 @@
 
 use std::io;
 
-/// Why a connection ended, or did not begin.
+/// Why a connection closed or could not be established.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// The other end closed it.
+    /// The peer closed the connection.
     #[error("the other end closed the connection")]
     Closed,
-    /// This end has nothing more to say.
+    /// This side closed the connection.
     #[error("this end closed the connection")]
-    Over,
+    ClosedLocally,
     /// The stream failed.
     #[error("the connection broke: {0}")]
     Broken(#[from] io::Error),
-    /// Nothing came, not even a sign of life.
+    /// Nothing, not even a keepalive, was received for this many seconds.
     #[error("received nothing from the other end for {0} s")]
     Silent(u64),
-    /// The other end is none of ours.
+    /// The peer uses another protocol.
     #[error("the other end does not speak this protocol")]
-    Stranger,
+    UnknownProtocol,
     /// No version is common to both ends.
     #[error(
         "the other end speaks {}, but this node needs {}; upgrade the older node to within one version of the newer",
         versions(*theirs_min, *theirs_max), versions(*ours_min, *ours_max)
     )]
     Version {
-        /// The oldest that the other end speaks.
+        /// The peer's oldest supported version.
         theirs_min: u16,
-        /// The newest.
+        /// The peer's newest supported version.
         theirs_max: u16,
-        /// The oldest that this end speaks.
+        /// This side's oldest supported version.
         ours_min: u16,
-        /// The newest.
+        /// This side's newest supported version.
         ours_max: u16,
     },
-    /// What came breaks the protocol.
+    /// The peer violated the protocol.
     #[error("the other end broke the protocol: {0}")]
     Protocol(&'static str),
 }

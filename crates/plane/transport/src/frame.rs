@@ -5,35 +5,36 @@ use std::collections::HashMap;
 
 use crate::WireError;
 
-/// Most bytes of a body.
+/// Maximum size of a frame body, in bytes.
 pub const BODY_MAX: usize = 32 << 10;
 
-/// Bytes of a head: length of the body (4), kind (1), whether it is the last (1), zero (2), number (8); little endian.
-pub const HEAD: usize = 16;
+/// Header size in bytes. The little-endian fields are body length (4), kind (1), final-frame flag
+/// (1), reserved zeros (2) and number (8).
+pub const HEADER_LEN: usize = 16;
 
-/// What a frame is part of.
+/// The type of message that a frame belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FrameKind {
-    /// A message of the session; their number is 0, and they keep their order.
+    /// A session message. These have the number 0 and are delivered in order.
     Message = 1,
-    /// A call, by its number.
+    /// An RPC call, identified by its number.
     Call = 2,
-    /// The answer to the call of this number.
-    Answer = 3,
-    /// Nobody waits for this call any more.
+    /// The response to the call with this number.
+    Response = 3,
+    /// Cancels the call with this number.
     Cancel = 4,
-    /// A sign of life, to be answered with its number.
+    /// A keepalive, whose number the peer must echo.
     Ping = 5,
-    /// That answer.
+    /// The response to a ping.
     Pong = 6,
 }
 
 impl FrameKind {
-    fn of(byte: u8) -> Option<Self> {
+    fn from_byte(byte: u8) -> Option<Self> {
         [
             Self::Message,
             Self::Call,
-            Self::Answer,
+            Self::Response,
             Self::Cancel,
             Self::Ping,
             Self::Pong,
@@ -42,13 +43,13 @@ impl FrameKind {
         .find(|kind| *kind as u8 == byte)
     }
 
-    /// Whether it has a body.
+    /// Whether frames of this kind have a body.
     fn has_body(self) -> bool {
-        matches!(self, Self::Message | Self::Call | Self::Answer)
+        matches!(self, Self::Message | Self::Call | Self::Response)
     }
 }
 
-/// The head of a frame.
+/// A decoded frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHeader {
     #[doc(hidden)]
@@ -63,8 +64,8 @@ pub struct FrameHeader {
 
 impl FrameHeader {
     #[doc(hidden)]
-    pub fn encode(self) -> [u8; HEAD] {
-        let mut out = [0; HEAD];
+    pub fn encode(self) -> [u8; HEADER_LEN] {
+        let mut out = [0; HEADER_LEN];
         let length = u32::try_from(self.length).expect("a body fits");
         out[..4].copy_from_slice(&length.to_le_bytes());
         out[4] = self.kind as u8;
@@ -74,14 +75,15 @@ impl FrameHeader {
     }
 
     #[doc(hidden)]
-    pub fn decode(bytes: [u8; HEAD]) -> Result<Self, WireError> {
+    pub fn decode(bytes: [u8; HEADER_LEN]) -> Result<Self, WireError> {
         let [a, b, c, d, kind, last, 0, 0, number @ ..] = bytes else {
             return Err(WireError::Protocol(
                 "reserved bytes in a frame header are not zero",
             ));
         };
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
-        let kind = FrameKind::of(kind).ok_or(WireError::Protocol("a frame of an unknown kind"))?;
+        let kind =
+            FrameKind::from_byte(kind).ok_or(WireError::Protocol("a frame of an unknown kind"))?;
         if last > 1 {
             return Err(WireError::Protocol("invalid final-frame flag"));
         }
@@ -102,25 +104,25 @@ impl FrameHeader {
     }
 }
 
-/// How much may be on its way at once.
+/// Limits on message reassembly.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Bytes of one message.
+    /// Maximum size of one message, in bytes.
     pub message: usize,
-    /// Bytes of all messages that are not whole yet.
-    pub all: usize,
-    /// How many these may be.
+    /// Maximum total size of incomplete messages, in bytes.
+    pub total: usize,
+    /// Maximum number of incomplete messages.
     pub count: usize,
 }
 
-/// Puts messages together.
+/// Reassembles frames into messages.
 #[derive(Debug)]
 pub struct Assembler {
     limits: Limits,
     #[doc(hidden)]
     pub parts: HashMap<(FrameKind, u64), Vec<u8>>,
     #[doc(hidden)]
-    pub held: usize,
+    pub buffered: usize,
 }
 
 impl Assembler {
@@ -129,46 +131,50 @@ impl Assembler {
         Self {
             limits,
             parts: HashMap::new(),
-            held: 0,
+            buffered: 0,
         }
     }
 
-    /// Lets go of what there is of a message.
-    pub(crate) fn forget(&mut self, head: FrameHeader) {
-        if let Some(parts) = self.parts.remove(&(head.kind, head.number)) {
-            self.held -= parts.len();
+    /// Discards the buffered frames of a message.
+    pub(crate) fn discard(&mut self, header: FrameHeader) {
+        if let Some(parts) = self.parts.remove(&(header.kind, header.number)) {
+            self.buffered -= parts.len();
         }
     }
 
-    /// Takes a frame; answers the message if it is whole now.
-    pub fn take(&mut self, head: FrameHeader, body: Vec<u8>) -> Result<Option<Vec<u8>>, WireError> {
-        let key = (head.kind, head.number);
+    /// Adds a frame, and returns the message if it is now complete.
+    pub fn push(
+        &mut self,
+        header: FrameHeader,
+        body: Vec<u8>,
+    ) -> Result<Option<Vec<u8>>, WireError> {
+        let key = (header.kind, header.number);
         let before = self.parts.get(&key).map_or(0, Vec::len);
         if before + body.len() > self.limits.message {
             return Err(WireError::Protocol("a message is too long"));
         }
-        if head.last && before == 0 {
+        if header.last && before == 0 {
             self.parts.remove(&key);
             return Ok(Some(body));
         }
-        if !head.last && body.is_empty() {
-            // It would cost us and not the sender.
+        if !header.last && body.is_empty() {
+            // Empty fragments would consume resources here at no cost to the sender.
             return Err(WireError::Protocol("empty message fragment"));
         }
-        self.held += body.len();
-        if self.held > self.limits.all {
+        self.buffered += body.len();
+        if self.buffered > self.limits.total {
             return Err(WireError::Protocol("too many bytes in incomplete messages"));
         }
         let parts = self.parts.entry(key).or_default();
         parts.extend_from_slice(&body);
-        if !head.last {
+        if !header.last {
             if self.parts.len() > self.limits.count {
                 return Err(WireError::Protocol("too many incomplete messages"));
             }
             return Ok(None);
         }
-        let whole = self.parts.remove(&key).unwrap_or_default();
-        self.held -= whole.len();
-        Ok(Some(whole))
+        let message = self.parts.remove(&key).unwrap_or_default();
+        self.buffered -= message.len();
+        Ok(Some(message))
     }
 }

@@ -1,6 +1,6 @@
 //! Private items that this crate's tests use. Other crates must not use them.
 
-pub use crate::calls::{AT_ONCE, CallGuard, PendingCalls};
-pub use crate::frame::{Assembler, BODY_MAX, FrameHeader, FrameKind, HEAD, Limits};
-pub use crate::greet::{choose, greeting};
+pub use crate::calls::{CallGuard, PENDING_CALLS_MAX, PendingCalls};
+pub use crate::frame::{Assembler, BODY_MAX, FrameHeader, FrameKind, HEADER_LEN, Limits};
+pub use crate::handshake::{choose_version, greeting};
 pub use crate::versions::OURS;

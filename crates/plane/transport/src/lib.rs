@@ -4,26 +4,28 @@
 
 #![forbid(unsafe_code)]
 
-mod answer;
-mod ask;
 mod call_codec;
 mod calls;
-mod carry;
 mod error;
 mod frame;
-mod greet;
+mod handshake;
 #[doc(hidden)]
 pub mod internals;
 mod legacy;
 mod limits;
 mod message;
 mod read;
+mod relay;
 mod request;
+mod rpc_client;
+mod rpc_server;
 mod versions;
 mod write;
 
-pub use ask::RemoteNode;
-pub use carry::{GreetedStream, Link, carry_control, carry_greeted, carry_worker, greet_control};
 pub use error::{WireError, versions};
 pub use message::SessionMessage;
+pub use relay::{
+    Link, NegotiatedStream, handshake_with_control, relay_control, relay_negotiated, relay_worker,
+};
+pub use rpc_client::RemoteNode;
 pub use versions::PROTOCOL_VERSIONS;

@@ -6,7 +6,7 @@ use crate::versions::NAMED;
 /// A worker's limits. The largest message is a job with its files.
 pub(crate) const TO_WORKER: Limits = Limits {
     message: 160 << 20,
-    all: 192 << 20,
+    total: 192 << 20,
     count: 128,
 };
 
@@ -15,7 +15,7 @@ pub(crate) fn to_control(version: u16) -> Limits {
     let message = if version < NAMED { 12 << 20 } else { 24 << 20 };
     Limits {
         message,
-        all: 4 * message,
+        total: 4 * message,
         count: 128,
     }
 }

@@ -9,16 +9,16 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use crate::WireError;
-use crate::answer::CallDispatcher;
 use crate::calls::PendingCalls;
-use crate::frame::{Assembler, FrameHeader, FrameKind, HEAD, Limits};
+use crate::frame::{Assembler, FrameHeader, FrameKind, HEADER_LEN, Limits};
 use crate::message::SessionMessage;
+use crate::rpc_server::CallDispatcher;
 use crate::write::SendQueues;
 
-/// How long nothing may come, signs of life included.
-pub(crate) const SILENCE: Duration = Duration::from_secs(15);
+/// The connection closes if nothing, not even a keepalive, arrives for this long.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Time from one end to the other and back, in microseconds; 0 before it was measured.
+/// The round-trip time in microseconds, or 0 before the first measurement.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RoundTrip {
     micros: Arc<AtomicU64>,
@@ -26,15 +26,15 @@ pub(crate) struct RoundTrip {
 }
 
 impl RoundTrip {
-    /// A sign was sent, so long after the connection began.
+    /// Records a ping sent `since` after the connection started, and returns its number.
     pub(crate) fn sent(&self, since: Duration) -> u64 {
         let at = u64::try_from(since.as_micros()).unwrap_or(u64::MAX).max(1);
         self.sent.store(at, Ordering::Relaxed);
         at
     }
 
-    /// Its answer has come. One to another sign is nobody's.
-    fn answered(&self, number: u64, since: Duration) {
+    /// Records a pong. It is ignored unless it matches the latest ping.
+    fn record_pong(&self, number: u64, since: Duration) {
         if number != 0 && self.sent.swap(0, Ordering::Relaxed) == number {
             let now = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
             self.micros
@@ -50,37 +50,37 @@ impl RoundTrip {
     }
 }
 
-/// When something came last from the other end.
+/// When the last frame arrived from the peer.
 #[derive(Clone, Debug)]
 pub(crate) struct LastReceived {
-    began: Instant,
+    started: Instant,
     micros: Arc<AtomicU64>,
 }
 
 impl LastReceived {
-    /// Something came, for the first time: a greeting.
-    pub(crate) fn first() -> Self {
+    /// Starts tracking, with the handshake as the first received data.
+    pub(crate) fn now() -> Self {
         Self {
-            began: Instant::now(),
+            started: Instant::now(),
             micros: Arc::default(),
         }
     }
 
-    fn again(&self) {
-        let micros = u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX);
+    fn touch(&self) {
+        let micros = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.micros.store(micros, Ordering::Relaxed);
     }
 
-    /// How long nothing has come.
+    /// Time since the last frame.
     pub(crate) fn silence(&self) -> Duration {
-        let heard = Duration::from_micros(self.micros.load(Ordering::Relaxed));
-        self.began.elapsed().saturating_sub(heard)
+        let last = Duration::from_micros(self.micros.load(Ordering::Relaxed));
+        self.started.elapsed().saturating_sub(last)
     }
 
-    /// Ends when nothing has come for so long.
-    pub(crate) async fn silent_for(&self, long: Duration) {
+    /// Waits until nothing has arrived for `timeout`.
+    pub(crate) async fn silent_for(&self, timeout: Duration) {
         loop {
-            match long.saturating_sub(self.silence()) {
+            match timeout.saturating_sub(self.silence()) {
                 Duration::ZERO => return,
                 left => sleep(left).await,
             }
@@ -88,128 +88,130 @@ impl LastReceived {
     }
 }
 
-/// Who gets what comes in.
+/// The destinations of incoming messages.
 pub(crate) struct InboundRoutes<M> {
     /// The session's messages.
     pub(crate) session: mpsc::Sender<M>,
-    /// Answers to calls of this end, if it makes any.
+    /// Receives responses, if this side makes calls.
     pub(crate) calls: Option<Arc<PendingCalls>>,
-    /// Calls, if this end answers them.
-    pub(crate) answers: Option<CallDispatcher>,
-    /// For signs in answer to signs.
-    pub(crate) lanes: SendQueues,
-    /// Where the way is measured.
+    /// Receives calls, if this side serves them.
+    pub(crate) dispatcher: Option<CallDispatcher>,
+    /// Used to send pongs.
+    pub(crate) queues: SendQueues,
+    /// Updated by pongs.
     pub(crate) round_trip: RoundTrip,
-    /// When the connection began.
-    pub(crate) began: Instant,
-    /// What is spoken.
+    /// When the connection started.
+    pub(crate) started: Instant,
+    /// The negotiated protocol version.
     pub(crate) version: u16,
-    /// Noted at each frame.
-    pub(crate) heard: LastReceived,
+    /// Updated on every frame.
+    pub(crate) last_received: LastReceived,
 }
 
 impl<M> InboundRoutes<M> {
-    /// Whether an answer of this number is waited for.
+    /// Whether a response with this number is expected.
     fn expects(&self, number: u64) -> bool {
-        // An end that asks nothing refuses the answer when it is whole.
+        // A side that makes no calls rejects the response once it is complete.
         self.calls
             .as_ref()
             .is_none_or(|calls| calls.expects(number))
     }
 }
 
-/// Reads until the connection is over; answers why.
-pub(crate) async fn read<R, M>(from: R, readers: InboundRoutes<M>, limits: Limits) -> WireError
+/// Reads until the connection closes, and returns the reason.
+pub(crate) async fn read<R, M>(reader: R, routes: InboundRoutes<M>, limits: Limits) -> WireError
 where
     R: AsyncRead + Unpin,
     M: SessionMessage,
 {
-    // One timer for all frames: it is set anew when it has run down and not at each of them.
-    let silent = readers.heard.silent_for(SILENCE);
+    // Use one timer that is rearmed when it fires, instead of resetting it on every frame.
+    let silent = routes.last_received.silent_for(IDLE_TIMEOUT);
     tokio::select! {
         biased;
-        read = read_all(from, &readers, limits) => match read {
+        read = read_all(reader, &routes, limits) => match read {
             Err(why) => why,
             Ok(never) => match never {},
         },
-        () = silent => WireError::Silent(SILENCE.as_secs()),
+        () = silent => WireError::Silent(IDLE_TIMEOUT.as_secs()),
     }
 }
 
 async fn read_all<R, M>(
-    from: R,
-    readers: &InboundRoutes<M>,
+    reader: R,
+    routes: &InboundRoutes<M>,
     limits: Limits,
 ) -> Result<std::convert::Infallible, WireError>
 where
     R: AsyncRead + Unpin,
     M: SessionMessage,
 {
-    let mut from = tokio::io::BufReader::new(from);
-    let mut parts = Assembler::new(limits);
+    let mut reader = tokio::io::BufReader::new(reader);
+    let mut assembler = Assembler::new(limits);
     loop {
-        let (head, body) = next(&mut from).await?;
-        readers.heard.again();
-        match head.kind {
-            FrameKind::Ping => readers.lanes.sign(FrameKind::Pong, head.number),
+        let (header, body) = read_frame(&mut reader).await?;
+        routes.last_received.touch();
+        match header.kind {
+            FrameKind::Ping => routes.queues.keepalive(FrameKind::Pong, header.number),
             FrameKind::Pong => {
-                let since = readers.began.elapsed();
-                readers.round_trip.answered(head.number, since);
+                let since = routes.started.elapsed();
+                routes.round_trip.record_pong(header.number, since);
             }
             FrameKind::Cancel => {
-                if let Some(answers) = &readers.answers {
-                    answers.cancel(head.number);
+                if let Some(dispatcher) = &routes.dispatcher {
+                    dispatcher.cancel(header.number);
                 }
             }
-            // A call that was given up may be answered all the same.
-            FrameKind::Answer if !readers.expects(head.number) => parts.forget(head),
-            FrameKind::Message | FrameKind::Call | FrameKind::Answer => {
-                if let Some(whole) = parts.take(head, body)? {
-                    deliver(readers, head, whole).await?;
+            // A cancelled call may still get a response.
+            FrameKind::Response if !routes.expects(header.number) => assembler.discard(header),
+            FrameKind::Message | FrameKind::Call | FrameKind::Response => {
+                if let Some(payload) = assembler.push(header, body)? {
+                    deliver(routes, header, payload).await?;
                 }
             }
         }
     }
 }
 
-async fn next<R: AsyncRead + Unpin>(from: &mut R) -> Result<(FrameHeader, Vec<u8>), WireError> {
-    let mut head = [0; HEAD];
-    let first = from.read(&mut head).await?;
+async fn read_frame<R: AsyncRead + Unpin>(
+    reader: &mut R,
+) -> Result<(FrameHeader, Vec<u8>), WireError> {
+    let mut header = [0; HEADER_LEN];
+    let first = reader.read(&mut header).await?;
     if first == 0 {
         return Err(WireError::Closed);
     }
-    from.read_exact(&mut head[first..]).await?;
-    let head = FrameHeader::decode(head)?;
-    let mut body = vec![0; head.length];
-    from.read_exact(&mut body).await?;
-    Ok((head, body))
+    reader.read_exact(&mut header[first..]).await?;
+    let header = FrameHeader::decode(header)?;
+    let mut body = vec![0; header.length];
+    reader.read_exact(&mut body).await?;
+    Ok((header, body))
 }
 
 async fn deliver<M: SessionMessage>(
-    readers: &InboundRoutes<M>,
-    head: FrameHeader,
-    whole: Vec<u8>,
+    routes: &InboundRoutes<M>,
+    header: FrameHeader,
+    payload: Vec<u8>,
 ) -> Result<(), WireError> {
-    match head.kind {
-        FrameKind::Call => match &readers.answers {
-            Some(answers) => answers.call(head.number, &whole),
+    match header.kind {
+        FrameKind::Call => match &routes.dispatcher {
+            Some(dispatcher) => dispatcher.call(header.number, &payload),
             None => Err(WireError::Protocol("unexpected call")),
         },
-        FrameKind::Answer => match &readers.calls {
+        FrameKind::Response => match &routes.calls {
             Some(calls) => {
-                calls.answered(head.number, whole);
+                calls.complete(header.number, payload);
                 Ok(())
             }
             None => Err(WireError::Protocol("unexpected response")),
         },
         _ => {
-            let message = M::decode(readers.version, &whole)
+            let message = M::decode(routes.version, &payload)
                 .ok_or(WireError::Protocol("malformed message"))?;
-            readers
+            routes
                 .session
                 .send(message)
                 .await
-                .map_err(|_| WireError::Over)
+                .map_err(|_| WireError::ClosedLocally)
         }
     }
 }

@@ -9,16 +9,17 @@ use tokio::sync::{Notify, mpsc};
 use crate::calls::PendingCalls;
 use crate::frame::{BODY_MAX, FrameHeader, FrameKind};
 
-/// Messages that wait in a lane; a full lane makes the sender wait.
-const LANE: usize = 64;
+/// Capacity of the session and call queues. A full queue blocks the sender.
+const QUEUE_CAPACITY: usize = 64;
 
-/// Signs that wait. Those for which there is no room are dropped: then the other end does not read.
-const SIGNS: usize = 1_024;
+/// Capacity of the keepalive queue. Excess frames are dropped, because a full queue means that the
+/// peer is not reading.
+const KEEPALIVE_QUEUE_CAPACITY: usize = 1_024;
 
-/// Calls and answers that are written by turns.
-const AT_ONCE: usize = 32;
+/// Maximum number of calls and responses whose frames are interleaved.
+const INTERLEAVED_MAX: usize = 32;
 
-/// A message on its way out.
+/// A message waiting to be written.
 #[derive(Debug)]
 pub(crate) struct OutgoingMessage {
     pub(crate) kind: FrameKind,
@@ -26,70 +27,70 @@ pub(crate) struct OutgoingMessage {
     pub(crate) body: Vec<u8>,
 }
 
-/// Where messages are put.
+/// The sending ends of a connection's outgoing queues.
 #[derive(Clone, Debug)]
 pub(crate) struct SendQueues {
-    /// Signs.
-    signs: mpsc::Sender<OutgoingMessage>,
+    /// Pings and pongs.
+    keepalives: mpsc::Sender<OutgoingMessage>,
     /// The session's messages, in order.
     pub(crate) session: mpsc::Sender<OutgoingMessage>,
-    /// Calls and answers.
+    /// Calls and responses.
     pub(crate) calls: mpsc::Sender<OutgoingMessage>,
 }
 
 impl SendQueues {
-    /// Puts a sign where signs wait, if there is room.
-    pub(crate) fn sign(&self, kind: FrameKind, number: u64) {
-        let sign = OutgoingMessage {
+    /// Queues a ping or pong, unless the queue is full.
+    pub(crate) fn keepalive(&self, kind: FrameKind, number: u64) {
+        let keepalive = OutgoingMessage {
             kind,
             number,
             body: Vec::new(),
         };
-        let _dropped = self.signs.try_send(sign);
+        let _ = self.keepalives.try_send(keepalive);
     }
 }
 
-/// The other ends of the lanes.
+/// The receiving ends of the outgoing queues.
 #[derive(Debug)]
 pub(crate) struct QueueReceivers {
-    signs: mpsc::Receiver<OutgoingMessage>,
+    keepalives: mpsc::Receiver<OutgoingMessage>,
     session: mpsc::Receiver<OutgoingMessage>,
     calls: mpsc::Receiver<OutgoingMessage>,
 }
 
-/// New lanes.
-pub(crate) fn lanes() -> (SendQueues, QueueReceivers) {
-    let (signs, signs_out) = mpsc::channel(SIGNS);
-    let (session, session_out) = mpsc::channel(LANE);
-    let (calls, calls_out) = mpsc::channel(LANE);
+/// Creates the outgoing queues.
+pub(crate) fn send_queues() -> (SendQueues, QueueReceivers) {
+    let (keepalives, keepalives_out) = mpsc::channel(KEEPALIVE_QUEUE_CAPACITY);
+    let (session, session_out) = mpsc::channel(QUEUE_CAPACITY);
+    let (calls, calls_out) = mpsc::channel(QUEUE_CAPACITY);
     (
         SendQueues {
-            signs,
+            keepalives,
             session,
             calls,
         },
         QueueReceivers {
-            signs: signs_out,
+            keepalives: keepalives_out,
             session: session_out,
             calls: calls_out,
         },
     )
 }
 
-/// A message of which a part is written.
+/// A partially written message.
 struct PartialMessage {
     message: OutgoingMessage,
-    at: usize,
-    /// Whether it is a call that nobody waits for any more.
-    given_up: bool,
+    offset: usize,
+    /// Whether this is a call that has been cancelled.
+    cancelled: bool,
 }
 
 impl PartialMessage {
     fn new(message: OutgoingMessage) -> Self {
         Self {
             message,
-            at: 0,
-            given_up: false,
+            offset: 0,
+            cancelled: false,
         }
     }
 
@@ -101,25 +102,25 @@ impl PartialMessage {
         })
     }
 
-    /// Writes its next frame; answers whether that was the last.
-    async fn write<W: AsyncWrite + Unpin>(&mut self, to: &mut W) -> io::Result<bool> {
+    /// Writes the next frame, and returns whether it was the last.
+    async fn write<W: AsyncWrite + Unpin>(&mut self, writer: &mut W) -> io::Result<bool> {
         let OutgoingMessage { kind, number, body } = &self.message;
-        let end = body.len().min(self.at + BODY_MAX);
-        let part = &body[self.at..end];
-        let head = FrameHeader {
+        let end = body.len().min(self.offset + BODY_MAX);
+        let part = &body[self.offset..end];
+        let header = FrameHeader {
             kind: *kind,
             last: end == body.len(),
             number: *number,
             length: part.len(),
         };
-        to.write_all(&head.encode()).await?;
-        to.write_all(part).await?;
-        self.at = end;
-        Ok(head.last)
+        writer.write_all(&header.encode()).await?;
+        writer.write_all(part).await?;
+        self.offset = end;
+        Ok(header.last)
     }
 }
 
-/// Messages of which parts are written, by turns.
+/// The messages being written, whose frames are interleaved.
 #[derive(Default)]
 struct PartialWrites {
     session: Option<PartialMessage>,
@@ -131,46 +132,46 @@ impl PartialWrites {
         self.session.is_none() && self.calls.is_empty()
     }
 
-    /// Takes a call or an answer, unless it is a call that was given up meanwhile.
-    fn take(&mut self, message: OutgoingMessage, calls: Option<&PendingCalls>) {
+    /// Adds a call or response, unless it is a call that has been cancelled.
+    fn push(&mut self, message: OutgoingMessage, calls: Option<&PendingCalls>) {
         let wanted =
-            message.kind != FrameKind::Call || calls.is_none_or(|c| c.write(message.number));
+            message.kind != FrameKind::Call || calls.is_none_or(|c| c.mark_sent(message.number));
         if wanted {
             self.calls.push_back(PartialMessage::new(message));
         }
     }
 
-    /// Cancels what was given up: at once, or after its last frame.
+    /// Sends a cancellation for each cancelled call, immediately or after the call's last frame.
     async fn cancel<W: AsyncWrite + Unpin>(
         &mut self,
         calls: &PendingCalls,
-        to: &mut W,
+        writer: &mut W,
     ) -> io::Result<()> {
-        for number in calls.take_given_up() {
+        for number in calls.take_cancelled() {
             let part = self.calls.iter_mut().find(|c| c.message.number == number);
             match part {
-                Some(part) => part.given_up = true,
+                Some(part) => part.cancelled = true,
                 None => {
-                    PartialMessage::cancel(number).write(to).await?;
+                    PartialMessage::cancel(number).write(writer).await?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Writes one frame of the session's messages and one of the calls.
-    async fn write<W: AsyncWrite + Unpin>(&mut self, to: &mut W) -> io::Result<()> {
+    /// Writes one frame of the current session message and one frame of the next call.
+    async fn write<W: AsyncWrite + Unpin>(&mut self, writer: &mut W) -> io::Result<()> {
         if let Some(message) = &mut self.session
-            && message.write(to).await?
+            && message.write(writer).await?
         {
             self.session = None;
         }
         if let Some(mut call) = self.calls.pop_front() {
-            if !call.write(to).await? {
+            if !call.write(writer).await? {
                 self.calls.push_back(call);
-            } else if call.given_up {
+            } else if call.cancelled {
                 PartialMessage::cancel(call.message.number)
-                    .write(to)
+                    .write(writer)
                     .await?;
             }
         }
@@ -178,54 +179,52 @@ impl PartialWrites {
     }
 }
 
-/// Writes until it is told to finish and nothing waits any more, then closes the stream. `calls`: those of an end that asks.
-///
-/// # Errors
-/// The stream's.
+/// Writes frames until `finish` is notified and the queues are empty, then shuts the stream down.
+/// `calls` is set on the side that makes calls.
 pub(crate) async fn write<W>(
-    to: W,
-    mut waiting: QueueReceivers,
+    writer: W,
+    mut queues: QueueReceivers,
     calls: Option<&PendingCalls>,
     finish: &Notify,
 ) -> io::Result<()>
 where
     W: AsyncWrite + Unpin,
 {
-    let mut to = tokio::io::BufWriter::with_capacity(BODY_MAX, to);
-    let mut turns = PartialWrites::default();
-    let given_up = async || match calls {
-        Some(calls) => calls.some_given_up().await,
+    let mut writer = tokio::io::BufWriter::with_capacity(BODY_MAX, writer);
+    let mut writes = PartialWrites::default();
+    let cancelled = async || match calls {
+        Some(calls) => calls.wait_for_cancelled().await,
         None => std::future::pending().await,
     };
     loop {
-        while let Ok(sign) = waiting.signs.try_recv() {
-            PartialMessage::new(sign).write(&mut to).await?;
+        while let Ok(keepalive) = queues.keepalives.try_recv() {
+            PartialMessage::new(keepalive).write(&mut writer).await?;
         }
         if let Some(calls) = calls {
-            turns.cancel(calls, &mut to).await?;
+            writes.cancel(calls, &mut writer).await?;
         }
-        if turns.session.is_none() {
-            turns.session = waiting.session.try_recv().ok().map(PartialMessage::new);
+        if writes.session.is_none() {
+            writes.session = queues.session.try_recv().ok().map(PartialMessage::new);
         }
-        while turns.calls.len() < AT_ONCE
-            && let Ok(call) = waiting.calls.try_recv()
+        while writes.calls.len() < INTERLEAVED_MAX
+            && let Ok(call) = queues.calls.try_recv()
         {
-            turns.take(call, calls);
+            writes.push(call, calls);
         }
-        if turns.is_empty() {
-            to.flush().await?;
+        if writes.is_empty() {
+            writer.flush().await?;
             tokio::select! {
                 biased;
-                Some(sign) = waiting.signs.recv() => {
-                    PartialMessage::new(sign).write(&mut to).await?;
+                Some(keepalive) = queues.keepalives.recv() => {
+                    PartialMessage::new(keepalive).write(&mut writer).await?;
                 }
-                () = given_up() => {}
-                Some(message) = waiting.session.recv() => turns.session = Some(PartialMessage::new(message)),
-                Some(call) = waiting.calls.recv() => turns.take(call, calls),
-                () = finish.notified() => return to.shutdown().await,
+                () = cancelled() => {}
+                Some(message) = queues.session.recv() => writes.session = Some(PartialMessage::new(message)),
+                Some(call) = queues.calls.recv() => writes.push(call, calls),
+                () = finish.notified() => return writer.shutdown().await,
             }
             continue;
         }
-        turns.write(&mut to).await?;
+        writes.write(&mut writer).await?;
     }
 }

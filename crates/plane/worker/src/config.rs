@@ -5,60 +5,64 @@ use std::path::PathBuf;
 
 use prism_types::{Bytes, Labels, Millis, Name, NodeId, Resources};
 
-/// Tasks that ask for a sandbox and get none.
+/// Which tasks run unsandboxed if the sandbox that they request is unavailable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum PlainInstead {
-    /// No task: it waits for a machine that can make one.
+pub enum UnsandboxedFallback {
+    /// No task. They wait for a node that can create a sandbox.
     #[default]
     None,
-    /// Those with files on disk.
+    /// Tasks with files on disk.
     WithDisk,
-    /// All.
+    /// All tasks.
     All,
 }
 
 /// Settings of a worker.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Who it is.
+    /// The node's ID.
     pub node: NodeId,
-    /// Its name.
+    /// The node's name.
     pub name: Name,
-    /// Its labels.
+    /// The node's labels.
     pub labels: Labels,
-    /// Where its files are: `logs/`, `jobs/`, `scratch/`, `sandboxes/`, `snapshots/`.
+    /// The directory for `logs/`, `jobs/`, `scratch/`, `sandboxes/` and `snapshots/`.
     pub data_dir: PathBuf,
-    /// Where `contents/`, kept `volumes/` and `gpus/` are: there too, unless it shares them with the nodes of other runs.
+    /// The directory for `contents/`, persistent `volumes/` and `gpus/`. Equal to `data_dir`,
+    /// unless it is shared with the nodes of other runs.
     pub cache_dir: PathBuf,
-    /// Whether runs of the worker with that directory may have outlived it.
+    /// Returns whether the worker that used the given directory may have left runs behind.
     pub may_have_runs: fn(&std::path::Path) -> bool,
     /// Volumes, devices, registries and bucket.
     pub offers: crate::OfferConfig,
     /// The directories for the disks of VMs.
     pub storage_pools: BTreeMap<Name, PathBuf>,
-    /// What it offers; `None`: what the machine has.
+    /// The offered resources. `None` means all of the machine's.
     pub capacity: Option<Resources>,
-    /// What it offers in place of that from when this is set; it only grows.
+    /// Overrides `capacity` once it is set. It only grows.
     pub granted: tokio::sync::watch::Sender<Option<Resources>>,
-    /// Whether plain, unisolated tasks may run here.
+    /// Whether unsandboxed tasks may run here.
     pub allow_plain: bool,
-    /// Which tasks may run as plain processes though they ask for a sandbox, where none can be made for them.
-    pub plain_instead: PlainInstead,
-    /// Whether all work here is that of whoever started it, so that plain tasks find programs as that person does.
+    /// Which tasks may run unsandboxed if the sandbox that they request is unavailable.
+    pub unsandboxed_fallback: UnsandboxedFallback,
+    /// Whether unsandboxed tasks find programs through the worker's own environment. Set when all
+    /// work belongs to the user who started the worker.
     pub passes_own_env: bool,
-    /// Whether tasks that ask for no disk have their files on it too. The worker finds out by itself: nothing would count them in memory,
-    /// and where that space is full a program may go on without what it could not write.
+    /// Whether tasks that request no disk also store their files on disk. Detected by the worker:
+    /// in memory the files would not be accounted for, and a program might ignore failed writes
+    /// once that space is full.
     pub files_on_disk: bool,
-    /// Whether a task at its limit is refused memory rather than killed. The worker finds out by itself.
+    /// Whether allocations fail at a task's memory limit, instead of the task being killed. Detected by the worker.
     pub refuses_memory: bool,
-    /// Memory in use, as a share of all, above which nothing new is started (0 to 1). Default 0.8.
+    /// Fraction of memory in use (0 to 1) above which no new work starts. Default 0.8.
     pub pressure_memory: f64,
-    /// Disk in use, as a share of all, above which nothing new is started (0 to 1). Default 0.95: a laptop's disk is often
-    /// four fifths full for good.
+    /// Fraction of disk in use (0 to 1) above which no new work starts. Default 0.95, because
+    /// laptop disks are often permanently 80% full.
     pub pressure_disk: f64,
-    /// Bytes kept of each output stream of a run.
+    /// Bytes retained of each output stream of a run.
     pub log_bytes: u64,
-    /// Bytes of logs kept on the node in all, or a tenth of the disk if that is more; of who has most the oldest go first.
+    /// Total bytes of logs retained on the node, or a tenth of the disk if that is more. The oldest
+    /// logs of the largest consumer are deleted first.
     pub logs_total: Bytes,
     /// Time between SIGTERM and SIGKILL.
     pub grace: Millis,
@@ -91,7 +95,7 @@ impl Config {
             capacity: None,
             granted: tokio::sync::watch::Sender::default(),
             allow_plain: false,
-            plain_instead: PlainInstead::None,
+            unsandboxed_fallback: UnsandboxedFallback::None,
             passes_own_env: false,
             files_on_disk: false,
             refuses_memory: false,

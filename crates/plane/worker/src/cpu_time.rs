@@ -6,9 +6,9 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::own_cgroups::group_of_v1;
 
-/// The time that was used and the time that there was, in one unit and since some start.
-pub(crate) fn now() -> Option<(u64, u64)> {
-    of_container().or_else(jiffies)
+/// Returns busy and total CPU time, in the same unit and from an arbitrary start.
+pub(crate) fn sample() -> Option<(u64, u64)> {
+    container_sample().or_else(jiffies)
 }
 
 fn read(name: &str) -> String {
@@ -19,13 +19,13 @@ fn read_v1(controller: &str, name: &str) -> String {
     fs::read_to_string(group_of_v1(controller).join(name)).unwrap_or_default()
 }
 
-/// `QUOTA PERIOD` of cgroup v1.
-pub(crate) fn quota_of_v1() -> String {
+/// The cgroup v1 CPU limit, as `QUOTA PERIOD`.
+pub(crate) fn v1_quota() -> String {
     read_v1("cpu", "cpu.cfs_quota_us") + &read_v1("cpu", "cpu.cfs_period_us")
 }
 
-/// Thousandths of a processor, of `QUOTA PERIOD`.
-pub fn quota_in(text: &str) -> Option<u32> {
+/// Parses `QUOTA PERIOD` into thousandths of a CPU.
+pub fn parse_quota(text: &str) -> Option<u32> {
     let mut numbers = text.split_whitespace().map(|n| n.parse::<u64>().ok());
     let share = numbers
         .next()??
@@ -34,9 +34,10 @@ pub fn quota_in(text: &str) -> Option<u32> {
     u32::try_from(share).ok()
 }
 
-/// In microseconds of its quota. Only a container has one at the root of its groups.
-fn of_container() -> Option<(u64, u64)> {
-    let quota = quota_in(&read("cpu.max")).or_else(|| quota_in(&quota_of_v1()))?;
+/// Returns busy time, scaled by the CPU quota, and elapsed time, in microseconds. Only a container
+/// has a quota on its root cgroup.
+fn container_sample() -> Option<(u64, u64)> {
+    let quota = parse_quota(&read("cpu.max")).or_else(|| parse_quota(&v1_quota()))?;
     let stat = read("cpu.stat");
     let used: u64 = match stat.lines().find_map(|l| l.strip_prefix("usage_usec ")) {
         Some(micros) => micros.parse().ok()?,
@@ -53,7 +54,7 @@ fn of_container() -> Option<(u64, u64)> {
     Some((used.saturating_mul(1_000).checked_div(quota.into())?, time))
 }
 
-/// Busy and total jiffies of all processors.
+/// Busy and total jiffies of all CPUs.
 fn jiffies() -> Option<(u64, u64)> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     let numbers: Vec<u64> = text

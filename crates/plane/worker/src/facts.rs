@@ -8,17 +8,17 @@ use prism_runtime::{Capability, GROUPS, ON_DISK, Runtime};
 use prism_types::{Bytes, MilliCpu, Resources};
 use rustix::io::Errno;
 
-use crate::PlainInstead;
-use crate::cpu_time::{self, quota_in};
+use crate::UnsandboxedFallback;
+use crate::cpu_time::{self, parse_quota};
 use crate::own_cgroups;
 
-/// What this machine is.
+/// Collects this machine's facts.
 pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) -> NodeFacts {
     let (_, disk) = disk(data_dir).unwrap_or((0, 0));
     let uname = rustix::system::uname();
     let text = |c: &std::ffi::CStr| c.to_string_lossy().into_owned();
     let mut missing: Vec<_> = capabilities.iter().filter(|c| !c.works).collect();
-    // First what no sandbox can do without.
+    // List required capabilities first.
     missing.sort_by_key(|c| !c.required);
     NodeFacts {
         os: os_name(),
@@ -33,7 +33,7 @@ pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) ->
             .iter()
             .map(|c| format!("{}: {}; {}", c.name, c.found, c.lost))
             .collect(),
-        isolation: isolates(capabilities),
+        isolation: can_sandbox(capabilities),
         images: Vec::new(),
         allow_plain,
         data_format: prism_types::DATA_FORMAT,
@@ -47,34 +47,34 @@ pub(crate) fn hostname() -> String {
     uname.nodename().to_string_lossy().into_owned()
 }
 
-/// Whether sandboxes can be made.
-fn isolates(capabilities: &[Capability]) -> bool {
+/// Whether this node can create sandboxes.
+fn can_sandbox(capabilities: &[Capability]) -> bool {
     capabilities.iter().all(|c| c.works || !c.required)
 }
 
-/// Which tasks no sandbox can be made for.
-pub fn lacking(capabilities: &[Capability]) -> PlainInstead {
+/// Returns the class of tasks that cannot be sandboxed here.
+pub fn unsandboxable_tasks(capabilities: &[Capability]) -> UnsandboxedFallback {
     let on_disk = capabilities.iter().find(|c| c.name == ON_DISK);
-    if !isolates(capabilities) {
-        PlainInstead::All
+    if !can_sandbox(capabilities) {
+        UnsandboxedFallback::All
     } else if on_disk.is_some_and(|c| !c.works) {
-        PlainInstead::WithDisk
+        UnsandboxedFallback::WithDisk
     } else {
-        PlainInstead::None
+        UnsandboxedFallback::None
     }
 }
 
-/// Whether files in memory would count as nobody's, and can be on disk instead.
+/// Whether to store task files on disk, because no cgroup would account for them in memory.
 pub fn keeps_files_on_disk(capabilities: &[Capability]) -> bool {
-    lacks_groups(capabilities) && capabilities.iter().any(|c| c.name == ON_DISK && c.works)
+    lacks_cgroups(capabilities) && capabilities.iter().any(|c| c.name == ON_DISK && c.works)
 }
 
-/// Whether no control group limits memory.
-pub fn lacks_groups(capabilities: &[Capability]) -> bool {
+/// Whether cgroup memory limits are unavailable.
+pub fn lacks_cgroups(capabilities: &[Capability]) -> bool {
     capabilities.iter().any(|c| c.name == GROUPS && !c.works)
 }
 
-/// What this machine can offer: its processors, its memory less a tenth, the free space of its disk.
+/// The resources that this machine can offer: its CPUs and GPUs, 90% of its memory and its free disk space.
 pub fn capacity(data_dir: &Path) -> Resources {
     let (used, total) = disk(data_dir).unwrap_or((0, 0));
     let memory = memory().map_or(0, |(_, total)| total);
@@ -86,8 +86,8 @@ pub fn capacity(data_dir: &Path) -> Resources {
     }
 }
 
-/// The limits that somebody has set, and may change at any time. The machine's own memory is none: a hypervisor changes that all
-/// the time.
+/// Externally set limits, which may change at any time. Physical memory is excluded, because a
+/// hypervisor may resize it constantly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limits {
     memory: Option<u64>,
@@ -98,14 +98,14 @@ pub(crate) struct Limits {
 impl Limits {
     pub(crate) fn read() -> Self {
         Self {
-            memory: of_container(None).map(|(_, limit)| limit),
+            memory: cgroup_memory(None).map(|(_, limit)| limit),
             cpus: cpus(),
             cpu: MilliCpu(milli_cpus()),
         }
     }
 
-    /// As they are now. Processors that the runtime keeps this process off are still the node's.
-    pub(crate) fn read_again(self, runtime: &dyn Runtime) -> Self {
+    /// Reads the current limits. CPUs that the runtime removed from this process's affinity still count for the node.
+    pub(crate) fn refresh(self, runtime: &dyn Runtime) -> Self {
         let was_narrow = runtime.narrows_affinity();
         let now = Self::read();
         match was_narrow || runtime.narrows_affinity() {
@@ -132,63 +132,66 @@ fn os_name() -> String {
         )
 }
 
-/// Memory in use and in all, bytes: of the container, if it has less than the machine.
+/// Used and total memory in bytes, of the container if its limit is below the machine's memory.
 pub fn memory() -> Option<(u64, u64)> {
     memory_with(None)
 }
 
-/// The same with the group of what the node runs.
+/// Like [`memory`], but includes `work`, the cgroup of the node's workloads.
 fn memory_with(work: Option<&Path>) -> Option<(u64, u64)> {
-    let machine = of_machine()?;
+    let machine = machine_memory()?;
     Some(
-        of_container(work)
-            .filter(|own| own.1 < machine.1)
+        cgroup_memory(work)
+            .filter(|cgroup| cgroup.1 < machine.1)
             .unwrap_or(machine),
     )
 }
 
-/// The same, but of the machine where that is fuller and has not the room that the limit leaves: a limit reserves nothing.
+/// Like [`memory_with`], but returns the machine's figures if it is fuller and has less free
+/// memory. A cgroup limit reserves nothing.
 fn scarcest_memory(work: Option<&Path>) -> Option<(u64, u64)> {
-    Some(scarcer(memory_with(work)?, of_machine()?))
+    Some(scarcer(memory_with(work)?, machine_memory()?))
 }
 
 #[doc(hidden)]
-pub fn scarcer(own: (u64, u64), machine: (u64, u64)) -> (u64, u64) {
+pub fn scarcer(cgroup: (u64, u64), machine: (u64, u64)) -> (u64, u64) {
     let free = |(used, total): (u64, u64)| total.saturating_sub(used);
-    let part = |(used, total): (u64, u64)| used as f64 / total as f64;
-    match free(machine) < free(own) && part(machine) > part(own) {
+    let used_fraction = |(used, total): (u64, u64)| used as f64 / total as f64;
+    match free(machine) < free(cgroup) && used_fraction(machine) > used_fraction(cgroup) {
         true => machine,
-        false => own,
+        false => cgroup,
     }
 }
 
-/// What the control groups allow that this process is in: that which is seen as the root of its tree, as in a container, and with cgroup
-/// v2 those beneath it, as of an account or a service. The group of `work` may be elsewhere; who limits the service means it too. The machine's
-/// own root has no limit.
-fn of_container(work: Option<&Path>) -> Option<(u64, u64)> {
-    let of = |dir: &Path, limit: &str, used: &str| {
+/// Returns the usage and limit of the tightest memory cgroup that contains this process.
+///
+/// Checks the visible root, as in a container, and with cgroup v2 also the groups below it, such as
+/// a user's or a service's. The `work` cgroup counts as usage even if it is elsewhere, because a
+/// service's limit is meant to cover it. The host's root cgroup has no limit.
+fn cgroup_memory(work: Option<&Path>) -> Option<(u64, u64)> {
+    let read_group = |dir: &Path, limit: &str, used: &str| {
         let read = |name: &str| fs::read_to_string(dir.join(name)).ok();
         let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
         let stat = read("memory.stat")?;
-        // Cgroup v1 does not say how much of the kernel's own is cache; where it is much, it is that.
-        let cache = cache_in(&stat) + number("memory.kmem.usage_in_bytes").unwrap_or(0);
-        // Cgroup v1 tells of a limit above the container too, as an ECS task has it.
-        let above = stat.lines().find_map(|line| {
+        // Cgroup v1 does not report how much kernel memory is cache. When the amount is large, most of it is.
+        let cache = reclaimable_bytes(&stat) + number("memory.kmem.usage_in_bytes").unwrap_or(0);
+        // Cgroup v1 also reports a limit on a parent of the container, such as an ECS task.
+        let parent_limit = stat.lines().find_map(|line| {
             line.strip_prefix("hierarchical_memory_limit ")?
                 .parse()
                 .ok()
         });
         Some((
             number(used)?.saturating_sub(cache),
-            number(limit)?.min(above.unwrap_or(u64::MAX)),
+            number(limit)?.min(parent_limit.unwrap_or(u64::MAX)),
         ))
     };
     let groups = own_cgroups::groups_of_v2();
     let with_work = |dir: &Path, limit: &str| {
         const USED: &str = "memory.current";
-        let (used, limit) = of(dir, limit, USED)?;
+        let (used, limit) = read_group(dir, limit, USED)?;
         let elsewhere = work.filter(|work| !work.starts_with(dir));
-        let more = elsewhere.and_then(|work| of(work, USED, USED));
+        let more = elsewhere.and_then(|work| read_group(work, USED, USED));
         Some((used + more.map_or(0, |(used, _)| used), limit))
     };
     let limited = groups
@@ -197,12 +200,12 @@ fn of_container(work: Option<&Path>) -> Option<(u64, u64)> {
         .flatten();
     limited.min_by_key(|(_, limit)| *limit).or_else(|| {
         let (limit, used) = ("memory.limit_in_bytes", "memory.usage_in_bytes");
-        of(&own_cgroups::group_of_v1("memory"), limit, used)
+        read_group(&own_cgroups::group_of_v1("memory"), limit, used)
     })
 }
 
-/// What of a group's `memory.stat` the kernel gives up when something needs the room: files, also those read again, and what it knows of them.
-pub fn cache_in(stat: &str) -> u64 {
+/// Sums the reclaimable memory in `memory.stat`: active and inactive page cache, and reclaimable slab.
+pub fn reclaimable_bytes(stat: &str) -> u64 {
     let lines = stat.lines().filter_map(|line| line.split_once(' '));
     let cache = lines
         .filter(|(name, _)| ["inactive_file", "active_file", "slab_reclaimable"].contains(name));
@@ -211,24 +214,24 @@ pub fn cache_in(stat: &str) -> u64 {
         .sum()
 }
 
-/// Thousandths of a processor that this process may use. The standard library rounds a quota of 1.5 down to 1.
+/// Thousandths of a CPU that this process may use. The standard library would round a quota of 1.5 down to 1.
 fn milli_cpus() -> u32 {
     let whole = cpus().saturating_mul(1000);
     let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
     let texts = own_cgroups::groups_of_v2()
         .into_iter()
         .map(|dir| read(dir.join("cpu.max")))
-        .chain([cpu_time::quota_of_v1()]);
-    let quota = texts.filter_map(|text| quota_in(&text)).min();
-    let seen = rustix::thread::sched_getaffinity(None).map_or(0, |set| set.count());
+        .chain([cpu_time::v1_quota()]);
+    let quota = texts.filter_map(|text| parse_quota(&text)).min();
+    let affinity_cpus = rustix::thread::sched_getaffinity(None).map_or(0, |set| set.count());
     quota
         .unwrap_or(whole)
-        .min(seen.saturating_mul(1000))
+        .min(affinity_cpus.saturating_mul(1000))
         .max(whole)
 }
 
-/// Memory in use and in all of the whole machine.
-fn of_machine() -> Option<(u64, u64)> {
+/// Used and total memory of the whole machine.
+fn machine_memory() -> Option<(u64, u64)> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let field = |name: &str| -> Option<u64> {
         let line = text.lines().find(|l| l.starts_with(name))?;
@@ -238,18 +241,18 @@ fn of_machine() -> Option<(u64, u64)> {
             .ok()
             .map(|kib| kib * 1024)
     };
-    // Huge pages that are set aside are of no use to other programs.
+    // Reserved huge pages are unavailable to other programs.
     let total = field("MemTotal:")?.saturating_sub(field("Hugetlb:").unwrap_or(0));
     Some((total.saturating_sub(field("MemAvailable:")?), total))
 }
 
-/// Disk in use (what others cannot have) and in all, bytes.
+/// Used (unavailable) and total disk space, in bytes.
 pub(crate) fn disk(path: &Path) -> Option<(u64, u64)> {
     let crate::Disk { bytes, files } = crate::Disk::of(path)?;
     let (total, used) = (bytes.total, bytes.total.saturating_sub(bytes.free));
-    // A disk that takes no more files is as full as one without bytes. Some file systems have no number of them.
-    let taken = u128::from(files.total.saturating_sub(files.free));
-    let by_files = (taken * u128::from(total)).checked_div(u128::from(files.total));
+    // A disk without free inodes is also full. Some file systems report no inode count.
+    let inodes_used = u128::from(files.total.saturating_sub(files.free));
+    let by_files = (inodes_used * u128::from(total)).checked_div(u128::from(files.total));
     let by_files = u64::try_from(by_files.unwrap_or(0)).unwrap_or(total);
     Some((used.max(by_files), total))
 }
@@ -260,13 +263,13 @@ fn load() -> Option<[f64; 3]> {
     Some([n.next()?.ok()?, n.next()?.ok()?, n.next()?.ok()?])
 }
 
-/// An empty file in the data directory, by which the meter sees whether the disk takes writes.
-pub(crate) const WRITABLE: &str = "writable";
+/// An empty file in the data directory, used to check that the disk is writable.
+pub(crate) const WRITE_PROBE_FILE: &str = "writable";
 
-/// So much free disk is enough, however little of the whole it is.
-const ROOMY: u64 = 10 << 30;
+/// With this many bytes free there is no disk pressure, whatever the disk's size.
+const AMPLE_FREE_DISK: u64 = 10 << 30;
 
-/// Takes readings; keeps what differences are taken from.
+/// Samples utilisation, and retains the previous sample for computing differences.
 #[derive(Debug)]
 pub struct Meter {
     data_dir: PathBuf,
@@ -282,7 +285,7 @@ impl Meter {
     pub fn new(data_dir: &Path, pressure_memory: f64, pressure_disk: f64) -> Self {
         Self {
             data_dir: data_dir.to_owned(),
-            last: cpu_time::now(),
+            last: cpu_time::sample(),
             readings: Readings::default(),
             pressure_memory,
             pressure_disk,
@@ -290,9 +293,10 @@ impl Meter {
         }
     }
 
-    /// Readings now, with the group that `work` is in; what runs is filled in by the caller.
+    /// Takes new readings. `work` is the cgroup of the node's workloads. The caller fills in the
+    /// counts of running work.
     pub fn read(&mut self, work: Option<&Path>) -> Readings {
-        let now = cpu_time::now();
+        let now = cpu_time::sample();
         let cpu = match (self.last, now) {
             (Some((busy0, total0)), Some((busy1, total1))) if total1 > total0 => {
                 Some((busy1.saturating_sub(busy0) as f64 / (total1 - total0) as f64).min(1.0))
@@ -302,7 +306,7 @@ impl Meter {
         self.last = now;
         let memory = scarcest_memory(work);
         let disk = disk(&self.data_dir);
-        let above = |reading: Option<(u64, u64)>, limit: f64| {
+        let exceeds = |reading: Option<(u64, u64)>, limit: f64| {
             reading.is_some_and(|(used, total)| total > 0 && used as f64 > limit * total as f64)
         };
         self.readings = Readings {
@@ -312,31 +316,34 @@ impl Meter {
             memory_total: memory.map(|m| m.1),
             disk_used: disk.map(|d| d.0),
             disk_total: disk.map(|d| d.1),
-            pressure: self.takes_no_writes()
-                || above(memory, self.pressure_memory)
-                || above(disk.filter(|d| d.1 - d.0 < ROOMY), self.pressure_disk),
+            pressure: self.probe_read_only()
+                || exceeds(memory, self.pressure_memory)
+                || exceeds(
+                    disk.filter(|d| d.1 - d.0 < AMPLE_FREE_DISK),
+                    self.pressure_disk,
+                ),
             ..Readings::default()
         };
         self.readings
     }
 
-    /// A file system that has met an error may refuse writes and still call itself writable. Opening a file for them shows it, and writes
-    /// nothing.
-    fn takes_no_writes(&mut self) -> bool {
-        let tried = fs::File::options()
+    /// Whether the disk rejects writes. After an error, a file system may do so while still mounted
+    /// read-write. Opening a file for writing detects this without writing.
+    fn probe_read_only(&mut self) -> bool {
+        let opened = fs::File::options()
             .append(true)
-            .open(self.data_dir.join(WRITABLE));
-        let is_of_disk =
+            .open(self.data_dir.join(WRITE_PROBE_FILE));
+        let is_disk_failure =
             |e: &std::io::Error| matches!(Errno::from_io_error(e), Some(Errno::ROFS | Errno::IO));
-        let refused = tried.err().filter(is_of_disk);
-        if let Some(error) = refused.as_ref().filter(|_| !self.is_read_only) {
+        let failure = opened.err().filter(is_disk_failure);
+        if let Some(error) = failure.as_ref().filter(|_| !self.is_read_only) {
             tracing::error!(%error, data = %self.data_dir.display(), "the disk is not writable; this node accepts no work until that is fixed");
         }
-        self.is_read_only = refused.is_some();
+        self.is_read_only = failure.is_some();
         self.is_read_only
     }
 
-    /// The readings taken last.
+    /// The most recent readings.
     pub fn last(&self) -> Readings {
         self.readings
     }

@@ -18,13 +18,13 @@ use prism_types::{JobId, TimeMs};
 
 use crate::metrics::ExpectedMetrics;
 
-/// What every task gets.
+/// The part with the files that every task gets.
 const COMMON: &str = "common";
 const PRIVATE: &str = "private";
-/// Of a sweep: its [`ExpectedMetrics`], for beams that end before their job is known again.
-const METRIC: &str = "metric";
-/// Most bytes that are written for each task.
-const PRIVATE_MAX: u64 = 256 << 10;
+/// The file with a sweep's [`ExpectedMetrics`], for beams that finish before the worker has received their job again.
+const METRICS_FILE: &str = "metric";
+/// Maximum total size of the private files copied for each task, in bytes.
+const PRIVATE_BYTES_MAX: u64 = 256 << 10;
 
 /// The directory of a job's files.
 pub(crate) fn dir(data_dir: &Path, job: JobId) -> PathBuf {
@@ -34,18 +34,18 @@ pub(crate) fn dir(data_dir: &Path, job: JobId) -> PathBuf {
 /// Writes the files of a job.
 pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
     let target = dir(data_dir, bundle.job);
-    let is_there = target.exists();
-    let places = |part: &String| [PathBuf::from(part), Path::new(PRIVATE).join(part)];
+    let exists = target.exists();
+    let part_paths = |part: &String| [PathBuf::from(part), Path::new(PRIVATE).join(part)];
     let mut parts = parts(&bundle.spec);
-    // Of a job that is there, only the aggregate of an extension is new.
+    // If the job's files exist, only the aggregate of a sweep extension can be new.
     parts.retain(|(part, files)| {
-        !files.is_empty() && !places(part).iter().any(|p| target.join(p).exists())
+        !files.is_empty() && !part_paths(part).iter().any(|p| target.join(p).exists())
     });
-    let wanted = bundle
+    let watched_sweep = bundle
         .spec
         .sweep()
-        .filter(|s| !is_there && s.watched().is_some());
-    if parts.is_empty() && wanted.is_none() {
+        .filter(|s| !exists && s.tracked_metric().is_some());
+    if parts.is_empty() && watched_sweep.is_none() {
         return Ok(());
     }
     let blobs: BTreeMap<&str, &Bytes> = bundle.blobs.iter().map(|(k, v)| (k.as_str(), v)).collect();
@@ -64,29 +64,29 @@ pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
             } else {
                 &shared
             };
-            let changed = with_times.then(|| bundle.spec.file_times[n]);
+            let modified = with_times.then(|| bundle.spec.file_times[n]);
             let content = blobs.get(file.sha256.as_str()).ok_or_else(|| {
                 io::Error::new(
                     io::ErrorKind::NotFound,
                     format!("the content of {} was not sent with the job", file.path),
                 )
             })?;
-            write_file(root, file, content, changed)?;
+            write_file(root, file, content, modified)?;
         }
     }
-    if let Some(sweep) = wanted {
+    if let Some(sweep) = watched_sweep {
         fs::create_dir_all(&temporary)?;
         fs::write(
-            temporary.join(METRIC),
+            temporary.join(METRICS_FILE),
             serde_json::to_vec(&ExpectedMetrics::of(sweep))?,
         )?;
     }
     point!("worker.inputs.before_rename")?;
-    if is_there {
+    if exists {
         fs::create_dir_all(target.join(PRIVATE))?;
-        let new = parts.iter().flat_map(|(part, _)| places(part));
-        for place in new.filter(|place| temporary.join(place).exists()) {
-            fs::rename(temporary.join(&place), target.join(&place))?;
+        let new = parts.iter().flat_map(|(part, _)| part_paths(part));
+        for relative in new.filter(|relative| temporary.join(relative).exists()) {
+            fs::rename(temporary.join(&relative), target.join(&relative))?;
         }
         fs::remove_dir_all(&temporary)?;
     } else {
@@ -95,19 +95,20 @@ pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
     point!("worker.inputs.after_rename")
 }
 
-/// Whether a file is for its owner only. Where those are many, as after a strict umask, they are files like others.
+/// Whether a file is owner-only. If such files exceed the size limit, as with a strict umask, they
+/// are treated as ordinary files.
 fn is_private(file: &FileSpec, all: &[FileSpec]) -> bool {
-    let hidden = |file: &FileSpec| file.mode & 0o044 == 0;
+    let is_owner_only = |file: &FileSpec| file.mode & 0o044 == 0;
     let size = || {
         all.iter()
-            .filter(|f| hidden(f))
+            .filter(|f| is_owner_only(f))
             .map(|f| f.size)
             .sum::<u64>()
     };
-    hidden(file) && size() <= PRIVATE_MAX
+    is_owner_only(file) && size() <= PRIVATE_BYTES_MAX
 }
 
-/// The files of a task that are written for it alone.
+/// Reads the private files that are copied for task `index`.
 pub(crate) fn private(
     data_dir: &Path,
     job: JobId,
@@ -132,10 +133,10 @@ fn write_file(
     root: &Path,
     file: &FileSpec,
     content: &[u8],
-    changed: Option<TimeMs>,
+    modified: Option<TimeMs>,
 ) -> io::Result<()> {
     let relative = Path::new(&file.path);
-    // Specs are checked when they are accepted; a path is checked again where it is used.
+    // Specs are validated on submission, but check the path again before using it.
     if !relative
         .components()
         .all(|c| matches!(c, Component::Normal(_)))
@@ -154,7 +155,7 @@ fn write_file(
         .mode(0o644)
         .open(&path)?;
     out.write_all(content)?;
-    if let Some(TimeMs(ms)) = changed {
+    if let Some(TimeMs(ms)) = modified {
         out.set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(ms))?;
     }
     out.set_permissions(fs::Permissions::from_mode(file.mode & 0o755 | 0o444))
@@ -174,7 +175,7 @@ fn parts(spec: &JobSpec) -> Vec<(String, &[FileSpec])> {
     parts
 }
 
-/// The parts that task `index` gets, the one that wins first.
+/// The parts that task `index` gets, highest precedence first.
 fn parts_of(spec: &JobSpec, index: u32) -> impl Iterator<Item = (String, &[FileSpec])> {
     let own = spec.sweep().map(|sweep| match sweep.beam(index) {
         Some((_, runner)) => format!("runner-{runner}"),
@@ -189,14 +190,14 @@ fn parts_of(spec: &JobSpec, index: u32) -> impl Iterator<Item = (String, &[FileS
 
 /// The layers that task `index` gets, topmost first.
 pub(crate) fn layers(data_dir: &Path, job: JobId, spec: &JobSpec, index: u32) -> Vec<PathBuf> {
-    let shares = |files: &[FileSpec]| files.iter().any(|file| !is_private(file, files));
+    let has_shared = |files: &[FileSpec]| files.iter().any(|file| !is_private(file, files));
     parts_of(spec, index)
-        .filter(|(_, files)| shares(files))
+        .filter(|(_, files)| has_shared(files))
         .map(|(part, _)| dir(data_dir, job).join(part))
         .collect()
 }
 
-/// An extension may bring another aggregate.
+/// The aggregate's part name. It includes the revision, because a sweep extension may replace the aggregate.
 fn aggregate_part(spec: &JobSpec) -> String {
     match spec.revision() {
         0 => "aggregate".to_owned(),
@@ -204,9 +205,9 @@ fn aggregate_part(spec: &JobSpec) -> String {
     }
 }
 
-/// What the beams of a job are to print, if it is a sweep.
-pub(crate) fn wanted(data_dir: &Path, job: JobId) -> Option<ExpectedMetrics> {
-    serde_json::from_slice(&fs::read(dir(data_dir, job).join(METRIC)).ok()?).ok()
+/// Reads the metrics that a sweep's beams should print. Returns `None` for other jobs.
+pub(crate) fn expected_metrics(data_dir: &Path, job: JobId) -> Option<ExpectedMetrics> {
+    serde_json::from_slice(&fs::read(dir(data_dir, job).join(METRICS_FILE)).ok()?).ok()
 }
 
 /// Removes the files of a job.

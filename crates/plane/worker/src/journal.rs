@@ -9,48 +9,50 @@ use std::path::{Path, PathBuf};
 use prism_faults::point;
 use serde::{Deserialize, Serialize};
 
-/// What such a file begins with.
+/// The first bytes of a journal file.
 const MAGIC: &[u8; 8] = b"prismwj2";
-/// The magic, the boot of the machine that it is of, and a checksum of both.
-pub const START: usize = 8 + 36 + 4;
-/// Length of a body, checksum of the body, checksum of these two; each four bytes, little-endian.
-const HEAD: usize = 12;
-/// Below this size it is never written anew, bytes.
-const SMALL: u64 = 1 << 20;
+/// Size of the file header: the magic, the boot ID and a checksum of both.
+pub const FILE_HEADER_LEN: usize = 8 + 36 + 4;
+/// Size of a record header: body length, body checksum and a checksum of those two. Each is a little-endian `u32`.
+const RECORD_HEADER_LEN: usize = 12;
+/// The journal is never compacted below this size, in bytes.
+const COMPACTION_MIN_BYTES: u64 = 1 << 20;
 
-/// The file, open for adding to.
+/// A journal file that is open for appending.
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
     file: File,
     bytes: u64,
-    /// Size after it was last written anew.
-    base: u64,
-    /// Whether it was begun before the machine was last started.
-    of_earlier_boot: bool,
+    /// The size after the last compaction.
+    compacted_bytes: u64,
+    /// Whether the file was created before the last reboot.
+    from_earlier_boot: bool,
 }
 
 impl Journal {
-    /// Reads what an earlier daemon left, in order. A record that was cut short at the end is dropped: it was never acted on.
+    /// Opens the journal and returns its records in order. A truncated final record is dropped,
+    /// because it was never acted on.
     ///
     /// # Errors
-    /// The disk's; `InvalidData`, naming the byte, when something else than the end is damaged. The file is left as it is then.
+    /// Returns I/O errors, or `InvalidData` with the byte offset if anything but the end is
+    /// corrupt. The file is then left unchanged.
     pub fn open<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<(Self, Vec<T>)> {
         let old = match fs::read(path) {
             Ok(bytes) => bytes,
             Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(e) => return Err(e),
         };
-        let of_earlier_boot = boot_of(&old).is_some_and(|boot| boot != this_boot());
+        let from_earlier_boot = boot_id_of(&old).is_some_and(|boot| boot != current_boot_id());
         let read = match replay(&old) {
-            Err(damage) if of_earlier_boot && has_hole(&old[damage.at..]) => {
-                replay(&old[..damage.at])
+            Err(damage) if from_earlier_boot && has_hole(&old[damage.offset..]) => {
+                replay(&old[..damage.offset])
             }
             Err(_) if old.iter().all(|byte| *byte == 0) => replay(&[]),
             read => read,
         };
-        let (records, whole) = read.map_err(|damage| damage.told_of(path))?;
-        // A new file that did not come to its place does not count.
+        let (records, valid_len) = read.map_err(|damage| damage.into_error(path))?;
+        // Discard the output of an interrupted compaction.
         if let Err(e) = fs::remove_file(path.with_extension("new"))
             && e.kind() != io::ErrorKind::NotFound
         {
@@ -58,17 +60,17 @@ impl Journal {
         }
         point!("worker.journal.before_open")?;
         let file = File::options().create(true).append(true).open(path)?;
-        file.set_len(whole as u64)?;
+        file.set_len(valid_len as u64)?;
         point!("worker.journal.after_open")?;
         let mut journal = Self {
             path: path.to_owned(),
             file,
-            bytes: whole as u64,
-            base: 0,
-            of_earlier_boot,
+            bytes: valid_len as u64,
+            compacted_bytes: 0,
+            from_earlier_boot,
         };
-        if whole == 0 {
-            journal.write(&start())?;
+        if valid_len == 0 {
+            journal.write(&file_header())?;
         }
         Ok((journal, records))
     }
@@ -76,16 +78,16 @@ impl Journal {
     /// Reads the complete records and leaves the file as it is.
     pub(crate) fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<Vec<T>> {
         match fs::read(path) {
-            Ok(bytes) => Ok(replay(&bytes).map_err(|damage| damage.told_of(path))?.0),
+            Ok(bytes) => Ok(replay(&bytes).map_err(|damage| damage.into_error(path))?.0),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(e) => Err(e),
         }
     }
 
-    /// Adds a record.
+    /// Appends a record.
     ///
     /// # Errors
-    /// The disk's; then the record is not there.
+    /// On an I/O error, the record is not added.
     pub fn add<T: Serialize>(&mut self, record: &T) -> io::Result<()> {
         let mut frame = Vec::new();
         append(&mut frame, record)?;
@@ -101,34 +103,34 @@ impl Journal {
                 point!("worker.journal.after_append")
             });
         if written.is_err() {
-            // Half a record must not stand before the next one.
+            // Remove the partial record, which would corrupt the next one.
             self.file.set_len(before)?;
             self.bytes = before;
         }
         written
     }
 
-    /// Whether the machine was started since it was last written anew.
-    pub fn is_of_earlier_boot(&self) -> bool {
-        self.of_earlier_boot
+    /// Whether the machine has rebooted since the file was last rewritten.
+    pub fn is_from_earlier_boot(&self) -> bool {
+        self.from_earlier_boot
     }
 
-    /// The file, to be synced without holding the journal.
+    /// Returns a handle for syncing the file without holding the journal's lock.
     pub(crate) fn file(&self) -> io::Result<File> {
         self.file.try_clone()
     }
 
-    /// Whether most of it is of the past.
-    pub(crate) fn is_stale(&self) -> bool {
-        self.bytes > SMALL && self.bytes > 4 * self.base
+    /// Whether most of the file is likely to be obsolete.
+    pub(crate) fn needs_compaction(&self) -> bool {
+        self.bytes > COMPACTION_MIN_BYTES && self.bytes > 4 * self.compacted_bytes
     }
 
-    /// Writes it anew with only these records.
+    /// Replaces the journal's contents with `records`.
     ///
     /// # Errors
-    /// The disk's; the old file stays then.
+    /// On an I/O error, the old file remains.
     pub fn rewrite<T: Serialize>(&mut self, records: &[T]) -> io::Result<()> {
-        let mut bytes = start();
+        let mut bytes = file_header();
         for record in records {
             append(&mut bytes, record)?;
         }
@@ -140,11 +142,12 @@ impl Journal {
         point!("worker.journal.before_rename")?;
         fs::rename(&new, &self.path)?;
         let old = std::mem::replace(&mut self.file, file);
-        // Its last descriptor: to free its blocks takes some file systems milliseconds, for which nobody should wait.
-        let _or_here = std::thread::Builder::new().spawn(move || drop(old));
+        // Closing the last descriptor frees the file's blocks, which can take milliseconds, so do
+        // it on another thread. If spawning fails, it is closed here.
+        let _ = std::thread::Builder::new().spawn(move || drop(old));
         self.bytes = bytes.len() as u64;
-        self.base = self.bytes;
-        self.of_earlier_boot = false;
+        self.compacted_bytes = self.bytes;
+        self.from_earlier_boot = false;
         point!("worker.journal.after_rename")
     }
 }
@@ -152,45 +155,49 @@ impl Journal {
 fn append<T: Serialize>(out: &mut Vec<u8>, record: &T) -> io::Result<()> {
     let body = serde_json::to_vec(record)?;
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
-    let head = [length, crc32fast::hash(&body)]
+    let header = [length, crc32fast::hash(&body)]
         .map(u32::to_le_bytes)
         .concat();
-    out.extend(&head);
-    out.extend(crc32fast::hash(&head).to_le_bytes());
+    out.extend(&header);
+    out.extend(crc32fast::hash(&header).to_le_bytes());
     out.extend(body);
     Ok(())
 }
 
-/// Whether there are zeroes as no record has them: what some file systems make of a write that the power did not last for.
+/// Whether `bytes` has zeros that no valid record has. Some file systems leave these when power fails during a write.
 fn has_hole(bytes: &[u8]) -> bool {
-    bytes.ends_with(&[0]) || bytes.windows(HEAD).any(|some| some == [0; HEAD])
+    bytes.ends_with(&[0])
+        || bytes
+            .windows(RECORD_HEADER_LEN)
+            .any(|window| window == [0; RECORD_HEADER_LEN])
 }
 
-/// What is wrong, and where.
+/// The offset and description of a corruption.
 #[derive(Debug)]
 struct JournalDamage {
-    at: usize,
-    what: String,
+    offset: usize,
+    problem: String,
 }
 
 impl JournalDamage {
-    fn told_of(self, path: &Path) -> io::Error {
-        let Self { at, what } = self;
+    fn into_error(self, path: &Path) -> io::Error {
+        let Self { offset, problem } = self;
         let text = format!(
-            "{} is damaged at byte {at}: {what}; nothing was started or changed; to continue, remove the file, which deletes this node's sandboxes and their files",
+            "{} is damaged at byte {offset}: {problem}; nothing was started or changed; to continue, remove the file, which deletes this node's sandboxes and their files",
             path.display()
         );
         io::Error::new(io::ErrorKind::InvalidData, text)
     }
 }
 
-/// The records, and how many bytes of the file are whole.
+/// Returns the records and the length of the file's intact prefix.
 fn replay<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<(Vec<T>, usize), JournalDamage> {
-    let damage = |at, what: &str| JournalDamage {
-        at,
-        what: what.to_owned(),
+    let damage = |offset, problem: &str| JournalDamage {
+        offset,
+        problem: problem.to_owned(),
     };
-    if bytes.len() < START && MAGIC.starts_with(bytes.get(..MAGIC.len()).unwrap_or(bytes)) {
+    if bytes.len() < FILE_HEADER_LEN && MAGIC.starts_with(bytes.get(..MAGIC.len()).unwrap_or(bytes))
+    {
         return Ok((Vec::new(), 0));
     }
     if let Some(newer) = newer(bytes) {
@@ -199,48 +206,51 @@ fn replay<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<(Vec<T>, usize),
             &format!("a newer version wrote it ({newer}); use the version that wrote it"),
         ));
     }
-    if boot_of(bytes).is_none() {
+    if boot_id_of(bytes).is_none() {
         return Err(damage(0, "the file header is invalid"));
     }
-    let (mut records, mut at) = (Vec::new(), START);
-    while let Some(head) = bytes[at..].first_chunk::<HEAD>() {
+    let (mut records, mut offset) = (Vec::new(), FILE_HEADER_LEN);
+    while let Some(header) = bytes[offset..].first_chunk::<RECORD_HEADER_LEN>() {
         let word = |n: usize| {
-            let word = head[4 * n..][..4].first_chunk();
+            let word = header[4 * n..][..4].first_chunk();
             u32::from_le_bytes(*word.expect("four bytes are there"))
         };
-        if crc32fast::hash(&head[..8]) != word(2) {
-            return Err(damage(at, "a record header does not match its checksum"));
+        if crc32fast::hash(&header[..8]) != word(2) {
+            return Err(damage(
+                offset,
+                "a record header does not match its checksum",
+            ));
         }
-        let Some(body) = bytes[at + HEAD..].get(..word(0) as usize) else {
+        let Some(body) = bytes[offset + RECORD_HEADER_LEN..].get(..word(0) as usize) else {
             break;
         };
         if crc32fast::hash(body) != word(1) {
-            return Err(damage(at, "a record does not match its checksum"));
+            return Err(damage(offset, "a record does not match its checksum"));
         }
         let record = serde_json::from_slice(body)
-            .map_err(|e| damage(at, &format!("a record cannot be read: {e}")))?;
+            .map_err(|e| damage(offset, &format!("a record cannot be read: {e}")))?;
         records.push(record);
-        at += HEAD + body.len();
+        offset += RECORD_HEADER_LEN + body.len();
     }
-    Ok((records, at))
+    Ok((records, offset))
 }
 
-/// What a file of this boot begins with.
-fn start() -> Vec<u8> {
+/// Builds the file header for the current boot.
+fn file_header() -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
-    bytes.extend(this_boot());
+    bytes.extend(current_boot_id());
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     bytes
 }
 
-/// The boot that a file is of, if it begins as it must.
-fn boot_of(bytes: &[u8]) -> Option<&[u8]> {
-    let (head, sum) = bytes.get(..START)?.split_last_chunk::<4>()?;
-    let boot = head.strip_prefix(MAGIC)?;
-    (crc32fast::hash(head) == u32::from_le_bytes(*sum)).then_some(boot)
+/// Returns the boot ID in a file's header, if the header is valid.
+fn boot_id_of(bytes: &[u8]) -> Option<&[u8]> {
+    let (header, sum) = bytes.get(..FILE_HEADER_LEN)?.split_last_chunk::<4>()?;
+    let boot = header.strip_prefix(MAGIC)?;
+    (crc32fast::hash(header) == u32::from_le_bytes(*sum)).then_some(boot)
 }
 
-/// What a file of a newer version calls itself, if this is one.
+/// Returns the file's magic if a newer version wrote it.
 fn newer(bytes: &[u8]) -> Option<String> {
     let (name, number) = bytes.get(..MAGIC.len())?.split_at(MAGIC.len() - 1);
     let ours = MAGIC.split_last()?;
@@ -248,8 +258,8 @@ fn newer(bytes: &[u8]) -> Option<String> {
     newer.then(|| String::from_utf8_lossy(&bytes[..MAGIC.len()]).into_owned())
 }
 
-/// A name for the time since the machine was started, from the kernel: times of day may be wrong.
-fn this_boot() -> [u8; 36] {
+/// The kernel's boot ID. Timestamps cannot identify a boot, because the clock may be wrong.
+fn current_boot_id() -> [u8; 36] {
     let mut name = [b'-'; 36];
     let read = fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     if let Some(read) = read.get(..name.len()) {

@@ -12,24 +12,26 @@ use prism_runtime::{
 use prism_spec::{ImageRef, IsolationSpec, JobSpec, TaskCommand, VolumeSpec};
 use prism_types::{Bytes, Env, InstanceId, JobId, Resources, RunId, TaskRef};
 
-use crate::{Config, PlainInstead, inputs};
+use crate::{Config, UnsandboxedFallback, inputs};
 
-/// Without `TMPDIR`, `rm -r $TMPDIR/*` would reach the volumes; a plain process gets a folder of its own from the runtime. Open MPI takes
-/// root of a sandbox for that of the machine.
-const IN_SANDBOX: &[(&str, &str)] = &[
+/// Default variables in a sandbox. Without `TMPDIR`, `rm -r $TMPDIR/*` would delete the volumes.
+/// Unsandboxed processes get their own directory from the runtime. Open MPI mistakes the sandbox's
+/// root user for the host's.
+const SANDBOX_ENV: &[(&str, &str)] = &[
     ("TMPDIR", "/tmp"),
     ("OMPI_ALLOW_RUN_AS_ROOT", "1"),
     ("OMPI_ALLOW_RUN_AS_ROOT_CONFIRM", "1"),
 ];
-/// `tar` too takes itself for root, and would give files to owners that an ordinary account does not have.
-const WITHOUT_ROOT: (&str, &str) = ("TAR_OPTIONS", "--no-same-owner");
-/// Open MPI 4 and 5 would bind the ranks of every task to the machine's first processors.
-const UNBOUND: &[(&str, &str)] = &[
+/// For rootless workers. `tar` assumes that it is root and would restore file owners that an
+/// unprivileged account cannot map.
+const ROOTLESS_ENV: (&str, &str) = ("TAR_OPTIONS", "--no-same-owner");
+/// Open MPI 4 and 5 would otherwise bind the ranks of every task to the machine's first CPUs.
+const NO_CPU_BINDING_ENV: &[(&str, &str)] = &[
     ("OMPI_MCA_hwloc_base_binding_policy", "none"),
     ("PRTE_MCA_hwloc_default_binding_policy", "none"),
 ];
 
-/// Where a task's output is kept.
+/// The directory of a task's output.
 pub fn task_logs(data_dir: &Path, task: TaskRef) -> PathBuf {
     // One allocation, because this runs for every task.
     let mut path = PathBuf::with_capacity(data_dir.as_os_str().len() + 56);
@@ -46,17 +48,17 @@ pub fn task_logs(data_dir: &Path, task: TaskRef) -> PathBuf {
     path
 }
 
-/// Where the output of a sandbox's exec is kept.
+/// The directory of an exec's output.
 pub(crate) fn exec_logs(data_dir: &Path, sandbox: InstanceId, exec: &str) -> PathBuf {
     data_dir.join("logs").join(sandbox.to_string()).join(exec)
 }
 
-/// Where a run's writes are kept, if on disk.
+/// The scratch directory of a run that writes to disk.
 pub(crate) fn scratch(data_dir: &Path, id: &RunId) -> PathBuf {
     data_dir.join("scratch").join(id.as_str())
 }
 
-/// The image of a spec, with the environment it brings.
+/// An image and its environment variables.
 type ImageAndEnv = (Image, Vec<(String, String)>);
 
 /// Looks up the job's image, and applies the job's start settings to `command`.
@@ -78,7 +80,7 @@ fn image(
         let has_default_home =
             command.env.get("HOME") == Some(prism_spec::TASK_DIR) && !spec.env.contains_key("HOME");
         if has_default_home && start.user.is_some() {
-            // The runtime looks it up, unless the image sets it.
+            // The runtime looks up the user's home directory, unless the image sets `HOME`.
             command.env.remove("HOME");
         } else if settings.image_settings && env.iter().all(|(name, _)| name != "HOME") {
             env.push(("HOME".to_owned(), "/root".to_owned()));
@@ -89,51 +91,51 @@ fn image(
     Ok((Image::Layers(found.layers), env))
 }
 
-/// What a task's machine is called inside.
+/// The host name inside a task's sandbox.
 fn hostname(spec: &JobSpec, index: u32) -> String {
     let mut name = format!("{}-{index}", spec.name);
     name.truncate(name.floor_char_boundary(63));
     name
 }
 
-/// How a task is kept apart here, and whether that is less than it asked for.
+/// Returns a task's isolation on this node, and whether it is weaker than requested.
 fn isolation(config: &Config, spec: &JobSpec) -> Result<(Isolation, bool), RuntimeError> {
-    let refuse = |why: &str| Err(RuntimeError::Unsupported(why.to_owned()));
-    let plain_instead = match config.plain_instead {
-        PlainInstead::None => false,
-        PlainInstead::WithDisk => spec.resources.disk.0 > 0 || spec.has_outputs(),
-        PlainInstead::All => true,
+    let unsupported = |why: &str| Err(RuntimeError::Unsupported(why.to_owned()));
+    let is_fallback = match config.unsandboxed_fallback {
+        UnsandboxedFallback::None => false,
+        UnsandboxedFallback::WithDisk => spec.resources.disk.0 > 0 || spec.has_outputs(),
+        UnsandboxedFallback::All => true,
     };
     match spec.isolation {
         IsolationSpec::MicroVm => Ok((Isolation::MicroVm, false)),
-        IsolationSpec::Sandbox if !plain_instead => Ok((Isolation::Sandboxed, false)),
-        _ if spec.image != ImageRef::Host => refuse(
+        IsolationSpec::Sandbox if !is_fallback => Ok((Isolation::Sandboxed, false)),
+        _ if spec.image != ImageRef::Host => unsupported(
             "an image needs a sandbox, but this task would run unsandboxed; run `prismctl doctor` to check sandbox support on this node",
         ),
         IsolationSpec::Sandbox => Ok((Isolation::Plain, true)),
         IsolationSpec::None if config.allow_plain => Ok((Isolation::Plain, false)),
-        IsolationSpec::None => refuse(
+        IsolationSpec::None => unsupported(
             "this node does not run tasks with `isolation: none`; start it with --allow-plain, or remove that setting",
         ),
     }
 }
 
-/// Where a task writes.
+/// Chooses the storage for a task's writes.
 fn scratch_of(
     config: &Config,
     id: &RunId,
-    given: &Resources,
+    resources: &Resources,
     isolation: Isolation,
     has_outputs: bool,
 ) -> Scratch {
-    let memory = given.memory.max(Limits::MIN_MEMORY);
-    let bytes = match (isolation, given.disk) {
+    let memory = resources.memory.max(Limits::MIN_MEMORY);
+    let bytes = match (isolation, resources.disk) {
         (Isolation::Sandboxed, Bytes(0)) if config.files_on_disk || has_outputs => {
             Scratch::DEFAULT_DISK
         }
         (Isolation::Sandboxed, Bytes(0)) => return Scratch::Memory { bytes: memory },
         (Isolation::MicroVm, Bytes(0)) => Scratch::DEFAULT_DISK,
-        // Without a number a plain process writes as much as it may, on the person's own disk.
+        // Without a disk size, an unsandboxed process writes to the user's own disk without a limit.
         (_, disk) => disk,
     };
     if isolation == Isolation::MicroVm && !has_outputs {
@@ -160,7 +162,7 @@ fn volumes(config: &Config, spec: &JobSpec) -> Result<Vec<Volume>, RuntimeError>
     Ok(spec.volumes.iter().map(volume).collect())
 }
 
-/// A task with what the leader sent for it.
+/// Builds a task's command, including the input that the leader sent for it.
 fn command<'a>(
     job: JobId,
     spec: &'a JobSpec,
@@ -188,15 +190,15 @@ fn command<'a>(
     Ok(command)
 }
 
-/// Variables of a task that its image and its job may set otherwise.
-fn usual_env(isolation: Isolation) -> impl Iterator<Item = (&'static str, &'static str)> {
+/// Default variables, which the image and the job may override.
+fn default_env(isolation: Isolation) -> impl Iterator<Item = (&'static str, &'static str)> {
     static IS_ROOT: LazyLock<bool> = LazyLock::new(|| rustix::process::geteuid().is_root());
-    let of_account = (!*IS_ROOT).then_some(&WITHOUT_ROOT);
-    let in_sandbox = IN_SANDBOX
+    let rootless = (!*IS_ROOT).then_some(&ROOTLESS_ENV);
+    let in_sandbox = SANDBOX_ENV
         .iter()
-        .chain(of_account)
+        .chain(rootless)
         .filter(move |_| isolation != Isolation::Plain);
-    in_sandbox.chain(UNBOUND).copied()
+    in_sandbox.chain(NO_CPU_BINDING_ENV).copied()
 }
 
 fn add_defaults(
@@ -206,31 +208,31 @@ fn add_defaults(
     isolation: Isolation,
 ) {
     for (name, value) in &image_env {
-        // Of these a task has Prism's only where its image says nothing.
-        let is_usual = [
+        // The image overrides Prism's defaults for these variables.
+        let is_prism_default = [
             ("PATH", prism_spec::TASK_PATH),
             ("HOME", prism_spec::TASK_DIR),
             ("LANG", "C.UTF-8"),
         ]
         .contains(&(name, env.get(name).unwrap_or_default()));
-        match is_usual && !spec.env.contains_key(name) {
+        match is_prism_default && !spec.env.contains_key(name) {
             true => env.set(name, value),
             false => env.set_default(name, value),
         }
     }
-    for (name, value) in usual_env(isolation) {
+    for (name, value) in default_env(isolation) {
         env.set_default(name, value);
     }
 }
 
-/// What to launch for a task.
+/// Builds the launch request for a task.
 pub(crate) fn task(
     config: &Config,
     files: &dyn HostFiles,
     job: JobId,
     spec: &JobSpec,
     task: &AssignedTask,
-    (lanes, lease): (u32, Option<BootMs>),
+    (slots, lease): (u32, Option<BootMs>),
 ) -> Result<Launch, RuntimeError> {
     let reference = TaskRef {
         job,
@@ -238,11 +240,11 @@ pub(crate) fn task(
         attempt: task.attempt,
     };
     let id = RunId::task(reference);
-    let (isolation, plain_instead) = isolation(config, spec)?;
+    let (isolation, is_fallback) = isolation(config, spec)?;
     let mut command = command(job, spec, task)?;
     let (image, image_env) = image(files, spec, &mut command)?;
     let mut env = command.env;
-    if plain_instead || config.passes_own_env && isolation == Isolation::Plain {
+    if is_fallback || config.passes_own_env && isolation == Isolation::Plain {
         crate::caller::pass_on(&mut env);
     }
     add_defaults(&mut env, spec, image_env, isolation);
@@ -283,13 +285,13 @@ pub(crate) fn task(
         }),
         files: inline,
         limits: Limits {
-            // The time of a beam is none for what comes after all of them.
+            // A beam's time budget does not apply to the aggregate task.
             timeout: spec.timeout.filter(|_| !(spec.time_counts && is_aggregate)),
             ..Limits::new(resources, spec.pids, config.log_bytes)
         },
         hostname: hostname(spec, task.index),
         id,
-        lanes,
+        lanes: slots,
         reuses_scratch: isolation == Isolation::Plain && !spec.has_outputs(),
         monitor: None,
         lease,

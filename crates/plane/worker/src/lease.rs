@@ -6,28 +6,28 @@ use prism_runtime::BootMs;
 use prism_types::LEASE_KILL;
 use rustix::time::{ClockId, clock_gettime};
 
-/// The moment now.
+/// The current time on the boot clock.
 pub(crate) fn boot_now() -> BootMs {
     let now = clock_gettime(ClockId::Boottime);
-    BootMs::of(now.tv_sec, now.tv_nsec)
+    BootMs::from_timespec(now.tv_sec, now.tv_nsec)
 }
 
-/// Until when.
+/// The lease's expiry time, if one has been granted.
 #[derive(Debug, Default)]
 pub struct Lease(Option<BootMs>);
 
 impl Lease {
-    /// The question that was sent then is answered. Answers until when runs may live now.
-    pub fn renewed(&mut self, sent: BootMs, now: BootMs) -> BootMs {
-        // Nothing was sent in the future.
+    /// Extends the lease after the leader acknowledged the request sent at `sent`. Returns the new expiry.
+    pub fn renew(&mut self, sent: BootMs, now: BootMs) -> BootMs {
+        // Clamp a send time that is in the future.
         let until = BootMs(sent.min(now).0 + LEASE_KILL.0);
         let latest = self.0.map_or(until, |before| before.max(until));
         self.0 = Some(latest);
         latest
     }
 
-    /// Until when a run may live that begins now; `None` if none may begin.
-    pub fn at(&self, now: BootMs) -> Option<BootMs> {
+    /// The expiry for a run that starts now, or `None` without a valid lease.
+    pub fn valid_until(&self, now: BootMs) -> Option<BootMs> {
         self.0.filter(|until| now < *until)
     }
 }

@@ -39,9 +39,9 @@ mod storage;
 mod version_files;
 
 pub use borrowed::{BorrowedConfig, Departure, DepartureState, LeaveNotice};
-pub use config::{Config, PlainInstead};
+pub use config::{Config, UnsandboxedFallback};
 pub use disk::Disk;
-pub use facts::{Meter, capacity, facts, lacking, memory};
+pub use facts::{Meter, capacity, facts, memory, unsandboxable_tasks};
 pub use instances::table::saved_instances;
 pub use offers::OfferConfig;
 pub use prism_checkpoint::maybe_directory_helper;

@@ -20,7 +20,7 @@ pub fn segment_name(stream: Stream, offset: u64) -> String {
     format!("{}{offset:020}", prefix(stream))
 }
 
-/// Segments of a stream with the offset of their first byte, in order. No directory: none.
+/// Returns a stream's segments with their start offsets, in order. A missing directory has no segments.
 pub(crate) fn segments(dir: &Path, stream: Stream) -> io::Result<Vec<(u64, PathBuf)>> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
@@ -40,7 +40,7 @@ pub(crate) fn segments(dir: &Path, stream: Stream) -> io::Result<Vec<(u64, PathB
     Ok(found)
 }
 
-/// At most `max` bytes from `offset`; starts later when older output has been dropped. `end` is left false.
+/// Reads up to `max` bytes from `offset`, or from a later offset if older output was dropped. `end` is always false.
 pub fn read(dir: &Path, stream: Stream, offset: u64, max: usize) -> io::Result<Chunk> {
     let segments = segments(dir, stream)?;
     let Some((oldest, _)) = segments.first() else {
@@ -91,8 +91,8 @@ fn read_full_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize
     Ok(got)
 }
 
-/// Where what is kept of a stream begins.
-pub(crate) fn first_kept(dir: &Path, stream: Stream) -> Option<u64> {
+/// The offset of the oldest retained byte of a stream.
+pub(crate) fn oldest_offset(dir: &Path, stream: Stream) -> Option<u64> {
     Some(segments(dir, stream).ok()?.first()?.0)
 }
 

@@ -11,28 +11,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::logs;
 
-/// Bytes read of one task in one round.
-const ROUND: usize = 256 << 10;
-/// Between two reports of a metric that only people look at: each is a commit.
-const SHOWN_EVERY: Duration = Duration::from_secs(1);
+/// Maximum bytes read from one task in each poll.
+const POLL_BYTES_MAX: usize = 256 << 10;
+/// Minimum interval between reports of a metric that is only displayed. Each report costs a commit.
+const DISPLAY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the beams of a sweep are to print.
+/// The metrics that a sweep's beams should print.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct ExpectedMetrics {
     pub objective: Option<String>,
-    /// The metric of its early stop, if that is another.
+    /// The early-stopping metric, if it differs from the objective.
     pub rule: Option<String>,
-    /// The line with the metric of its early stop at which the first rung is.
+    /// The number of early-stopping metric lines at which the first rung is reached.
     pub first_rung: Option<u32>,
-    /// The task that is no beam.
+    /// The index of the aggregate task, which is not a beam.
     pub aggregate: Option<u32>,
 }
 
 impl ExpectedMetrics {
     pub(crate) fn of(sweep: &SweepWork) -> Self {
         let objective = sweep.objective.as_ref().map(|o| o.metric.clone());
-        let rule = sweep.watched().map(|(metric, _)| metric.to_owned());
+        let rule = sweep.tracked_metric().map(|(metric, _)| metric.to_owned());
         Self {
             rule: rule.filter(|rule| Some(rule) != objective.as_ref()),
             objective,
@@ -43,7 +43,7 @@ impl ExpectedMetrics {
 }
 
 struct WatchedTask {
-    /// When it is looked at next, unless a rule wants every line.
+    /// The next poll time. `None` if an early-stopping rule needs every line.
     due: Option<Instant>,
     dir: PathBuf,
     offset: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Watcher(BTreeMap<TaskRef, WatchedTask>);
 impl Watcher {
     /// Watches a task from its first byte.
     pub(crate) fn add(&mut self, task: TaskRef, dir: PathBuf, sweep: &SweepWork) {
-        let Some((metric, _)) = sweep.watched() else {
+        let Some((metric, _)) = sweep.tracked_metric() else {
             return;
         };
         self.0.insert(
@@ -66,7 +66,7 @@ impl Watcher {
                 due: sweep
                     .early_stop
                     .is_none()
-                    .then(|| Instant::now() + SHOWN_EVERY),
+                    .then(|| Instant::now() + DISPLAY_INTERVAL),
                 dir,
                 offset: 0,
                 scanner: MetricScanner::new(metric),
@@ -84,26 +84,31 @@ impl Watcher {
         self.0.is_empty()
     }
 
-    /// Reads what is new. Blocking, bounded per task.
-    pub(crate) fn round(&mut self) -> Vec<TaskMetric> {
+    /// Scans new output for metrics. Blocking, with a bounded read per task.
+    pub(crate) fn poll(&mut self) -> Vec<TaskMetric> {
         let mut found = Vec::new();
-        for (task, w) in &mut self.0 {
-            if w.due.is_some_and(|due| due > Instant::now()) {
+        for (task, watched) in &mut self.0 {
+            if watched.due.is_some_and(|due| due > Instant::now()) {
                 continue;
             }
-            let chunk = match logs::read(&w.dir, Stream::Stdout, w.offset, ROUND) {
+            let chunk = match logs::read(
+                &watched.dir,
+                Stream::Stdout,
+                watched.offset,
+                POLL_BYTES_MAX,
+            ) {
                 Ok(chunk) => chunk,
                 Err(e) => {
                     tracing::warn!(?task, error = %e, "could not read a beam's output for its metric; trying again");
                     continue;
                 }
             };
-            w.offset = chunk.offset + chunk.data.len() as u64;
-            let mut metrics = w.scanner.feed(&chunk.data);
-            if let Some(due) = &mut w.due {
+            watched.offset = chunk.offset + chunk.data.len() as u64;
+            let mut metrics = watched.scanner.feed(&chunk.data);
+            if let Some(due) = &mut watched.due {
                 metrics.drain(..metrics.len().saturating_sub(1));
-                if chunk.data.len() < ROUND {
-                    *due = Instant::now() + SHOWN_EVERY;
+                if chunk.data.len() < POLL_BYTES_MAX {
+                    *due = Instant::now() + DISPLAY_INTERVAL;
                 }
             }
             for metric in metrics {

@@ -68,7 +68,7 @@ pub(crate) fn labels(shared: &WorkerShared) -> Labels {
 /// The offers to advertise: the result of the last [`look`], plus GPUs, managed volumes and kinds.
 pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
     let present = shared
-        .present
+        .current_offers
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .clone();
@@ -123,7 +123,7 @@ pub(crate) fn look(shared: &WorkerShared) {
         ..NodeOffers::default()
     };
     let mut before = shared
-        .present
+        .current_offers
         .lock()
         .unwrap_or_else(PoisonError::into_inner);
     if *before != now {
@@ -134,7 +134,7 @@ pub(crate) fn look(shared: &WorkerShared) {
 
 /// [`NodeOffers::gpu_piece`], as of the last [`look`].
 pub(crate) fn gpu_piece(shared: &WorkerShared) -> Option<MilliGpu> {
-    shared.present.lock().ok()?.gpu_piece
+    shared.current_offers.lock().ok()?.gpu_piece
 }
 
 /// Announces the volumes that starts create, at a limited rate: each greeting lists all volumes.

@@ -7,46 +7,47 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use prism_protocol::AssignedTask;
 use prism_types::{JobId, Millis, TaskRef};
 
-/// Tasks wanted in the buffer before anything is known of their length.
+/// Minimum target queue length, used until task durations are known.
 pub const TARGET_MIN: u32 = 16;
-/// Most tasks wanted in the buffer.
+/// Maximum target queue length.
 const TARGET_MAX: u32 = 16_384;
-/// The buffer should last this long, seconds.
+/// The queue should hold this many seconds of work.
 const TARGET_SECONDS: f64 = 0.5;
-/// What the runtime is given ahead of free lanes should last this long: short tasks follow one another without a word
-/// between, and long ones are not given ahead at all.
-const AHEAD: Millis = Millis(250);
-/// Most tasks that the runtime is given ahead of free lanes, of one job.
-const AHEAD_MAX: usize = 64;
+/// How much work the runtime receives beyond its free slots. Short tasks then run back to back
+/// without a round trip, and long tasks are never sent ahead.
+const LOOKAHEAD: Millis = Millis(250);
+/// Maximum number of one job's tasks that the runtime receives beyond its free slots.
+const LOOKAHEAD_TASKS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 struct JobQueue {
-    lanes: u32,
+    slots: u32,
     running: BTreeSet<TaskRef>,
     waiting: VecDeque<AssignedTask>,
-    /// How long its last tasks ran, on average, and how many in a row were short.
-    took: Millis,
-    short: usize,
+    /// Moving average of recent task durations. `short_streak` counts consecutive short tasks.
+    mean_duration: Millis,
+    short_streak: usize,
 }
 
 impl JobQueue {
-    /// How many to give ahead. Never more than were seen to be short: the first of a list may have had nothing to do.
+    /// How many tasks to send ahead. Capped by the number seen to be short, because the first tasks
+    /// of a list may be unusually quick.
     fn ahead(&self) -> usize {
-        let each_lane = (AHEAD.0 / self.took.0.max(1)) as usize;
-        let all = each_lane * self.lanes as usize;
-        all.min(self.short).min(AHEAD_MAX)
+        let per_slot = (LOOKAHEAD.0 / self.mean_duration.0.max(1)) as usize;
+        let all = per_slot * self.slots as usize;
+        all.min(self.short_streak).min(LOOKAHEAD_TASKS_MAX)
     }
 }
 
-/// What of a job may be handed to the runtime.
+/// Which of a job's tasks may be sent to the runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MayStart {
-    /// Nothing now.
+    /// None for now.
     Nothing,
-    /// Tasks for its free lanes.
-    FillLanes,
-    /// More, which follow by themselves.
-    GiveAhead,
+    /// Enough to fill the job's free slots.
+    FillSlots,
+    /// Additional ones too, which the runtime starts as slots become free.
+    SendAhead,
 }
 
 /// The node's queue.
@@ -56,54 +57,54 @@ pub struct Queue {
     waiting: u32,
     running: u32,
     finished: u32,
-    /// Finished per second, averaged.
+    /// Smoothed number of tasks finished per second.
     rate: f64,
 }
 
 impl Queue {
-    /// Takes tasks in, and the number of lanes of their job.
-    pub fn assign(&mut self, job: JobId, lanes: u32, tasks: Vec<AssignedTask>) {
+    /// Queues tasks and sets their job's number of concurrency slots.
+    pub fn assign(&mut self, job: JobId, slots: u32, tasks: Vec<AssignedTask>) {
         self.waiting += u32::try_from(tasks.len()).unwrap_or(u32::MAX);
         let q = self.jobs.entry(job).or_default();
-        q.lanes = lanes;
+        q.slots = slots;
         q.waiting.extend(tasks);
     }
 
-    /// Takes in a task that runs already (found after a restart).
+    /// Adopts a running task that was found after a restart.
     pub(crate) fn adopt(&mut self, task: TaskRef) {
         if self.jobs.entry(task.job).or_default().running.insert(task) {
             self.running += 1;
         }
     }
 
-    /// The tasks to hand to the runtime now, at most `limit`, each with the lanes of its job; they count as running from here on.
-    /// Those of jobs that may not begin now go on waiting.
-    pub fn starts(
+    /// Takes up to `limit` tasks to send to the runtime, each with its job's slot count. They count
+    /// as running from now on. Tasks of jobs that may not start stay queued.
+    pub fn take_startable(
         &mut self,
         limit: usize,
-        may: impl Fn(&JobId) -> MayStart,
+        may_start: impl Fn(&JobId) -> MayStart,
     ) -> Vec<(JobId, AssignedTask, u32)> {
         let mut out = Vec::new();
         for (job, q) in &mut self.jobs {
             if q.waiting.is_empty() {
                 continue;
             }
-            let ahead = match may(job) {
+            let ahead = match may_start(job) {
                 MayStart::Nothing => continue,
-                MayStart::GiveAhead => q.ahead(),
-                MayStart::FillLanes => 0,
+                MayStart::SendAhead => q.ahead(),
+                MayStart::FillSlots => 0,
             };
-            let room = if q.lanes == 0 {
+            let capacity = if q.slots == 0 {
                 0
             } else {
-                q.lanes as usize + ahead
+                q.slots as usize + ahead
             };
-            // Topped up by halves, so that one message brings several.
-            let full = q.running.len() + ahead / 2 > room;
-            if full && q.running.len() >= q.lanes as usize {
+            // Refill only when half of the lookahead is used, so that each message carries several tasks.
+            let full = q.running.len() + ahead / 2 > capacity;
+            if full && q.running.len() >= q.slots as usize {
                 continue;
             }
-            while out.len() < limit && q.running.len() < room {
+            while out.len() < limit && q.running.len() < capacity {
                 let Some(task) = q.waiting.pop_front() else {
                     break;
                 };
@@ -112,7 +113,7 @@ impl Queue {
                     index: task.index,
                     attempt: task.attempt,
                 });
-                out.push((*job, task, q.lanes));
+                out.push((*job, task, q.slots));
             }
         }
         let n = u32::try_from(out.len()).unwrap_or(u32::MAX);
@@ -121,29 +122,33 @@ impl Queue {
         out
     }
 
-    /// A task of a job has run for so long.
-    pub fn took(&mut self, job: JobId, wall: Millis) {
+    /// Records the duration of one of a job's tasks.
+    pub fn record_duration(&mut self, job: JobId, wall: Millis) {
         let Some(q) = self.jobs.get_mut(&job) else {
             return;
         };
-        q.took = match q.short {
+        q.mean_duration = match q.short_streak {
             0 => wall,
-            _ => Millis((3 * q.took.0 + wall.0) / 4),
+            _ => Millis((3 * q.mean_duration.0 + wall.0) / 4),
         };
-        q.short = if wall <= AHEAD { q.short + 1 } else { 0 };
+        q.short_streak = if wall <= LOOKAHEAD {
+            q.short_streak + 1
+        } else {
+            0
+        };
     }
 
-    /// A running task is over. False if it was not known to run.
-    pub fn over(&mut self, task: TaskRef) -> bool {
+    /// Marks a running task as finished. Returns false if it was not running.
+    pub fn finish(&mut self, task: TaskRef) -> bool {
         let known = self.remove_running(task);
         self.finished += u32::from(known);
         known
     }
 
-    /// The runtime has returned a task that was given ahead. False if it was not known to be there.
+    /// Removes a task that was sent ahead and that the runtime has returned. Returns false if it is unknown.
     pub(crate) fn returned(&mut self, task: TaskRef) -> bool {
         if let Some(q) = self.jobs.get_mut(&task.job) {
-            q.short = 0;
+            q.short_streak = 0;
         }
         self.remove_running(task)
     }
@@ -160,7 +165,7 @@ impl Queue {
         known
     }
 
-    /// Takes a task out that has not started. False if it does not wait here.
+    /// Removes a task that has not started. Returns false if it is not queued.
     pub fn withdraw(&mut self, task: TaskRef) -> bool {
         let Some(q) = self.jobs.get_mut(&task.job) else {
             return false;
@@ -179,7 +184,7 @@ impl Queue {
         at.is_some()
     }
 
-    /// Takes out everything of a job that has not started.
+    /// Removes and returns all of a job's tasks that have not started.
     pub(crate) fn recall(&mut self, job: JobId) -> Vec<TaskRef> {
         let Some(q) = self.jobs.get_mut(&job) else {
             return Vec::new();
@@ -200,12 +205,12 @@ impl Queue {
         out
     }
 
-    /// Tasks that run.
+    /// The running tasks.
     pub(crate) fn running(&self) -> impl Iterator<Item = TaskRef> {
         self.jobs.values().flat_map(|q| q.running.iter().copied())
     }
 
-    /// Tasks that wait.
+    /// The queued tasks.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = TaskRef> {
         self.jobs.iter().flat_map(|(job, q)| {
             q.waiting.iter().map(|t| TaskRef {
@@ -223,47 +228,47 @@ impl Queue {
             .is_some_and(|q| q.running.contains(&task))
     }
 
-    /// Whether anything of a job is here for which something holds.
-    pub(crate) fn any(&self, of: impl Fn(&JobId) -> bool) -> bool {
-        self.jobs.keys().any(of)
+    /// Whether any job in the queue satisfies `predicate`.
+    pub(crate) fn any(&self, predicate: impl Fn(&JobId) -> bool) -> bool {
+        self.jobs.keys().any(predicate)
     }
 
-    /// How many of a job may run at once; 0 if nothing of it is here.
-    pub(crate) fn lanes(&self, job: JobId) -> u32 {
-        self.jobs.get(&job).map_or(0, |q| q.lanes)
+    /// A job's number of concurrency slots, or 0 if it is not in the queue.
+    pub(crate) fn slots(&self, job: JobId) -> u32 {
+        self.jobs.get(&job).map_or(0, |q| q.slots)
     }
 
-    /// Whether anything of a job is here.
-    pub fn holds(&self, job: JobId) -> bool {
+    /// Whether the job has queued or running tasks.
+    pub fn contains(&self, job: JobId) -> bool {
         self.jobs.contains_key(&job)
     }
 
-    /// How many run and wait.
+    /// The numbers of running and queued tasks.
     pub fn counts(&self) -> (u32, u32) {
         (self.running, self.waiting)
     }
 
-    /// Whether the buffer holds enough for a while: then reports may be joined before they are told.
-    pub(crate) fn is_full(&self) -> bool {
+    /// Whether enough work is queued that reports can be delayed and batched.
+    pub(crate) fn has_backlog(&self) -> bool {
         self.waiting > 0 && self.waiting >= self.target() / 4
     }
 
-    /// Folds what finished in the last `seconds` into the rate.
-    pub fn measure(&mut self, seconds: f64) {
+    /// Updates the rate with the tasks that finished in the last `seconds`.
+    pub fn update_rate(&mut self, seconds: f64) {
         if seconds <= 0.0 {
             return;
         }
-        let now = f64::from(self.finished) / seconds;
+        let current = f64::from(self.finished) / seconds;
         self.finished = 0;
-        // Follows a rise at once and a fall slowly: an empty buffer costs more than a long one.
-        self.rate = if now > self.rate {
-            now
+        // Rise immediately and fall slowly, because an empty queue costs more than a long one.
+        self.rate = if current > self.rate {
+            current
         } else {
-            0.8 * self.rate + 0.2 * now
+            0.8 * self.rate + 0.2 * current
         };
     }
 
-    /// How many tasks the buffer should hold.
+    /// The target queue length.
     pub fn target(&self) -> u32 {
         let wanted = (self.rate * TARGET_SECONDS).min(f64::from(TARGET_MAX));
         (wanted as u32).max(TARGET_MIN)

@@ -39,22 +39,22 @@ use snapshots::SnapshotKind;
 pub(crate) use snapshots::{snapshot_image, sweep_snapshots, unpinned, use_snapshot};
 pub(crate) use workloads::ImageLookups;
 
-/// How long an exec may take to be started before the answer says that it is not known.
-const START_WAIT: Duration = Duration::from_secs(30);
+/// How long to wait for an exec to start before returning a retryable error.
+const EXEC_START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// For so long input waits for a program that reads slowly before it is to be sent again, and how often it is looked.
-const INPUT_WAIT: Duration = Duration::from_secs(10);
-const INPUT_LOOK: Duration = Duration::from_millis(20);
+/// How long input waits for a slow reader before the client has to resend it.
+const INPUT_TIMEOUT: Duration = Duration::from_secs(10);
+const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Answers for one node.
+/// The RPC service of one node.
 pub(crate) struct Service {
     shared: Arc<WorkerShared>,
     executor: ExecutorInbox,
-    /// Readers that look for output often.
+    /// Counts the readers that poll for output at short intervals.
     readers: output::FastPollers,
-    /// Wakes readers of commands.
+    /// Wakes the readers of exec output.
     changes: changes::ChangeNotifier,
-    /// Readers for whom output is kept.
+    /// The following readers for which output is retained.
     followers: Arc<followers::LogFollowers>,
 }
 
@@ -75,8 +75,8 @@ pub(crate) fn rejection(e: RuntimeError) -> NodeError {
     }
 }
 
-fn disk_error(what: &str, e: &std::io::Error) -> NodeError {
-    Rejection::retryable(Reason::Internal, format!("the node cannot {what}: {e}"))
+fn disk_error(action: &str, e: &std::io::Error) -> NodeError {
+    Rejection::retryable(Reason::Internal, format!("the node cannot {action}: {e}"))
 }
 
 fn entry(e: Entry) -> FileEntry {
@@ -107,7 +107,7 @@ impl Service {
         }
     }
 
-    /// Runs blocking work on a thread that may wait.
+    /// Runs `work` on a blocking thread.
     fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&WorkerShared) -> Result<T, NodeError> + Send + 'static,
@@ -120,8 +120,8 @@ impl Service {
         })
     }
 
-    /// Blocking work inside a sandbox that must be running.
-    fn inside<T: Send + 'static>(
+    /// Runs a blocking file operation in a sandbox, which must be running.
+    fn with_files<T: Send + 'static>(
         &self,
         sandbox: InstanceId,
         work: impl FnOnce(&dyn FilesFacet, &InstanceSpec) -> Result<T, RuntimeError> + Send + 'static,
@@ -141,7 +141,7 @@ impl Service {
         check_exec(&request)?;
         let shared = self.shared.clone();
         let work = move || -> Result<_, NodeError> {
-            // A repeat finds its exec after the sandbox's end too.
+            // A retry finds its exec even after the sandbox has stopped.
             if let Some(known) = shared.table.exec(sandbox, &request.id)
                 && known.borrow().request == request
             {
@@ -178,10 +178,10 @@ impl Service {
                 format!("the node's worker thread failed: {e}"),
             )
         })??;
-        let up = |r: &ExecRecord| r.started.is_some() || r.report.is_some();
-        match tokio::time::timeout(START_WAIT, receiver.wait_for(up)).await {
+        let has_started = |r: &ExecRecord| r.started.is_some() || r.report.is_some();
+        match tokio::time::timeout(EXEC_START_TIMEOUT, receiver.wait_for(has_started)).await {
             Ok(Ok(record)) => Ok(record.info()),
-            Ok(Err(_)) => Err(gone(sandbox)),
+            Ok(Err(_)) => Err(not_running_error(sandbox)),
             Err(_) => Err(Rejection::retryable(
                 Reason::Internal,
                 "the exec did not start within 30 s; retry with the same exec id",
@@ -190,7 +190,7 @@ impl Service {
     }
 }
 
-fn gone(sandbox: InstanceId) -> NodeError {
+fn not_running_error(sandbox: InstanceId) -> NodeError {
     Rejection::new(
         Reason::WrongState,
         format!("sandbox {sandbox} is no longer running"),
@@ -199,11 +199,11 @@ fn gone(sandbox: InstanceId) -> NodeError {
 
 /// The record of an instance that can serve a request.
 pub(crate) fn running(shared: &WorkerShared, id: InstanceId) -> Result<SavedInstance, NodeError> {
-    refuse_paused(shared, id)?;
+    reject_paused(shared, id)?;
     running_or_paused(shared, id)
 }
 
-fn refuse_paused(shared: &WorkerShared, id: InstanceId) -> Result<(), NodeError> {
+fn reject_paused(shared: &WorkerShared, id: InstanceId) -> Result<(), NodeError> {
     match shared.table.get(id) {
         Some(record) if record.paused || record.pause_target == Some(true) => Err(Rejection::new(
             Reason::WrongState,
@@ -226,7 +226,7 @@ fn running_or_paused(
                 format!("instance {sandbox} is not running"),
             )
         }),
-        Some(record) if !record.is_active() => Err(gone(sandbox)),
+        Some(record) if !record.is_active() => Err(not_running_error(sandbox)),
         Some(_) => Err(Rejection::retryable(
             Reason::WrongState,
             format!("sandbox {sandbox} is still starting"),
@@ -237,7 +237,7 @@ fn running_or_paused(
     }
 }
 
-/// Refuses what cannot be meant.
+/// Validates an exec request.
 fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
     let bad = |message: &str| Err(Rejection::new(Reason::Invalid, message));
     let id = &request.id;
@@ -334,9 +334,9 @@ impl NodeRpc for Service {
                 .exec(sandbox, &exec)
                 .ok_or_else(|| not_found(format!("sandbox {sandbox} has no exec {exec:?}")))?;
             if let Some(wait) = wait {
-                let over = receiver.wait_for(|r| r.report.is_some());
-                if let Ok(Err(_)) = tokio::time::timeout(wait, over).await {
-                    return Err(gone(sandbox));
+                let finished = receiver.wait_for(|r| r.report.is_some());
+                if let Ok(Err(_)) = tokio::time::timeout(wait, finished).await {
+                    return Err(not_running_error(sandbox));
                 }
             }
             let info = receiver.borrow().info();
@@ -359,18 +359,18 @@ impl NodeRpc for Service {
         eof: bool,
     ) -> NodeFuture<'_, ()> {
         Box::pin(async move {
-            let until = Instant::now() + INPUT_WAIT;
+            let deadline = Instant::now() + INPUT_TIMEOUT;
             loop {
                 let (exec, data) = (exec.clone(), data.clone());
-                let taken = self.blocking(move |s| {
+                let result = self.blocking(move |s| {
                     Ok(exec_facet(s, sandbox, &exec)?.input(sandbox, &exec, &data, eof))
                 });
-                match taken.await? {
-                    // The program has yet to read what it was sent before.
-                    Err(RuntimeError::Busy(_)) if Instant::now() < until => {
-                        tokio::time::sleep(INPUT_LOOK).await;
+                match result.await? {
+                    // The program has not read the earlier input yet.
+                    Err(RuntimeError::Busy(_)) if Instant::now() < deadline => {
+                        tokio::time::sleep(INPUT_POLL_INTERVAL).await;
                     }
-                    taken => return taken.map_err(rejection),
+                    result => return result.map_err(rejection),
                 }
             }
         })
@@ -378,7 +378,7 @@ impl NodeRpc for Service {
 
     fn exec_signal(&self, sandbox: InstanceId, exec: String, signal: i32) -> NodeFuture<'_, ()> {
         self.blocking(move |s| {
-            refuse_paused(s, sandbox)?;
+            reject_paused(s, sandbox)?;
             exec_facet(s, sandbox, &exec)?
                 .signal(sandbox, &exec, signal)
                 .map_err(rejection)
@@ -393,7 +393,7 @@ impl NodeRpc for Service {
         columns: u16,
     ) -> NodeFuture<'_, ()> {
         self.blocking(move |s| {
-            refuse_paused(s, sandbox)?;
+            reject_paused(s, sandbox)?;
             exec_facet(s, sandbox, &exec)?
                 .resize(sandbox, &exec, rows, columns)
                 .map_err(rejection)
@@ -418,7 +418,7 @@ impl NodeRpc for Service {
         offset: u64,
         max: usize,
     ) -> NodeFuture<'_, Chunk> {
-        self.inside(sandbox, move |files, _| {
+        self.with_files(sandbox, move |files, _| {
             let (data, end) = files.read(sandbox, &path, offset, max)?;
             Ok(Chunk {
                 offset,
@@ -435,29 +435,29 @@ impl NodeRpc for Service {
         data: Blob,
         mode: u32,
     ) -> NodeFuture<'_, ()> {
-        self.inside(sandbox, move |files, spec| {
+        self.with_files(sandbox, move |files, spec| {
             files.write(sandbox, spec, &path, &data, mode)
         })
     }
 
     fn file_list(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, Vec<FileEntry>> {
-        self.inside(sandbox, move |files, _| {
+        self.with_files(sandbox, move |files, _| {
             Ok(files.list(sandbox, &path)?.into_iter().map(entry).collect())
         })
     }
 
     fn file_stat(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, FileEntry> {
-        self.inside(sandbox, move |files, _| {
+        self.with_files(sandbox, move |files, _| {
             files.stat(sandbox, &path).map(entry)
         })
     }
 
     fn file_mkdir(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, ()> {
-        self.inside(sandbox, move |files, _| files.mkdir(sandbox, &path))
+        self.with_files(sandbox, move |files, _| files.mkdir(sandbox, &path))
     }
 
     fn file_remove(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, ()> {
-        self.inside(sandbox, move |files, _| files.remove(sandbox, &path))
+        self.with_files(sandbox, move |files, _| files.remove(sandbox, &path))
     }
 
     fn snapshot(&self, sandbox: InstanceId) -> NodeFuture<'_, SnapshotInfo> {

@@ -11,7 +11,8 @@ use prism_faults::point;
 use prism_protocol::resume::ReportedInventory;
 use prism_protocol::{BoxFuture, NodeRpc, ToWorker, WorkerEnd};
 use prism_runtime::{
-    EventSink, HostFiles, RunEvent, RunObservation, Runtime, RuntimeError, each_apart, make_own,
+    EventSink, HostFiles, RunEvent, RunObservation, Runtime, RuntimeError, make_own,
+    spread_subdirectories,
 };
 use prism_spec::JobSpec;
 use prism_telemetry::trace::TraceTable;
@@ -25,7 +26,7 @@ use crate::instances::{DriverSet, ExecutorHandle, InstanceTable, NodeAgents};
 use crate::lease::{Lease, boot_now};
 use crate::membership::ServiceMembership;
 use crate::queue::Queue;
-use crate::{Config, PlainInstead, retention, service, staging};
+use crate::{Config, UnsandboxedFallback, retention, service, staging};
 
 mod events;
 mod greeting;
@@ -39,28 +40,28 @@ mod task_span;
 
 use reports::Reports;
 
-/// Batches of events that the runtime may be ahead of the loop. Nobody reads them between sessions,
-/// and a full queue would also block the events of instances. The limit therefore exceeds two events
-/// for each task that a runtime can hold.
+/// Capacity of the runtime's event queue, in batches. The queue is not read between sessions, and
+/// if full it would also block instance events. The limit therefore exceeds two events for each
+/// task that a runtime can hold.
 const EVENT_QUEUE: usize = 1 << 20;
-/// Tasks launched in one batch.
+/// Maximum number of tasks launched in one batch.
 const LAUNCH_BATCH: usize = 512;
-/// How often a busy node measures its rate and looks at the output of its beams.
-const PACE: Duration = Duration::from_millis(100);
+/// How often a busy node measures its task rate and polls the output of its beams.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Whether a job's tasks may run once only, as far as is known of it here.
-fn is_single(jobs: &BTreeMap<JobId, Arc<JobSpec>>, job: &JobId) -> bool {
+/// Whether a job is known to have `single_instance` set.
+fn is_single_instance(jobs: &BTreeMap<JobId, Arc<JobSpec>>, job: &JobId) -> bool {
     jobs.get(job).is_some_and(|spec| spec.single_instance)
 }
 
 /// Why a worker could not be opened.
 #[derive(Debug)]
 pub enum WorkerError {
-    /// A directory cannot be made or read.
+    /// A directory cannot be created or read.
     Directory(String, io::Error),
-    /// What an earlier daemon wrote down is damaged.
+    /// The state saved by an earlier daemon is corrupt.
     Damaged(io::Error),
-    /// The runtime does not start.
+    /// The runtime failed to start.
     Runtime(RuntimeError),
 }
 
@@ -86,7 +87,7 @@ impl std::error::Error for WorkerError {
     }
 }
 
-/// What the loop and the node service share.
+/// State shared by the session loop and the RPC service.
 pub(crate) struct WorkerShared {
     pub(crate) config: Config,
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -103,20 +104,20 @@ pub(crate) struct WorkerShared {
     pub(crate) wants: staging::wants::DataRequester,
     pub(crate) readers: crate::instances::Readers,
     pub(crate) channels: crate::channels::Channels,
-    /// Told when its images or volumes have changed.
+    /// Notified when the node's images or volumes change.
     pub(crate) offers_changed: tokio::sync::Notify,
-    /// Notified when a start creates a volume. A burst of these shares one greeting.
+    /// Notified when a start creates a volume. A burst of these shares one hello message.
     pub(crate) volume_created: tokio::sync::Notify,
     pub(crate) volume_inventory:
         std::sync::Mutex<crate::staging::volume_inventory::VolumeInventory>,
     /// Limits the threads that remove the staged files of instances.
     pub(crate) cleanups: tokio::sync::Semaphore,
-    /// Wakes those who follow the output of tasks.
+    /// Wakes readers that follow task output.
     pub(crate) task_ended: tokio::sync::Notify,
-    /// The offers that held at the last look.
-    pub(crate) present: std::sync::Mutex<prism_types::NodeOffers>,
+    /// The offers found by the latest check.
+    pub(crate) current_offers: std::sync::Mutex<prism_types::NodeOffers>,
     pub(crate) storage: crate::storage::StorageOffer,
-    /// Tasks that wait or run here: their output is not at its end.
+    /// Queued and running tasks, whose output is not complete yet.
     pub(crate) live: std::sync::Mutex<BTreeSet<TaskRef>>,
 }
 
@@ -130,36 +131,37 @@ pub struct Worker {
     queue: Queue,
     jobs: BTreeMap<JobId, Arc<JobSpec>>,
     /// Jobs whose files could not be written, and why.
-    unwritten: BTreeMap<JobId, String>,
-    /// Tasks whose end was told without their being known here, until that is recorded.
+    input_errors: BTreeMap<JobId, String>,
+    /// Unknown tasks whose exit was reported, until the leader acknowledges it.
     unexpected: BTreeSet<TaskRef>,
-    /// Failures that may end their jobs by `max_failures`: nothing more of those begins until they are recorded.
+    /// Failures that may reach their job's `max_failures`. No more tasks of those jobs start until
+    /// the leader has recorded them.
     unrecorded_failures: BTreeSet<TaskRef>,
     reports: Reports,
     logs: kept_logs::KeptLogs,
     staging: staged::Staging,
     lease: Lease,
     losses: services::RouterLosses,
-    /// What was to be stopped because the control plane did not want it: it gets no more time, even where stopping failed.
+    /// Tasks that the control plane no longer wants. Their leases are not renewed, even if stopping them failed.
     unwanted: BTreeSet<TaskRef>,
-    /// Those that held as this session began.
+    /// The limits at the start of this session.
     limits: facts::Limits,
-    /// As it was told last: `doctor` finds the node of a machine by it.
+    /// The last reported host name, which `doctor` uses to find a machine's node.
     hostname: String,
-    /// The control group of what runs.
-    group: Option<std::path::PathBuf>,
-    /// The disk that was free at the last greeting.
+    /// The cgroup of the node's workloads.
+    cgroup: Option<std::path::PathBuf>,
+    /// Free disk space reported in the last hello, in bytes.
     offered_disk: u64,
-    /// What the last greeting knew of [`Config::granted`].
+    /// The value of [`Config::granted`] at the last hello.
     granted: Option<prism_types::Resources>,
-    /// Reused by later greetings, because a busy supervisor would hold up the heartbeats.
+    /// Cached for later hellos, because querying a busy supervisor would delay heartbeats.
     capabilities: Vec<prism_runtime::Capability>,
     meter: Meter,
     pressure: bool,
-    /// When to look again what this node can do, if the last greeting says that it can make no sandbox.
-    look_again: Option<Instant>,
-    /// What was held as the session began, until the control plane has said what of it is not wanted.
-    told: Option<ReportedInventory>,
+    /// When to probe the capabilities again, if the last hello reported no sandbox support.
+    reprobe_at: Option<Instant>,
+    /// The inventory at the start of the session, retained until the control plane lists the unwanted work.
+    reported_inventory: Option<ReportedInventory>,
     /// Dropped after `staging`, which fails the requests that its starts are waiting for.
     instances: ExecutorHandle,
 }
@@ -172,16 +174,16 @@ impl std::fmt::Debug for Worker {
     }
 }
 
-/// The time now, for records.
+/// The current wall-clock time.
 pub fn now() -> TimeMs {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     TimeMs(since.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)))
 }
 
-/// Waits until then; for nothing if there is no such moment.
-async fn until(moment: Option<Instant>) {
-    if let Some(moment) = moment {
-        tokio::time::sleep_until(moment.into()).await;
+/// Sleeps until `deadline`. Returns immediately if it is `None`.
+async fn sleep_until(deadline: Option<Instant>) {
+    if let Some(deadline) = deadline {
+        tokio::time::sleep_until(deadline.into()).await;
     }
 }
 
@@ -196,13 +198,13 @@ fn directory_error(path: &Path, e: std::io::Error) -> WorkerError {
     WorkerError::Directory(path.display().to_string(), e)
 }
 
-/// Settles what depends on what the host can do.
-fn adapt(config: &mut Config, runtime: &dyn Runtime) {
+/// Adjusts the settings that depend on the host's capabilities.
+fn adapt_to_host(config: &mut Config, runtime: &dyn Runtime) {
     let capabilities = runtime.capabilities();
-    if config.plain_instead != PlainInstead::None {
-        config.plain_instead = facts::lacking(&capabilities);
+    if config.unsandboxed_fallback != UnsandboxedFallback::None {
+        config.unsandboxed_fallback = facts::unsandboxable_tasks(&capabilities);
     }
-    config.refuses_memory = facts::lacks_groups(&capabilities);
+    config.refuses_memory = facts::lacks_cgroups(&capabilities);
     config.files_on_disk = facts::keeps_files_on_disk(&capabilities);
 }
 
@@ -213,12 +215,12 @@ fn load_table(dir: &Path) -> Result<InstanceTable, WorkerError> {
     })
 }
 
-fn make_directories(config: &Config) -> Result<(), WorkerError> {
+fn create_directories(config: &Config) -> Result<(), WorkerError> {
     for name in ["logs", "jobs", "scratch", "sandboxes", "snapshots"] {
         let path = config.data_dir.join(name);
         point!("worker.dirs.before_make")
             .and_then(|()| make_own(&path))
-            .and_then(|()| each_apart(&path))
+            .and_then(|()| spread_subdirectories(&path))
             .and_then(|()| point!("worker.dirs.after_make"))
             .map_err(|e| directory_error(&path, e))?;
     }
@@ -242,28 +244,30 @@ impl Worker {
         Self::open_with_drivers(config, files, |sink| Ok((runtime(sink)?, Vec::new())))
     }
 
-    /// Opens a worker over its directory: finds what runs, removes what a crash left over.
-    /// From then on it restarts and probes instances, until it is shut down or dropped.
+    /// Opens a worker in its data directory, finds existing runs and removes crash leftovers. The
+    /// worker then restarts and probes instances until it is shut down or dropped.
     ///
     /// # Errors
-    /// When a directory cannot be made, or the runtime does not start.
+    /// Fails if a directory cannot be created or the runtime does not start.
     pub fn open_with_drivers(
         mut config: Config,
         files: Arc<dyn HostFiles>,
         engines: impl FnOnce(EventSink) -> Result<NodeEngines, RuntimeError>,
     ) -> Result<Self, WorkerError> {
-        make_directories(&config)?;
+        create_directories(&config)?;
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
         let sink: EventSink = Box::new(move |batch| {
-            let _gone_at_shutdown = sender.blocking_send(batch);
+            // The receiver is dropped at shutdown.
+            let _ = sender.blocking_send(batch);
         });
         let limits = facts::Limits::read();
         let (runtime, drivers) = engines(sink).map_err(WorkerError::Runtime)?;
-        // Before anything is taken for a leftover.
+        // List the runs first, so that their files are not mistaken for leftovers.
         let observed = runtime.observe().map_err(WorkerError::Runtime)?;
-        adapt(&mut config, &*runtime);
+        adapt_to_host(&mut config, &*runtime);
         let table = load_table(&config.data_dir.join("sandboxes"))?;
-        let _then_untested = std::fs::File::create(config.data_dir.join(facts::WRITABLE));
+        // Without this file, the writability probe is skipped.
+        let _ = std::fs::File::create(config.data_dir.join(facts::WRITE_PROBE_FILE));
         let (memory, disk) = (config.pressure_memory, config.pressure_disk);
         let meter = Meter::new(&config.data_dir, memory, disk);
         let (staging, wants) = staged::Staging::new();
@@ -287,7 +291,7 @@ impl Worker {
             volume_created: tokio::sync::Notify::new(),
             volume_inventory: std::sync::Mutex::default(),
             cleanups: tokio::sync::Semaphore::new(4),
-            present: Default::default(),
+            current_offers: Default::default(),
             storage: Default::default(),
             task_ended: tokio::sync::Notify::new(),
             live: std::sync::Mutex::default(),
@@ -302,11 +306,11 @@ impl Worker {
             events,
             queue: Queue::default(),
             jobs: BTreeMap::new(),
-            unwritten: BTreeMap::new(),
+            input_errors: BTreeMap::new(),
             unexpected: BTreeSet::new(),
             unrecorded_failures: BTreeSet::new(),
-            look_again: None,
-            told: None,
+            reprobe_at: None,
+            reported_inventory: None,
             logs: kept_logs::KeptLogs::new(),
             staging,
             lease: Lease::default(),
@@ -314,7 +318,7 @@ impl Worker {
             unwanted: BTreeSet::new(),
             limits,
             hostname: crate::facts::hostname(),
-            group: None,
+            cgroup: None,
             offered_disk: 0,
             granted: None,
             capabilities: Vec::new(),
@@ -323,7 +327,7 @@ impl Worker {
         })
     }
 
-    /// Removes the secrets of a node all of whose runs have ended with it.
+    /// Removes the secrets of a stopped node that has no runs left.
     pub fn remove_secrets(node: prism_types::NodeId) {
         staging::secrets::keep_only(node, |_| false);
     }
@@ -333,7 +337,7 @@ impl Worker {
         self.instances.suspend();
     }
 
-    /// What answers the gateway about this node.
+    /// Creates the RPC service that the gateway calls.
     pub fn service(&self) -> Arc<dyn NodeRpc> {
         Arc::new(service::Service::new(
             self.shared.clone(),
@@ -341,7 +345,7 @@ impl Worker {
         ))
     }
 
-    /// Removes scratch directories and half-written inputs that belong to nothing that lives or is kept.
+    /// Removes scratch directories and partially written inputs that belong to no active or retained run.
     fn remove_leftovers(shared: &WorkerShared, observed: &[RunObservation]) -> io::Result<()> {
         let live: BTreeSet<String> = observed
             .iter()
@@ -357,11 +361,11 @@ impl Worker {
         shared.gpus.keep_only(|run| {
             live.contains(run) || claims.iter().any(|claim| claim.as_str() == run)
         });
-        let is_held = |id| {
+        let is_in_use = |id| {
             tasks().any(|task| task.job.0 == id)
                 || shared.table.is_active(prism_types::InstanceId(id))
         };
-        staging::secrets::keep_only(shared.config.node, is_held);
+        staging::secrets::keep_only(shared.config.node, is_in_use);
         services::retain_members(shared, observed);
         let agents = shared
             .table
@@ -374,12 +378,13 @@ impl Worker {
         *shared.live.lock().expect("no holder of this lock panics") =
             running.filter_map(|o| o.id.as_task()).collect();
         let store = staging::store(&shared.config);
-        let _next_time = store
+        // If the thread cannot start, the next startup sweeps instead.
+        let _sweeper = store
             .0
             .exists()
             .then(|| std::thread::Builder::new().spawn(move || store.sweep()));
         let mut wanted = live.clone();
-        // What has ended meanwhile has its outputs there.
+        // Tasks that finished meanwhile still have their outputs in their scratch directories.
         wanted.extend(tasks().map(|task| RunId::task(task).to_string()));
         // Drivers remove the leftovers of instances.
         for entry in std::fs::read_dir(data.join("scratch"))? {
@@ -403,8 +408,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Serves one session until the control plane goes away or `shutdown` is asked for. What runs goes on running.
-    /// After a shutdown the worker serves no further session.
+    /// Serves one session until the control plane disconnects or `shutdown` is cancelled. Running
+    /// work continues. After a shutdown, the worker serves no further session.
     pub fn run(&mut self, mut end: WorkerEnd, shutdown: CancellationToken) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let shared = self.shared.clone();
@@ -412,7 +417,7 @@ impl Worker {
             let Some((holdings, mut statuses)) = self.instances.open_session().await else {
                 return self.instances.assert_alive();
             };
-            match self.opening(end.resumes, holdings) {
+            match self.opening_message(end.supports_resume, holdings) {
                 Ok(greeting) => self.reports.open(greeting),
                 Err(e) => {
                     tracing::warn!(error = %e, "cannot start a session yet: the runtime did not list its runs");
@@ -426,13 +431,13 @@ impl Worker {
             let mut services = self.open_services();
             let mut agents = shared.agents.caller.connect(end.to_control.clone());
             let mut heartbeat = ticker(Duration::from_millis(self.shared.config.heartbeat.0));
-            let mut pace = ticker(PACE);
+            let mut progress = ticker(PROGRESS_INTERVAL);
             let mut measured = Instant::now();
             let mut leave = leaving::LeaveProgress::new(&shared.config);
             loop {
                 let busy = self.queue.counts() != (0, 0);
                 self.reports.collect_quick();
-                self.reports.join(self.queue.is_full());
+                self.reports.batching(self.queue.has_backlog());
                 let due = self.reports.due();
                 tokio::select! {
                     n = end.from_control.recv_many(&mut orders, 64) => {
@@ -443,7 +448,7 @@ impl Worker {
                         }
                     }
                     Some(batch) = self.events.recv() => self.on_events(batch),
-                    Some(news) = self.staging.next() => self.on_staging(news),
+                    Some(update) = self.staging.next() => self.on_staging(update),
                     event = services.next() => self.on_service_event(event),
                     status = statuses.next() => {
                         let Some(status) = status else { break };
@@ -454,21 +459,21 @@ impl Worker {
                         let Ok(permit) = permit else { break };
                         permit.send(self.reports.take());
                     }
-                    () = until(due), if due.is_some() => {}
+                    () = sleep_until(due), if due.is_some() => {}
                     _ = heartbeat.tick() => {
-                        // As a session begins it is settled what does not fit any more.
+                        // Restart the session, because its handshake determines which work no longer fits.
                         if self.is_resized() { break; }
                         self.on_heartbeat();
                     }
-                    () = shared.offers_changed.notified() => self.greet_again(),
-                    () = shared.agents.lease.wanted.notified() => self.ask_for_time(),
-                    _ = pace.tick(), if busy => {
-                        self.queue.measure(measured.elapsed().as_secs_f64());
+                    () = shared.offers_changed.notified() => self.resend_hello(),
+                    () = shared.agents.lease.wanted.notified() => self.request_lease_renewal(),
+                    _ = progress.tick(), if busy => {
+                        self.queue.update_rate(measured.elapsed().as_secs_f64());
                         measured = Instant::now();
-                        if self.queue.target().abs_diff(self.reports.told_target()) > self.queue.target() / 4 {
-                            self.tell_credits();
+                        if self.queue.target().abs_diff(self.reports.reported_target()) > self.queue.target() / 4 {
+                            self.send_heartbeat();
                         }
-                        self.reports.watch_round();
+                        self.reports.poll_metrics();
                     }
                     () = leave.changed() => {}
                     () = shutdown.cancelled() => break self.leave(&end).await,
@@ -487,59 +492,61 @@ impl Worker {
 
     fn is_resized(&self) -> bool {
         self.shared.config.capacity.is_none()
-            && self.limits != self.limits.read_again(&*self.shared.runtime)
+            && self.limits != self.limits.refresh(&*self.shared.runtime)
     }
 
-    /// Whether room was made on the disk, or it was enlarged, by enough to be worth a greeting.
+    /// Whether free disk space has grown enough to justify a new hello.
     fn has_more_disk(&self) -> bool {
-        const LEAST: u64 = 64 << 20;
+        const MIN_INCREASE: u64 = 64 << 20;
         let last = self.meter.last();
         let free = last
             .disk_total
             .zip(last.disk_used)
             .map_or(0, |(all, used)| all.saturating_sub(used));
         let more = free.saturating_sub(self.offered_disk);
-        self.shared.config.capacity.is_none() && more > LEAST.max(self.offered_disk / 10)
+        self.shared.config.capacity.is_none() && more > MIN_INCREASE.max(self.offered_disk / 10)
     }
 
     fn on_heartbeat(&mut self) {
-        let pressure = self.meter.read(self.group.as_deref()).pressure;
-        let was = std::mem::replace(&mut self.pressure, pressure);
+        let pressure = self.meter.read(self.cgroup.as_deref()).pressure;
+        let had_pressure = std::mem::replace(&mut self.pressure, pressure);
         let is_granted_more = *self.shared.config.granted.borrow() != self.granted;
         if is_granted_more
             || self.has_more_disk()
             || self.hostname != crate::facts::hostname()
-            || self.look_again.is_some_and(|at| at <= Instant::now())
+            || self.reprobe_at.is_some_and(|at| at <= Instant::now())
         {
-            self.greet_again();
+            self.resend_hello();
         }
-        if self.pressure && !was {
+        if self.pressure && !had_pressure {
             tracing::warn!(
                 "this node's memory or data disk is nearly full, so it is not starting new work; see prismctl node top"
             );
         }
-        // From the second reading on, when the leader knows and sends no more.
-        if self.pressure && was {
-            self.give_back_waiting();
+        // Wait for the second reading, by which time the leader knows and has stopped sending tasks.
+        if self.pressure && had_pressure {
+            self.return_queued_tasks();
         }
-        self.tell_credits();
-        self.ask_for_time();
-        self.reports.repeat();
+        self.send_heartbeat();
+        self.request_lease_renewal();
+        self.reports.resend_overdue();
         self.keep_logs();
         self.count_volumes();
         self.look_at_offers();
         self.shared.channels.sweep();
     }
 
-    /// Asks for more time for what may run once only, if any of that is here.
-    fn ask_for_time(&mut self) {
-        if self.shared.table.has_agents() || self.queue.any(|job| is_single(&self.jobs, job)) {
+    /// Requests a lease renewal if the node has agents or single-instance tasks.
+    fn request_lease_renewal(&mut self) {
+        if self.shared.table.has_agents()
+            || self.queue.any(|job| is_single_instance(&self.jobs, job))
+        {
             self.reports.renew(boot_now());
         }
     }
 
-    /// Says that this node is there, and how many tasks the buffer wants.
-    fn tell_credits(&mut self) {
+    /// Queues a heartbeat with the node's readings and its target queue length.
+    fn send_heartbeat(&mut self) {
         let (running, waiting) = self.queue.counts();
         global().set(&catalog::WORKER_TASKS, ["running"], running.into());
         global().set(&catalog::WORKER_TASKS, ["waiting"], waiting.into());

@@ -14,7 +14,7 @@ use prism_types::{AgentId, BootMs, Id, InstanceId, LEASE_KILL, RunId, TimeMs};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::session::{eventually, opened, report, start_order};
+use crate::session::{eventually, open_worker, report, start_order};
 
 const AGENT: AgentId = AgentId(Id(2));
 const RUN: InstanceId = InstanceId(Id(1));
@@ -43,7 +43,7 @@ struct TestLeader {
 
 impl TestLeader {
     fn connect(script: &Arc<Script>, dir: &Path) -> Self {
-        let mut worker = opened(script, dir, NO_HEARTBEAT);
+        let mut worker = open_worker(script, dir, NO_HEARTBEAT);
         let (control, end) = prism_protocol::pair();
         let desired = ToWorker::Desired {
             tasks: Vec::new(),
@@ -143,7 +143,7 @@ async fn the_final_save_begins_before_the_exit_is_reported() {
     let (dir, script) = (tempfile::tempdir().unwrap(), Arc::new(Script::default()));
     let mut leader = TestLeader::connect(&script, dir.path());
     leader.start(&script).await;
-    script.tell(vec![RunEvent::Exited {
+    script.emit(vec![RunEvent::Exited {
         id: RunId::sandbox(RUN),
         report: report(),
     }]);
@@ -162,7 +162,7 @@ async fn logs_are_served_without_an_instance() {
     let logs = dir.path().join(format!("logs/{}/_main", AGENT.0));
     std::fs::create_dir_all(&logs).unwrap();
     std::fs::write(logs.join(format!("stdout.{:020}", 0)), "hello").unwrap();
-    let service = opened(&Arc::default(), dir.path(), NO_HEARTBEAT).service();
+    let service = open_worker(&Arc::default(), dir.path(), NO_HEARTBEAT).service();
     let chunk = service
         .output(LogOf::Agent(AGENT), Stream::Stdout, 0, 64, None)
         .await

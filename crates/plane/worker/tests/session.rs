@@ -21,7 +21,7 @@ use prism_types::{
 use prism_worker::{Config, Worker, WorkerError};
 use tokio_util::sync::CancellationToken;
 
-const LIMIT: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn spec(single: bool) -> Arc<JobSpec> {
     let text = format!("job: scripted\ncommand: [\"true\"]\narray: 3\nsingle_instance: {single}\n");
@@ -45,12 +45,16 @@ pub fn report() -> RunReport {
     }
 }
 
-/// A worker whose runtime does what the script says.
-pub fn opened(script: &Arc<Script>, dir: &Path, heartbeat: u64) -> Worker {
-    open(script, dir, heartbeat).unwrap()
+/// Opens a worker with a scripted runtime.
+pub fn open_worker(script: &Arc<Script>, dir: &Path, heartbeat: u64) -> Worker {
+    try_open_worker(script, dir, heartbeat).unwrap()
 }
 
-fn open(script: &Arc<Script>, dir: &Path, heartbeat: u64) -> Result<Worker, WorkerError> {
+fn try_open_worker(
+    script: &Arc<Script>,
+    dir: &Path,
+    heartbeat: u64,
+) -> Result<Worker, WorkerError> {
     let name = "n1".parse::<Name>().unwrap();
     let mut config = Config::new(NodeId::new(1, 1), name, dir.to_owned());
     config.heartbeat = Millis(heartbeat);
@@ -74,18 +78,18 @@ pub fn start_order(id: InstanceId, spec: Arc<InstanceSpec>) -> ToWorker {
     }])
 }
 
-pub async fn eventually(what: &str, mut is: impl FnMut() -> bool) {
-    let waited = tokio::time::timeout(LIMIT, async {
-        while !is() {
+pub async fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
+    let waited = tokio::time::timeout(TEST_TIMEOUT, async {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     });
-    assert!(waited.await.is_ok(), "{what}");
+    assert!(waited.await.is_ok(), "{description}");
 }
 
-/// The next report of ended tasks.
+/// Waits for the next report of finished tasks.
 async fn finished(control: &mut ControlEnd) -> Vec<TaskRef> {
-    let told = tokio::time::timeout(LIMIT, async {
+    let received = tokio::time::timeout(TEST_TIMEOUT, async {
         loop {
             match control.from_worker.recv().await.unwrap() {
                 ToControl::Finished(outcomes) => break outcomes,
@@ -93,16 +97,21 @@ async fn finished(control: &mut ControlEnd) -> Vec<TaskRef> {
             }
         }
     });
-    told.await.unwrap().into_iter().map(|o| o.task).collect()
+    received
+        .await
+        .unwrap()
+        .into_iter()
+        .map(|o| o.task)
+        .collect()
 }
 
-/// The end of a task may be on its way to the control plane while that, not knowing, gives the task to the node once more. The
-/// second giving must not keep the lane when the first one's end is recorded.
+/// The control plane may assign a task again while its outcome is in transit. The second assignment
+/// must release its slot when the outcome is acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_is_given_while_its_end_is_told_keeps_no_lane() {
+async fn a_task_reassigned_while_its_outcome_is_in_transit_frees_its_slot() {
     let dir = tempfile::tempdir().unwrap();
     let script = Arc::new(Script::default());
-    let mut worker = opened(&script, dir.path(), 2_000);
+    let mut worker = open_worker(&script, dir.path(), 2_000);
     let (mut control, end) = prism_protocol::pair();
     let shutdown = CancellationToken::new();
     let stop = shutdown.clone();
@@ -115,23 +124,23 @@ async fn a_task_that_is_given_while_its_end_is_told_keeps_no_lane() {
         attempt: 1,
     };
     let run = |index| RunId::task(task(index));
-    let say = |message| control.to_worker.try_send(message).unwrap();
-    say(ToWorker::Desired {
+    let send = |message| control.to_worker.try_send(message).unwrap();
+    send(ToWorker::Desired {
         tasks: Vec::new(),
         instances: Vec::new(),
     });
-    say(ToWorker::Job(Box::new(JobBundle {
+    send(ToWorker::Job(Box::new(JobBundle {
         job,
         spec: spec(false),
         blobs: Vec::new(),
     })));
-    script.tell(vec![RunEvent::Exited {
+    script.emit(vec![RunEvent::Exited {
         id: run(0),
         report: report(),
     }]);
     assert_eq!(finished(&mut control).await, [task(0)]);
-    let say = |message| control.to_worker.try_send(message).unwrap();
-    say(ToWorker::Assign {
+    let send = |message| control.to_worker.try_send(message).unwrap();
+    send(ToWorker::Assign {
         job,
         lanes: 1,
         tasks: vec![assigned(0), assigned(1)],
@@ -140,7 +149,7 @@ async fn a_task_that_is_given_while_its_end_is_told_keeps_no_lane() {
         *script.launched.lock().unwrap() == [run(0)]
     })
     .await;
-    say(ToWorker::Ack(vec![task(0)]));
+    send(ToWorker::Ack(vec![task(0)]));
     eventually("the next one has the lane", || {
         *script.launched.lock().unwrap() == [run(0), run(1)]
     })
@@ -151,21 +160,22 @@ async fn a_task_that_is_given_while_its_end_is_told_keeps_no_lane() {
     session.await.unwrap();
 }
 
-/// The control plane would give everything to others, and the leftovers would be those of work that runs.
+/// Otherwise the control plane would reschedule everything, and the files of running work would be
+/// removed as leftovers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_said_or_removed_while_the_runtime_does_not_say_what_runs() {
+async fn nothing_is_reported_or_removed_until_the_runtime_lists_its_runs() {
     let dir = tempfile::tempdir().unwrap();
     let script = Arc::new(Script::default());
-    let left = dir.path().join("jobs").join("left");
-    std::fs::create_dir_all(&left).unwrap();
-    let unanswered = |times| script.unanswered.store(times, Ordering::SeqCst);
-    unanswered(1);
-    assert!(open(&script, dir.path(), 2_000).is_err());
-    assert!(left.exists());
-    let mut worker = open(&script, dir.path(), 2_000).unwrap();
-    assert!(!left.exists());
+    let leftover = dir.path().join("jobs").join("left");
+    std::fs::create_dir_all(&leftover).unwrap();
+    let fail_observe = |times| script.observe_failures.store(times, Ordering::SeqCst);
+    fail_observe(1);
+    assert!(try_open_worker(&script, dir.path(), 2_000).is_err());
+    assert!(leftover.exists());
+    let mut worker = try_open_worker(&script, dir.path(), 2_000).unwrap();
+    assert!(!leftover.exists());
 
-    unanswered(1);
+    fail_observe(1);
     let (mut control, end) = prism_protocol::pair();
     worker.run(end, CancellationToken::new()).await;
     assert!(control.from_worker.recv().await.is_none());
@@ -180,9 +190,9 @@ async fn nothing_is_said_or_removed_while_the_runtime_does_not_say_what_runs() {
     session.await.unwrap();
 }
 
-/// The worker's next question for more time: when it was sent.
-async fn asked(control: &mut ControlEnd) -> u64 {
-    let told = tokio::time::timeout(LIMIT, async {
+/// Waits for the next lease renewal request, and returns its send time.
+async fn next_renewal(control: &mut ControlEnd) -> u64 {
+    let received = tokio::time::timeout(TEST_TIMEOUT, async {
         loop {
             match control.from_worker.recv().await.unwrap() {
                 ToControl::Renew { sent } => break sent,
@@ -190,16 +200,16 @@ async fn asked(control: &mut ControlEnd) -> u64 {
             }
         }
     });
-    told.await.unwrap()
+    received.await.unwrap()
 }
 
-/// What may run once only begins when a leader has answered, lives from the question on, has more time with each answer, and none any
-/// more when it is not wanted, even where it could not be stopped.
+/// A single-instance task starts only after a leader grants a lease, which counts from the request.
+/// Each renewal extends it. An unwanted task gets no renewal, even if it could not be stopped.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
+async fn single_instance_tasks_run_only_under_a_lease() {
     let dir = tempfile::tempdir().unwrap();
     let script = Arc::new(Script::default());
-    let mut worker = opened(&script, dir.path(), 50);
+    let mut worker = open_worker(&script, dir.path(), 50);
     let (mut control, end) = prism_protocol::pair();
     let shutdown = CancellationToken::new();
     let stop = shutdown.clone();
@@ -211,13 +221,13 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
         attempt: 1,
     };
     let orders = control.to_worker.clone();
-    let say = |message| orders.try_send(message).unwrap();
-    let wanted = |tasks| ToWorker::Desired {
+    let send = |message| orders.try_send(message).unwrap();
+    let desired = |tasks| ToWorker::Desired {
         tasks,
         instances: Vec::new(),
     };
-    say(wanted(Vec::new()));
-    say(ToWorker::Job(Box::new(JobBundle {
+    send(desired(Vec::new()));
+    send(ToWorker::Job(Box::new(JobBundle {
         job,
         spec: spec(true),
         blobs: Vec::new(),
@@ -227,20 +237,20 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
         lanes: 1,
         tasks: vec![assigned(index)],
     };
-    say(assign(0));
-    let first = asked(&mut control).await;
-    let second = asked(&mut control).await;
+    send(assign(0));
+    let first = next_renewal(&mut control).await;
+    let second = next_renewal(&mut control).await;
     assert!(second >= first, "it goes on asking");
     assert!(
         script.launched.lock().unwrap().is_empty(),
         "nobody answered"
     );
-    say(ToWorker::Renewed { sent: first });
+    send(ToWorker::Renewed { sent: first });
     eventually("it begins", || !script.launched.lock().unwrap().is_empty()).await;
     let until = BootMs(first + LEASE_KILL.0);
     assert_eq!(*script.leases.lock().unwrap(), [Some(until)]);
-    let third = asked(&mut control).await.max(second + 1);
-    say(ToWorker::Renewed { sent: third });
+    let third = next_renewal(&mut control).await.max(second + 1);
+    send(ToWorker::Renewed { sent: third });
     let run = RunId::task(task);
     eventually("it has more time", || {
         let renewed = script.renewed.lock().unwrap();
@@ -249,16 +259,16 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
             .is_some_and(|(id, at)| *id == run && *at > until)
     })
     .await;
-    say(wanted(Vec::new()));
+    send(desired(Vec::new()));
     eventually("it is stopped", || {
         !script.stopped.lock().unwrap().is_empty()
     })
     .await;
     let before = script.renewed.lock().unwrap().len();
-    say(ToWorker::Renewed { sent: third + 1 });
-    // Its return shows that the answer before it was taken in.
-    say(assign(1));
-    say(ToWorker::Recall(job));
+    send(ToWorker::Renewed { sent: third + 1 });
+    // The returned task shows that the preceding renewal has been processed.
+    send(assign(1));
+    send(ToWorker::Recall(job));
     while !matches!(
         control.from_worker.recv().await.unwrap(),
         ToControl::Returned(_)
@@ -268,12 +278,13 @@ async fn what_may_run_once_only_lives_by_the_answers_of_a_leader() {
     session.await.unwrap();
 }
 
-/// The next supervisor tells again what the last could not forget. By then the sandbox may be placed for its next start.
+/// A new supervisor repeats the exits that its predecessor did not release. By then, the sandbox
+/// may be scheduled for its next start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_a_sandbox_is_passed_on_once() {
+async fn a_sandbox_exit_is_reported_once() {
     let dir = tempfile::tempdir().unwrap();
     let script = Arc::new(Script::default());
-    let mut worker = opened(&script, dir.path(), 2_000);
+    let mut worker = open_worker(&script, dir.path(), 2_000);
     let (mut control, end) = prism_protocol::pair();
     let shutdown = CancellationToken::new();
     let stop = shutdown.clone();
@@ -299,7 +310,7 @@ async fn the_end_of_a_sandbox_is_passed_on_once() {
         report: report(),
     };
     for (releases, id, is_reported) in [(1, first, true), (2, first, false), (3, second, true)] {
-        script.tell(vec![exited(id)]);
+        script.emit(vec![exited(id)]);
         eventually("the run is released", || {
             script.forgotten.lock().unwrap().len() == releases
         })
@@ -314,7 +325,7 @@ async fn the_end_of_a_sandbox_is_passed_on_once() {
 
 async fn next_status(control: &mut ControlEnd) -> InstanceId {
     loop {
-        let message = tokio::time::timeout(LIMIT, control.from_worker.recv());
+        let message = tokio::time::timeout(TEST_TIMEOUT, control.from_worker.recv());
         if let ToControl::Status { id, .. } = message.await.unwrap().unwrap() {
             return id;
         }
@@ -330,7 +341,7 @@ async fn launched(script: &Script, times: usize) {
 
 /// A worker that has launched a workload and then lost its session.
 async fn partitioned(script: &Arc<Script>, dir: &Path, id: InstanceId) -> Worker {
-    let mut worker = opened(script, dir, 2_000);
+    let mut worker = open_worker(script, dir, 2_000);
     let (control, end) = prism_protocol::pair();
     let workload = parse_workload_file("web.yaml", b"workload: web\ncommand: [serve]\n").unwrap();
     control
@@ -355,9 +366,9 @@ async fn a_workload_restarts_while_task_events_are_unread() {
             index,
             attempt: 1,
         });
-        script.tell(vec![RunEvent::Returned { id }]);
+        script.emit(vec![RunEvent::Returned { id }]);
     }
-    script.tell(vec![RunEvent::Exited {
+    script.emit(vec![RunEvent::Exited {
         id: RunId::sandbox(id),
         report: RunReport::not_started(TimeMs(1), ""),
     }]);
@@ -368,14 +379,14 @@ async fn a_workload_restarts_while_task_events_are_unread() {
 async fn a_launch_that_the_supervisor_dropped_is_repeated() {
     let (dir, script) = (tempfile::tempdir().unwrap(), Arc::new(Script::default()));
     let _worker = partitioned(&script, dir.path(), InstanceId::new(1, 7)).await;
-    script.tell(vec![RunEvent::Restarted]);
+    script.emit(vec![RunEvent::Restarted]);
     launched(&script, 2).await;
 }
 
 #[tokio::test]
-async fn a_workload_returns_before_the_first_session() {
+async fn a_workload_is_relaunched_before_the_first_session() {
     let (dir, script) = (tempfile::tempdir().unwrap(), Arc::new(Script::default()));
     drop(partitioned(&script, dir.path(), InstanceId::new(1, 7)).await);
-    let _worker = opened(&script, dir.path(), 2_000);
+    let _worker = open_worker(&script, dir.path(), 2_000);
     launched(&script, 2).await;
 }

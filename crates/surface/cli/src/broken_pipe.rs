@@ -65,7 +65,7 @@ pub fn has_outcome(command: &Command) -> bool {
         | Command::Agent(_)
         | Command::Node(_)
         | Command::Workload(_)
-        | Command::Stack(_) => command.about().changes,
+        | Command::Stack(_) => command.about().mutates,
         _ => false,
     }
 }

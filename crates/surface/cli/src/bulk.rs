@@ -17,7 +17,7 @@ pub async fn each(
     let all = in_turn(names, words, out, one);
     match names.len() {
         1 => all.await,
-        _ => out.as_one(all).await,
+        _ => out.merge_documents(all).await,
     }
 }
 
@@ -47,7 +47,7 @@ async fn in_turn(
         Some(first) => {
             let all = names.len();
             let text = format!("{count} of {all} not {done} (see above){state}");
-            Err(first.told(text).next(list))
+            Err(first.with_message(text).next(list))
         }
     }
 }

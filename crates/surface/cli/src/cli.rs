@@ -163,7 +163,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// What it is about, for advice when it fails.
+    /// Describes the command's subject, so that an error can suggest a fix.
     pub fn about(&self) -> ErrorContext {
         let (noun, listed, (subject, changes)) = match self {
             Self::Run(_) => ("job", true, (None, true)),
@@ -218,20 +218,21 @@ impl Command {
         };
         ErrorContext {
             noun,
-            listed,
+            has_ls: listed,
             subject,
-            changes,
+            mutates: changes,
         }
     }
 }
 
 impl Cli {
-    /// Reads a command line, the program's name first.
+    /// Parses a command line. `args[0]` is the program name.
     ///
     /// # Errors
-    /// Help and version, and what is wrong with it, with the nearest right word.
+    /// Returns help or version output, or a usage error with the closest valid word.
     pub fn read(args: &[OsString]) -> Result<Self, clap::Error> {
-        // Describing every verb takes longer than a short task does. Help and errors are of the whole.
+        // Building every subcommand takes longer than a short task, so try `run` alone first. Help
+        // and errors come from the full parser.
         let only_run = || {
             let run =
                 <crate::verb::run::RunArgs as clap::Args>::augment_args(clap::Command::new("run"));
@@ -242,9 +243,9 @@ impl Cli {
             .filter(|verb| *verb == "run")
             .and_then(|_| read(only_run()).ok())
             .map_or_else(|| read(Self::command()), Ok)
-            .and_then(|found| {
-                let mut cli: Self = clap::FromArgMatches::from_arg_matches(&found)?;
-                let is_flag = |id| found.value_source(id) == Some(ValueSource::CommandLine);
+            .and_then(|matches| {
+                let mut cli: Self = clap::FromArgMatches::from_arg_matches(&matches)?;
+                let is_flag = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
                 cli.globals.is_context_first = is_flag("context") && !is_flag("api");
                 Ok(cli)
             })
@@ -252,8 +253,8 @@ impl Cli {
     }
 }
 
-/// What other tools call ours, the likeliest first.
-const ELSEWHERE: &[(&str, &[&str])] = &[
+/// Maps other tools' subcommand names to ours, most likely match first.
+const SYNONYMS: &[(&str, &[&str])] = &[
     ("add", &["create"]),
     ("create", &["apply"]),
     ("delete", &["rm", "cancel"]),
@@ -271,30 +272,34 @@ const ELSEWHERE: &[(&str, &[&str])] = &[
     ("stop", &["cancel", "rm"]),
 ];
 
-/// The parser suggests by likeness, which neither the words of other tools nor short verbs with two letters swapped reach.
+/// Adds suggestions that clap's similarity check misses: other tools' names, and short subcommands
+/// with two letters swapped.
 fn suggest(mut e: clap::Error, args: &[OsString]) -> clap::Error {
-    let wrong = match e.get(ContextKind::InvalidSubcommand) {
+    let unknown = match e.get(ContextKind::InvalidSubcommand) {
         Some(ContextValue::String(word)) => word.clone(),
         _ => return e,
     };
     let mut root = Cli::command();
     root.build();
-    let mut at = &root;
+    let mut current = &root;
     for word in args.iter().skip(1).filter_map(|a| a.to_str()) {
-        at = at.find_subcommand(word).unwrap_or(at);
+        current = current.find_subcommand(word).unwrap_or(current);
     }
-    let known: Vec<&str> = at.get_subcommands().map(clap::Command::get_name).collect();
-    let elsewhere = ELSEWHERE.iter().find(|(word, _)| *word == wrong);
-    let ours = elsewhere.and_then(|(_, ours)| ours.iter().find(|word| known.contains(word)));
-    let like = || match e.get(ContextKind::SuggestedSubcommand) {
+    let known: Vec<&str> = current
+        .get_subcommands()
+        .map(clap::Command::get_name)
+        .collect();
+    let synonyms = SYNONYMS.iter().find(|(word, _)| *word == unknown);
+    let ours = synonyms.and_then(|(_, ours)| ours.iter().find(|word| known.contains(word)));
+    let similar = || match e.get(ContextKind::SuggestedSubcommand) {
         Some(_) => None,
-        None => nearest(&wrong, known.iter().copied()),
+        None => nearest(&unknown, known.iter().copied()),
     };
-    let near = ours.copied().or_else(like).map(str::to_owned);
-    if let Some(near) = near {
+    let suggestion = ours.copied().or_else(similar).map(str::to_owned);
+    if let Some(suggestion) = suggestion {
         e.insert(
             ContextKind::SuggestedSubcommand,
-            ContextValue::Strings(vec![near]),
+            ContextValue::Strings(vec![suggestion]),
         );
     }
     e
@@ -314,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn the_grammar_is_sound() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
@@ -452,23 +457,23 @@ mod tests {
         }
     }
 
-    /// The flag that says elsewhere where to work, says here what the token is for.
+    /// In `token create`, the global `--namespace` flag sets the scope of the token.
     #[test]
-    fn a_token_is_limited_to_every_namespace_that_is_named() {
+    fn token_create_accepts_repeated_namespaces() {
         for line in [
             "token create x --namespace team --namespace b",
             "--timeout 5s token create x --namespace team --namespace b",
         ] {
-            let said = format!("{:?}", parse(line).unwrap().command);
-            let wanted = r#"namespace: [Name("team"), Name("b")]"#;
-            assert!(said.contains(wanted), "{said}");
+            let parsed = format!("{:?}", parse(line).unwrap().command);
+            let expected = r#"namespace: [Name("team"), Name("b")]"#;
+            assert!(parsed.contains(expected), "{parsed}");
         }
         let none = format!("{:?}", parse("token create x").unwrap().command);
         assert!(none.contains("namespace: []"), "{none}");
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_the_nearest_right_one() {
+    fn typos_get_the_closest_suggestion() {
         for (line, suggested) in [
             ("jbo ls", "job"),
             ("sanbox ls", "sandbox"),
@@ -489,9 +494,9 @@ mod tests {
         assert!(e.to_string().contains("such as 90s"), "{e}");
     }
 
-    /// Every `prismctl WORD WORD` in help texts, error pages and sources must parse that far.
+    /// Every `prismctl WORD WORD` in help texts and error pages must name existing subcommands.
     #[test]
-    fn help_renders_and_names_only_verbs_that_exist() {
+    fn help_renders_and_mentions_only_existing_subcommands() {
         let mut root = Cli::command();
         root.build();
         let mut texts: Vec<String> = crate::error_pages::ALL

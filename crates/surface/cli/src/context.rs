@@ -13,38 +13,38 @@ use serde::{Deserialize, Serialize};
 
 use crate::dirs;
 
-/// A larger file is not one of ours.
+/// Maximum size of the contexts file, in bytes.
 const SIZE_MAX: u64 = 1 << 20;
 
-/// One known cluster.
+/// A saved cluster connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Context {
-    /// Address of its API, such as `http://127.0.0.1:8008`.
+    /// API address, such as `http://127.0.0.1:8008`.
     pub api: String,
-    /// The bearer token, whole.
+    /// The complete bearer token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
     /// The namespace to work in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<Name>,
-    /// SHA-256 of the key of the server or of an authority above it, for `https`.
+    /// For HTTPS: SHA-256 of the public key of the server or of a CA in its chain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pin: Option<String>,
-    /// A file of authorities (PEM) instead.
+    /// CA certificates file (PEM), as an alternative to `pin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
-    /// A file with the certificate that is shown (PEM).
+    /// Client certificate file (PEM).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cert: Option<PathBuf>,
-    /// A file with its key (PEM).
+    /// Private key file of the client certificate (PEM).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
 }
 
 impl Context {
-    /// What the client is told of it for `https`.
-    pub fn trusted(&self) -> TlsSettings {
+    /// Returns the context's TLS settings.
+    pub fn tls_settings(&self) -> TlsSettings {
         TlsSettings {
             pin: self.pin.clone(),
             ca: self.ca.clone(),
@@ -54,24 +54,24 @@ impl Context {
     }
 }
 
-/// How a server with `https` is known, and what is shown to it.
+/// How to verify an HTTPS server, and which client certificate to present.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// As of [`Context::pin`].
+    /// See [`Context::pin`].
     pub pin: Option<String>,
-    /// As of [`Context::ca`].
+    /// See [`Context::ca`].
     pub ca: Option<PathBuf>,
-    /// As of [`Context::cert`].
+    /// See [`Context::cert`].
     pub cert: Option<PathBuf>,
-    /// As of [`Context::key`].
+    /// See [`Context::key`].
     pub key: Option<PathBuf>,
 }
 
 impl TlsSettings {
-    /// With the contents of the files.
+    /// Reads the referenced files into client options.
     ///
     /// # Errors
-    /// When one cannot be read, or a certificate comes without its key.
+    /// Fails if a file is unreadable, or only one of certificate and key is set.
     pub fn read(&self) -> Result<TlsOptions, ContextError> {
         let read = |path: &PathBuf| {
             let bytes = std::fs::read(path);
@@ -90,8 +90,9 @@ impl TlsSettings {
             pin: self.pin.clone(),
             authorities: self.ca.as_ref().map(read).transpose()?,
             certificate,
-            pin_now: None,
-            allows_clear_text: std::env::var_os("PRISM_CLEAR_TEXT").is_some_and(|said| said == "1"),
+            reload_pin: None,
+            allows_clear_text: std::env::var_os("PRISM_CLEAR_TEXT")
+                .is_some_and(|value| value == "1"),
         })
     }
 }
@@ -100,10 +101,10 @@ impl TlsSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Contexts {
-    /// The one that is used when nothing else is said.
+    /// The default context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<Name>,
-    /// All, by name.
+    /// All contexts, by name.
     #[serde(default)]
     pub contexts: BTreeMap<Name, Context>,
 }
@@ -120,10 +121,10 @@ impl std::fmt::Display for ContextError {
 
 impl std::error::Error for ContextError {}
 
-/// Where the file is: `$XDG_CONFIG_HOME/prism/contexts.toml`.
+/// Returns the path of the contexts file: `$XDG_CONFIG_HOME/prism/contexts.toml`.
 ///
 /// # Errors
-/// When neither the variable nor a home directory is known.
+/// Fails if the variable is unset and there is no home directory.
 pub fn path() -> Result<PathBuf, ContextError> {
     dirs::config().map(|d| d.join("contexts.toml")).ok_or_else(|| {
         ContextError(
@@ -136,7 +137,7 @@ pub fn path() -> Result<PathBuf, ContextError> {
 /// Adds or replaces a context in the user's file, and makes it current if `make_current`.
 ///
 /// # Errors
-/// When the file cannot be read, is not a contexts file, or cannot be written; then it is as it was.
+/// Fails if the file cannot be read, parsed or written. The file is then unchanged.
 pub fn save(name: &Name, context: Context, make_current: bool) -> Result<PathBuf, ContextError> {
     let path = path()?;
     change(&path, |all| {
@@ -149,13 +150,14 @@ pub fn save(name: &Name, context: Context, make_current: bool) -> Result<PathBuf
     Ok(path)
 }
 
-/// The name of the throw-away node's context.
+/// Name of the development node's context.
 pub const DEV: &str = "dev";
 
-/// Makes the context of a throw-away node current, and answers what was before, if that was another.
+/// Saves the development node's context and makes it current. Returns the file path, the context
+/// name and the previously current context, if different.
 ///
 /// # Errors
-/// As [`save`].
+/// See [`save`].
 pub fn save_dev(context: Context) -> Result<(PathBuf, Name, Option<Name>), ContextError> {
     let path = path()?;
     let name: Name = DEV.parse().map_err(|e| ContextError(format!("{e}")))?;
@@ -169,11 +171,11 @@ pub fn save_dev(context: Context) -> Result<(PathBuf, Name, Option<Name>), Conte
     Ok((path, name, before))
 }
 
-/// Makes the context current again that was before a throw-away node's, unless another is by now.
+/// Switches back to the context `before`, if the development context is still current.
 ///
 /// # Errors
-/// As [`save`].
-pub fn leave_dev(before: Name) -> Result<(), ContextError> {
+/// See [`save`].
+pub fn restore_after_dev(before: Name) -> Result<(), ContextError> {
     change(&path()?, |all| {
         let is_dev = all
             .current
@@ -186,11 +188,11 @@ pub fn leave_dev(before: Name) -> Result<(), ContextError> {
     })
 }
 
-/// Gives the contexts of one server its new pin and token, where they have the old ones.
+/// Replaces a server's old pin and token in every context that uses them.
 ///
 /// # Errors
-/// As [`save`].
-pub fn renew(old: &Context, new: &Context) -> Result<(), ContextError> {
+/// See [`save`].
+pub fn update_credentials(old: &Context, new: &Context) -> Result<(), ContextError> {
     change(&path()?, |all| {
         for context in all.contexts.values_mut().filter(|c| c.api == old.api) {
             if context.pin == old.pin {
@@ -204,43 +206,43 @@ pub fn renew(old: &Context, new: &Context) -> Result<(), ContextError> {
     })
 }
 
-/// No context is current any more if the one that is has this token, and leads to a server of this machine that is off.
+/// Unsets the current context if it has this token and points to a stopped local server.
 ///
 /// # Errors
-/// As [`save`].
-pub fn leave_server(token: &str) -> Result<(), ContextError> {
+/// See [`save`].
+pub fn deselect_stopped_server(token: &str) -> Result<(), ContextError> {
     change(&path()?, |all| {
-        let is_it = |c: &Context| {
+        let is_stopped_server = |c: &Context| {
             c.token.as_deref() == Some(token)
-                && on_loopback(&c.api).is_some()
-                && !answers_here(&c.api)
+                && loopback_address(&c.api).is_some()
+                && !is_listening_locally(&c.api)
         };
         all.current
-            .take_if(|name| all.contexts.get(name).is_some_and(is_it));
+            .take_if(|name| all.contexts.get(name).is_some_and(is_stopped_server));
         Ok(())
     })
 }
 
-pub(crate) fn on_loopback(api: &str) -> Option<std::net::SocketAddr> {
+pub(crate) fn loopback_address(api: &str) -> Option<std::net::SocketAddr> {
     let address: std::net::SocketAddr = api.rsplit('/').next()?.parse().ok()?;
     address.ip().is_loopback().then_some(address)
 }
 
-/// Whether a context leads to another server than the one that has started, which may still be used.
-fn is_anothers(known: &Context, started: &Context) -> bool {
-    let is_here = on_loopback(&known.api).is_some();
+/// Whether `known` points to a different server than `started`, and that server may still be in use.
+fn is_other_server(known: &Context, started: &Context) -> bool {
+    let is_local = loopback_address(&known.api).is_some();
     known.api != started.api
         && known.token != started.token
-        && (!is_here || answers_here(&known.api))
+        && (!is_local || is_listening_locally(&known.api))
 }
 
-/// Lets a context that a server had before, under whatever name, lead to where it listens now.
+/// Points a server's existing context, under any name, at the server's new address.
 fn update_address(known: &mut Context, started: &Context) {
-    let Some(before) = on_loopback(&known.api) else {
+    let Some(before) = loopback_address(&known.api) else {
         return;
     };
     let is_same_port = started.api.ends_with(&format!(":{}", before.port()));
-    if known.api != started.api && (is_same_port || !answers_here(&known.api)) {
+    if known.api != started.api && (is_same_port || !is_listening_locally(&known.api)) {
         let namespace = known.namespace.take();
         *known = Context {
             namespace,
@@ -249,12 +251,18 @@ fn update_address(known: &mut Context, started: &Context) {
     }
 }
 
-/// Adds or renews the context of a server that has started: under its name, else the one that it had, else `local`. `prismctl` goes on with
-/// the one that it uses, unless this one is new and started `by_hand`: nobody reads what a service says of that. Where another server has the name, this one gets its port added to it. Answers the name, and
-/// whether this one is current now.
+/// Adds or updates the context of a server that has just started.
+///
+/// The name is `given`, else the server's previous context name, else `local`. If another server
+/// has that name, the port is appended.
+///
+/// It replaces the current context only if it is new and the server was started `by_hand`, because
+/// nobody would see a service announce the switch.
+///
+/// Returns the file path, the name and whether the context is now current.
 ///
 /// # Errors
-/// As [`save`].
+/// See [`save`].
 pub fn save_started(
     given: Option<&Name>,
     mut context: Context,
@@ -281,7 +289,7 @@ pub fn save_started(
             name = before.clone();
         }
         let named = all.contexts.get(&name);
-        if named.is_some_and(|other| is_anothers(other, &context)) {
+        if named.is_some_and(|other| is_other_server(other, &context)) {
             let port = context.api.rsplit(':').next().unwrap_or_default();
             if let Ok(other) = format!("{name}-{port}").parse() {
                 name = other;
@@ -295,8 +303,8 @@ pub fn save_started(
             .or(context.namespace.take());
         let used = all.current.as_ref().and_then(|name| all.contexts.get(name));
 
-        // A throw-away node that was killed could not give way.
-        let is_gone = |used: &Context| used.api == context.api || !answers_here(&used.api);
+        // A development node that was killed could not restore the previous context.
+        let is_gone = |used: &Context| used.api == context.api || !is_listening_locally(&used.api);
         let was_dev = all
             .current
             .as_ref()
@@ -312,40 +320,41 @@ pub fn save_started(
     Ok((path, name, current))
 }
 
-/// The lock of the contexts file. Its time is that of the last start of a server, which may have had nothing new to write.
-fn lock_of(path: &Path) -> PathBuf {
+/// Path of the lock file. Its mtime records the last server start, even one that left the contexts file unchanged.
+fn lock_path(path: &Path) -> PathBuf {
     let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     path.with_extension("lock")
 }
 
-/// Notes that a server has written its context.
-pub fn mark_told(path: &Path) {
-    let lock = OpenOptions::new().write(true).open(lock_of(path));
-    let _then_commands_wait = lock.and_then(|lock| lock.set_modified(std::time::SystemTime::now()));
+/// Records that a server has saved its context.
+pub fn mark_saved(path: &Path) {
+    let lock = OpenOptions::new().write(true).open(lock_path(path));
+    // On failure, commands only wait longer for the context.
+    let _ = lock.and_then(|lock| lock.set_modified(std::time::SystemTime::now()));
 }
 
-/// Whether one has done so within this time.
-pub(crate) fn was_told_within(time: std::time::Duration) -> bool {
-    let told = || {
-        std::fs::metadata(lock_of(&path().ok()?))
+/// Whether a server saved its context within `time`. True if that cannot be determined.
+pub(crate) fn was_saved_within(time: std::time::Duration) -> bool {
+    let modified = || {
+        std::fs::metadata(lock_path(&path().ok()?))
             .ok()?
             .modified()
             .ok()
     };
-    told().is_none_or(|at| at.elapsed().unwrap_or_default() <= time)
+    modified().is_none_or(|at| at.elapsed().unwrap_or_default() <= time)
 }
 
-/// Whether something listens at an address of loopback.
-pub(crate) fn answers_here(api: &str) -> bool {
-    let patience = std::time::Duration::from_millis(300);
-    on_loopback(api)
-        .is_some_and(|address| std::net::TcpStream::connect_timeout(&address, patience).is_ok())
+/// Whether `api` is a loopback address that accepts connections.
+pub(crate) fn is_listening_locally(api: &str) -> bool {
+    let timeout = std::time::Duration::from_millis(300);
+    loopback_address(api)
+        .is_some_and(|address| std::net::TcpStream::connect_timeout(&address, timeout).is_ok())
 }
 
-/// Reads the file; a missing one is empty.
+/// Reads the contexts file. A missing file counts as empty.
 ///
 /// # Errors
-/// When it cannot be read, is too large, is readable by others, or is not a contexts file.
+/// Fails if the file is unreadable, too large, accessible to other users or invalid.
 pub fn load(path: &Path) -> Result<Contexts, ContextError> {
     let fail = |why: String| {
         ContextError(format!(
@@ -362,15 +371,15 @@ pub fn load(path: &Path) -> Result<Contexts, ContextError> {
     if !meta.is_file() {
         return Err(fail("it is not a regular file".to_owned()));
     }
-    // Kubernetes opens all on a volume to the pod's group at each start.
-    let of_a_pod = meta.mode() & 0o777 == 0o660
+    // Kubernetes gives the pod's group access to every file on a volume at each start.
+    let is_pod_volume = meta.mode() & 0o777 == 0o660
         && path
             .parent()
             .and_then(|dir| dir.metadata().ok())
             .is_some_and(|dir| dir.mode() & 0o2000 != 0);
-    let closed =
-        of_a_pod && rustix::fs::chmod(path, rustix::fs::Mode::from_raw_mode(0o600)).is_ok();
-    if meta.mode() & 0o077 != 0 && !closed {
+    let mode_fixed =
+        is_pod_volume && rustix::fs::chmod(path, rustix::fs::Mode::from_raw_mode(0o600)).is_ok();
+    if meta.mode() & 0o077 != 0 && !mode_fixed {
         return Err(fail(format!(
             "it contains tokens and other users can access it (mode {:03o}); run: chmod 600 {}",
             meta.mode() & 0o777,
@@ -384,21 +393,21 @@ pub fn load(path: &Path) -> Result<Contexts, ContextError> {
         return Err(fail(format!("it is larger than {SIZE_MAX} bytes")));
     }
     toml::from_str(&text).map_err(|e| {
-        // It quotes the line, which may be the whole file.
+        // The error quotes the offending line, which may be the whole file.
         let quoted = e.to_string();
-        let told = if quoted.len() > 1_000 {
+        let message = if quoted.len() > 1_000 {
             e.message()
         } else {
             quoted.trim_end()
         };
-        fail(told.to_owned())
+        fail(message.to_owned())
     })
 }
 
-/// Reads, changes and replaces the file while no other process does.
+/// Reads, modifies and replaces the file under an exclusive lock.
 ///
 /// # Errors
-/// As [`load`], what `f` says, or when it cannot be written; then it is as it was.
+/// Fails if [`load`], `f` or the write fails. The file is then unchanged.
 pub fn change(
     path: &Path,
     f: impl FnOnce(&mut Contexts) -> Result<(), ContextError>,
@@ -409,17 +418,17 @@ pub fn change(
             path.display()
         ))
     };
-    // A link, as to a folder of dotfiles, stays one.
+    // Preserve a symlink, such as one into a dotfiles directory.
     let path = &std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let dir = path.parent().unwrap_or(Path::new("."));
-    dirs::make_private(dir).map_err(io)?;
-    let lock = lock_of(path);
+    dirs::create_private(dir).map_err(io)?;
+    let lock = lock_path(path);
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600);
     let lock = match options.clone().create_new(true).open(&lock) {
-        Ok(made) => {
-            dirs::give_to_owner(&made, dir);
-            made
+        Ok(created) => {
+            dirs::chown_to_dir_owner(&created, dir);
+            created
         }
         Err(_) => options
             .create(true)
@@ -431,14 +440,14 @@ pub fn change(
     let mut all = load(path)?;
     f(&mut all)?;
     let text = toml::to_string(&all).map_err(|e| io(std::io::Error::other(e)))?;
-    // Nothing new needs no room on a disk that may have none.
-    if std::fs::read(path).is_ok_and(|now| now == text.as_bytes()) {
+    // Skip the write if nothing changed, because the disk may be full.
+    if std::fs::read(path).is_ok_and(|existing| existing == text.as_bytes()) {
         return Ok(());
     }
     let part = path.with_extension(format!("{}.part", std::process::id()));
     let written = write_new(&part, text.as_bytes()).and_then(|()| std::fs::rename(&part, path));
     if let Err(e) = written {
-        // What is left of the attempt is of no use; the first error is the one to tell.
+        // Clean up the partial file, but report the original error.
         let _ = std::fs::remove_file(&part);
         return Err(io(e));
     }
@@ -455,23 +464,23 @@ fn write_new(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
         .write(true)
         .mode(0o600)
         .open(path)?;
-    dirs::give_to_owner(&file, path.parent().unwrap_or(Path::new(".")));
+    dirs::chown_to_dir_owner(&file, path.parent().unwrap_or(Path::new(".")));
     file.write_all(bytes)?;
     file.sync_all()
 }
 
 impl ContextError {
-    /// An error of a change.
+    /// Creates an error with the given message.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 }
 
-/// In a server's data directory: the command that makes it known to a `prismctl` that lacks its context.
+/// File in a server's data directory that holds the `prismctl context add` command for that server.
 pub const ADD_CONTEXT: &str = "add-context";
 
-/// Answers that command, and keeps it there if it can.
-pub fn note_how_to_add(data: &Path, name: &Name, own: &Context) -> String {
+/// Returns the `prismctl context add` command, and tries to save it as [`ADD_CONTEXT`].
+pub fn save_add_command(data: &Path, name: &Name, own: &Context) -> String {
     let pin = own.pin.as_ref().map(|pin| format!(" --pin {pin}"));
     let token = data.join("token").display().to_string();
     let command = format!(
@@ -480,7 +489,8 @@ pub fn note_how_to_add(data: &Path, name: &Name, own: &Context) -> String {
         pin.unwrap_or_default(),
         crate::output::text::quoted(&token)
     );
-    let _only_a_hint_lacks_it = std::fs::write(data.join(ADD_CONTEXT), format!("{command}\n"));
+    // The file is only used for a hint.
+    let _ = std::fs::write(data.join(ADD_CONTEXT), format!("{command}\n"));
     command
 }
 
@@ -497,13 +507,13 @@ mod tests {
         }
     }
 
-    fn put(path: &Path, text: impl AsRef<[u8]>) {
+    fn write_private(path: &Path, text: impl AsRef<[u8]>) {
         std::fs::write(path, text).unwrap();
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
     }
 
     #[test]
-    fn a_change_reads_back_and_only_its_owner_may_read_it() {
+    fn changes_round_trip_and_the_file_is_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("deep/er/contexts.toml");
         assert_eq!(load(&path), Ok(Contexts::default()));
@@ -524,10 +534,10 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_change_leaves_the_file() {
+    fn a_rejected_change_leaves_the_file_unchanged() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("contexts.toml");
-        put(
+        write_private(
             &path,
             "current = \"dev\"\n[contexts.dev]\napi = \"http://h\"\n",
         );
@@ -556,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_files_are_refused_with_the_file_named() {
+    fn invalid_files_are_rejected_with_their_path() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("contexts.toml");
         let deep = format!("current = {}", "[".repeat(100_000));
@@ -570,14 +580,14 @@ mod tests {
             (b"\xff\xfe", "UTF-8"),
             (deep.as_bytes(), ""),
         ];
-        for (content, says) in cases {
-            put(&path, content);
+        for (content, expected) in cases {
+            write_private(&path, content);
             let e = load(&path).unwrap_err().to_string();
-            assert!(e.contains(says) && e.contains("contexts.toml"), "{e}");
+            assert!(e.contains(expected) && e.contains("contexts.toml"), "{e}");
         }
-        put(&path, vec![b'#'; 2 << 20]);
+        write_private(&path, vec![b'#'; 2 << 20]);
         assert!(load(&path).unwrap_err().to_string().contains("larger"));
-        put(&path, "");
+        write_private(&path, "");
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
         assert!(load(&path).unwrap_err().to_string().contains("chmod 600"));
         assert!(

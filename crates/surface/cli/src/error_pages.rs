@@ -67,7 +67,7 @@ pages![
     "PRISM-T013",
 ];
 
-/// The page of a code (`PRISM-T003`, in any case) or of its name (`out_of_memory`).
+/// Finds a page by code (`PRISM-T003`) or name (`out_of_memory`), ignoring case.
 pub fn find(word: &str) -> Option<(&'static str, &'static str)> {
     let code = codes()
         .find(|(_, name)| name.eq_ignore_ascii_case(word))
@@ -77,14 +77,14 @@ pub fn find(word: &str) -> Option<(&'static str, &'static str)> {
         .copied()
 }
 
-/// Whether a word looks like a code rather than the id of a thing.
+/// Whether a word looks like an error code rather than a resource ID.
 pub fn looks_like_code(word: &str) -> bool {
     word.get(..6)
         .is_some_and(|p| p.eq_ignore_ascii_case("prism-"))
 }
 
-/// The known code or reason nearest to a wrong one.
-pub fn near(word: &str) -> Option<&'static str> {
+/// Suggests the known code or name closest to a misspelled one.
+pub fn suggest(word: &str) -> Option<&'static str> {
     let upper = word.to_ascii_uppercase();
     let lower = word.to_ascii_lowercase();
     nearest(&upper, ALL.iter().map(|(c, _)| *c))
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_says_what_why_and_what_to_do() {
+    fn every_page_has_the_required_sections() {
         for (code, name) in codes() {
             let (_, page) = find(code).unwrap();
             let title = page.lines().next().unwrap();
@@ -175,8 +175,8 @@ mod tests {
     #[test]
     fn a_near_miss_is_suggested() {
         assert_eq!(find("prism-t003").map(|p| p.0), Some("PRISM-T003"));
-        assert_eq!(near("PRISM-T03"), Some("PRISM-T003"));
-        assert_eq!(near("out_of_memry"), Some("out_of_memory"));
+        assert_eq!(suggest("PRISM-T03"), Some("PRISM-T003"));
+        assert_eq!(suggest("out_of_memry"), Some("out_of_memory"));
         assert!(looks_like_code("prism-x") && !looks_like_code("01k8"));
     }
 

@@ -9,12 +9,12 @@ use prism_types::{FailureCause, Fault, Reason};
 
 use crate::output::text;
 
-/// What the shell is told. The numbers are documented in `prismctl --help` and are never changed.
+/// Process exit status. The codes are stable and documented in `prismctl --help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// All went well.
+    /// Success.
     Ok,
-    /// It failed.
+    /// General failure.
     Failure,
     /// The command line or a file is wrong; nothing was done.
     Usage,
@@ -22,17 +22,17 @@ pub enum Exit {
     Partial,
     /// The server could not be reached.
     Unreachable,
-    /// Ended from the keyboard.
+    /// Interrupted with Ctrl-C.
     Interrupted,
     /// The status of a command that ran in a sandbox.
     Program(u8),
 }
 
 impl Exit {
-    /// As a shell tells of a program that its reader's end has ended.
+    /// The status that a shell reports for a process killed by SIGPIPE.
     pub const BY_SIGPIPE: Self = Self::Program(141);
 
-    /// The number.
+    /// Returns the numeric exit code.
     pub const fn code(self) -> u8 {
         match self {
             Self::Ok => 0,
@@ -61,15 +61,15 @@ pub struct Failure {
     after_change: bool,
 }
 
-/// What every verb answers.
+/// The result of a subcommand.
 pub type CliResult = Result<Exit, Failure>;
 
 impl Failure {
-    /// A failure with its exit code and what its page is called.
+    /// Creates a failure. `fault` selects the error page.
     pub fn new(exit: Exit, fault: Fault, message: impl Into<String>) -> Self {
         Self {
             exit,
-            message: plain(&message.into()),
+            message: strip_errno(&message.into()),
             next: None,
             code: fault.as_code(),
             reason: None,
@@ -81,86 +81,86 @@ impl Failure {
         }
     }
 
-    /// A wrong command line.
+    /// An invalid command line.
     pub fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, Fault::Usage, message)
     }
 
-    /// A job, sweep or sandbox that is not written as it should be.
+    /// An invalid job, sweep or sandbox spec.
     pub fn invalid(message: impl Into<String>) -> Self {
-        Self::usage(message).because(Reason::Invalid, "")
+        Self::usage(message).with_reason(Reason::Invalid, "")
     }
 
-    /// A file that was named and cannot be read.
+    /// An unreadable input file.
     pub fn file(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, Fault::File, message)
     }
 
-    /// Anything that failed without being the caller's fault.
+    /// A failure that the user did not cause.
     pub fn failed(fault: Fault, message: impl Into<String>) -> Self {
         Self::new(Exit::Failure, fault, message)
     }
 
-    /// A defect: what cannot happen to anybody happened.
-    pub fn defect(message: impl Into<String>) -> Self {
-        Self::failed(Fault::Output, message).because(Reason::Internal, "")
+    /// An internal error, which indicates a bug in Prism.
+    pub fn internal(message: impl Into<String>) -> Self {
+        Self::failed(Fault::Output, message).with_reason(Reason::Internal, "")
     }
 
-    /// The same with what to do next.
+    /// Sets the suggested next step.
     #[must_use]
     pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = Some(next.into());
         self
     }
 
-    /// The same in other words.
+    /// Replaces the message.
     #[must_use]
-    pub fn told(mut self, message: impl Into<String>) -> Self {
+    pub fn with_message(mut self, message: impl Into<String>) -> Self {
         self.message = message.into();
         self
     }
 
-    /// The same with what to do next, unless it has that already.
+    /// Sets the suggested next step, unless there already is one.
     #[must_use]
     pub fn or_next(mut self, next: Option<String>) -> Self {
         self.next = self.next.or(next);
         self
     }
 
-    /// The same with the state of the work, unless the message tells it.
+    /// Appends the state of the work, unless the message already describes it.
     #[must_use]
     pub fn state(self, state: &str) -> Self {
-        let tells = |words: &&str| self.message.contains(words);
-        match ["nothing was", "not known", state].iter().any(tells) {
+        let mentions = |words: &&str| self.message.contains(words);
+        match ["nothing was", "not known", state].iter().any(mentions) {
             true => self,
-            false => self.and(state),
+            false => self.append(state),
         }
     }
 
-    /// The same with another exit code.
+    /// Sets the exit code.
     #[must_use]
-    pub fn ending(mut self, exit: Exit) -> Self {
+    pub fn with_exit_code(mut self, exit: Exit) -> Self {
         self.exit = exit;
         self
     }
 
-    /// The same with more at the end of its message.
+    /// Appends a clause to the message.
     #[must_use]
-    pub fn and(mut self, more: &str) -> Self {
+    pub fn append(mut self, more: &str) -> Self {
         self.message = format!("{}; {more}", self.message);
         self
     }
 
-    /// The same with the reason that a server gave, and the id of the request it was given for.
+    /// Sets the server's error reason and the ID of the failed request.
     #[must_use]
-    pub fn because(mut self, reason: Reason, request: impl Into<String>) -> Self {
+    pub fn with_reason(mut self, reason: Reason, request: impl Into<String>) -> Self {
         self.code = reason.as_code();
         self.reason = Some(reason);
         self.request = Some(request.into()).filter(|r: &String| !r.is_empty());
         self
     }
 
-    /// The same with the code of a page.
+    /// Sets the error code, which selects the `explain` page.
     #[must_use]
     pub fn code(mut self, code: &'static str) -> Self {
         self.code = code;
@@ -218,19 +218,19 @@ impl Failure {
         &self.message
     }
 
-    /// The same with another exit code.
+    /// Sets the exit code.
     #[must_use]
     pub const fn with_exit(mut self, exit: Exit) -> Self {
         self.exit = exit;
         self
     }
 
-    /// Whether there is nothing to tell: the reader of our output is gone.
+    /// Whether to print nothing, because the output pipe was closed.
     pub const fn is_quiet(&self) -> bool {
         self.quiet
     }
 
-    /// The text, each line filled to at most `columns`, with the word `error` in colour or not.
+    /// Formats the failure, wrapped to `columns`. `colour` highlights the `error:` prefix.
     pub fn render(&self, columns: Option<usize>, colour: bool) -> String {
         let (on, off) = if colour {
             ("\x1b[1;31m", "\x1b[0m")
@@ -238,18 +238,18 @@ impl Failure {
             ("", "")
         };
         let body = text::fill(&text::escape_lines(&self.message), "error: ", columns);
-        let mut shown = body.replacen("error:", &format!("{on}error:{off}"), 1);
+        let mut output = body.replacen("error:", &format!("{on}error:{off}"), 1);
         if let Some(next) = &self.next {
-            shown.push('\n');
-            shown.push_str(&text::fill(&text::escape_lines(next), "  next: ", columns));
+            output.push('\n');
+            output.push_str(&text::fill(&text::escape_lines(next), "  next: ", columns));
         }
         let mut more = format!("prismctl explain {}", self.code);
         if let Some(request) = &self.request {
             more.push_str(&format!(" (request {})", text::escape(request)));
         }
-        shown.push('\n');
-        shown.push_str(&text::fill(&more, "  more: ", columns));
-        shown
+        output.push('\n');
+        output.push_str(&text::fill(&more, "  more: ", columns));
+        output
     }
 }
 
@@ -259,17 +259,17 @@ impl fmt::Display for Failure {
     }
 }
 
-/// A cause without the number that the system gives it, which tells people nothing.
-pub fn plain(message: &str) -> String {
-    let mut shown = String::with_capacity(message.len());
+/// Removes each ` (os error N)` from a message, as the number means nothing to users.
+pub fn strip_errno(message: &str) -> String {
+    let mut output = String::with_capacity(message.len());
     let mut rest = message;
     while let Some((before, after)) = rest.split_once(" (os error ") {
-        shown.push_str(before);
+        output.push_str(before);
         rest = after.trim_start_matches(|c: char| c.is_ascii_digit());
         rest = rest.strip_prefix(')').unwrap_or(rest);
     }
-    shown.push_str(rest);
-    shown
+    output.push_str(rest);
+    output
 }
 
 impl From<LocalError> for Failure {
@@ -278,11 +278,11 @@ impl From<LocalError> for Failure {
             LocalErrorKind::Usage => Self::usage(e.message),
             LocalErrorKind::Invalid => Self::invalid(e.message),
             LocalErrorKind::File => Self::file(e.message),
-            LocalErrorKind::Defect => Self::defect(e.message),
+            LocalErrorKind::Defect => Self::internal(e.message),
             LocalErrorKind::Failed(fault) => Self::failed(fault, e.message),
         };
         if let Some(reason) = e.reason {
-            failure = failure.because(reason, "");
+            failure = failure.with_reason(reason, "");
         }
         if let Some(code) = e.code {
             failure = failure.code(code);
@@ -299,9 +299,9 @@ impl From<SpecError> for Failure {
 
 impl From<io::Error> for Failure {
     fn from(e: io::Error) -> Self {
-        let gone = e.kind() == io::ErrorKind::BrokenPipe;
+        let is_broken_pipe = e.kind() == io::ErrorKind::BrokenPipe;
         let mut failure = Self::failed(Fault::Output, format!("cannot write the output: {e}"));
-        if gone {
+        if is_broken_pipe {
             failure.quiet = true;
             failure.exit = Exit::Ok;
         }
@@ -314,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_documented_codes_stay() {
+    fn documented_exit_codes_are_stable() {
         let all = [
             (Exit::Ok, 0),
             (Exit::Failure, 1),
@@ -330,17 +330,17 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_pipe_is_quiet_and_well() {
+    fn a_broken_pipe_is_a_silent_success() {
         let f = Failure::from(io::Error::from(io::ErrorKind::BrokenPipe));
         assert!(f.is_quiet());
         assert_eq!(f.exit(), Exit::Ok);
     }
 
     #[test]
-    fn a_failure_reads_as_text_in_at_most_four_lines() {
+    fn a_failure_renders_message_next_step_and_code() {
         let f = Failure::failed(Fault::File, "there is no job \u{1b}[31m1 (os error 2)")
             .next("prismctl job ls")
-            .because(Reason::NotFound, "r1");
+            .with_reason(Reason::NotFound, "r1");
         assert_eq!(
             f.to_string(),
             "error: there is no job \\x1b[31m1\n  next: prismctl job ls\n  \

@@ -25,7 +25,7 @@ impl DataLossArgs {
         }
         let probe = server
             .client()
-            .ask(RawRequest::new(Op::DataImpactGet))
+            .request(RawRequest::new(Op::DataImpactGet))
             .await;
         !probe.is_err_and(|error| error.reason() == Some(Reason::NotFound))
     }
@@ -49,7 +49,7 @@ impl ImpactReport {
     /// Ignores a refusal: the server may be older, and the command reports its own errors.
     pub(crate) async fn fetch(request: RawRequest, server: &Server) -> Result<Self, Failure> {
         match server
-            .ask(request)
+            .request(request)
             .await
             .and_then(|it| typed::<DataImpactPreview>(&it))
         {

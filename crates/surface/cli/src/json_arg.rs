@@ -5,7 +5,7 @@ use std::fs::File;
 use prism_api::agent::Json;
 
 use crate::exit::Failure;
-use crate::spec_file::at_most;
+use crate::spec_file::read_limited;
 
 /// Reads JSON, plain text as a JSON string, `@FILE`, or `-` for standard input.
 ///
@@ -15,9 +15,12 @@ pub fn read(argument: &str) -> Result<Json, Failure> {
     let limit = prism_api::BODY_MAX_LARGE as u64;
     let (name, bytes) = match argument.strip_prefix('@') {
         _ if matches!(argument, "-" | "@-") => {
-            ("standard input", at_most(crate::stdio::stdin(), limit))
+            ("standard input", read_limited(crate::stdio::stdin(), limit))
         }
-        Some(path) => (path, File::open(path).and_then(|file| at_most(file, limit))),
+        Some(path) => (
+            path,
+            File::open(path).and_then(|file| read_limited(file, limit)),
+        ),
         None => return parse(argument),
     };
     let bytes = bytes.map_err(|e| Failure::file(format!("cannot read {name}: {e}")))?;

@@ -50,6 +50,6 @@ fn known(name: Option<&Name>) -> Option<Context> {
 }
 
 fn client(context: &Context) -> Option<Client> {
-    let security = context.trusted().read().ok()?;
-    Client::secured(&context.api, context.token.as_deref(), PATIENCE, &security).ok()
+    let security = context.tls_settings().read().ok()?;
+    Client::with_tls(&context.api, context.token.as_deref(), PATIENCE, &security).ok()
 }

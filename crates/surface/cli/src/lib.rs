@@ -59,70 +59,71 @@ use verb::sweep::SweepCommand;
 pub fn main() -> ExitCode {
     let cli = match read_command_line() {
         Ok(cli) => cli,
-        Err(e) => return usage_error::line(&e),
+        Err(e) => return usage_error::report(&e),
     };
     let mut out = CliOutput::stdio(cli.globals.output, cli.globals.verbose || debug_requested());
-    out.outlives_reader = broken_pipe::has_outcome(&cli.command);
+    out.ignores_broken_pipe = broken_pipe::has_outcome(&cli.command);
     let exit = dispatch(cli, &out).unwrap_or_else(|failure| {
-        tell(&failure);
+        print_failure(&failure);
         failure.exit()
     });
     ExitCode::from(exit.code())
 }
 
-/// Tells people what failed, on standard error.
-fn tell(failure: &Failure) {
+/// Prints a failure to standard error.
+fn print_failure(failure: &Failure) {
     if failure.is_quiet() {
         return;
     }
     let terminal = std::io::stderr().is_terminal();
-    let shown = failure.render(
+    let text = failure.render(
         terminal.then(output::columns),
         terminal && output::colours(),
     );
-    let shown = if is_journal() {
-        shown.lines().map(|line| format!("<3>{line}\n")).collect()
+    let text = if is_journal() {
+        text.lines().map(|line| format!("<3>{line}\n")).collect()
     } else {
-        format!("{shown}\n")
+        format!("{text}\n")
     };
-    // Standard error may be closed; then the exit code says it.
-    let _ = write!(stdio::stderr(), "{shown}");
+    // If standard error is closed, the exit code still reports the failure.
+    let _ = write!(stdio::stderr(), "{text}");
 }
 
-/// Whether systemd's journal reads standard error: it says in the environment which file that is then.
+/// Whether standard error is the systemd journal stream named by `JOURNAL_STREAM`.
 pub fn is_journal() -> bool {
-    let told = std::env::var("JOURNAL_STREAM").unwrap_or_default();
+    let stream = std::env::var("JOURNAL_STREAM").unwrap_or_default();
     rustix::fs::fstat(std::io::stderr())
-        .is_ok_and(|stat| told == format!("{}:{}", stat.st_dev, stat.st_ino))
+        .is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
 }
 
-/// Tells that a program could not do its work, as `prismctl` tells it; answers the exit code. For `prismd`.
+/// Prints a fatal error in the format of `prismctl` and returns the exit code. Used by `prismd`.
 pub fn fail(code: &'static str, exit: u8, message: &str, next: Option<&str>) -> ExitCode {
-    let mut failure = Failure::defect(message).code(code);
+    let mut failure = Failure::internal(message).code(code);
     if let Some(next) = next {
         failure = failure.next(next);
     }
-    tell(&failure);
+    print_failure(&failure);
     ExitCode::from(exit)
 }
 
-/// Help and version as they are; a wrong command line as `prismctl` tells it. For `prismd`.
-pub fn wrong_line(e: &clap::Error) -> ExitCode {
-    usage_error::line(e)
+/// Prints help or version output unchanged, or a usage error in the format of `prismctl`. Used by `prismd`.
+pub fn report_usage_error(e: &clap::Error) -> ExitCode {
+    usage_error::report(e)
 }
 
-/// `prismctl server recover` on a directory. For `prismd`.
+/// Runs `prismctl server recover` on a data directory. Used by `prismd`.
 pub fn recover(data: &std::path::Path, yes: bool) -> ExitCode {
     let out = CliOutput::stdio(output::Format::Table, false);
-    let done = runtime().and_then(|r| finish(r, verb::recover::recover(data, yes, &out)));
-    let exit = done.unwrap_or_else(|failure| {
-        tell(&failure);
+    let result =
+        runtime().and_then(|r| run_to_completion(r, verb::recover::recover(data, yes, &out)));
+    let exit = result.unwrap_or_else(|failure| {
+        print_failure(&failure);
         failure.exit()
     });
     ExitCode::from(exit.code())
 }
 
-/// What needs no server is done first, without a runtime.
+/// Runs a subcommand. Those that need no server are handled first, without a runtime where possible.
 fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
     let globals = cli.globals;
     match cli.command {
@@ -130,64 +131,67 @@ fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
         Command::Context(command) => verb::context::run(command, &globals, out),
         Command::Example(args) => verb::example::run(&args, out),
         Command::Explain(args) => match args.page(out) {
-            Some(done) => done,
+            Some(result) => result,
             None => with_server(Command::Explain(args), &globals, out),
         },
         Command::Doctor(args) => runtime()?.block_on(verb::doctor::run(&args, &globals, out)),
         Command::Backup(args) if args.check => verb::backup::check(&args, out),
         Command::Server(verb::server::ServerCommand::Recover(args)) => {
-            finish(runtime()?, verb::recover::run(&args, out))
+            run_to_completion(runtime()?, verb::recover::run(&args, out))
         }
         Command::Stack(args) if args.is_local() => {
-            finish(runtime()?, verb::stack::run(*args, None, out))
+            run_to_completion(runtime()?, verb::stack::run(*args, None, out))
         }
         Command::Run(args) => verb::run::run(&args, &globals, out),
         Command::Server(verb::server::ServerCommand::BootstrapToken) => {
             verb::server::bootstrap_token(out)
         }
-        Command::Secret(args) if args.local || is_for_runs_here(&globals, out)? => {
-            finish(runtime()?, verb::secret::run(args, None, out))
+        Command::Secret(args) if args.local || applies_to_local_runs(&globals, out)? => {
+            run_to_completion(runtime()?, verb::secret::run(args, None, out))
         }
-        command @ (Command::Image(_) | Command::Volume(_)) if is_for_runs_here(&globals, out)? => {
-            finish(
+        command @ (Command::Image(_) | Command::Volume(_))
+            if applies_to_local_runs(&globals, out)? =>
+        {
+            run_to_completion(
                 runtime()?,
-                local::with_node(out, async |server| ask(command, server, out).await),
+                local::with_node(out, async |server| execute(command, server, out).await),
             )
         }
         other => with_server(other, &globals, out),
     }
 }
 
-/// Whether `run` would do without a server, so that its own images, volumes and secrets are meant. Says so.
-fn is_for_runs_here(globals: &Globals, out: &CliOutput) -> Result<bool, Failure> {
-    let is_so = server_startup::target(globals)?
+/// Whether `run` would run locally, so that image, volume and secret commands apply to local runs.
+/// If so, prints a note.
+fn applies_to_local_runs(globals: &Globals, out: &CliOutput) -> Result<bool, Failure> {
+    let is_local = server_startup::target(globals)?
         .as_ref()
-        .is_none_or(verb::run::is_gone);
-    if is_so {
+        .is_none_or(verb::run::is_stopped_dev);
+    if is_local {
         out.note("no server is configured or reachable; this command applies to local runs");
     }
-    Ok(is_so)
+    Ok(is_local)
 }
 
-/// What ran here without a server is looked at here too.
+/// Runs a command against the stored local runs.
 fn without_server(command: Command, out: &CliOutput) -> CliResult {
-    let visit = visit_of(&command);
+    let access = required_access(&command);
     let job = job_of(&command);
     let unknown = job
         .clone()
         .filter(|job| !verb::run::has_run(job, RunAccess::Look));
-    let retried_here = is_retry_of_run(&command);
-    finish(runtime()?, async {
+    let is_local_retry = is_retry_of_run(&command);
+    run_to_completion(runtime()?, async {
         if let Command::Job(command) = &command
-            && let Some(done) = verb::job::local_runs::several(command, out).await
+            && let Some(result) = verb::job::local_runs::several(command, out).await
         {
-            return done;
+            return result;
         }
-        let looked = match (command, job) {
+        let outcome = match (command, job) {
             (Command::Job(JobCommand::Rm(args)) | Command::Sweep(SweepCommand::Rm(args)), _)
                 if verb::run::has_any() =>
             {
-                Some(verb::job::remove_here(&args, out).await)
+                Some(verb::job::remove_local(&args, out).await)
             }
             (Command::Job(JobCommand::Ls { list, which }), _) => {
                 verb::job::local_runs::jobs(&list, &which, out).await
@@ -199,13 +203,13 @@ fn without_server(command: Command, out: &CliOutput) -> CliResult {
                 Some(verb::sweep::compare(&sweeps, None, out).await)
             }
             (command, Some(job)) => {
-                let look = async |server: &Server| ask(command, server, out).await;
-                verb::run::of_last(&job, visit, out, look).await
+                let query = async |server: &Server| execute(command, server, out).await;
+                verb::run::of_last(&job, access, out, query).await
             }
             _ => None,
         };
-        looked.unwrap_or_else(|| match settings::no_server(unknown.as_deref()) {
-            failure if retried_here => Err(failure.next(RUN_AGAIN)),
+        outcome.unwrap_or_else(|| match settings::no_server(unknown.as_deref()) {
+            failure if is_local_retry => Err(failure.next(RUN_AGAIN)),
             failure => Err(failure),
         })
     })
@@ -226,7 +230,7 @@ fn is_retry_of_run(command: &Command) -> bool {
         && job_of(command).is_some_and(|job| verb::run::has_run(&job, RunAccess::Look))
 }
 
-fn visit_of(command: &Command) -> RunAccess {
+fn required_access(command: &Command) -> RunAccess {
     match command {
         Command::Sweep(
             SweepCommand::Get { .. } | SweepCommand::Files(_) | SweepCommand::Report { .. },
@@ -236,12 +240,12 @@ fn visit_of(command: &Command) -> RunAccess {
         Command::Job(JobCommand::Rm(_)) | Command::Sweep(SweepCommand::Rm(_)) => RunAccess::Peek,
         Command::Job(command) if command.needs_no_run() => RunAccess::Peek,
         Command::Explain(_) => RunAccess::Peek,
-        _ if command.about().changes => RunAccess::Change,
+        _ if command.about().mutates => RunAccess::Change,
         _ => RunAccess::Look,
     }
 }
 
-/// The job that a command is about, if it is about one.
+/// The job that a command refers to, if any.
 fn job_of(command: &Command) -> Option<String> {
     match command {
         Command::Job(_) | Command::Sweep(_) => command.about().subject,
@@ -250,8 +254,8 @@ fn job_of(command: &Command) -> Option<String> {
     }
 }
 
-/// Whether a command is about runs without a server, though one is known.
-fn is_meant_here(
+/// Whether a command refers to local runs even though a server is configured.
+fn targets_local_runs(
     command: &Command,
     target: &settings::Target,
     globals: &Globals,
@@ -262,33 +266,33 @@ fn is_meant_here(
         Command::Job(command) => command.names(),
         _ => job_of(command).into_iter().collect(),
     };
-    let visit = visit_of(command);
-    let here: Vec<&str> = names
+    let access = required_access(command);
+    let local_jobs: Vec<&str> = names
         .iter()
         .map(|name| name.rsplit_once('.').map_or(&**name, |(job, _task)| job))
-        .filter(|job| verb::run::has_run(job, visit))
+        .filter(|job| verb::run::has_run(job, access))
         .collect();
-    let are_all_here = !here.is_empty() && here.len() == names.len();
-    if here
+    let all_local = !local_jobs.is_empty() && local_jobs.len() == names.len();
+    if local_jobs
         .iter()
         .all(|job| job.parse::<prism_types::JobId>().is_ok())
     {
-        return Ok(are_all_here);
+        return Ok(all_local);
     }
-    let is_gone = || target.may_be_gone() && !context::answers_here(&target.api);
-    if !matches!(visit, RunAccess::Change | RunAccess::End) || is_gone() {
+    let is_gone = || target.is_implicit_dev() && !context::is_listening_locally(&target.api);
+    if !matches!(access, RunAccess::Change | RunAccess::End) || is_gone() {
         return Ok(false);
     }
     runtime()?.block_on(async {
-        let server = Server::new(target, globals.patience(), out)?;
-        verb::run::refuse_open_in_both(&here, &server).await
+        let server = Server::new(target, globals.request_timeout(), out)?;
+        verb::run::refuse_open_in_both(&local_jobs, &server).await
     })?;
-    Ok(are_all_here)
+    Ok(all_local)
 }
 
 /// Passes an explicit `--timeout` to the subcommands that wait.
 fn pass_timeout(command: &mut Command, globals: &Globals, out: &CliOutput) {
-    match (globals.typed_timeout(), command) {
+    match (globals.explicit_timeout(), command) {
         (Some(limit), Command::Job(command)) => command.limit(limit, out),
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
         (Some(limit), Command::Workload(command)) => command.limit(limit, out),
@@ -306,19 +310,20 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
     let Some(target) = server_startup::target(globals)? else {
         return without_server(command, out);
     };
-    if !target.named && is_meant_here(&command, &target, globals, out)? {
+    if !target.explicit && targets_local_runs(&command, &target, globals, out)? {
         return without_server(command, out);
     }
-    let about = command.about();
-    let ran_here = job_of(&command).filter(|job| verb::run::has_run(job, visit_of(&command)));
+    let error_context = command.about();
+    let local_job =
+        job_of(&command).filter(|job| verb::run::has_run(job, required_access(&command)));
     let is_list = matches!(
         command,
         Command::Job(JobCommand::Ls { .. })
             | Command::Sweep(SweepCommand::Ls { .. } | SweepCommand::Compare { .. })
     );
-    let is_told_here = || ran_here.is_some() || is_list && verb::run::has_any();
-    if target.may_be_gone() && is_told_here() && !context::answers_here(&target.api) {
-        if ran_here.is_some() && !matches!(command, Command::Job(JobCommand::Retry(_))) {
+    let has_local_data = || local_job.is_some() || is_list && verb::run::has_any();
+    if target.is_implicit_dev() && has_local_data() && !context::is_listening_locally(&target.api) {
+        if local_job.is_some() && !matches!(command, Command::Job(JobCommand::Retry(_))) {
             out.note(&format!(
                 "the server at {} is not running; using the local run instead",
                 target.api
@@ -331,40 +336,41 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
         Command::Sweep(SweepCommand::Ls { .. }) => Some("sweep"),
         _ => None,
     };
-    let retried_here = is_retry_of_run(&command);
-    let mut is_here = false;
-    let done = finish(runtime()?, async {
-        let mut server = Server::new(&target, globals.patience(), out)?;
-        // A terminal inside a sandbox takes Ctrl-C, so nobody could end such a wait.
+    let is_local_retry = is_retry_of_run(&command);
+    let mut is_local = false;
+    let result = run_to_completion(runtime()?, async {
+        let mut server = Server::new(&target, globals.request_timeout(), out)?;
+        // A raw terminal forwards Ctrl-C to the sandbox, so the user could not interrupt this wait.
         if !may_use_raw_terminal(&command) {
-            server = server.outlasting_reboots(globals);
+            server = server.retrying_across_reboots(globals);
         }
-        let done = ask(command, &server, out).await;
-        if let (Err(e), Some(job), false) = (&done, &ran_here, target.named) {
-            is_here = e.reason() == Some(Reason::NotFound) && !server.has_job(job).await;
+        let result = execute(command, &server, out).await;
+        if let (Err(e), Some(job), false) = (&result, &local_job, target.explicit) {
+            is_local = e.reason() == Some(Reason::NotFound) && !server.has_job(job).await;
         }
-        if let Some(job) = ran_here.as_ref().filter(|_| !is_here && !target.named) {
+        if let Some(job) = local_job.as_ref().filter(|_| !is_local && !target.explicit) {
             verb::run::note_later_run(job, &server, out).await;
         }
-        done.map_err(|failure| match failure.reason() {
-            Some(Reason::NotFound) if retried_here => failure.next(RUN_AGAIN),
-            None if failure.exit() == Exit::Unreachable && !target.named => {
-                verb::run::offer_id(server.hint(failure, &about), ran_here.as_deref())
-            }
-            _ => server.hint(failure, &about),
+        result.map_err(|failure| match failure.reason() {
+            Some(Reason::NotFound) if is_local_retry => failure.next(RUN_AGAIN),
+            None if failure.exit() == Exit::Unreachable && !target.explicit => verb::run::offer_id(
+                server.add_hint(failure, &error_context),
+                local_job.as_deref(),
+            ),
+            _ => server.add_hint(failure, &error_context),
         })
     });
     if let Some(noun) = listed
-        && done.is_ok()
-        && !target.named
+        && result.is_ok()
+        && !target.explicit
         && out.format == output::Format::Table
     {
         verb::run::note_beside_server(noun, out);
     }
     match read_command_line() {
-        // It ran without the server, which may have been started since.
-        Ok(same) if is_here => without_server(same.command, out),
-        _ => done,
+        // The job ran locally, possibly before the server was started.
+        Ok(reparsed) if is_local => without_server(reparsed.command, out),
+        _ => result,
     }
 }
 
@@ -376,19 +382,19 @@ fn read_command_line() -> Result<Cli, clap::Error> {
     Ok(cli)
 }
 
-async fn ask(command: Command, server: &Server, out: &CliOutput) -> CliResult {
+async fn execute(command: Command, server: &Server, out: &CliOutput) -> CliResult {
     let follows = broken_pipe::follows(&command);
     if follows {
-        server.client().wait_from_the_start();
+        server.client().enable_outage_wait();
     }
     tokio::select! {
         biased;
-        done = Box::pin(carry_out(command, server, out)) => done,
+        result = Box::pin(run_subcommand(command, server, out)) => result,
         gone = broken_pipe::reader_gone(), if follows => Err(gone),
     }
 }
 
-async fn carry_out(command: Command, server: &Server, out: &CliOutput) -> CliResult {
+async fn run_subcommand(command: Command, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         Command::Job(command) => verb::job::run(command, server, out).await,
         Command::Sweep(command) => verb::sweep::run(command, server, out).await,
@@ -427,10 +433,10 @@ async fn carry_out(command: Command, server: &Server, out: &CliOutput) -> CliRes
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    started(tokio::runtime::Builder::new_multi_thread())
+    build_runtime(tokio::runtime::Builder::new_multi_thread())
 }
 
-fn started(mut builder: tokio::runtime::Builder) -> Result<tokio::runtime::Runtime, Failure> {
+fn build_runtime(mut builder: tokio::runtime::Builder) -> Result<tokio::runtime::Runtime, Failure> {
     builder.enable_all().build().map_err(|e| {
         Failure::failed(
             prism_types::Fault::Output,
@@ -439,9 +445,9 @@ fn started(mut builder: tokio::runtime::Builder) -> Result<tokio::runtime::Runti
     })
 }
 
-/// Waits for the work only: a thread that still reads standard input ends with the process.
-fn finish<T>(runtime: tokio::runtime::Runtime, work: impl Future<Output = T>) -> T {
-    let done = runtime.block_on(work);
+/// Runs `work` to completion without waiting for background threads, which may be blocked on standard input.
+fn run_to_completion<T>(runtime: tokio::runtime::Runtime, work: impl Future<Output = T>) -> T {
+    let result = runtime.block_on(work);
     runtime.shutdown_background();
-    done
+    result
 }

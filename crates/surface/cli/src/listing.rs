@@ -9,9 +9,9 @@ use crate::output::{CliOutput, Format, Table, doc};
 use crate::server::Server;
 use prism_client::RawRequest;
 
-/// How often a watched list is asked for again.
-const EVERY: Duration = Duration::from_secs(2);
-const LONGEST: Duration = Duration::from_secs(30);
+/// Minimum poll interval of `--watch`.
+const POLL_INTERVAL_MIN: Duration = Duration::from_secs(2);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 /// Flags of paged lists.
 #[derive(Args, Clone, Debug)]
@@ -36,75 +36,78 @@ pub struct WatchArgs {
 }
 
 impl ListArgs {
-    /// Adds what is wanted to a question.
-    pub fn narrow(&self, mut ask: RawRequest) -> RawRequest {
+    /// Adds the label filters to a request.
+    pub fn apply_filters(&self, mut request: RawRequest) -> RawRequest {
         for label in &self.labels {
-            ask = ask.query("label", label);
+            request = request.query("label", label);
         }
-        ask
+        request
     }
 }
 
-/// Asks for a list page by page, at most `limit` items: the answer as if it were one page.
-///
-/// # Errors
-/// What the server says.
-pub async fn pages(server: &Server, ask: &RawRequest, limit: u32) -> Result<Value, Failure> {
+/// Fetches up to `limit` items page by page, and merges them into one list response.
+pub async fn fetch_all(
+    server: &Server,
+    request: &RawRequest,
+    limit: u32,
+) -> Result<Value, Failure> {
     let mut items = Vec::new();
-    let next = each_page(server, ask, limit, |some| {
-        items.extend(some);
+    let next = each_page(server, request, limit, |page| {
+        items.extend(page);
         Ok(())
     });
     let next = next.await?;
     Ok(json!({"items": items, "next": next}))
 }
 
-/// The same without keeping them; answers where the list goes on, if it does.
+/// Passes each page to `on_page`, up to `limit` items in total. Returns the next cursor if there are more.
 async fn each_page(
     server: &Server,
-    ask: &RawRequest,
+    request: &RawRequest,
     limit: u32,
-    mut take: impl FnMut(Vec<Value>) -> Result<(), Failure>,
+    mut on_page: impl FnMut(Vec<Value>) -> Result<(), Failure>,
 ) -> Result<Option<String>, Failure> {
-    let (mut left, mut cursor) = (limit as usize, None::<String>);
+    let (mut remaining, mut cursor) = (limit as usize, None::<String>);
     loop {
-        let page = ask
+        let page = request
             .clone()
-            .query("limit", left.min(prism_api::LIMIT_MAX as usize));
-        let mut answer = server.ask(page.maybe("cursor", cursor.as_ref())).await?;
-        let Some(Value::Array(items)) = answer.get_mut("items").map(Value::take) else {
+            .query("limit", remaining.min(prism_api::LIMIT_MAX as usize));
+        let mut response = server
+            .request(page.maybe("cursor", cursor.as_ref()))
+            .await?;
+        let Some(Value::Array(items)) = response.get_mut("items").map(Value::take) else {
             let why = "the server's list response has no `items` field";
             return Err(Failure::failed(prism_types::Fault::NotPrism, why));
         };
-        left = left.saturating_sub(items.len());
-        take(items)?;
-        cursor = answer["next"].as_str().map(str::to_owned);
-        if cursor.is_none() || left == 0 {
+        remaining = remaining.saturating_sub(items.len());
+        on_page(items)?;
+        cursor = response["next"].as_str().map(str::to_owned);
+        if cursor.is_none() || remaining == 0 {
             return Ok(cursor);
         }
     }
 }
 
-/// Shows a list once, or again and again.
+/// Prints a list once, or repeatedly with `--watch`.
 ///
 /// # Errors
-/// What the server says, or when the output cannot be written.
+/// Fails if a request fails or the output cannot be written.
 pub async fn show(
     server: &Server,
     out: &CliOutput,
-    ask: RawRequest,
+    request: RawRequest,
     limit: u32,
     watch: WatchArgs,
     table: impl Fn(&[Value]) -> Result<Table, Failure>,
 ) -> Result<(), Failure> {
-    // The last word of the list's path is what it lists.
-    let path = prism_api::Route::of(ask.op()).path;
-    let what = path.rsplit('/').next().unwrap_or("items");
-    repeat(out, watch, async || {
+    // The last path segment names the listed resource.
+    let path = prism_api::Route::of(request.op()).path;
+    let noun = path.rsplit('/').next().unwrap_or("items");
+    print_or_watch(out, watch, async || {
         let (mut rows, mut lines, mut all) = (table(&[])?, String::new(), Vec::new());
         let mut is_empty = true;
-        // Only one document needs all items at once.
-        let next = each_page(server, &ask, limit, |items| {
+        // Only the single-document formats need all items in memory.
+        let next = each_page(server, &request, limit, |items| {
             is_empty &= items.is_empty();
             match out.format {
                 Format::Table => rows.append(table(&items)?),
@@ -122,12 +125,12 @@ pub async fn show(
         }
         let text = match out.format {
             Format::Table if is_empty && !watch.watch => {
-                out.note(&format!("there are no {what}"));
+                out.note(&format!("there are no {noun}"));
                 String::new()
             }
             Format::Table => out.rendered(&rows),
             Format::Ndjson => lines,
-            _ => out.shown(&json!({"items": all, "next": next}), Table::fields),
+            _ => out.format_doc(&json!({"items": all, "next": next}), Table::fields),
         };
         if !watch.watch && next.is_some() {
             out.note("there are more items: raise --limit to see them");
@@ -137,10 +140,7 @@ pub async fn show(
     .await
 }
 
-/// A list as [`show`] prints it.
-///
-/// # Errors
-/// What `table` says.
+/// Formats a list in the same way as [`show`].
 pub fn rendered(
     out: &CliOutput,
     list: &Value,
@@ -150,24 +150,26 @@ pub fn rendered(
     Ok(match out.format {
         Format::Ndjson => items.iter().map(doc::json_line).collect(),
         Format::Table => out.rendered(&table(items)?),
-        Format::Json | Format::Yaml | Format::Csv => out.shown(list, Table::fields),
+        Format::Json | Format::Yaml | Format::Csv => out.format_doc(list, Table::fields),
     })
 }
 
-/// Prints what `make` makes: once; or when watching, each time that it differs, on a cleared terminal. A server that
-/// cannot be reached for a moment does not end the watching.
+/// Prints the output of `render`. With `--watch`, clears the terminal and prints it again whenever
+/// it changes. Watching continues while the server is temporarily unreachable.
 ///
 /// # Errors
-/// What `make` says the first time, or when the output cannot be written.
-pub async fn repeat(
+/// Fails if the first `render` fails, a later one fails permanently, or the output cannot be written.
+pub async fn print_or_watch(
     out: &CliOutput,
     watch: WatchArgs,
-    make: impl AsyncFn() -> Result<String, Failure>,
+    render: impl AsyncFn() -> Result<String, Failure>,
 ) -> Result<(), Failure> {
-    let began = Instant::now();
-    let mut last = make().await?;
-    // A long list is not asked for all the time.
-    let pause = EVERY.max(began.elapsed() * 10).min(LONGEST);
+    let started = Instant::now();
+    let mut last = render().await?;
+    // Poll less often if the list is slow to fetch.
+    let pause = POLL_INTERVAL_MIN
+        .max(started.elapsed() * 10)
+        .min(POLL_INTERVAL_MAX);
     if !watch.watch {
         return out.print(&last);
     }
@@ -179,7 +181,7 @@ pub async fn repeat(
     out.print(&format!("{clear}{last}"))?;
     loop {
         tokio::time::sleep(pause).await;
-        match make().await {
+        match render().await {
             Ok(text) if text == last => {}
             Ok(text) => {
                 out.print(&format!("{clear}{text}"))?;

@@ -18,7 +18,7 @@ use crate::server::Server;
 pub async fn with_node(out: &CliOutput, work: impl AsyncFnOnce(&Server) -> CliResult) -> CliResult {
     let cache = cache_dir().ok_or_else(|| crate::settings::no_server(None))?;
     let data = cache.join(format!("node-{}", std::process::id()));
-    dirs::make_private(&data)
+    dirs::create_private(&data)
         .map_err(|e| Failure::file(format!("cannot create {}: {e}", data.display())))?;
     let node = crate::verb::run::embedded::start(
         (data.clone(), 0),
@@ -42,7 +42,7 @@ pub async fn send_secrets(server: &Server, spec: &JobSpec) -> Result<(), Failure
                 .next(format!("prismctl secret set {name} --local"))
         })?;
         server
-            .ask(
+            .request(
                 RawRequest::new(Op::SecretSet)
                     .at(name)
                     .query("namespace", &spec.namespace)

@@ -15,61 +15,58 @@ use crate::exit::{Exit, Failure};
 use crate::output::{CliOutput, exact_numbers};
 use crate::settings::Target;
 
-/// A server to ask.
+/// A connection to a server.
 #[derive(Clone, Debug)]
 pub struct Server {
     client: Client,
     target: Target,
     verbose: bool,
     namespace_warning: Arc<Once>,
-    /// Whether it is the node of a run without a server.
+    /// Whether this is the embedded node of a local run.
     pub is_embedded: bool,
-    /// Whether that node was started only to read a run, and runs nothing.
-    pub is_only_read: bool,
-    /// Whether that node runs its job as plain processes, for it can make no sandboxes.
-    pub runs_plain: bool,
-    /// Where its run says what it waits for, while that node has nothing of the machine yet.
+    /// Whether the embedded node was started only to read a run, and executes nothing.
+    pub is_read_only: bool,
+    /// Whether the embedded node runs tasks unsandboxed because it cannot create sandboxes.
+    pub runs_unsandboxed: bool,
+    /// File in which a local run records why it is waiting, until its node gets a share of the machine.
     pub wait_file: Option<std::path::PathBuf>,
 }
 
 impl Server {
-    /// Why a thing is as it is.
-    ///
-    /// # Errors
-    /// What the server says.
+    /// Requests an explanation of the subject's state, adjusted for waiting or interrupted local runs.
     pub async fn explain(&self, subject: &str) -> Result<Value, Failure> {
-        let mut answer = self
-            .ask(RawRequest::new(prism_api::Op::Explain).at(subject))
+        let mut response = self
+            .request(RawRequest::new(prism_api::Op::Explain).at(subject))
             .await?;
         let mut why = self
             .wait_file
             .as_ref()
             .and_then(|file| std::fs::read_to_string(file).ok());
-        if self.is_only_read {
+        if self.is_read_only {
             let job = self.client.jobs().get(subject).await.ok();
             let failure = job
                 .and_then(|job| job.message)
-                .map_or(String::new(), |said| format!("; {said}"));
+                .map_or(String::new(), |message| format!("; {message}"));
             why = Some(format!("the run was interrupted{failure}"));
         }
         if let Some(why) =
-            why.filter(|_| answer["status"] == "QUEUED" || answer["status"] == "RUNNING")
+            why.filter(|_| response["status"] == "QUEUED" || response["status"] == "RUNNING")
         {
-            answer["summary"] = why.into();
-            answer["advice"] = "".into();
-            answer["candidates"] = Value::Array(Vec::new());
+            response["summary"] = why.into();
+            response["advice"] = "".into();
+            response["candidates"] = Value::Array(Vec::new());
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Nothing is sent yet.
+    /// Creates the client without sending anything.
     ///
     /// # Errors
-    /// When the address is none.
-    pub fn new(target: &Target, patience: Duration, out: &CliOutput) -> Result<Self, Failure> {
-        let mut security = target.trusted.read().map_err(|e| {
-            let named = std::env::var_os("PRISM_CA").map(std::path::PathBuf::from);
-            let next = match named
+    /// Fails if the address or the TLS settings are invalid.
+    pub fn new(target: &Target, timeout: Duration, out: &CliOutput) -> Result<Self, Failure> {
+        let mut security = target.tls.read().map_err(|e| {
+            let ca_file = std::env::var_os("PRISM_CA").map(std::path::PathBuf::from);
+            let next = match ca_file
                 .is_some_and(|ca| !ca.as_os_str().is_empty() && std::fs::read(ca).is_err())
             {
                 true => {
@@ -82,7 +79,7 @@ impl Server {
         if let Some(name) = target
             .context
             .clone()
-            .filter(|_| target.trusted.pin.is_some() || target.trusted.ca.is_some())
+            .filter(|_| target.tls.pin.is_some() || target.tls.ca.is_some())
         {
             let api = target.api.clone();
             let read = move || {
@@ -91,52 +88,52 @@ impl Server {
                     .remove(&name)
                     .filter(|context| context.api == api)
             };
-            // A pin or a file that was given for this command is the only one that counts.
-            let trusted = &target.trusted;
-            if read().is_some_and(|own| {
-                own.pin == trusted.pin && (own.pin.is_some() || own.ca == trusted.ca)
+            // Reload the context's pin only if this command did not override the pin or CA file.
+            let tls = &target.tls;
+            if read().is_some_and(|saved| {
+                saved.pin == tls.pin && (saved.pin.is_some() || saved.ca == tls.ca)
             }) {
-                security.pin_now = Some(Arc::new(move || read()?.pin));
+                security.reload_pin = Some(Arc::new(move || read()?.pin));
             }
         }
         let token = target.token.as_deref();
-        let client = Client::secured(&target.api, token, patience, &security)?;
+        let client = Client::with_tls(&target.api, token, timeout, &security)?;
         let client = client.with_notices(|notice| {
             use std::io::Write;
             let line = format!("{}\n", crate::output::text::escape(notice));
-            let _may_be_closed = crate::stdio::stderr().write_all(line.as_bytes());
+            // Standard error may be closed.
+            let _ = crate::stdio::stderr().write_all(line.as_bytes());
         });
-        let client = client.within(target.namespace.as_ref().map(prism_types::Name::as_str));
+        let client = client.in_namespace(target.namespace.as_ref().map(prism_types::Name::as_str));
         Ok(Self {
             client,
             target: target.clone(),
             verbose: out.verbose,
             namespace_warning: Arc::new(Once::new()),
             is_embedded: false,
-            is_only_read: false,
-            runs_plain: false,
+            is_read_only: false,
+            runs_unsandboxed: false,
             wait_file: None,
         })
     }
 
-    /// Lets what waits or follows go on through a reboot of the server, unless a timeout was given.
+    /// Lets commands that wait or follow survive a server reboot, unless a timeout was given.
     #[must_use]
-    pub fn outlasting_reboots(mut self, globals: &crate::settings::Globals) -> Self {
+    pub fn retrying_across_reboots(mut self, globals: &crate::settings::Globals) -> Self {
         if globals.timeout.is_none() {
-            self.client = self
-                .client
-                .outlasting(Duration::from_secs(600), |address, error| {
-                    use std::io::Write;
-                    let why = match error {
-                        ClientError::Api { body, .. } => {
-                            format!("{address} reports: {}", body.message)
-                        }
-                        _ => format!("{address} is unreachable or has no leader"),
-                    };
-                    let why = crate::output::text::escape(&why);
-                    let _nobody_reads =
-                        writeln!(crate::stdio::stderr(), "{why}; waiting up to 10 minutes");
-                });
+            self.client =
+                self.client
+                    .with_outage_wait(Duration::from_secs(600), |address, error| {
+                        use std::io::Write;
+                        let why = match error {
+                            ClientError::Api { body, .. } => {
+                                format!("{address} reports: {}", body.message)
+                            }
+                            _ => format!("{address} is unreachable or has no leader"),
+                        };
+                        let why = crate::output::text::escape(&why);
+                        let _ = writeln!(crate::stdio::stderr(), "{why}; waiting up to 10 minutes");
+                    });
         }
         self
     }
@@ -145,7 +142,7 @@ impl Server {
     #[must_use]
     pub fn in_namespace(&self, namespace: &prism_types::Name) -> Self {
         let mut server = self.clone();
-        server.client = server.client.within(Some(namespace.as_str()));
+        server.client = server.client.in_namespace(Some(namespace.as_str()));
         server.target.namespace = Some(namespace.clone());
         server
     }
@@ -155,12 +152,12 @@ impl Server {
         &self.client
     }
 
-    /// Its address.
+    /// The server's address.
     pub fn address(&self) -> &str {
         self.client.address()
     }
 
-    /// Where it comes from.
+    /// The settings that this connection was created from.
     pub const fn target(&self) -> &Target {
         &self.target
     }
@@ -170,79 +167,83 @@ impl Server {
         if let Some(name) = &self.target.namespace
             && !self.namespace_warning.is_completed()
             && let Err(why) = self
-                .ask(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
+                .request(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
                 .await
             && why.reason() == Some(Reason::NotFound)
         {
-            self.warn_of_namespace(&why);
+            self.warn_missing_namespace(&why);
         }
     }
 
-    fn warn_of_namespace(&self, missing: &Failure) {
+    fn warn_missing_namespace(&self, missing: &Failure) {
         self.namespace_warning.call_once(|| {
             let why = crate::output::text::escape(missing.message());
             let _ = writeln!(crate::stdio::stderr(), "warning: {why}");
         });
     }
 
-    /// Asks, in the namespace to work in where that matters.
+    /// Sends a request, adding the selected namespace if the route takes one.
     ///
     /// # Errors
-    /// What the server says, or that it cannot be reached.
-    pub async fn ask(&self, mut ask: RawRequest) -> Result<Value, Failure> {
-        if ask.has_empty_name() {
+    /// Fails if the server rejects the request or is unreachable.
+    pub async fn request(&self, mut request: RawRequest) -> Result<Value, Failure> {
+        if request.has_empty_name() {
             let why = "the name or ID is empty; check for an unset shell variable";
             return Err(Failure::failed(Fault::Usage, why));
         }
-        let op = ask.op();
+        let op = request.op();
         let scoped = Route::of(op).query.iter().any(|p| p.name == "namespace");
-        // A submission says it in its body, which is all that earlier servers read.
+        // A submission carries the namespace in its body, the only place where older servers read it.
         let submits = matches!(
             op,
             prism_api::Op::JobSubmit | prism_api::Op::SweepSubmit | prism_api::Op::SandboxCreate
         );
-        let uses_selected = scoped && !submits && !ask.has("namespace");
+        let uses_selected = scoped && !submits && !request.has("namespace");
         if uses_selected {
-            ask = ask.maybe("namespace", self.target.namespace.as_ref());
+            request = request.maybe("namespace", self.target.namespace.as_ref());
         }
         let started = std::time::Instant::now();
-        let answer = self.client.ask_with(ask, exact_numbers::read).await;
+        let response = self.client.request_with(request, exact_numbers::read).await;
         if self.verbose {
-            let how = if answer.is_ok() { "answered" } else { "failed" };
+            let outcome = if response.is_ok() {
+                "answered"
+            } else {
+                "failed"
+            };
             let _ = writeln!(
                 crate::stdio::stderr(),
-                "{}: {} {how} in {:?}",
+                "{}: {} {outcome} in {:?}",
                 self.address(),
                 op.name(),
                 started.elapsed()
             );
         }
         let is_list =
-            scoped && !Route::of(op).changes() && Route::of(op).path_params().next().is_none();
-        match answer.map_err(Failure::from) {
-            // For scripts it stays an empty list, as released; a note says why.
+            scoped && !Route::of(op).is_mutating() && Route::of(op).path_params().next().is_none();
+        match response.map_err(Failure::from) {
+            // Scripts rely on the empty list that earlier releases return, so only print a warning.
             Err(e) if is_list && e.has_cause(FailureCause::NamespaceMissing) => {
                 // A spec's own namespace is reported when the spec is submitted.
                 if uses_selected {
-                    self.warn_of_namespace(&e);
+                    self.warn_missing_namespace(&e);
                 }
                 Ok(serde_json::json!({"items": [], "next": null}))
             }
-            answer => answer,
+            response => response,
         }
     }
 
-    /// Whether it knows a job of this name or id; also when it does not say.
+    /// Whether the server has a job with this name or ID. Errors other than `NotFound` count as true.
     pub async fn has_job(&self, job: &str) -> bool {
-        let answer = self.ask(RawRequest::new(Op::JobGet).at(job)).await;
-        !matches!(answer, Err(e) if e.reason() == Some(Reason::NotFound))
+        let response = self.request(RawRequest::new(Op::JobGet).at(job)).await;
+        !matches!(response, Err(e) if e.reason() == Some(Reason::NotFound))
     }
 
-    /// The same failure, with the state of the work and what to do next as far as they are not told yet.
-    pub fn hint(&self, failure: Failure, about: &ErrorContext) -> Failure {
+    /// Adds the state of the work and a suggested next step to a failure that lacks them.
+    pub fn add_hint(&self, failure: Failure, context: &ErrorContext) -> Failure {
         if failure.exit() == Exit::Unreachable
             && failure.reason().is_none()
-            && self.target.may_be_gone()
+            && self.target.is_implicit_dev()
         {
             return failure.next(
                 "the temporary node of context dev has stopped: restart it with `prismd dev`, or switch with `prismctl context use NAME`",
@@ -252,21 +253,21 @@ impl Server {
             return failure;
         };
         let failure =
-            if about.changes && reason != Reason::StartFailed && !self.client.has_changed() {
+            if context.mutates && reason != Reason::StartFailed && !self.client.has_changed() {
                 failure.state("nothing was changed")
             } else {
                 failure
             };
-        failure.or_next(self.advice(reason, about))
+        failure.or_next(self.advice(reason, context))
     }
 
-    fn advice(&self, reason: Reason, about: &ErrorContext) -> Option<String> {
-        let noun = about.noun;
+    fn advice(&self, reason: Reason, context: &ErrorContext) -> Option<String> {
+        let noun = context.noun;
         let list = || format!("prismctl {noun} ls");
         Some(match reason {
-            Reason::NotFound | Reason::Conflict if about.listed => list(),
-            Reason::WrongState if matches!(noun, "job" | "sweep" | "sandbox") => match &about.subject {
-                // The name of one that has ended is free.
+            Reason::NotFound | Reason::Conflict if context.has_ls => list(),
+            Reason::WrongState if matches!(noun, "job" | "sweep" | "sandbox") => match &context.subject {
+                // A sandbox that has ended no longer holds its name.
                 Some(subject) if noun == "sandbox" => format!("prismctl sandbox get {subject}, or if it has ended: prismctl sandbox ls --all"),
                 Some(subject) => format!("prismctl {noun} get {}", subject.split('.').next().unwrap_or(subject)),
                 None => list(),
@@ -274,16 +275,16 @@ impl Server {
             Reason::Unauthenticated if std::env::var("PRISM_TOKEN").is_ok_and(|t| self.target.token.as_deref() == Some(t.trim())) => {
                 "the token came from PRISM_TOKEN, which overrides the context: unset it, or ask an administrator to run `prismctl token create NAME`".to_owned()
             }
-            Reason::Unauthenticated if self.target.token.is_none() && self.target.trusted.cert.is_some() => {
+            Reason::Unauthenticated if self.target.token.is_none() && self.target.tls.cert.is_some() => {
                 "ask an administrator to run `prismctl ca issue NAME`, then replace the context's .pem and .key files".to_owned()
             }
-            Reason::Unauthenticated if self.target.may_be_gone() => {
+            Reason::Unauthenticated if self.target.is_implicit_dev() => {
                 "restart `prismd dev` to get a new token for context dev".to_owned()
             }
             Reason::Unauthenticated => {
                 "set PRISM_TOKEN to a token from an administrator (`prismctl token create NAME`); if a local server wrote this context, restart that server to renew the token".to_owned()
             }
-            Reason::Forbidden if about.noun == "token" => return None,
+            Reason::Forbidden if context.noun == "token" => return None,
             Reason::Forbidden => {
                 "ask an administrator for a token with this permission: prismctl token create NAME --role ROLE".to_owned()
             }
@@ -298,17 +299,17 @@ impl Server {
     }
 }
 
-/// What a command is about, for advice when it fails.
+/// Describes a command's subject, so that an error can suggest a fix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrorContext {
     /// The noun on the command line.
     pub noun: &'static str,
-    /// Whether `NOUN ls` lists such things.
-    pub listed: bool,
-    /// The thing, as it was named.
+    /// Whether a `NOUN ls` subcommand exists.
+    pub has_ls: bool,
+    /// The name or ID that the user gave.
     pub subject: Option<String>,
-    /// Whether it was to change something.
-    pub changes: bool,
+    /// Whether the command modifies state.
+    pub mutates: bool,
 }
 
 impl From<ClientError> for Failure {
@@ -320,7 +321,7 @@ impl From<ClientError> for Failure {
                     _ => Exit::Failure,
                 };
                 let failure = Self::new(exit, Fault::NotPrism, body.message.clone())
-                    .because(body.reason, &*body.request_id)
+                    .with_reason(body.reason, &*body.request_id)
                     .with_cause(body.cause);
                 match body.outcome {
                     Outcome::Unknown => failure.state("it is not known whether the request was applied"),
@@ -337,7 +338,7 @@ impl From<ClientError> for Failure {
             ClientError::Lost { address, why, key } => {
                 let failure = Self::new(
                     Exit::Unreachable,
-                    Fault::AnswerLost,
+                    Fault::ResponseLost,
                     format!(
                         "the connection to {address} was lost before the response arrived ({why}); it is not known whether the request was applied"
                     ),
@@ -349,7 +350,7 @@ impl From<ClientError> for Failure {
                     None => failure.next("try again; the request is safe to repeat"),
                 }
             }
-            ClientError::NotTheServer { address, why } => Self::new(
+            ClientError::UntrustedServer { address, why } => Self::new(
                 Exit::Unreachable,
                 Fault::ServerKey,
                 format!(
@@ -357,11 +358,11 @@ impl From<ClientError> for Failure {
                 ),
             )
             .next("ask an administrator for the pin (`prismctl ca status`), then run prismctl context add NAME --api URL --pin PIN, or update PRISM_PIN if it is set"),
-            ClientError::NotTheClient { address, why } if why == "NoApplicationProtocol" => {
+            ClientError::ClientRejected { address, why } if why == "NoApplicationProtocol" => {
                 let why = format!("{address} does not serve HTTP; nothing was sent");
                 Self::new(Exit::Unreachable, Fault::NotPrism, why).next("use the API port (8008 by default), not the port for joining nodes (4200)")
             }
-            ClientError::NotTheClient { address, why } => Self::new(
+            ClientError::ClientRejected { address, why } => Self::new(
                 Exit::Unreachable,
                 Fault::ServerKey,
                 format!(
@@ -383,12 +384,12 @@ impl From<ClientError> for Failure {
     }
 }
 
-/// An answer as its type.
+/// Deserializes a response.
 ///
 /// # Errors
-/// When the server is of another version and answers something else.
-pub fn typed<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {
-    T::deserialize(answer).map_err(|e| {
+/// Fails if the response has an unexpected shape, as from a server of another version.
+pub fn typed<T: DeserializeOwned>(response: &Value) -> Result<T, Failure> {
+    T::deserialize(response).map_err(|e| {
         Failure::failed(
             Fault::NotPrism,
             format!("unexpected response from the server: {e}"),
@@ -397,10 +398,10 @@ pub fn typed<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {
     })
 }
 
-/// The items of a list as their type.
+/// Deserializes the items of a list.
 ///
 /// # Errors
-/// As [`typed`].
+/// See [`typed`].
 pub fn typed_all<T: DeserializeOwned>(items: &[Value]) -> Result<Vec<T>, Failure> {
     items.iter().map(typed).collect()
 }

@@ -4,14 +4,14 @@
 pub fn node_of_machine() -> Option<String> {
     use std::os::unix::fs::MetadataExt;
     if let Some(usual) =
-        crate::dirs::usual_config().filter(|dir| dir.join("contexts.toml").exists())
+        crate::dirs::default_config().filter(|dir| dir.join("contexts.toml").exists())
     {
         return Some(format!(
             "the service writes its contexts to {} because it lacks this shell's XDG_CONFIG_HOME: systemctl --user import-environment XDG_CONFIG_HOME; systemctl --user restart prismd",
             usual.display()
         ));
     }
-    let data = crate::dirs::of_servers(false).ok()?;
+    let data = crate::dirs::server_base(false).ok()?;
     let own = server_data()?;
     if data.join("worker/node.json").exists() || is_worker(&own) {
         return Some("this machine is a worker: run the command on its server".to_owned());
@@ -33,7 +33,8 @@ pub fn node_of_machine() -> Option<String> {
 
 /// Where this account's server has its data.
 fn server_data() -> Option<std::path::PathBuf> {
-    crate::dirs::named_data().or_else(|| Some(crate::dirs::of_servers(false).ok()?.join("server")))
+    crate::dirs::custom_data_dir()
+        .or_else(|| Some(crate::dirs::server_base(false).ok()?.join("server")))
 }
 
 /// Whether this account's server runs.
@@ -79,7 +80,9 @@ fn has_service() -> bool {
 /// or the machine's.
 pub fn how_to_start(otherwise: &'static str, is_own: bool) -> &'static str {
     match (has_service(), rustix::process::geteuid().is_root(), is_own) {
-        (false, true, _) if crate::dirs::has_settings() => "prismd --config /etc/prism/prism.toml",
+        (false, true, _) if crate::dirs::has_system_config() => {
+            "prismd --config /etc/prism/prism.toml"
+        }
         (false, ..) => otherwise,
         (true, true, _) => "systemctl start prismd",
         (true, false, true) => "systemctl --user start prismd",
@@ -92,7 +95,7 @@ pub fn service_at(address: &str) -> Option<&'static str> {
     let is_root = rustix::process::geteuid().is_root();
     let noted = std::fs::read_to_string(server_data()?.join(crate::context::ADD_CONTEXT));
     let is_own = noted.is_ok_and(|command| command.split_whitespace().any(|word| word == address));
-    let is_usual = crate::context::on_loopback(address).is_some_and(|at| at.port() == 8008);
+    let is_usual = crate::context::loopback_address(address).is_some_and(|at| at.port() == 8008);
     match (has_service(), is_own && !is_root, is_own || is_usual) {
         (true, true, _) if !is_usual => Some(" --user"),
         (true, false, true) => Some(""),
@@ -103,7 +106,7 @@ pub fn service_at(address: &str) -> Option<&'static str> {
 /// How an ordinary account gets to use the machine's server, if that runs.
 pub fn how_to_share_machine() -> Option<&'static str> {
     let is_account = has_service() && !rustix::process::geteuid().is_root();
-    (is_account && crate::context::answers_here("127.0.0.1:8008")).then_some(
+    (is_account && crate::context::is_listening_locally("127.0.0.1:8008")).then_some(
         "connect to this machine's server with a token: `sudo prismctl token create NAME`, then `prismctl context add machine --api http://127.0.0.1:8008 --token-file FILE`",
     )
 }
@@ -112,7 +115,9 @@ pub fn how_to_share_machine() -> Option<&'static str> {
 /// whose service takes any port.
 pub fn how_to_start_again(address: &str) -> String {
     let is_worker_now = |own: std::path::PathBuf| is_worker(&own) && prism_daemon::is_running(&own);
-    if crate::context::on_loopback(address).is_some() && server_data().is_some_and(is_worker_now) {
+    if crate::context::loopback_address(address).is_some()
+        && server_data().is_some_and(is_worker_now)
+    {
         return "this machine is a worker: run the command on its server, or select a server with --api or --context".to_owned();
     }
     let has_own = server_data().is_some_and(|data| data.exists());

@@ -40,15 +40,15 @@ pub fn target(globals: &Globals) -> Result<Option<Target>, Failure> {
 
 /// As after `docker restart`, a boot or an account's first login.
 fn is_starting_again(known: &Target) -> bool {
-    let is_untold = |age| !context::was_told_within(age);
-    if context::on_loopback(&known.api).is_none() {
+    let is_untold = |age| !context::was_saved_within(age);
+    if context::loopback_address(&known.api).is_none() {
         return false;
     }
     if prism_sandbox::in_container() {
         return age_of_starting_server().is_some_and(is_untold);
     }
     // A machine's processes may be too many to look at each time.
-    let is_down = || !context::answers_here(&known.api);
+    let is_down = || !context::is_listening_locally(&known.api);
     let of_machine = age_of_starting_service("/run").is_some_and(is_untold);
     let own = match rustix::process::geteuid().as_raw() {
         0 => of_machine,
@@ -124,7 +124,7 @@ fn tells_us(process: &Path) -> bool {
         Some(Path::new(OsStr::from_bytes(value))).filter(|path| path.is_absolute())
     };
     let is_read = |config: PathBuf| {
-        [dirs::config(), dirs::usual_config()].contains(&Some(config.join("prism")))
+        [dirs::config(), dirs::default_config()].contains(&Some(config.join("prism")))
     };
     match (place("XDG_CONFIG_HOME="), place("HOME=")) {
         (Some(config), _) => is_read(config.to_owned()),

@@ -64,11 +64,11 @@ pub struct Globals {
     pub is_context_first: bool,
 }
 
-/// The same command, to which a variable that is empty is not set: CI services and Compose give unset values so.
+/// Treats empty environment variables as unset, because CI services and Compose pass unset values that way.
 pub fn without_empty_variables(command: clap::Command) -> clap::Command {
     command.mut_args(|arg| match arg.get_env().and_then(std::env::var_os) {
         Some(value) if value.is_empty() => arg.env(None),
-        // Such as 1 and yes, as variables are usually set.
+        // Accept the usual values of boolean variables, such as `1` and `yes`.
         Some(_) if matches!(arg.get_action(), clap::ArgAction::SetTrue) => {
             arg.value_parser(clap::builder::BoolishValueParser::new())
         }
@@ -81,58 +81,61 @@ pub fn debug_requested() -> bool {
     std::env::var("DEBUG").is_ok_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// A server to talk to.
+/// The resolved server address and credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// Address of its API.
+    /// The API address.
     pub api: String,
-    /// The bearer token, if one is known for it.
+    /// The bearer token, if any.
     pub token: Option<String>,
-    /// The context it comes from, if it comes from one.
+    /// The context that supplied these settings, if any.
     pub context: Option<Name>,
     /// Namespace to work in.
     pub namespace: Option<Name>,
-    /// Whether a flag or variable says that, and not the context.
-    pub namespace_is_named: bool,
-    /// How the server is known, if it speaks TLS.
-    pub trusted: TlsSettings,
-    /// Whether the person named it for this command; otherwise it is the current context.
-    pub named: bool,
+    /// Whether the namespace came from a flag or environment variable instead of the context.
+    pub namespace_is_explicit: bool,
+    /// How to verify the server, if it uses TLS.
+    pub tls: TlsSettings,
+    /// Whether the user selected this server explicitly. Otherwise it comes from the current context.
+    pub explicit: bool,
 }
 
 impl Target {
-    /// Whether this is the throw-away node of `prismd dev`, named by nobody: it may well be gone. A context `dev` that
-    /// leads to another machine is somebody's own.
-    pub fn may_be_gone(&self) -> bool {
-        !self.named && self.context.as_ref().is_some_and(|c| c.as_str() == "dev") && self.is_here()
+    /// Whether this is the implicitly selected `prismd dev` node, which may have stopped. A `dev`
+    /// context that points to another machine is user-defined and does not count.
+    pub fn is_implicit_dev(&self) -> bool {
+        !self.explicit
+            && self.context.as_ref().is_some_and(|c| c.as_str() == "dev")
+            && self.is_loopback()
     }
 
-    /// Whether its address is one of loopback, written as `prismd` writes it.
-    fn is_here(&self) -> bool {
+    /// Whether the address is a loopback address in the form that `prismd` writes.
+    fn is_loopback(&self) -> bool {
         let address = self.api.split_once("://").map(|(_, rest)| rest.parse());
-        matches!(address, Some(Ok::<SocketAddr, _>(at)) if at.ip().is_loopback())
+        matches!(address, Some(Ok::<SocketAddr, _>(addr)) if addr.ip().is_loopback())
     }
 }
 
 impl Globals {
-    /// `--timeout` of this command line. The variable is set for all commands, and means one answer of the server.
-    pub fn typed_timeout(&self) -> Option<prism_types::Millis> {
-        let usual = std::env::var("PRISM_TIMEOUT").ok();
-        let usual = usual.and_then(|text| prism_types::parse_duration(&text).ok());
-        self.timeout.filter(|limit| Some(*limit) != usual)
+    /// The `--timeout` given on the command line. Excludes `PRISM_TIMEOUT`, which applies to all
+    /// commands and only limits single requests.
+    pub fn explicit_timeout(&self) -> Option<prism_types::Millis> {
+        let from_env = std::env::var("PRISM_TIMEOUT").ok();
+        let from_env = from_env.and_then(|text| prism_types::parse_duration(&text).ok());
+        self.timeout.filter(|limit| Some(*limit) != from_env)
     }
 
-    /// How long to wait for one answer.
-    pub fn patience(&self) -> std::time::Duration {
+    /// Timeout for each request.
+    pub fn request_timeout(&self) -> std::time::Duration {
         std::time::Duration::from_millis(self.timeout.map_or(30_000, |t| t.0.max(1)))
     }
 
-    /// The server that is meant, if there is one.
+    /// Resolves the server to use, if any.
     ///
     /// # Errors
-    /// When the contexts file is unreadable or has no context of that name.
+    /// Fails if the contexts file is unreadable or lacks the selected context.
     pub fn target(&self) -> Result<Option<Target>, Failure> {
-        // A secret that was made from a file ends with a line break.
+        // A secret created from a file ends with a newline.
         let token = std::env::var("PRISM_TOKEN").map(|t| t.trim().to_owned());
         let token = token.ok().filter(|t| !t.is_empty());
         if token
@@ -146,14 +149,14 @@ impl Globals {
         let all = context::path().map_or_else(|_| Ok(Contexts::default()), |p| context::load(&p));
         let all = match (all, &self.api) {
             (Ok(all), _) => all,
-            // With an address of its own, the command needs no file.
+            // With an explicit address, the contexts file is optional.
             (Err(_), Some(_)) if self.context.is_none() => Contexts::default(),
             (Err(e), _) => {
                 return Err(Failure::new(Exit::Usage, Fault::Contexts, e.to_string()));
             }
         };
-        if self.is_api_overruled(&all) {
-            // The token, pin and CA of the environment are for that other server too.
+        if self.is_api_overridden(&all) {
+            // The token, pin and CA in the environment also belong to the overridden server.
             let flags = Self {
                 api: None,
                 ..self.clone()
@@ -162,95 +165,100 @@ impl Globals {
         }
         let mut target = self.choose(&all, token)?;
         if let Some(target) = &mut target {
-            let said = |name: &str| std::env::var_os(name).filter(|v| !v.is_empty());
-            if let Some(pin) = said("PRISM_PIN") {
-                target.trusted.pin = Some(pin.to_string_lossy().trim().to_owned());
+            let env_value = |name: &str| std::env::var_os(name).filter(|v| !v.is_empty());
+            if let Some(pin) = env_value("PRISM_PIN") {
+                target.tls.pin = Some(pin.to_string_lossy().trim().to_owned());
             }
-            if let Some(ca) = said("PRISM_CA") {
-                target.trusted.pin = None;
-                target.trusted.ca = Some(ca.into());
+            if let Some(ca) = env_value("PRISM_CA") {
+                target.tls.pin = None;
+                target.tls.ca = Some(ca.into());
             }
         }
         Ok(target)
     }
 
-    /// Whether `--context` names another server than `PRISM_API`.
-    fn is_api_overruled(&self, all: &Contexts) -> bool {
+    /// Whether `--context` selects a different server than `PRISM_API`.
+    fn is_api_overridden(&self, all: &Contexts) -> bool {
         let (Some(api), Some(name)) = (&self.api, &self.context) else {
             return false;
         };
         self.is_context_first
-            && of_listener(api, all).is_none()
+            && context_of_listener(api, all).is_none()
             && all.contexts.get(name).is_some_and(|c| c.api != *api)
     }
 
     /// [`Globals::target`], given the file and the environment.
     fn choose(&self, all: &Contexts, token: Option<String>) -> Result<Option<Target>, Failure> {
-        let listener = self.api.as_ref().and_then(|api| of_listener(api, all));
-        let named_api = self.api.as_ref().filter(|_| listener.is_none());
+        let listener = self
+            .api
+            .as_ref()
+            .and_then(|api| context_of_listener(api, all));
+        let explicit_api = self.api.as_ref().filter(|_| listener.is_none());
         let name = self.context.as_ref().or(listener).or(all.current.as_ref());
         let context = match name {
             None => None,
             Some(name) => match all.contexts.get(name) {
                 Some(c) => Some((name, c)),
-                None if self.context.is_none() && named_api.is_some() => None,
-                None => return Err(unknown(name, all)),
+                None if self.context.is_none() && explicit_api.is_some() => None,
+                None => return Err(unknown_context(name, all)),
             },
         };
-        let Some(api) = named_api
+        let Some(api) = explicit_api
             .cloned()
             .or_else(|| context.map(|(_, c)| c.api.clone()))
         else {
             return Ok(None);
         };
         // A context's token goes only to that context's server, unless the context was named together with the address.
-        let same = context.filter(|(_, c)| c.api == api || self.context.is_some());
+        let matching = context.filter(|(_, c)| c.api == api || self.context.is_some());
         let namespace = self.namespace.clone();
         Ok(Some(Target {
-            token: token.or_else(|| same.and_then(|(_, c)| c.token.clone())),
-            context: same.map(|(name, _)| name.clone()),
-            namespace_is_named: namespace.is_some(),
-            namespace: namespace.or_else(|| same.and_then(|(_, c)| c.namespace.clone())),
-            named: named_api.is_some() || self.context.is_some(),
-            trusted: same.map(|(_, c)| c.trusted()).unwrap_or_default(),
+            token: token.or_else(|| matching.and_then(|(_, c)| c.token.clone())),
+            context: matching.map(|(name, _)| name.clone()),
+            namespace_is_explicit: namespace.is_some(),
+            namespace: namespace.or_else(|| matching.and_then(|(_, c)| c.namespace.clone())),
+            explicit: explicit_api.is_some() || self.context.is_some(),
+            tls: matching.map(|(_, c)| c.tls_settings()).unwrap_or_default(),
             api,
         }))
     }
 }
 
-/// The context of the server that listens at this address: `PRISM_API` says so to a server, and whoever looks after it may have the same
-/// environment, as in its container. Addresses that clients use name a scheme.
-fn of_listener<'a>(api: &str, all: &'a Contexts) -> Option<&'a Name> {
+/// Finds the context of the server whose listen address is `api`.
+///
+/// `PRISM_API` also sets a server's listen address, and its operator may share that environment, as
+/// in a container. Client addresses differ by having a scheme.
+fn context_of_listener<'a>(api: &str, all: &'a Contexts) -> Option<&'a Name> {
     let (scheme, address) = api.split_once("://").unwrap_or(("", api));
-    let at: SocketAddr = address.trim_end_matches('/').parse().ok()?;
-    if !scheme.is_empty() && !at.ip().is_unspecified() {
+    let addr: SocketAddr = address.trim_end_matches('/').parse().ok()?;
+    if !scheme.is_empty() && !addr.ip().is_unspecified() {
         return None;
     }
-    let is_it = |context: &context::Context| {
-        let there = context.api.split_once("://").map(|(_, rest)| rest.parse());
-        let Some(Ok::<SocketAddr, _>(there)) = there else {
+    let is_match = |context: &context::Context| {
+        let saved = context.api.split_once("://").map(|(_, rest)| rest.parse());
+        let Some(Ok::<SocketAddr, _>(saved)) = saved else {
             return false;
         };
-        there == at
-            || at.ip().is_unspecified() && there.ip().is_loopback() && there.port() == at.port()
+        saved == addr
+            || addr.ip().is_unspecified() && saved.ip().is_loopback() && saved.port() == addr.port()
     };
     let mut contexts = all.contexts.iter();
-    contexts.find(|(_, c)| is_it(c)).map(|(name, _)| name)
+    contexts.find(|(_, c)| is_match(c)).map(|(name, _)| name)
 }
 
-fn unknown(name: &Name, all: &Contexts) -> Failure {
+fn unknown_context(name: &Name, all: &Contexts) -> Failure {
     let known = all.contexts.keys().map(Name::as_str);
-    let near =
+    let suggestion =
         nearest(name.as_str(), known).map_or(String::new(), |n| format!("; did you mean {n}?"));
     Failure::new(
         Exit::Usage,
         Fault::Contexts,
-        format!("there is no context {name}{near}"),
+        format!("there is no context {name}{suggestion}"),
     )
     .next("prismctl context ls, or prismctl context add NAME --api URL")
 }
 
-/// The failure of a verb that needs a server when none is known; or of one about a job that did not run here either.
+/// The error when no server is configured. `job` names a job that was not found among the local runs either.
 pub fn no_server(job: Option<&str>) -> Failure {
     let failure = |text: String| Failure::new(Exit::Unreachable, Fault::NoServer, text);
     if let Some(job) = job {
@@ -305,22 +313,22 @@ mod tests {
     }
 
     #[test]
-    fn flags_come_before_the_file() {
+    fn flags_override_the_contexts_file() {
         let t = target(None, None, None).unwrap().unwrap();
         assert_eq!(
             (t.api.as_str(), t.token.as_deref()),
             ("http://127.0.0.1:8008", Some("dev-token"))
         );
-        assert!(t.may_be_gone());
+        assert!(t.is_implicit_dev());
         let t = target(None, Some("lab"), None).unwrap().unwrap();
-        assert_eq!((t.api.as_str(), t.named), ("http://lab", true));
+        assert_eq!((t.api.as_str(), t.explicit), ("http://lab", true));
         let t = target(None, Some("dev"), Some("other")).unwrap().unwrap();
         assert_eq!(t.token.as_deref(), Some("other"));
-        assert!(!t.may_be_gone());
+        assert!(!t.is_implicit_dev());
         let mut own = file();
         own.contexts.values_mut().next().unwrap().api = "https://dev.example.org:8008".into();
         let t = Globals::default().choose(&own, None).unwrap().unwrap();
-        assert!(!t.may_be_gone(), "a server that somebody calls dev");
+        assert!(!t.is_implicit_dev(), "a server that somebody calls dev");
         assert_eq!(
             Globals::default().choose(&Contexts::default(), None),
             Ok(None)
@@ -340,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn where_a_server_listens_leads_to_it() {
+    fn a_listen_address_resolves_to_its_context() {
         for api in [
             "0.0.0.0:8008",
             "[::]:8008",
@@ -349,7 +357,7 @@ mod tests {
         ] {
             let t = target(Some(api), None, None).unwrap().unwrap();
             assert_eq!(t.api, "http://127.0.0.1:8008");
-            assert_eq!((t.token.as_deref(), t.named), (Some("dev-token"), false));
+            assert_eq!((t.token.as_deref(), t.explicit), (Some("dev-token"), false));
         }
         for api in ["0.0.0.0:8009", "10.0.0.1:8008", "lab:8008"] {
             let t = target(Some(api), None, None).unwrap().unwrap();
@@ -358,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_context_names_the_nearest() {
+    fn an_unknown_context_gets_a_suggestion() {
         let e = target(None, Some("lbb"), None).unwrap_err();
         assert_eq!(e.exit(), Exit::Usage);
         assert!(e.message().contains("did you mean lab?"), "{e}");

@@ -16,13 +16,13 @@ use crate::output::text::quoted;
 use crate::upload_filter::SentFolder;
 use crate::{script_file, volumes};
 
-/// What messages call `-`.
+/// Display name of the path `-`.
 const STDIN: &str = "standard input";
 
-/// Reads a file; `-` is standard input, whose files are taken from the working directory.
+/// Reads a spec file. `-` means standard input, whose paths are relative to the working directory.
 ///
 /// # Errors
-/// When it cannot be read, or is wrong: with line and field.
+/// Fails if the file is unreadable or invalid. Parse errors give the line and field.
 pub fn document(path: &Path) -> Result<(Document, PathBuf), Failure> {
     read_with(path, parse)
 }
@@ -36,21 +36,22 @@ pub fn read_with<T>(
     parse: impl FnOnce(&str, &[u8]) -> Result<T, Failure>,
 ) -> Result<(T, PathBuf), Failure> {
     if path.as_os_str() == "-" {
-        let bytes = at_most(crate::stdio::stdin(), limits::DOCUMENT_MAX as u64)
+        let bytes = read_limited(crate::stdio::stdin(), limits::DOCUMENT_MAX as u64)
             .map_err(|e| Failure::file(format!("cannot read standard input: {e}")))?;
         return Ok((parse(STDIN, &bytes)?, PathBuf::from(".")));
     }
     let shown = path.display();
-    // What a shell writes for `<(…)`.
+    // Shell process substitution, `<(…)`, passes such a path.
     let is_pipe = std::fs::metadata(path).is_ok_and(|meta| meta.file_type().is_fifo());
     if is_pipe && (path.starts_with("/dev/fd") || path.starts_with("/proc")) {
-        let bytes = File::open(path).and_then(|pipe| at_most(pipe, limits::DOCUMENT_MAX as u64));
+        let bytes =
+            File::open(path).and_then(|pipe| read_limited(pipe, limits::DOCUMENT_MAX as u64));
         let bytes = bytes.map_err(|e| Failure::file(format!("cannot read {shown}: {e}")))?;
         return Ok((parse(&shown.to_string(), &bytes)?, PathBuf::from(".")));
     }
     let file = open(path)
-        .map_err(|e| Failure::file(format!("cannot read {shown}: {e}{}", meant(path))))?;
-    let bytes = at_most(file, limits::DOCUMENT_MAX as u64)
+        .map_err(|e| Failure::file(format!("cannot read {shown}: {e}{}", path_suggestion(path))))?;
+    let bytes = read_limited(file, limits::DOCUMENT_MAX as u64)
         .map_err(|e| Failure::file(format!("cannot read {shown}: {e}")))?;
     let directory = match path.parent() {
         Some(p) if !p.as_os_str().is_empty() => p.to_owned(),
@@ -59,13 +60,13 @@ pub fn read_with<T>(
     Ok((parse(&shown.to_string(), &bytes)?, directory))
 }
 
-/// What may be meant by a path that is no file.
-fn meant(path: &Path) -> String {
+/// Returns a suggestion to append to the error for a path that is not a file.
+fn path_suggestion(path: &Path) -> String {
     let inside = ["job.yaml", "sweep.yaml", "workload.yaml", "agent.yaml"]
         .map(|name| path.join(name))
         .into_iter()
         .find(|file| file.is_file());
-    if let Some(file) = inside.or_else(|| near(path)) {
+    if let Some(file) = inside.or_else(|| closest_sibling(path)) {
         return format!("; did you mean {}?", file.display());
     }
     let example = crate::examples::ALL
@@ -79,10 +80,10 @@ fn meant(path: &Path) -> String {
     })
 }
 
-/// Reads a job or sweep file with all that it names.
+/// Reads a job or sweep file and the files it references.
 ///
 /// # Errors
-/// As [`document`], and when a file that it names is missing, too large or elsewhere.
+/// See [`document`]. Also fails if a referenced file is missing, too large or outside the spec's directory.
 pub fn submission(path: &Path) -> Result<Submission, Failure> {
     let (document, directory) = document(path)?;
     resolve_file(document, &directory, path, FileTransfer::InlineIfSmall)
@@ -119,10 +120,10 @@ fn resolve_file(
     })
 }
 
-/// A job given on the command line, as the JSON of a file in that directory.
+/// Resolves a job given on the command line as if it were a JSON spec file in `directory`.
 ///
 /// # Errors
-/// When it is wrong.
+/// Fails if the job is invalid.
 pub fn inline(json: &serde_json::Value, directory: &Path) -> Result<Submission, Failure> {
     let document = parse("command line", json.to_string().as_bytes())?;
     resolve_inline(document, directory, FileTransfer::InlineIfSmall)
@@ -141,15 +142,15 @@ fn resolve_inline(
     directory: &Path,
     transfer: FileTransfer,
 ) -> Result<Submission, Failure> {
-    // Who types a folder means the one that is seen from here, wherever the script lies.
+    // Volume paths on the command line are relative to the working directory, not to the script.
     resolve(document, (directory, Path::new(".")), None, transfer).map_err(|e| match e {
         ResolveError::Spec(e) => Failure::from(e),
         ResolveError::File(why) => Failure::invalid(why),
     })
 }
 
-/// Puts it into the namespace to work in, unless the file names one.
-pub fn place(submission: &mut Submission, namespace: Option<&Name>) {
+/// Applies the selected namespace, unless the spec sets its own.
+pub fn apply_namespace(submission: &mut Submission, namespace: Option<&Name>) {
     if let Some(namespace) = namespace.filter(|_| submission.spec.namespace.as_str() == "default") {
         submission.spec.namespace = namespace.clone();
     }
@@ -161,7 +162,7 @@ enum ResolveError {
 }
 
 fn parse(name: &str, bytes: &[u8]) -> Result<Document, Failure> {
-    parse_file(name, bytes).map_err(|e| Failure::from(e).or_next(other_use(name, bytes)))
+    parse_file(name, bytes).map_err(|e| Failure::from(e).or_next(non_job_advice(name, bytes)))
 }
 
 fn file_argument(name: &str) -> String {
@@ -185,20 +186,20 @@ pub fn command_for(name: &str, bytes: &[u8]) -> Option<String> {
 }
 
 /// Advice for a text that is not a job file: a workload, an agent, or most likely shell commands.
-fn other_use(name: &str, bytes: &[u8]) -> Option<String> {
+fn non_job_advice(name: &str, bytes: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(bytes);
-    let is_named = |noun: &&str| {
+    let has_key = |noun: &&str| {
         let after = text.split(noun).skip(1);
         let mut after = after.map(|rest| rest.trim_start_matches(['"', '\'', ' ']));
         after.any(|rest| rest.starts_with([':', '=']))
     };
     let is_spec = ["job", "sweep", "sandbox", "workload", "agent", "command"]
         .iter()
-        .any(is_named)
+        .any(has_key)
         || script_file::has_job_ending(Path::new(name))
         || text.trim().is_empty()
         || text.contains('\0');
-    if ["workload", "agent"].iter().any(is_named) {
+    if ["workload", "agent"].iter().any(has_key) {
         return command_for(name, bytes);
     }
     let file = file_argument(name);
@@ -207,87 +208,88 @@ fn other_use(name: &str, bytes: &[u8]) -> Option<String> {
     })
 }
 
-/// Without a file of its own, links are taken to wherever they lead: who typed their names means that. A job file may be somebody else's.
+/// Loads the files that a document references. Symlinks may point outside the directory only for
+/// command-line specs (no `spec_path`), because a job file may come from someone else.
 fn resolve(
     mut document: Document,
     (directory, volumes): (&Path, &Path),
-    own_file: Option<&Path>,
+    spec_path: Option<&Path>,
     transfer: FileTransfer,
 ) -> Result<Submission, ResolveError> {
-    let follows = own_file.is_none();
+    let follow_links = spec_path.is_none();
     if let Document::Sandbox(_) = document {
         let text = "the file defines a sandbox; create it with `prismctl sandbox create FILE`";
         return Err(ResolveError::File(text.to_owned()));
     }
-    let folders = open_folders(&mut document, directory)?;
+    let dirs = expand_paths(&mut document, directory)?;
     let large =
-        take_large(&mut document, directory, follows, transfer).map_err(ResolveError::File)?;
+        take_large(&mut document, directory, follow_links, transfer).map_err(ResolveError::File)?;
     let (mut contents, mut times) = (BTreeMap::new(), BTreeMap::new());
-    for wanted in document.wanted_files() {
+    for required in document.required_files() {
         let size = directory
-            .join(&wanted.path)
+            .join(&required.path)
             .metadata()
             .map_or(0, |meta| meta.len());
-        if wanted.field == "map" && size > wanted.max_bytes {
+        if required.field == "map" && size > required.max_bytes {
             return Err(ResolveError::File(format!(
                 "map: {} is {} MiB, and the limit per job is {} MiB: shorten the lines, split them across jobs, or use an `array` whose tasks look up their own line",
-                wanted.path,
+                required.path,
                 size.div_ceil(1 << 20),
-                wanted.max_bytes >> 20
+                required.max_bytes >> 20
             )));
         }
-        let (read, changed) = wanted_file(directory, &wanted, follows).map_err(|e| {
+        let (read, modified) = read_required(directory, &required, follow_links).map_err(|e| {
             ResolveError::File(format!(
                 "{}: cannot read {}: {e}",
-                wanted.field, wanted.path
+                required.field, required.path
             ))
         })?;
-        times.insert(wanted.path.clone(), changed);
-        contents.insert(wanted.path, read);
+        times.insert(required.path.clone(), modified);
+        contents.insert(required.path, read);
     }
     let mut submission = document.resolve(contents).map_err(ResolveError::Spec)?;
     volumes::locate(&mut submission, volumes).map_err(ResolveError::File)?;
-    crate::project::read(&mut submission, directory, &large, own_file)
+    crate::project::read(&mut submission, directory, &large, spec_path)
         .map_err(ResolveError::File)?;
-    let are_compared = !folders.is_empty() || submission.spec.files.len() > 1;
-    for folder in folders {
-        folder.note_unsent(&submission.spec);
+    let needs_mtimes = !dirs.is_empty() || submission.spec.files.len() > 1;
+    for dir in dirs {
+        dir.note_unsent(&submission.spec);
     }
     if transfer == FileTransfer::Upload {
         crate::project::move_files_to_tree(&mut submission, directory, &large)
             .map_err(|why| ResolveError::File(format!("files: {why}")))?;
     }
-    // Build tools go by the times of a project. What was written in the document itself is as new as the newest file.
-    if let Some(newest) = times.values().max().copied().filter(|_| are_compared) {
+    // Build tools compare mtimes. Files defined inline in the spec get the mtime of the newest file.
+    if let Some(newest) = times.values().max().copied().filter(|_| needs_mtimes) {
         let files = submission.spec.files.iter();
-        let changed = files.map(|file| times.get(&file.path).copied().unwrap_or(newest));
-        submission.spec.file_times = changed.collect();
+        let modified = files.map(|file| times.get(&file.path).copied().unwrap_or(newest));
+        submission.spec.file_times = modified.collect();
     }
     Ok(submission)
 }
 
-/// Puts files in the place of patterns and folders.
-fn open_folders(
+/// Expands glob patterns and directories into lists of files.
+fn expand_paths(
     document: &mut Document,
     directory: &Path,
 ) -> Result<Vec<SentFolder>, ResolveError> {
-    let top = directory.canonicalize().unwrap_or_default();
+    let root = directory.canonicalize().unwrap_or_default();
     for RequiredFile { path, field, .. } in document
-        .wanted_files()
+        .required_files()
         .iter()
-        .filter(|file| file.path.contains(['*', '?', '[']) && !top.join(&file.path).exists())
+        .filter(|file| file.path.contains(['*', '?', '[']) && !root.join(&file.path).exists())
     {
-        let as_in_shells = glob::MatchOptions {
+        let shell_options = glob::MatchOptions {
             require_literal_leading_dot: true,
             ..glob::MatchOptions::new()
         };
         let found = glob::glob_with(
             &format!(
                 "{}/{}",
-                glob::Pattern::escape(&top.to_string_lossy()),
+                glob::Pattern::escape(&root.to_string_lossy()),
                 path.strip_suffix("/**").unwrap_or(path)
             ),
-            as_in_shells,
+            shell_options,
         );
         let found: Vec<PathBuf> = found
             .into_iter()
@@ -299,45 +301,42 @@ fn open_folders(
                 "{field}: no file matches {path}"
             )));
         }
-        document.open_folder(
+        document.expand_dir(
             path,
             &Vec::from_iter(
                 found
                     .iter()
-                    .flat_map(|path| path.strip_prefix(&top))
+                    .flat_map(|path| path.strip_prefix(&root))
                     .map(|path| path.display().to_string()),
             ),
         );
     }
-    let wanted = document.wanted_files();
-    let named: BTreeSet<String> = wanted.iter().map(|file| file.path.clone()).collect();
-    let mut folders = Vec::new();
-    for folder in wanted {
-        if !directory.join(&folder.path).is_dir() {
+    let required = document.required_files();
+    let named: BTreeSet<String> = required.iter().map(|file| file.path.clone()).collect();
+    let mut dirs = Vec::new();
+    for dir in required {
+        if !directory.join(&dir.path).is_dir() {
             continue;
         }
-        let sent = SentFolder::read(directory, &folder.path, &named).map_err(|e| {
-            ResolveError::File(format!(
-                "{}: cannot read {}: {e}",
-                folder.field, folder.path
-            ))
+        let sent = SentFolder::read(directory, &dir.path, &named).map_err(|e| {
+            ResolveError::File(format!("{}: cannot read {}: {e}", dir.field, dir.path))
         })?;
-        document.open_folder(&folder.path, &sent.files);
-        folders.push(sent);
+        document.expand_dir(&dir.path, &sent.files);
+        dirs.push(sent);
     }
-    Ok(folders)
+    Ok(dirs)
 }
 
 /// Removes and returns the `files` that must be uploaded instead of being sent in the request.
 fn take_large(
     document: &mut Document,
     directory: &Path,
-    follows: bool,
+    follow_links: bool,
     transfer: FileTransfer,
 ) -> Result<Vec<String>, String> {
-    let mut wanted = document.wanted_files();
-    wanted.retain(|file| !file.field.starts_with("map"));
-    let bytes: u64 = wanted
+    let mut required = document.required_files();
+    required.retain(|file| !file.field.starts_with("map"));
+    let bytes: u64 = required
         .iter()
         .flat_map(|file| directory.join(&file.path).metadata())
         .map(|meta| meta.len())
@@ -346,10 +345,10 @@ fn take_large(
         Document::Job(draft) | Document::Sweep(draft)
             if transfer == FileTransfer::Upload
                 || bytes > limits::CONTENTS_MAX
-                || wanted.len() > limits::FILES_MAX =>
+                || required.len() > limits::FILES_MAX =>
         {
-            for file in &wanted {
-                open_wanted(directory, file, follows)
+            for file in &required {
+                open_required(directory, file, follow_links)
                     .map_err(|e| format!("{}: cannot read {}: {e}", file.field, file.path))?;
             }
             Ok(draft.take_shared_files())
@@ -360,35 +359,39 @@ fn take_large(
 
 type LoadedFile = ((u32, Vec<u8>), TimeMs);
 
-/// A file's permission bits and bytes, and when it was changed.
-fn wanted_file(
+/// Reads a file's permission bits, contents and mtime.
+fn read_required(
     directory: &Path,
-    wanted: &RequiredFile,
-    follows: bool,
+    required: &RequiredFile,
+    follow_links: bool,
 ) -> Result<LoadedFile, String> {
-    let file = open_wanted(directory, wanted, follows)?;
+    let file = open_required(directory, required, follow_links)?;
     let meta = file.metadata().map_err(|e| e.to_string())?;
     let mode = meta.permissions().mode() & 0o777;
     let ms = meta.mtime() * 1_000 + meta.mtime_nsec() / 1_000_000;
-    let bytes = at_most(file, wanted.max_bytes).map_err(|e| e.to_string())?;
+    let bytes = read_limited(file, required.max_bytes).map_err(|e| e.to_string())?;
     Ok(((mode, bytes), TimeMs(u64::try_from(ms).unwrap_or_default())))
 }
 
-fn open_wanted(directory: &Path, wanted: &RequiredFile, follows: bool) -> Result<File, String> {
+fn open_required(
+    directory: &Path,
+    required: &RequiredFile,
+    follow_links: bool,
+) -> Result<File, String> {
     let base = directory.canonicalize().map_err(|e| e.to_string())?;
-    let path = base.join(&wanted.path);
+    let path = base.join(&required.path);
     let real = path.canonicalize().map_err(|e| {
-        let near = near(&path)
+        let suggestion = closest_sibling(&path)
             .and_then(|n| n.file_name().map(|f| f.to_string_lossy().into_owned()))
             .map_or(String::new(), |n| format!("; did you mean {n}?"));
-        format!("{e}{near}")
+        format!("{e}{suggestion}")
     })?;
-    if !follows && !real.starts_with(&base) {
+    if !follow_links && !real.starts_with(&base) {
         return Err(format!(
             "it points outside {} to {}, and a job file can only upload files inside its own directory: mount it with `volumes`, copy it there, or run the script or command directly with --file {}, which follows links",
             directory.display(),
             real.display(),
-            wanted.path
+            required.path
         ));
     }
     open(&real).map_err(|e| e.to_string())
@@ -406,8 +409,8 @@ fn open(path: &Path) -> std::io::Result<File> {
     File::open(path)
 }
 
-/// All of it, unless it is more than so many bytes.
-pub(crate) fn at_most(reader: impl Read, max: u64) -> std::io::Result<Vec<u8>> {
+/// Reads to the end, failing if there are more than `max` bytes.
+pub(crate) fn read_limited(reader: impl Read, max: u64) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     reader.take(max + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max {
@@ -418,19 +421,19 @@ pub(crate) fn at_most(reader: impl Read, max: u64) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The file beside a missing one whose name is nearest.
-fn near(path: &Path) -> Option<PathBuf> {
+/// Finds the sibling file whose name is closest to that of a missing file.
+fn closest_sibling(path: &Path) -> Option<PathBuf> {
     let directory = path
         .parent()
         .filter(|p| !p.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
-    let wanted = path.file_name()?.to_str()?;
+    let required = path.file_name()?.to_str()?;
     let names: Vec<String> = std::fs::read_dir(directory)
         .ok()?
         .take(1000)
         .filter_map(|e| e.ok()?.file_name().into_string().ok())
         .collect();
-    let found = nearest(wanted, names.iter().map(String::as_str)).filter(|n| *n != wanted)?;
+    let found = nearest(required, names.iter().map(String::as_str)).filter(|n| *n != required)?;
     Some(path.with_file_name(found))
 }
 
@@ -445,7 +448,7 @@ mod tests {
         path
     }
 
-    fn refused(path: &Path) -> String {
+    fn error_message(path: &Path) -> String {
         let e = submission(path).unwrap_err();
         assert_eq!(e.exit(), Exit::Usage);
         e.message().to_owned()
@@ -482,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_files_say_what_and_the_nearest() {
+    fn invalid_files_report_the_problem_and_a_suggestion() {
         let dir = tempfile::tempdir().unwrap();
         let base = dir.path();
         put(base, "in.txt", "");
@@ -491,17 +494,17 @@ mod tests {
             "job.yaml",
             "job: a\ncommand: [cat]\nfiles: [im.txt]\n",
         );
-        assert!(refused(&base.join("job.yml")).contains("did you mean"));
-        assert!(refused(&base.join("job.yaml")).contains("did you mean in.txt?"));
-        assert!(refused(base).contains("it is a directory"));
-        assert!(refused(Path::new("/dev/zero")).contains("not a regular file"));
+        assert!(error_message(&base.join("job.yml")).contains("did you mean"));
+        assert!(error_message(&base.join("job.yaml")).contains("did you mean in.txt?"));
+        assert!(error_message(base).contains("it is a directory"));
+        assert!(error_message(Path::new("/dev/zero")).contains("not a regular file"));
         std::os::unix::fs::symlink("/etc/hostname", base.join("link")).unwrap();
         let path = put(base, "link.yaml", "job: a\ncommand: [cat]\nfiles: [link]\n");
-        assert!(refused(&path).contains("points outside"));
+        assert!(error_message(&path).contains("points outside"));
         let path = put(base, "box.yaml", "sandbox: box\n");
-        assert!(refused(&path).contains("prismctl sandbox create"));
+        assert!(error_message(&path).contains("prismctl sandbox create"));
         let path = put(base, "bad.yaml", "job: a\ncomand: [cat]\n");
-        let text = refused(&path);
+        let text = error_message(&path);
         assert!(
             text.contains("bad.yaml:2") && text.contains("command"),
             "{text}"

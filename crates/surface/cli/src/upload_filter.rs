@@ -87,7 +87,7 @@ impl SentFolder {
     /// Says what of it the job's tasks will not find.
     pub fn note_unsent(mut self, spec: &JobSpec) {
         for paths in [&mut self.left_out, &mut self.empty] {
-            paths.retain(|path| !spec.brings(path));
+            paths.retain(|path| !spec.provides_path(path));
         }
         if !self.left_out.is_empty() {
             self.note(&self.left_out, "list them in `files` to upload them");

@@ -25,7 +25,7 @@ fn every_example_is_valid() {
             };
             let document = parse_file(file, &bytes).unwrap_or_else(|e| panic!("{path:?}: {e}"));
             let contents: BTreeMap<_, _> = document
-                .wanted_files()
+                .required_files()
                 .into_iter()
                 .map(|w| {
                     let bytes = std::fs::read(example.path().join(&w.path)).unwrap();

@@ -16,18 +16,18 @@ const NAMESPACES: &str = "/api/v1/namespaces";
 const EVENTS: &str = "/api/v1/events";
 const IMAGES: &str = "/api/v1/images";
 
-/// Which events.
+/// Filters for listing events.
 #[derive(Clone, Debug, Default)]
 pub struct EventsQuery {
-    /// Only after this number.
+    /// Only events after this sequence number.
     pub since: Option<u64>,
-    /// Only about this id.
+    /// Only events about this ID.
     pub subject: Option<String>,
-    /// Only of this namespace.
+    /// Only events in this namespace.
     pub namespace: Option<String>,
-    /// Only of this kind or family of kinds.
+    /// Only events of this kind or family of kinds.
     pub kind: Option<String>,
-    /// Most of them in one answer.
+    /// Maximum number of events per response.
     pub limit: Option<u32>,
 }
 
@@ -42,32 +42,29 @@ impl EventsQuery {
     }
 }
 
-/// Events as they happen, taken up again after the last one seen when the connection is lost.
+/// A live event stream that resumes after the last received event if the connection is lost.
 #[derive(Debug)]
 pub struct Events {
     client: Client,
     query: EventsQuery,
     stream: EventStream,
-    /// The last id, by which a name keeps its meaning.
-    last: Option<u64>,
+    /// The last event ID. Sent on reconnect, so that a subject name keeps referring to the same object.
+    last_id: Option<u64>,
 }
 
 impl Events {
-    /// The next event. Only ends with an error.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached any more.
+    /// Waits for the next event. The stream only ends with an error.
     pub async fn next(&mut self) -> Result<EventView> {
         loop {
             match self.stream.next().await {
                 Ok(Some(event)) => {
-                    self.last = Some(event.seq);
+                    self.last_id = Some(event.seq);
                     return Ok(event);
                 }
                 Ok(None) | Err(ClientError::Lost { .. }) => {
-                    self.last = self.last.max(self.stream.place);
-                    self.query.since = self.query.since.max(self.last);
-                    self.stream = open(&self.client, &self.query, self.last).await?;
+                    self.last_id = self.last_id.max(self.stream.resume_id);
+                    self.query.since = self.query.since.max(self.last_id);
+                    self.stream = open(&self.client, &self.query, self.last_id).await?;
                 }
                 Err(e) => return Err(e),
             }
@@ -75,152 +72,107 @@ impl Events {
     }
 }
 
-async fn open(client: &Client, query: &EventsQuery, last: Option<u64>) -> Result<EventStream> {
+async fn open(client: &Client, query: &EventsQuery, last_id: Option<u64>) -> Result<EventStream> {
     let mut call = Call::get(query.target().flag("follow", true));
     call.headers
-        .extend(last.map(|id| ("last-event-id", id.to_string())));
+        .extend(last_id.map(|id| ("last-event-id", id.to_string())));
     let response = client.send(call).await?;
     Ok(EventStream::new(ByteStream::new(client.clone(), response)))
 }
 
 impl Client {
-    /// Makes a token; its text is in the answer and nowhere else.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Creates a token. Its secret is returned only in this response.
     pub async fn token_create(&self, body: &TokenCreate) -> Result<TokenCreated> {
-        self.answer(Call::post(Target::new(TOKENS)).json(body)?)
+        self.fetch(Call::post(Target::new(TOKENS)).json(body)?)
             .await
     }
 
-    /// One page of tokens.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists one page of tokens.
     pub async fn tokens(&self, cursor: Option<&str>) -> Result<Page<TokenView>> {
-        self.answer(Call::get(Target::new(TOKENS).maybe("cursor", cursor)))
+        self.fetch(Call::get(Target::new(TOKENS).maybe("cursor", cursor)))
             .await
     }
 
     /// Revokes a token.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
     pub async fn token_revoke(&self, id: &str) -> Result<()> {
-        self.done(Call::change(Method::DELETE, Target::new(TOKENS).push(id)))
+        self.execute(Call::change(Method::DELETE, Target::new(TOKENS).push(id)))
             .await
     }
 
-    /// Namespaces by name.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists one page of namespaces, sorted by name.
     pub async fn namespaces(&self, cursor: Option<&str>) -> Result<Page<NamespaceView>> {
         let target = Target::new(NAMESPACES).maybe("cursor", cursor);
-        self.answer(Call::get(target)).await
+        self.fetch(Call::get(target)).await
     }
 
-    /// A namespace with its quota and what of it is in use.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets a namespace with its quota and usage.
     pub async fn namespace(&self, name: &str) -> Result<NamespaceView> {
-        self.answer(Call::get(Target::new(NAMESPACES).push(name)))
+        self.fetch(Call::get(Target::new(NAMESPACES).push(name)))
             .await
     }
 
-    /// Makes a namespace, or replaces its quota.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Creates a namespace, or replaces its quota.
     pub async fn namespace_put(&self, name: &str, quota: &Quota) -> Result<NamespaceView> {
         let call = Call::change(Method::PUT, Target::new(NAMESPACES).push(name));
-        self.answer(call.json(quota)?).await
+        self.fetch(call.json(quota)?).await
     }
 
-    /// Removes a namespace in which nothing lives.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Removes a namespace that has no active work.
     pub async fn namespace_remove(&self, name: &str) -> Result<()> {
         let target = Target::new(NAMESPACES).push(name);
-        self.done(Call::change(Method::DELETE, target)).await
+        self.execute(Call::change(Method::DELETE, target)).await
     }
 
-    /// Looks through the stored audit events.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Verifies the stored audit events.
     pub async fn events_verify(&self) -> Result<AuditCheck> {
-        self.answer(Call::get(Target::new(EVENTS).push("verify")))
+        self.fetch(Call::get(Target::new(EVENTS).push("verify")))
             .await
     }
 
-    /// One page of events, oldest first.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists one page of events, oldest first.
     pub async fn events(&self, query: &EventsQuery) -> Result<Page<EventView>> {
-        self.answer(Call::get(query.target())).await
+        self.fetch(Call::get(query.target())).await
     }
 
-    /// Events as they happen.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Opens a live event stream.
     pub async fn events_follow(&self, query: EventsQuery) -> Result<Events> {
         let stream = open(self, &query, None).await?;
         Ok(Events {
-            last: None,
+            last_id: None,
             client: self.clone(),
             query,
             stream,
         })
     }
 
-    /// Why a job, task (`JOB.INDEX`), sandbox or node is as it is.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Explains the state of a job, task (`JOB.INDEX`), sandbox or node.
     pub async fn explain(&self, subject: &str) -> Result<ExplainView> {
-        self.answer(Call::get(Target::new("/api/v1/explain").push(subject)))
+        self.fetch(Call::get(Target::new("/api/v1/explain").push(subject)))
             .await
             .map(crate::with_candidate_causes)
     }
 
-    /// Loads an image from the file system of a node's host.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Loads an image from a node's host file system.
     pub async fn image_load(&self, body: &ImageLoad) -> Result<ImageView> {
         let call = Call::post(Target::new(IMAGES))
             .json(body)?
-            .patient(std::time::Duration::from_secs(600));
-        self.answer(call).await
+            .extra_timeout(std::time::Duration::from_secs(600));
+        self.fetch(call).await
     }
 
-    /// Images on the nodes that are connected.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists the images on connected nodes.
     pub async fn images(&self) -> Result<Page<ImageView>> {
-        self.answer(Call::get(Target::new(IMAGES))).await
+        self.fetch(Call::get(Target::new(IMAGES))).await
     }
 
-    /// Whether the server lives and is ready; a server that is not ready is no error here.
-    ///
-    /// # Errors
-    /// When it cannot be reached.
+    /// Gets the server's liveness and readiness. A server that is not ready is not an error.
     pub async fn health(&self) -> Result<HealthView> {
-        self.answer(Call::get(Target::new("/health").flag("always", true)))
+        self.fetch(Call::get(Target::new("/health").flag("always", true)))
             .await
     }
 
-    /// The OpenAPI document.
-    ///
-    /// # Errors
-    /// When it cannot be reached.
+    /// Gets the OpenAPI document.
     pub async fn openapi(&self) -> Result<serde_json::Value> {
-        self.answer(Call::get(Target::new("/openapi.json"))).await
+        self.fetch(Call::get(Target::new("/openapi.json"))).await
     }
 }

@@ -10,33 +10,28 @@ use crate::transport::Call;
 use crate::url::Target;
 use crate::{Client, Result};
 
-/// How long a server may take to copy its state, or to restore one, on top of the client's timeout.
-const LONG: Duration = Duration::from_secs(3600);
+/// Extra time for a backup or restore, on top of the client's timeout.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(3600);
 
 impl Client {
-    /// A backup, as it comes. It says of itself whether it is whole.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Streams a backup. The backup format lets the reader verify that it is complete.
     pub async fn backup(&self) -> Result<ByteStream> {
-        let call = Call::post(Target::new("/api/v1/cluster/backup")).patient(LONG);
+        let call = Call::post(Target::new("/api/v1/cluster/backup")).extra_timeout(BACKUP_TIMEOUT);
         let response = self.send(call).await?;
         Ok(ByteStream::new(self.clone(), response))
     }
 
-    /// Sends a piece of a backup that begins at a byte of it; after the last one, with `more` false, it is restored.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
-    pub async fn restore(&self, offset: u64, piece: Bytes, more: bool) -> Result<RestoreView> {
+    /// Uploads the chunk of a backup that starts at byte `offset`. The last chunk, with `more`
+    /// false, triggers the restore.
+    pub async fn restore(&self, offset: u64, chunk: Bytes, more: bool) -> Result<RestoreView> {
         let target = Target::new("/api/v1/cluster/restore")
             .query("offset", offset)
             .query("more", more);
         let mut call = Call::post(target)
-            .raw(piece, "application/octet-stream")
-            .patient(LONG);
-        // The last one is not known to have been carried out when its answer is lost.
-        call.repeatable = more;
-        self.answer(call).await
+            .raw(chunk, "application/octet-stream")
+            .extra_timeout(BACKUP_TIMEOUT);
+        // Never retry the last chunk: if its response is lost, the restore may already have run.
+        call.idempotent = more;
+        self.fetch(call).await
     }
 }

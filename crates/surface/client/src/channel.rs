@@ -14,8 +14,8 @@ use crate::url::Target;
 use crate::workloads::workload;
 use crate::{ByteStream, Client, Result, Sandboxes, Workloads};
 
-/// How long the far end may take, on top of the client's timeout.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Extra time for the remote end, on top of the client's timeout.
+const CHANNEL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An open channel. The node closes one that is not used for a minute.
 #[derive(Clone, Debug)]
@@ -28,24 +28,21 @@ pub struct Channel {
     id: String,
 }
 
-async fn open(client: &Client, of: &str, to: Value) -> Result<Option<Channel>> {
-    let call = Call::post(sandbox(of).push("channels")).json(&to)?;
-    let view: ChannelView = client.answer(call.patient(PATIENCE)).await?;
+async fn open(client: &Client, sandbox_id: &str, endpoint: Value) -> Result<Option<Channel>> {
+    let call = Call::post(sandbox(sandbox_id).push("channels")).json(&endpoint)?;
+    let view: ChannelView = client.fetch(call.extra_timeout(CHANNEL_TIMEOUT)).await?;
     Ok(view.id.map(|id| Channel {
         client: client.clone(),
-        owner: of.to_owned(),
+        owner: sandbox_id.to_owned(),
         instance: None,
         id,
     }))
 }
 
 impl Sandboxes<'_> {
-    /// Opens a channel.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
-    pub async fn channel(&self, id: &str, to: Endpoint) -> Result<Channel> {
-        let to = match to {
+    /// Opens a channel to an endpoint in a sandbox.
+    pub async fn channel(&self, id: &str, endpoint: Endpoint) -> Result<Channel> {
+        let endpoint = match endpoint {
             Endpoint::Connect(port) => json!({"connect": port}),
             Endpoint::Listen(port) => json!({"listen": port}),
             Endpoint::Pack(paths) => json!({"pack": paths}),
@@ -57,7 +54,7 @@ impl Sandboxes<'_> {
                     .protocol("use `Files::read` to read a single file".to_owned()));
             }
         };
-        open(self.0, id, to)
+        open(self.0, id, endpoint)
             .await?
             .ok_or_else(|| self.0.protocol("the channel has no id".to_owned()))
     }
@@ -70,7 +67,10 @@ impl Workloads<'_> {
     /// If the instance is not running or has no console, or the request fails.
     pub async fn console(&self, name: &str, instance: Option<&str>) -> Result<Channel> {
         let call = Call::post(workload(name).push("console").maybe("instance", instance));
-        let view: ConsoleView = self.client.answer(call.patient(PATIENCE)).await?;
+        let view: ConsoleView = self
+            .client
+            .fetch(call.extra_timeout(CHANNEL_TIMEOUT))
+            .await?;
         Ok(Channel {
             client: self.client.clone(),
             owner: name.to_owned(),
@@ -81,7 +81,7 @@ impl Workloads<'_> {
 }
 
 impl Channel {
-    fn at(&self) -> Target {
+    fn target(&self) -> Target {
         match self.instance {
             None => sandbox(&self.owner).push("channels").push(&self.id),
             Some(instance) => workload(&self.owner)
@@ -91,10 +91,7 @@ impl Channel {
         }
     }
 
-    /// Waits for the next connection to one that listens.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Waits for the next connection on a listening channel.
     pub async fn accept(&self) -> Result<Self> {
         loop {
             if let Some(next) = open(&self.client, &self.owner, json!({"accept": self.id})).await? {
@@ -103,42 +100,39 @@ impl Channel {
         }
     }
 
-    /// All that comes out of it.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Streams the channel's incoming bytes.
     pub async fn read(&self) -> Result<ByteStream> {
-        let response = self.client.send(Call::get(self.at())).await?;
+        let response = self.client.send(Call::get(self.target())).await?;
         Ok(ByteStream::new(self.client.clone(), response))
     }
 
-    /// Sends all of the bytes, however slowly they are taken; `last` ends this direction.
+    /// Writes all of `data`, however slowly the remote end reads. `last` sends EOF.
     ///
     /// # Errors
-    /// When the far end takes no more; [`Channel::close`] says why.
+    /// Fails if the remote end stops accepting data. [`Channel::close`] returns the cause.
     pub async fn write(&self, mut data: Bytes, last: bool) -> Result<()> {
         loop {
-            let piece = data.slice(..data.len().min(BODY_MAX));
-            let target = self.at().flag("eof", last && piece.len() == data.len());
+            let chunk = data.slice(..data.len().min(BODY_MAX));
+            let target = self.target().flag("eof", last && chunk.len() == data.len());
             let mut call = Call::post(target)
-                .raw(piece, "application/octet-stream")
-                .patient(PATIENCE);
-            call.repeatable = false;
-            let taken: ChannelTaken = self.client.answer(call).await?;
-            match usize::try_from(taken.bytes) {
-                Ok(taken) if taken < data.len() => data = data.slice(taken..),
+                .raw(chunk, "application/octet-stream")
+                .extra_timeout(CHANNEL_TIMEOUT);
+            call.idempotent = false;
+            let accepted: ChannelTaken = self.client.fetch(call).await?;
+            match usize::try_from(accepted.bytes) {
+                Ok(accepted) if accepted < data.len() => data = data.slice(accepted..),
                 _ => return Ok(()),
             }
         }
     }
 
-    /// Closes it.
+    /// Closes the channel.
     ///
     /// # Errors
-    /// What went wrong at its far end.
+    /// Returns any error from the remote end.
     pub async fn close(&self) -> Result<()> {
         self.client
-            .done(Call::change(Method::DELETE, self.at()).patient(PATIENCE))
+            .execute(Call::change(Method::DELETE, self.target()).extra_timeout(CHANNEL_TIMEOUT))
             .await
     }
 }

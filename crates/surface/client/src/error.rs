@@ -3,84 +3,84 @@
 use prism_api::ErrorBody;
 use prism_types::{FailureCause, Outcome, Reason};
 
-/// Why a call has no answer.
+/// Why an API call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The server said no.
+    /// The server rejected the request.
     #[error("{}", .body.message)]
     Api {
         /// HTTP status.
         status: u16,
-        /// What it said.
+        /// The server's error response.
         body: Box<ErrorBody>,
     },
     /// No connection could be made; nothing was sent.
     #[error("cannot reach {address}: {why}; nothing was sent. Is prismd running there?")]
     Unreachable {
-        /// Where.
+        /// The server address.
         address: String,
-        /// What the system said.
+        /// The underlying connection error.
         why: String,
     },
-    /// The connection broke, or time ran out, after the request was sent.
+    /// The connection broke or timed out after the request was sent.
     #[error(
         "the connection to {address} was lost before the response arrived ({why}); the request may have been applied. Retrying with the same idempotency key is safe{}",
         .key.as_ref().map(|k| format!(": {k}")).unwrap_or_default()
     )]
     Lost {
-        /// Where.
+        /// The server address.
         address: String,
-        /// What happened.
+        /// The underlying error.
         why: String,
-        /// The key it was sent with.
+        /// The request's idempotency key, if any.
         key: Option<String>,
     },
-    /// Whoever answers there is not the server that is meant.
+    /// The server's identity could not be verified.
     #[error(
         "cannot verify the identity of the server at {address}: {why}; nothing was sent to it. Either its root certificate changed or the connection is being intercepted: ask an administrator for the pin shown by prismctl ca status"
     )]
-    NotTheServer {
-        /// Where.
+    UntrustedServer {
+        /// The server address.
         address: String,
-        /// What was found.
+        /// Why verification failed.
         why: String,
     },
-    /// The server does not take the certificate that was shown.
+    /// The server rejected the client certificate.
     #[error(
         "the server at {address} rejected the client certificate ({why}); nothing was changed. Get a new one with prismctl ca issue"
     )]
-    NotTheClient {
-        /// Where.
+    ClientRejected {
+        /// The server address.
         address: String,
-        /// What it said.
+        /// The TLS alert that the server sent.
         why: String,
     },
-    /// The address is not one this client can use.
+    /// The API address is invalid.
     #[error(
         "{address:?} is not a valid API address: expected http://host:port or https://host:port ({why})"
     )]
     Address {
-        /// As given.
+        /// The address as given.
         address: String,
-        /// Why not.
+        /// Why the address is invalid.
         why: String,
     },
-    /// The server speaks TLS, and the client lacks what that needs.
+    /// TLS is required, but the client is not configured for it.
     #[error("the server at {address} requires TLS: {why}")]
     Tls {
-        /// As given.
+        /// The address as given.
         address: String,
-        /// What is missing.
+        /// The missing or invalid setting.
         why: String,
     },
-    /// The answer is not what the API promises.
+    /// The response does not conform to the API.
     #[error(
         "the response from {address} is not from the prism API ({why}); check the address in your context"
     )]
     Protocol {
-        /// Where.
+        /// The server address.
         address: String,
-        /// What was wrong.
+        /// How the response is invalid.
         why: String,
     },
 }
@@ -92,8 +92,8 @@ impl ClientError {
             Self::Api { body, .. } => Some(body.reason),
             Self::Unreachable { .. }
             | Self::Lost { .. }
-            | Self::NotTheServer { .. }
-            | Self::NotTheClient { .. }
+            | Self::UntrustedServer { .. }
+            | Self::ClientRejected { .. }
             | Self::Address { .. }
             | Self::Tls { .. }
             | Self::Protocol { .. } => None,
@@ -111,21 +111,21 @@ impl ClientError {
         match self {
             Self::Api { body, .. } => body.retryable,
             Self::Unreachable { .. } | Self::Lost { .. } => true,
-            Self::NotTheServer { .. }
-            | Self::NotTheClient { .. }
+            Self::UntrustedServer { .. }
+            | Self::ClientRejected { .. }
             | Self::Address { .. }
             | Self::Tls { .. }
             | Self::Protocol { .. } => false,
         }
     }
 
-    /// Whether the call was carried out, as far as is known.
+    /// Whether the request was applied, if known.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Api { body, .. } => body.outcome,
             Self::Unreachable { .. }
-            | Self::NotTheServer { .. }
-            | Self::NotTheClient { .. }
+            | Self::UntrustedServer { .. }
+            | Self::ClientRejected { .. }
             | Self::Address { .. }
             | Self::Tls { .. } => Outcome::NotApplied,
             Self::Lost { .. } | Self::Protocol { .. } => Outcome::Unknown,

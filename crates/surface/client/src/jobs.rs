@@ -12,82 +12,65 @@ use crate::{Client, ClientError, ListQuery, Result};
 
 const JOBS: &str = "/api/v1/jobs";
 
-/// Calls about jobs.
+/// The job API.
 #[derive(Clone, Copy, Debug)]
 pub struct Jobs<'a>(&'a Client);
 
-/// Which output of a task.
+/// Selects a task's log.
 #[derive(Clone, Debug, Default)]
 pub struct LogsQuery {
     /// Index of the task.
     pub task: Option<u32>,
-    /// Which attempt; the last unless said.
+    /// Attempt number. Defaults to the latest.
     pub attempt: Option<u32>,
-    /// `stdout` (unless said) or `stderr`.
+    /// `stdout` (the default) or `stderr`.
     pub stream: Option<prism_api::Stream>,
-    /// Byte to start from.
+    /// Byte offset to start from.
     pub offset: Option<u64>,
-    /// Whether to go on until it ends.
+    /// Whether to keep streaming until the log ends.
     pub follow: bool,
 }
 
 impl Client {
-    /// Calls about jobs.
+    /// Returns the job API.
     pub fn jobs(&self) -> Jobs<'_> {
         Jobs(self)
     }
 }
 
 impl Jobs<'_> {
-    /// Submits a job: the JSON that `prism-spec` makes of a job file. `key` makes it repeatable across calls.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Submits a job, as the JSON that `prism-spec` produces from a job file. `key` is an
+    /// idempotency key for repeating the call.
     pub async fn submit(&self, body: impl Into<Bytes>, key: Option<String>) -> Result<JobView> {
         let call = Call::post(Target::new(JOBS))
             .raw(body.into(), "application/json")
-            .keyed(key);
-        self.0.answer(call).await
+            .with_key(key);
+        self.0.fetch(call).await
     }
 
-    /// One page of jobs (sweeps included), newest first.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists one page of jobs, including sweeps, newest first.
     pub async fn list(&self, query: &ListQuery) -> Result<Page<JobView>> {
-        self.0.answer(Call::get(query.on(JOBS))).await
+        self.0.fetch(Call::get(query.target(JOBS))).await
     }
 
-    /// Every job.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists the jobs on all pages.
     pub async fn all(&self, query: ListQuery) -> Result<Vec<JobView>> {
-        self.0.every(query, async |q| self.list(q).await).await
+        self.0.all_pages(query, async |q| self.list(q).await).await
     }
 
-    /// A job, by id or the newest of a name.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets a job by ID, or the newest job with a name.
     pub async fn get(&self, id: &str) -> Result<JobView> {
-        self.0.answer(Call::get(Target::new(JOBS).push(id))).await
+        self.0.fetch(Call::get(Target::new(JOBS).push(id))).await
     }
 
-    /// The same as soon as it is over, or as it is after `limit`.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Waits up to `limit` for a job to finish, and returns its current state.
     pub async fn wait(&self, id: &str, limit: Duration) -> Result<JobView> {
         let wait = format!("{}ms", limit.as_millis());
         let target = Target::new(JOBS).push(id).maybe("wait", Some(wait));
-        self.0.answer(Call::get(target).patient(limit)).await
+        self.0.fetch(Call::get(target).extra_timeout(limit)).await
     }
 
-    /// One page of its tasks, by index; `query.state` selects.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists one page of a job's tasks by index, filtered by `query.state`.
     pub async fn tasks(&self, id: &str, query: &ListQuery) -> Result<Page<TaskView>> {
         let target = Target::new(JOBS)
             .push(id)
@@ -95,13 +78,10 @@ impl Jobs<'_> {
             .maybe("limit", query.limit)
             .maybe("cursor", query.cursor.as_ref())
             .maybe("state", query.state.as_ref());
-        self.0.answer(Call::get(target)).await
+        self.0.fetch(Call::get(target)).await
     }
 
-    /// One of its tasks.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets one task of a job.
     pub async fn task(&self, id: &str, index: u32) -> Result<Option<TaskView>> {
         let query = ListQuery {
             limit: Some(1),
@@ -111,10 +91,7 @@ impl Jobs<'_> {
         Ok(self.tasks(id, &query).await?.items.pop())
     }
 
-    /// Its recorded results, line by line; with `follow`, until it is over.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Streams a job's recorded results. With `follow`, continues until the job finishes.
     pub async fn results(
         &self,
         id: &str,
@@ -130,10 +107,7 @@ impl Jobs<'_> {
         Ok(Lines::new(ByteStream::new(self.0.clone(), response)))
     }
 
-    /// The output of one of its tasks.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Streams a task's log.
     pub async fn logs(&self, id: &str, query: &LogsQuery) -> Result<ByteStream> {
         let target = Target::new(JOBS)
             .push(id)
@@ -144,12 +118,13 @@ impl Jobs<'_> {
             .maybe("offset", query.offset)
             .flag("follow", query.follow);
         loop {
-            let asked = Instant::now();
+            let sent_at = Instant::now();
             match self.0.send(Call::get(target.clone())).await {
                 Ok(response) => return Ok(ByteStream::new(self.0.clone(), response)),
-                // A server says nothing of a task that waits, for however long; a dead one does not answer the next question either.
+                // The server sends nothing while the task is queued, so a timeout is normal. Check
+                // that the server is alive, then retry.
                 Err(ClientError::Lost { .. })
-                    if query.follow && asked.elapsed() >= self.0.timeout() =>
+                    if query.follow && sent_at.elapsed() >= self.0.timeout() =>
                 {
                     drop(self.get(id).await?)
                 }
@@ -158,41 +133,29 @@ impl Jobs<'_> {
         }
     }
 
-    async fn act(&self, id: &str, verb: &str) -> Result<JobView> {
+    async fn post_action(&self, id: &str, action: &str) -> Result<JobView> {
         self.0
-            .answer(Call::post(Target::new(JOBS).push(id).push(verb)))
+            .fetch(Call::post(Target::new(JOBS).push(id).push(action)))
             .await
     }
 
-    /// Ends it.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Cancels a job.
     pub async fn cancel(&self, id: &str) -> Result<JobView> {
-        self.act(id, "cancel").await
+        self.post_action(id, "cancel").await
     }
 
-    /// Runs its failed and cancelled tasks again.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Retries a job's failed and cancelled tasks.
     pub async fn retry(&self, id: &str) -> Result<JobView> {
-        self.act(id, "retry").await
+        self.post_action(id, "retry").await
     }
 
-    /// Places nothing new of it.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Stops scheduling a job's tasks.
     pub async fn pause(&self, id: &str) -> Result<JobView> {
-        self.act(id, "pause").await
+        self.post_action(id, "pause").await
     }
 
-    /// Goes on after a pause.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Resumes a paused job.
     pub async fn resume(&self, id: &str) -> Result<JobView> {
-        self.act(id, "resume").await
+        self.post_action(id, "resume").await
     }
 }

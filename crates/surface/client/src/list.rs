@@ -5,12 +5,12 @@ use prism_api::Page;
 use crate::url::Target;
 use crate::{Client, Result};
 
-/// What to list.
+/// Filters and paging for a list call.
 #[derive(Clone, Debug, Default)]
 pub struct ListQuery {
-    /// Most items.
+    /// Maximum number of items per page.
     pub limit: Option<u32>,
-    /// `next` of the page before.
+    /// The previous page's `next` cursor.
     pub cursor: Option<String>,
     /// Only items with all these labels, `key=value`.
     pub labels: Vec<String>,
@@ -21,7 +21,7 @@ pub struct ListQuery {
 }
 
 impl ListQuery {
-    pub(crate) fn on(&self, path: &str) -> Target {
+    pub(crate) fn target(&self, path: &str) -> Target {
         self.labels.iter().fold(
             Target::new(path)
                 .maybe("limit", self.limit)
@@ -35,16 +35,20 @@ impl ListQuery {
 
 impl Client {
     /// Reads every page of a list.
-    pub(crate) async fn every<T, F>(&self, mut query: ListQuery, page: F) -> Result<Vec<T>>
+    pub(crate) async fn all_pages<T, F>(
+        &self,
+        mut query: ListQuery,
+        fetch_page: F,
+    ) -> Result<Vec<T>>
     where
         F: AsyncFn(&ListQuery) -> Result<Page<T>>,
     {
         query.limit = query.limit.or(Some(prism_api::LIMIT_MAX));
         let mut all = Vec::new();
         loop {
-            let mut got = page(&query).await?;
-            all.append(&mut got.items);
-            match got.next {
+            let mut fetched = fetch_page(&query).await?;
+            all.append(&mut fetched.items);
+            match fetched.next {
                 Some(next) => query.cursor = Some(next),
                 None => return Ok(all),
             }

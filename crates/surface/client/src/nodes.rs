@@ -11,110 +11,77 @@ use crate::{Client, ListQuery, Result};
 const NODES: &str = "/api/v1/nodes";
 const CLUSTER: &str = "/api/v1/cluster";
 
-/// Calls about nodes.
+/// The node API.
 #[derive(Clone, Copy, Debug)]
 pub struct Nodes<'a>(&'a Client);
 
 impl Client {
-    /// Calls about nodes.
+    /// Returns the node API.
     pub fn nodes(&self) -> Nodes<'_> {
         Nodes(self)
     }
 
-    /// The cluster in one answer.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets a summary of the cluster.
     pub async fn cluster(&self) -> Result<ClusterInfo> {
-        self.answer(Call::get(Target::new(CLUSTER))).await
+        self.fetch(Call::get(Target::new(CLUSTER))).await
     }
 
-    /// One page of its servers.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists one page of the cluster's servers.
     pub async fn members(&self) -> Result<Page<MemberView>> {
-        self.answer(Call::get(Target::new(CLUSTER).push("members")))
+        self.fetch(Call::get(Target::new(CLUSTER).push("members")))
             .await
     }
 
-    /// What the nodes have and what is given away.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets the cluster's capacity and allocated resources.
     pub async fn resources(&self) -> Result<ClusterResources> {
-        self.answer(Call::get(Target::new(CLUSTER).push("resources")))
+        self.fetch(Call::get(Target::new(CLUSTER).push("resources")))
             .await
     }
 }
 
 impl Nodes<'_> {
-    /// One page of nodes, by name.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists one page of nodes, sorted by name.
     pub async fn list(&self, query: &ListQuery) -> Result<Page<NodeView>> {
-        self.0.answer(Call::get(query.on(NODES))).await
+        self.0.fetch(Call::get(query.target(NODES))).await
     }
 
-    /// Every node.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists the nodes on all pages.
     pub async fn all(&self, query: ListQuery) -> Result<Vec<NodeView>> {
-        self.0.every(query, async |q| self.list(q).await).await
+        self.0.all_pages(query, async |q| self.list(q).await).await
     }
 
-    /// A node, by id or name.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets a node by ID or name.
     pub async fn get(&self, id: &str) -> Result<NodeView> {
-        self.0.answer(Call::get(Target::new(NODES).push(id))).await
+        self.0.fetch(Call::get(Target::new(NODES).push(id))).await
     }
 
-    /// What it has and what is given away.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets a node's capacity and allocated resources.
     pub async fn resources(&self, id: &str) -> Result<NodeResources> {
         let target = Target::new(NODES).push(id).push("resources");
-        self.0.answer(Call::get(target)).await
+        self.0.fetch(Call::get(target)).await
     }
 
-    /// Whether it can take work.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Checks whether a node can accept work.
     pub async fn health(&self, id: &str) -> Result<NodeHealth> {
         let target = Target::new(NODES).push(id).push("health");
-        self.0.answer(Call::get(target)).await
+        self.0.fetch(Call::get(target)).await
     }
 
-    /// Places nothing new on it.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Stops scheduling new work on a node.
     pub async fn cordon(&self, id: &str) -> Result<NodeView> {
         let target = Target::new(NODES).push(id).push("cordon");
-        self.0.answer(Call::post(target)).await
+        self.0.fetch(Call::post(target)).await
     }
 
-    /// Empties it: nothing new comes, and what still runs at the deadline (see [`DrainBody`]) is run elsewhere.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
-    pub async fn drain(&self, id: &str, how: &DrainBody) -> Result<NodeView> {
+    /// Drains a node: it gets no new work, and work still running at the deadline (see [`DrainBody`]) is rescheduled.
+    pub async fn drain(&self, id: &str, body: &DrainBody) -> Result<NodeView> {
         let target = Target::new(NODES).push(id).push("drain");
-        self.0.answer(Call::post(target).json(how)?).await
+        self.0.fetch(Call::post(target).json(body)?).await
     }
 
-    /// Places work on it again.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Resumes scheduling work on a node.
     pub async fn uncordon(&self, id: &str) -> Result<NodeView> {
         let target = Target::new(NODES).push(id).push("uncordon");
-        self.0.answer(Call::post(target)).await
+        self.0.fetch(Call::post(target)).await
     }
 }

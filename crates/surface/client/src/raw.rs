@@ -12,7 +12,7 @@ use crate::transport::Call;
 use crate::url::Target;
 use crate::{Client, Result};
 
-/// A question: which operation, about what, with which body.
+/// An untyped API request: an operation with its parameters and body.
 #[derive(Clone, Debug)]
 pub struct RawRequest {
     op: Op,
@@ -20,11 +20,11 @@ pub struct RawRequest {
     query: Vec<(&'static str, String)>,
     body: Bytes,
     key: Option<String>,
-    patience: Duration,
+    extra_timeout: Duration,
 }
 
 impl RawRequest {
-    /// A question without anything.
+    /// Creates a request with no parameters or body.
     pub const fn new(op: Op) -> Self {
         Self {
             op,
@@ -32,11 +32,11 @@ impl RawRequest {
             query: Vec::new(),
             body: Bytes::new(),
             key: None,
-            patience: Duration::ZERO,
+            extra_timeout: Duration::ZERO,
         }
     }
 
-    /// Which operation it is.
+    /// The request's operation.
     pub const fn op(&self) -> Op {
         self.op
     }
@@ -46,26 +46,26 @@ impl RawRequest {
         self.query.iter().any(|(n, _)| *n == name)
     }
 
-    /// What stands for the next `{name}` of its path, not escaped.
+    /// Fills the next `{name}` placeholder in the path. Pass the value unescaped.
     #[must_use]
     pub fn at(mut self, part: impl Into<String>) -> Self {
         self.path.push(part.into());
         self
     }
 
-    /// Whether a name in its path is empty.
+    /// Whether any path parameter is empty.
     pub fn has_empty_name(&self) -> bool {
         self.path.iter().any(String::is_empty)
     }
 
-    /// With a query parameter, not escaped.
+    /// Adds a query parameter. Pass the value unescaped.
     #[must_use]
     pub fn query(mut self, name: &'static str, value: impl ToString) -> Self {
         self.query.push((name, value.to_string()));
         self
     }
 
-    /// With a query parameter, if there is a value.
+    /// Adds a query parameter if there is a value.
     #[must_use]
     pub fn maybe(self, name: &'static str, value: Option<impl ToString>) -> Self {
         match value {
@@ -74,7 +74,7 @@ impl RawRequest {
         }
     }
 
-    /// With a JSON body; fields that are `null` are left out.
+    /// Sets a JSON body, omitting top-level `null` fields.
     #[must_use]
     pub fn json(mut self, body: &impl Serialize) -> Self {
         let mut body = serde_json::to_value(body).expect("wire types have only text keys");
@@ -85,24 +85,24 @@ impl RawRequest {
         self
     }
 
-    /// With a body of bytes.
+    /// Sets a raw body.
     #[must_use]
     pub fn bytes(mut self, body: Vec<u8>) -> Self {
         self.body = body.into();
         self
     }
 
-    /// Under this idempotency key; one is made for every change that has none.
+    /// Sets the idempotency key. By default, each mutating request gets a random one.
     #[must_use]
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// The server may think so much longer than the client's timeout.
+    /// Allows the server this much time on top of the client's timeout.
     #[must_use]
-    pub const fn patient(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub const fn extra_timeout(mut self, extra_timeout: Duration) -> Self {
+        self.extra_timeout = extra_timeout;
         self
     }
 
@@ -116,7 +116,7 @@ impl RawRequest {
     #[must_use]
     pub fn waiting(self, wait: Duration) -> Self {
         self.query("wait", format!("{}ms", wait.as_millis()))
-            .patient(wait)
+            .extra_timeout(wait)
     }
 
     #[doc(hidden)]
@@ -148,44 +148,37 @@ impl RawRequest {
                 },
             );
         }
-        call.keyed(self.key).patient(self.patience)
+        call.with_key(self.key).extra_timeout(self.extra_timeout)
     }
 }
 
 impl Client {
-    /// Asks for a file from an offset on.
-    ///
-    /// # Errors
-    /// As [`Client::ask`].
-    pub async fn download(&self, ask: RawRequest, offset: u64) -> Result<crate::ByteStream> {
-        let mut call = ask.call();
+    /// Downloads a file, starting at byte `offset`.
+    pub async fn download(&self, request: RawRequest, offset: u64) -> Result<crate::ByteStream> {
+        let mut call = request.call();
         call.headers
             .extend((offset > 0).then(|| ("range", format!("bytes={offset}-"))));
         Ok(crate::ByteStream::new(self.clone(), self.send(call).await?))
     }
 
-    /// Asks, and answers with the JSON as it came; `null` for an empty answer.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
-    pub async fn ask(&self, ask: RawRequest) -> Result<Value> {
-        self.ask_with(ask, |text| serde_json::from_str(text)).await
+    /// Sends a request and returns the JSON response unchanged, or `null` if it is empty.
+    pub async fn request(&self, request: RawRequest) -> Result<Value> {
+        self.request_with(request, |text| serde_json::from_str(text))
+            .await
     }
 
-    /// The same, read by `read`: a [`Value`] holds numbers of 64 bits only.
-    ///
-    /// # Errors
-    /// As [`Client::ask`].
-    pub async fn ask_with<T>(
+    /// Sends a request and parses the response with `parse`. Use this for numbers that exceed the
+    /// 64 bits of a [`Value`].
+    pub async fn request_with<T>(
         &self,
-        ask: RawRequest,
-        read: impl FnOnce(&str) -> serde_json::Result<T>,
+        request: RawRequest,
+        parse: impl FnOnce(&str) -> serde_json::Result<T>,
     ) -> Result<T> {
-        let bytes = self.bytes(ask.call()).await?;
+        let bytes = self.bytes(request.call()).await?;
         let text = match bytes.is_empty() {
             true => "null".into(),
             false => String::from_utf8_lossy(&bytes),
         };
-        read(&text).map_err(|e| self.protocol(format!("cannot parse the response: {e}")))
+        parse(&text).map_err(|e| self.protocol(format!("cannot parse the response: {e}")))
     }
 }

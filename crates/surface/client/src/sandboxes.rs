@@ -16,13 +16,13 @@ use crate::{Client, ExecStream, Execs, ListQuery, LogsQuery, Result};
 
 pub(crate) const SANDBOXES: &str = "/api/v1/sandboxes";
 /// How long the server may take to start a sandbox, on top of the client's timeout.
-const START_MAX: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Calls about sandboxes.
+/// The sandbox API.
 #[derive(Clone, Copy, Debug)]
 pub struct Sandboxes<'a>(pub(crate) &'a Client);
 
-/// Calls about the files of one sandbox. Paths are in the sandbox; relative ones are beneath its working directory.
+/// The file API of one sandbox. Relative paths start at the sandbox's working directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Files<'a> {
     client: &'a Client,
@@ -30,7 +30,7 @@ pub struct Files<'a> {
 }
 
 impl Client {
-    /// Calls about sandboxes.
+    /// Returns the sandbox API.
     pub fn sandboxes(&self) -> Sandboxes<'_> {
         Sandboxes(self)
     }
@@ -41,10 +41,7 @@ pub(crate) fn sandbox(id: &str) -> Target {
 }
 
 impl<'a> Sandboxes<'a> {
-    /// Makes a sandbox. With `wait`, answers when it runs or has failed.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Creates a sandbox. With `wait`, returns once it is running or has failed.
     pub async fn create(&self, body: &SandboxCreate, wait: bool) -> Result<SandboxView> {
         let mut body = serde_json::to_value(body)
             .map_err(|e| self.0.protocol(format!("cannot encode the request: {e}")))?;
@@ -52,69 +49,50 @@ impl<'a> Sandboxes<'a> {
             fields.retain(|_, value| !value.is_null());
         }
         let target = Target::new(SANDBOXES).query("wait", wait);
-        let call = Call::post(target).json(&body)?.patient(START_MAX);
-        self.0.answer(call).await
+        let call = Call::post(target).json(&body)?.extra_timeout(START_TIMEOUT);
+        self.0.fetch(call).await
     }
 
-    /// One page of sandboxes, newest first; with `all`, those that are over as well.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists one page of sandboxes, newest first. `all` includes finished ones.
     pub async fn list(&self, query: &ListQuery, all: bool) -> Result<Page<SandboxView>> {
         self.0
-            .answer(Call::get(query.on(SANDBOXES).flag("all", all)))
+            .fetch(Call::get(query.target(SANDBOXES).flag("all", all)))
             .await
     }
 
-    /// Every sandbox that is not over; with `all`, the others as well.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists the active sandboxes on all pages. `all` includes finished ones.
     pub async fn all(&self, query: ListQuery, all: bool) -> Result<Vec<SandboxView>> {
-        self.0.every(query, async |q| self.list(q, all).await).await
+        self.0
+            .all_pages(query, async |q| self.list(q, all).await)
+            .await
     }
 
-    /// A sandbox, by id or name.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets a sandbox by ID or name.
     pub async fn get(&self, id: &str) -> Result<SandboxView> {
-        self.0.answer(Call::get(sandbox(id))).await
+        self.0.fetch(Call::get(sandbox(id))).await
     }
 
-    /// Ends it and removes its files.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Stops a sandbox and deletes its files.
     pub async fn delete(&self, id: &str) -> Result<SandboxView> {
         self.0
-            .answer(Call::change(Method::DELETE, sandbox(id)))
+            .fetch(Call::change(Method::DELETE, sandbox(id)))
             .await
     }
 
-    /// Gives it a new lease of life from now, such as `30m`; `None`: for ever.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Sets a new lifetime from now, such as `30m`. With `None`, the sandbox never expires.
     pub async fn set_timeout(&self, id: &str, timeout: Option<String>) -> Result<SandboxView> {
         let call = Call::post(sandbox(id).push("timeout")).json(&TimeoutBody { timeout })?;
-        self.0.answer(call).await
+        self.0.fetch(call).await
     }
 
-    /// Sends a signal to every exec that runs in it.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Sends a signal to every running exec in a sandbox.
     pub async fn signal(&self, id: &str, signal: &str) -> Result<()> {
         let signal = signal.to_owned();
         let call = Call::post(sandbox(id).push("signal")).json(&SignalBody { signal })?;
-        self.0.done(call).await
+        self.0.execute(call).await
     }
 
-    /// The output of its last exec, or of `exec`; `query.task` and `query.attempt` do not apply.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Streams the output of `exec`, or of the latest exec. Ignores `query.task` and `query.attempt`.
     pub async fn logs(
         &self,
         id: &str,
@@ -142,17 +120,11 @@ impl<'a> Sandboxes<'a> {
     }
 
     /// Lists a sandbox's execs, oldest first.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
     pub async fn execs(&self, id: &str) -> Result<Page<ExecView>> {
-        self.0.answer(Call::get(sandbox(id).push("execs"))).await
+        self.0.fetch(Call::get(sandbox(id).push("execs"))).await
     }
 
-    /// Streams an exec's output; `query.task` and `query.attempt` do not apply.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Streams an exec's output. Ignores `query.task` and `query.attempt`.
     pub async fn exec_output(&self, id: &str, exec: &str, query: &LogsQuery) -> Result<ByteStream> {
         let target = sandbox(id)
             .push("execs")
@@ -165,7 +137,7 @@ impl<'a> Sandboxes<'a> {
         Ok(ByteStream::new(self.0.clone(), response))
     }
 
-    /// Its files.
+    /// Returns the file API of a sandbox.
     pub fn files(&self, id: &'a str) -> Files<'a> {
         Files {
             client: self.0,
@@ -173,88 +145,62 @@ impl<'a> Sandboxes<'a> {
         }
     }
 
-    /// Saves its file system.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Takes a snapshot of a sandbox's file system.
     pub async fn snapshot(&self, id: &str) -> Result<SnapshotView> {
-        let call = Call::post(sandbox(id).push("snapshots")).patient(START_MAX);
-        self.0.answer(call).await
+        let call = Call::post(sandbox(id).push("snapshots")).extra_timeout(START_TIMEOUT);
+        self.0.fetch(call).await
     }
 
-    /// Saved file systems of it.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists a sandbox's snapshots.
     pub async fn snapshots(&self, id: &str) -> Result<Page<SnapshotView>> {
-        self.0
-            .answer(Call::get(sandbox(id).push("snapshots")))
-            .await
+        self.0.fetch(Call::get(sandbox(id).push("snapshots"))).await
     }
 }
 
 impl Files<'_> {
-    fn at(&self, path: &str) -> Target {
+    fn target(&self, path: &str) -> Target {
         sandbox(self.sandbox).push("files").query("path", path)
     }
 
-    /// A file, piece by piece.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Streams a file's contents.
     pub async fn read(&self, path: &str) -> Result<ByteStream> {
-        let response = self.client.send(Call::get(self.at(path))).await?;
+        let response = self.client.send(Call::get(self.target(path))).await?;
         Ok(ByteStream::new(self.client.clone(), response))
     }
 
-    /// Replaces a file whole; `mode` are permission bits.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Writes a whole file, replacing any existing one. `mode` holds the permission bits.
     pub async fn write(&self, path: &str, data: impl Into<Bytes>, mode: u32) -> Result<Written> {
-        let target = self.at(path).query("mode", format!("{mode:o}"));
+        let target = self.target(path).query("mode", format!("{mode:o}"));
         let call = Call::change(Method::PUT, target)
             .raw(data.into(), "application/octet-stream")
-            .patient(START_MAX);
-        self.client.answer(call).await
+            .extra_timeout(START_TIMEOUT);
+        self.client.fetch(call).await
     }
 
-    /// Makes a directory and its parents.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Creates a directory and its parents.
     pub async fn mkdir(&self, path: &str) -> Result<Written> {
-        let target = self.at(path).flag("mkdir", true);
-        self.client.answer(Call::change(Method::PUT, target)).await
+        let target = self.target(path).flag("mkdir", true);
+        self.client.fetch(Call::change(Method::PUT, target)).await
     }
 
-    /// Entries of a directory.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists a directory.
     pub async fn list(&self, path: &str) -> Result<FileList> {
         self.client
-            .answer(Call::get(self.at(path).flag("list", true)))
+            .fetch(Call::get(self.target(path).flag("list", true)))
             .await
     }
 
-    /// What a path is, as a listing of one.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Returns a path's metadata as a listing with one entry.
     pub async fn stat(&self, path: &str) -> Result<FileList> {
         self.client
-            .answer(Call::get(self.at(path).flag("stat", true)))
+            .fetch(Call::get(self.target(path).flag("stat", true)))
             .await
     }
 
-    /// Removes a file, or a directory with all in it.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Removes a file, or a directory recursively.
     pub async fn remove(&self, path: &str) -> Result<()> {
         self.client
-            .done(Call::change(Method::DELETE, self.at(path)))
+            .execute(Call::change(Method::DELETE, self.target(path)))
             .await
     }
 }

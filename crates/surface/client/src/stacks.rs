@@ -56,35 +56,35 @@ impl Stacks<'_> {
             self.with_consent(stack(name).query("fit", fit)),
         )
         .json(body)?;
-        self.client.answer(call.patient(PREPARE_WAIT)).await
+        self.client.fetch(call.extra_timeout(PREPARE_WAIT)).await
     }
 
     /// Returns the changes that [`Self::apply`] would make. Can also report an unfinished pull.
     pub async fn plan(&self, name: &str, body: &StackBody, fit: bool) -> Result<StackPlan> {
         let call = Call::post(stack(name).push("plan").query("fit", fit)).json(body)?;
-        self.client.answer(call.patient(PREPARE_WAIT)).await
+        self.client.fetch(call.extra_timeout(PREPARE_WAIT)).await
     }
 
     /// Returns the relative binds that need no upload. Older servers respond with `not_found`.
     pub async fn binds(&self, name: &str, body: &StackBody) -> Result<StackBinds> {
         let call = Call::post(stack(name).push("binds")).json(body)?;
-        self.client.answer(call.patient(PREPARE_WAIT)).await
+        self.client.fetch(call.extra_timeout(PREPARE_WAIT)).await
     }
 
     /// Deploys the latest commit of a stack that came from Git. Can also report an unfinished pull.
     pub async fn redeploy(&self, name: &str) -> Result<StackApplied> {
         let call = Call::post(self.with_consent(stack(name).push("redeploy")));
-        self.client.answer(call.patient(PREPARE_WAIT)).await
+        self.client.fetch(call.extra_timeout(PREPARE_WAIT)).await
     }
 
     /// Returns one page of stacks.
     pub async fn list(&self, query: &ListQuery) -> Result<Page<StackView>> {
-        self.client.answer(Call::get(query.on(STACKS))).await
+        self.client.fetch(Call::get(query.target(STACKS))).await
     }
 
     /// Returns a stack with its services.
     pub async fn get(&self, name: &str) -> Result<StackView> {
-        self.client.answer(Call::get(stack(name))).await
+        self.client.fetch(Call::get(stack(name))).await
     }
 
     /// Returns the stack once it differs from `seen`, or after `wait` (at most 10 minutes).
@@ -93,13 +93,15 @@ impl Stacks<'_> {
             .query("namespace", &seen.namespace)
             .query("wait", format!("{}ms", wait.as_millis()))
             .query("changed_since", &seen.change_token);
-        self.client.answer(Call::get(target).patient(wait)).await
+        self.client
+            .fetch(Call::get(target).extra_timeout(wait))
+            .await
     }
 
     /// Returns the path and secret of the push webhook.
     pub async fn webhook(&self, name: &str) -> Result<StackWebhook> {
         self.client
-            .answer(Call::get(stack(name).push("webhook")))
+            .fetch(Call::get(stack(name).push("webhook")))
             .await
     }
 
@@ -107,7 +109,7 @@ impl Stacks<'_> {
     pub async fn delete(&self, name: &str, volumes: bool) -> Result<StackView> {
         let target = stack(name).flag("volumes", volumes);
         self.client
-            .answer(Call::change(Method::DELETE, target))
+            .fetch(Call::change(Method::DELETE, target))
             .await
     }
 }

@@ -12,10 +12,10 @@ use serde::de::DeserializeOwned;
 
 use crate::{Client, Result};
 
-/// Longest line that is accepted.
+/// Maximum line length, in bytes.
 const LINE_MAX: usize = 8 << 20;
 
-/// Bytes as they come.
+/// A streaming response body.
 #[derive(Debug)]
 pub struct ByteStream {
     client: Client,
@@ -41,12 +41,12 @@ impl ByteStream {
         }
     }
 
-    /// Offset of the first byte in the output, if the server said: greater than asked for when older output is gone.
+    /// Offset of the first byte, if the server reported it. Exceeds the requested offset if older output was dropped.
     pub fn offset(&self) -> Option<u64> {
         self.offset
     }
 
-    /// Which attempt of a task it is of, if the server said.
+    /// The task attempt that the output belongs to, if the server reported it.
     pub fn attempt(&self) -> Option<u32> {
         self.attempt
     }
@@ -72,10 +72,10 @@ impl ByteStream {
         Ok(None)
     }
 
-    /// Everything that is left.
+    /// Reads the rest of the stream.
     ///
     /// # Errors
-    /// When the connection is lost.
+    /// Fails if the connection is lost.
     pub async fn all(mut self) -> Result<Vec<u8>> {
         let mut all = Vec::new();
         while let Some(bytes) = self.next().await? {
@@ -85,7 +85,7 @@ impl ByteStream {
     }
 }
 
-/// Cuts bytes into lines.
+/// Splits a byte stream into lines.
 #[derive(Debug)]
 struct LineSplitter {
     bytes: ByteStream,
@@ -104,7 +104,7 @@ impl LineSplitter {
         }
     }
 
-    /// The next line without its end.
+    /// Returns the next line, without its newline.
     async fn next(&mut self) -> Result<Option<Bytes>> {
         loop {
             if let Some(at) = memchr::memchr(b'\n', &self.buffer[self.searched..]) {
@@ -133,42 +133,42 @@ impl LineSplitter {
 /// JSON values, one per line.
 #[derive(Debug)]
 pub struct Lines<T> {
-    cutter: LineSplitter,
+    splitter: LineSplitter,
     item: PhantomData<fn() -> T>,
 }
 
 impl<T: DeserializeOwned> Lines<T> {
     pub(crate) fn new(bytes: ByteStream) -> Self {
         Self {
-            cutter: LineSplitter::new(bytes),
+            splitter: LineSplitter::new(bytes),
             item: PhantomData,
         }
     }
 
-    /// The next line as it came; `None` at the end.
+    /// Returns the next line unparsed, or `None` at the end.
     ///
     /// # Errors
-    /// When the connection is lost.
+    /// Fails if the connection is lost.
     pub async fn next_raw(&mut self) -> Result<Option<Bytes>> {
         loop {
-            match self.cutter.next().await? {
-                // Spaces are signs of life.
+            match self.splitter.next().await? {
+                // The server sends whitespace as a keepalive.
                 Some(line) if line.trim_ascii().is_empty() => {}
                 other => return Ok(other.map(|line| line.slice_ref(line.trim_ascii_start()))),
             }
         }
     }
 
-    /// The next value; `None` at the end.
+    /// Returns the next value, or `None` at the end.
     ///
     /// # Errors
-    /// When the connection is lost, or a line is not what was promised.
+    /// Fails if the connection is lost or a line cannot be parsed.
     pub async fn next(&mut self) -> Result<Option<T>> {
         let Some(line) = self.next_raw().await? else {
             return Ok(None);
         };
         serde_json::from_slice(&line).map(Some).map_err(|e| {
-            self.cutter
+            self.splitter
                 .bytes
                 .client
                 .protocol(format!("cannot parse a response line: {e}"))
@@ -179,41 +179,41 @@ impl<T: DeserializeOwned> Lines<T> {
 /// Server-sent events.
 #[derive(Debug)]
 pub struct EventStream {
-    cutter: LineSplitter,
-    /// From where to go on, as the server last said without an event.
-    pub(crate) place: Option<u64>,
+    splitter: LineSplitter,
+    /// The latest resume position that the server sent without an event.
+    pub(crate) resume_id: Option<u64>,
 }
 
 impl EventStream {
     pub(crate) fn new(bytes: ByteStream) -> Self {
         Self {
-            cutter: LineSplitter::new(bytes),
-            place: None,
+            splitter: LineSplitter::new(bytes),
+            resume_id: None,
         }
     }
 
-    /// The next event; `None` when the server ends the stream.
+    /// Returns the next event, or `None` when the server ends the stream.
     ///
     /// # Errors
-    /// When the connection is lost, or an event is not what was promised.
+    /// Fails if the connection is lost or an event cannot be parsed.
     pub async fn next(&mut self) -> Result<Option<EventView>> {
         let (mut data, mut id) = (String::new(), None);
-        while let Some(line) = self.cutter.next().await? {
+        while let Some(line) = self.splitter.next().await? {
             let line = String::from_utf8_lossy(&line);
             let line = line.trim_end_matches('\r');
             if line.is_empty() && !data.is_empty() {
                 return serde_json::from_str(&data).map(Some).map_err(|e| {
-                    self.cutter
+                    self.splitter
                         .bytes
                         .client
                         .protocol(format!("cannot parse an event: {e}"))
                 });
             }
             if line.is_empty() {
-                self.place = id.or(self.place);
+                self.resume_id = id.or(self.resume_id);
             }
-            if let Some(said) = line.strip_prefix("id:") {
-                id = said.trim().parse().ok();
+            if let Some(value) = line.strip_prefix("id:") {
+                id = value.trim().parse().ok();
             }
             if let Some(more) = line.strip_prefix("data:") {
                 data.push_str(more.trim_start());

@@ -9,57 +9,43 @@ use crate::{Client, ListQuery, Result};
 
 const SWEEPS: &str = "/api/v1/sweeps";
 
-/// Calls about sweeps.
+/// The sweep API.
 #[derive(Clone, Copy, Debug)]
 pub struct Sweeps<'a>(&'a Client);
 
 impl Client {
-    /// Calls about sweeps.
+    /// Returns the sweep API.
     pub fn sweeps(&self) -> Sweeps<'_> {
         Sweeps(self)
     }
 }
 
 impl Sweeps<'_> {
-    /// Submits a sweep: the JSON that `prism-spec` makes of a sweep file. `key` makes it repeatable across calls.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Submits a sweep, as the JSON that `prism-spec` produces from a sweep file. `key` is an
+    /// idempotency key for repeating the call.
     pub async fn submit(&self, body: impl Into<Bytes>, key: Option<String>) -> Result<SweepView> {
         let call = Call::post(Target::new(SWEEPS))
             .raw(body.into(), "application/json")
-            .keyed(key);
-        self.0.answer(call).await
+            .with_key(key);
+        self.0.fetch(call).await
     }
 
-    /// One page of sweeps, newest first.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists one page of sweeps, newest first.
     pub async fn list(&self, query: &ListQuery) -> Result<Page<SweepSummary>> {
-        self.0.answer(Call::get(query.on(SWEEPS))).await
+        self.0.fetch(Call::get(query.target(SWEEPS))).await
     }
 
-    /// Every sweep.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists the sweeps on all pages.
     pub async fn all(&self, query: ListQuery) -> Result<Vec<SweepSummary>> {
-        self.0.every(query, async |q| self.list(q).await).await
+        self.0.all_pages(query, async |q| self.list(q).await).await
     }
 
-    /// A sweep with all its beams, by id or the newest of a name.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets a sweep with all its beams (trials), by ID or as the newest sweep with a name.
     pub async fn get(&self, id: &str) -> Result<SweepView> {
-        self.0.answer(Call::get(Target::new(SWEEPS).push(id))).await
+        self.0.fetch(Call::get(Target::new(SWEEPS).push(id))).await
     }
 
-    /// Data for its charts, thinned to `samples` beams. Curves not read within `curve_wait` are partial.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Gets chart data, downsampled to `samples` beams. Curves not read within `curve_wait` are partial.
     pub async fn analysis(
         &self,
         id: &str,
@@ -71,22 +57,16 @@ impl Sweeps<'_> {
             .push("analysis")
             .query("samples", samples)
             .query("curve_wait", format!("{}ms", curve_wait.as_millis()));
-        self.0.answer(Call::get(target)).await
+        self.0.fetch(Call::get(target)).await
     }
 
-    /// Its finished beams.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Lists a sweep's finished beams.
     pub async fn results(&self, id: &str) -> Result<Vec<BeamView>> {
         let target = Target::new(SWEEPS).push(id).push("results");
-        self.0.answer(Call::get(target)).await
+        self.0.fetch(Call::get(target)).await
     }
 
-    /// Its finished beams as CSV.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Returns a sweep's finished beams as CSV.
     pub async fn results_csv(&self, id: &str) -> Result<String> {
         let target = Target::new(SWEEPS)
             .push(id)
@@ -96,33 +76,24 @@ impl Sweeps<'_> {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    async fn act(&self, id: &str, verb: &str) -> Result<SweepView> {
+    async fn post_action(&self, id: &str, action: &str) -> Result<SweepView> {
         self.0
-            .answer(Call::post(Target::new(SWEEPS).push(id).push(verb)))
+            .fetch(Call::post(Target::new(SWEEPS).push(id).push(action)))
             .await
     }
 
-    /// Ends it.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Cancels a sweep.
     pub async fn cancel(&self, id: &str) -> Result<SweepView> {
-        self.act(id, "cancel").await
+        self.post_action(id, "cancel").await
     }
 
-    /// Places nothing new of it.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Stops scheduling a sweep's beams.
     pub async fn pause(&self, id: &str) -> Result<SweepView> {
-        self.act(id, "pause").await
+        self.post_action(id, "pause").await
     }
 
-    /// Goes on after a pause.
-    ///
-    /// # Errors
-    /// As the server says, or when it cannot be reached.
+    /// Resumes a paused sweep.
     pub async fn resume(&self, id: &str) -> Result<SweepView> {
-        self.act(id, "resume").await
+        self.post_action(id, "resume").await
     }
 }

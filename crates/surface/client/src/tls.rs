@@ -14,7 +14,7 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
 use prism_pki::{
-    Anchor, NotTrusted, Pin as KeyPin, WrongKey, certificates_in, connect_api, key_in,
+    Anchor, NotTrusted, Pin as KeyPin, WrongKey, connect_api, parse_pem_certificates, parse_pem_key,
 };
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -22,18 +22,18 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
-/// How a server that speaks TLS proves who it is, and what is shown to it.
+/// How to verify a TLS server, and which client certificate to present.
 #[derive(Clone, Default)]
 pub struct TlsOptions {
-    /// SHA-256 of the key of the server or of an authority above it: 64 hexadecimal digits, or base64.
+    /// SHA-256 of the public key of the server or of a CA in its chain, as 64 hex digits or base64.
     pub pin: Option<String>,
-    /// Authorities (PEM), one of which is to stand behind it.
+    /// Trusted CA certificates (PEM). The server's certificate must chain to one of them.
     pub authorities: Option<Vec<u8>>,
-    /// A certificate with those above it, and its key (PEM).
+    /// Client certificate chain and private key (PEM).
     pub certificate: Option<(Vec<u8>, Vec<u8>)>,
-    /// Where the pin of now is read when the server does not match: a client may outlive a change of the root.
-    pub pin_now: Option<Arc<dyn Fn() -> Option<String> + Send + Sync>>,
-    /// Whether a token may go by plain HTTP to another machine, as to a proxy in a network that is trusted.
+    /// Reloads the pin after a mismatch, because a client may outlive a root rotation.
+    pub reload_pin: Option<Arc<dyn Fn() -> Option<String> + Send + Sync>>,
+    /// Whether to allow sending a token to a remote host over plain HTTP, such as to a proxy on a trusted network.
     pub allows_clear_text: bool,
 }
 
@@ -45,22 +45,22 @@ impl fmt::Debug for TlsOptions {
     }
 }
 
-/// Reads a pin.
+/// Parses a key pin.
 ///
 /// # Errors
-/// What it should look like.
+/// Returns a description of the expected format.
 pub fn pin(text: &str) -> Result<[u8; 32], String> {
     KeyPin::parse(text).map(|pin| pin.0)
 }
 
 impl TlsOptions {
-    /// What rustls is told.
+    /// Builds the rustls configuration.
     #[doc(hidden)]
     pub fn config(&self) -> Result<ClientConfig, String> {
         let anchor = match (&self.pin, &self.authorities) {
             (Some(text), _) => Anchor::Pin(KeyPin(pin(text)?)),
             (None, Some(pem)) => {
-                Anchor::Authorities(certificates_in(pem).map_err(|e| e.to_string())?)
+                Anchor::Authorities(parse_pem_certificates(pem).map_err(|e| e.to_string())?)
             }
             (None, None) => {
                 return Err(
@@ -71,8 +71,8 @@ impl TlsOptions {
         };
         let client = match &self.certificate {
             Some((certificate, key)) => Some((
-                certificates_in(certificate).map_err(|e| e.to_string())?,
-                key_in(key).map_err(|e| e.to_string())?,
+                parse_pem_certificates(certificate).map_err(|e| e.to_string())?,
+                parse_pem_key(key).map_err(|e| e.to_string())?,
             )),
             None => None,
         };
@@ -80,13 +80,13 @@ impl TlsOptions {
     }
 }
 
-/// Makes connections.
+/// Opens plain or TLS connections for the pool.
 #[derive(Clone)]
 pub(crate) struct Connector {
     tcp: HttpConnector,
     tls: Option<Arc<(ClientConfig, TlsOptions)>>,
-    /// Whether plain ones are to loopback only.
-    stays_here: bool,
+    /// Whether plain connections are restricted to loopback.
+    loopback_only: bool,
 }
 
 impl fmt::Debug for Connector {
@@ -99,26 +99,26 @@ impl Connector {
     pub(crate) fn new(
         mut tcp: HttpConnector,
         tls: Option<Arc<(ClientConfig, TlsOptions)>>,
-        stays_here: bool,
+        loopback_only: bool,
     ) -> Self {
         tcp.enforce_http(false);
         Self {
             tcp,
             tls,
-            stays_here,
+            loopback_only,
         }
     }
 }
 
-/// A token was to go to another machine without TLS.
+/// The error for an attempt to send a token to a remote host without TLS.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "tokens are not sent in clear text to non-loopback addresses, so use https://. For a proxy on a trusted network, set PRISM_CLEAR_TEXT=1"
 )]
 pub(crate) struct ClearText;
 
-/// Whether what is sent there stays on this machine.
-pub(crate) fn is_here(ip: IpAddr) -> bool {
+/// Whether traffic to `ip` stays on this machine.
+pub(crate) fn is_local(ip: IpAddr) -> bool {
     let ip = ip.to_canonical();
     ip.is_loopback() || ip.is_unspecified()
 }
@@ -144,34 +144,36 @@ impl Service<Uri> for Connector {
         let Self {
             tcp,
             tls,
-            stays_here,
+            loopback_only,
         } = self.clone();
         Box::pin(async move {
-            let Some((config, security)) = tls.as_deref() else {
-                return connect_plain(tcp, uri, stays_here).await;
+            let Some((config, options)) = tls.as_deref() else {
+                return connect_plain(tcp, uri, loopback_only).await;
             };
             let mut config = config.clone();
-            for _ in 0..TRIES {
+            for _ in 0..CERT_RETRIES {
                 let error = match connect(tcp.clone(), uri.clone(), config.clone()).await {
-                    Ok(wire) => return Ok(wire),
+                    Ok(stream) => return Ok(stream),
                     Err(error) => error,
                 };
-                // A server that has just woken, or whose clock was set, has a new certificate within a second.
-                if let Some(NotTrusted::Expired | NotTrusted::NotYet) = prism_pki::verdict(&error) {
-                    tokio::time::sleep(PAUSE).await;
+                // After a suspend or a clock change, the server renews its certificate within a second.
+                if let Some(NotTrusted::Expired | NotTrusted::NotYetValid) =
+                    prism_pki::certificate_rejection(&error)
+                {
+                    tokio::time::sleep(CERT_RETRY_DELAY).await;
                     continue;
                 }
-                let pin = security
-                    .pin_now
+                let pin = options
+                    .reload_pin
                     .as_ref()
                     .filter(|_| error.kind() == io::ErrorKind::InvalidData)
                     .and_then(|read| read());
-                if pin.is_none() || pin == security.pin {
+                if pin.is_none() || pin == options.pin {
                     return Err(error);
                 }
                 config = TlsOptions {
                     pin,
-                    ..security.clone()
+                    ..options.clone()
                 }
                 .config()
                 .map_err(io::Error::other)?;
@@ -182,14 +184,18 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// How often a certificate that is not good now is looked at again, and how soon.
-const TRIES: usize = 4;
-const PAUSE: std::time::Duration = std::time::Duration::from_millis(400);
+/// Number of retries if the server's certificate is expired or not yet valid.
+const CERT_RETRIES: usize = 4;
+const CERT_RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(400);
 
-async fn connect_plain(mut tcp: HttpConnector, uri: Uri, stays_here: bool) -> io::Result<MaybeTls> {
+async fn connect_plain(
+    mut tcp: HttpConnector,
+    uri: Uri,
+    loopback_only: bool,
+) -> io::Result<MaybeTls> {
     let stream = tcp.call(uri).await.map_err(io::Error::other)?.into_inner();
-    // Only now is it known where a name leads.
-    if stays_here && !is_here(stream.peer_addr()?.ip()) {
+    // A host name can only be checked after it has been resolved.
+    if loopback_only && !is_local(stream.peer_addr()?.ip()) {
         return Err(io::Error::other(ClearText));
     }
     Ok(MaybeTls(TokioIo::new(Box::new(stream))))
@@ -203,10 +209,10 @@ async fn connect(mut tcp: HttpConnector, uri: Uri, config: ClientConfig) -> io::
         .to_owned();
     let stream = tcp.call(uri).await.map_err(io::Error::other)?.into_inner();
     let name = ServerName::try_from(host).map_err(io::Error::other)?;
-    let shaken = TlsConnector::from(Arc::new(config)).connect(name, stream);
-    let shaken = tokio::time::timeout(crate::transport::CONNECT_MAX, shaken);
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out");
-    let stream = shaken.await.map_err(late)??;
+    let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
+    let handshake = tokio::time::timeout(crate::transport::CONNECT_TIMEOUT, handshake);
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out");
+    let stream = handshake.await.map_err(timed_out)??;
     Ok(MaybeTls(TokioIo::new(Box::new(stream))))
 }
 
@@ -256,18 +262,18 @@ impl Write for MaybeTls {
     }
 }
 
-/// What an end of a TLS connection has said against the other.
+/// A connection failure caused by TLS verification or policy.
 pub(crate) enum TlsFailure {
-    /// The server is not who is meant: what was found.
-    NotTheServer(String),
-    /// The server does not take what was shown to it.
-    NotTheClient(String),
-    /// There is no TLS where it is needed.
+    /// The server's certificate failed verification, for the given reason.
+    UntrustedServer(String),
+    /// The server rejected the handshake with the given alert.
+    ClientRejected(String),
+    /// TLS is required but was not used.
     ClearText,
 }
 
-/// The verdict among the causes of an error, if there is one.
-pub(crate) fn verdict(error: &(dyn std::error::Error + 'static)) -> Option<TlsFailure> {
+/// Finds a TLS failure in an error's source chain.
+pub(crate) fn find_tls_failure(error: &(dyn std::error::Error + 'static)) -> Option<TlsFailure> {
     let mut cause = Some(error);
     while let Some(e) = cause {
         let inner = e.downcast_ref::<io::Error>().and_then(|e| e.get_ref());
@@ -277,10 +283,10 @@ pub(crate) fn verdict(error: &(dyn std::error::Error + 'static)) -> Option<TlsFa
         let found = inner.and_then(|e| e.downcast_ref::<rustls::Error>());
         match found.or_else(|| e.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(why)) => {
-                return Some(TlsFailure::NotTheServer(certificate(why)));
+                return Some(TlsFailure::UntrustedServer(certificate(why)));
             }
             Some(rustls::Error::AlertReceived(alert)) => {
-                return Some(TlsFailure::NotTheClient(format!("{alert:?}")));
+                return Some(TlsFailure::ClientRejected(format!("{alert:?}")));
             }
             _ => {}
         }

@@ -20,12 +20,12 @@ use serde::de::DeserializeOwned;
 use crate::tls::{Connector, TlsOptions};
 use crate::{ClientError, Result};
 
-/// Largest answer that is read whole.
-const ANSWER_MAX: usize = 256 << 20;
-/// Longest time that a connection may take.
-pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(5);
+/// Maximum size of a buffered response, in bytes.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// Timeout for establishing a connection.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How much longer a read waits for a server that went away, and what says so.
+/// The extra time that reads wait during a server outage, and a callback that reports the wait.
 type OutagePolicy = (Duration, fn(&str, &ClientError));
 type Pool = hyper_util::client::legacy::Client<Connector, Full<Bytes>>;
 
@@ -44,65 +44,65 @@ struct Inner {
     base: String,
     authorization: Option<HeaderValue>,
     timeout: Duration,
-    /// Whether this server has ever answered: a refused connection is then a restart, not a wrong address.
-    met: AtomicBool,
-    /// Whether it has answered with a success: then this client is in the middle of something, such as a wait.
-    served: AtomicBool,
-    /// Whether it has carried out a change.
+    /// Whether the server has ever responded. A refused connection then indicates a restart, not a wrong address.
+    has_responded: AtomicBool,
+    /// Whether any request has succeeded. The client is then partway through an operation, such as a wait.
+    has_succeeded: AtomicBool,
+    /// Whether any mutating request has succeeded.
     changed: AtomicBool,
 }
 
 impl Client {
-    /// A client for `base`, such as `http://127.0.0.1:8008`, that waits `timeout` for each answer (or for its start, when it
-    /// is a stream).
+    /// Creates a client for `base`, such as `http://127.0.0.1:8008`. `timeout` applies to each
+    /// response, or to the start of a stream.
     ///
     /// # Errors
-    /// When the address or the token has a form that cannot be sent.
+    /// Fails if the address or the token is malformed.
     pub fn new(base: &str, token: Option<&str>, timeout: Duration) -> Result<Self> {
-        Self::secured(base, token, timeout, &TlsOptions::default())
+        Self::with_tls(base, token, timeout, &TlsOptions::default())
     }
 
-    /// The same for a `base` that may begin with `https://`.
+    /// Like [`Client::new`], with TLS options for an `https://` address.
     ///
     /// # Errors
-    /// As of [`Client::new`], or when it is not known how that server proves who it is.
-    pub fn secured(
+    /// Also fails if an HTTPS server has no pin or CA to verify it with.
+    pub fn with_tls(
         base: &str,
         token: Option<&str>,
         timeout: Duration,
-        security: &TlsOptions,
+        options: &TlsOptions,
     ) -> Result<Self> {
         let base = base.trim_end_matches('/').to_owned();
-        let wrong = |why: &str| ClientError::Address {
+        let invalid = |why: &str| ClientError::Address {
             address: base.clone(),
             why: why.to_owned(),
         };
-        let uri: Uri = base.parse().map_err(|e| wrong(&format!("{e}")))?;
+        let uri: Uri = base.parse().map_err(|e| invalid(&format!("{e}")))?;
         let tls = match uri.scheme_str() {
             Some("http") => None,
             Some("https") => {
-                let config = security.config().map_err(|why| ClientError::Tls {
+                let config = options.config().map_err(|why| ClientError::Tls {
                     address: base.to_string(),
                     why,
                 })?;
-                Some(Arc::new((config, security.clone())))
+                Some(Arc::new((config, options.clone())))
             }
-            _ => return Err(wrong("the scheme is missing or unsupported")),
+            _ => return Err(invalid("the scheme is missing or unsupported")),
         };
         if uri.authority().is_none() || uri.path().len() > 1 {
-            return Err(wrong("it must have a host and no path"));
+            return Err(invalid("it must have a host and no path"));
         }
-        let stays_here = tls.is_none() && token.is_some() && !security.allows_clear_text;
+        let loopback_only = tls.is_none() && token.is_some() && !options.allows_clear_text;
         let ip = uri
             .host()
             .and_then(|host| host.trim_matches(['[', ']']).parse().ok());
-        if stays_here && ip.is_some_and(|ip| !crate::tls::is_here(ip)) {
-            return Err(in_clear_text(base));
+        if loopback_only && ip.is_some_and(|ip| !crate::tls::is_local(ip)) {
+            return Err(clear_text_error(base));
         }
         let authorization = token
             .map(|token| {
                 let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| {
-                    wrong("the token contains characters that are invalid in an HTTP header")
+                    invalid("the token contains characters that are invalid in an HTTP header")
                 })?;
                 value.set_sensitive(true);
                 Ok(value)
@@ -110,16 +110,16 @@ impl Client {
             .transpose()?;
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
-        // A server whose machine has lost its power closes nothing, and who follows it sends nothing.
+        // Keepalives detect a server that lost power: it closes no connections, and a streaming client sends nothing.
         connector.set_keepalive(Some(Duration::from_secs(10)));
         connector.set_keepalive_interval(Some(Duration::from_secs(5)));
         connector.set_keepalive_retries(Some(6));
-        connector.set_connect_timeout(Some(CONNECT_MAX));
+        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let pool = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(Duration::from_secs(20))
             .pool_max_idle_per_host(8)
-            .build(Connector::new(connector, tls, stays_here));
+            .build(Connector::new(connector, tls, loopback_only));
         Ok(Self {
             namespace: None,
             outage: None,
@@ -129,23 +129,24 @@ impl Client {
                 base,
                 authorization,
                 timeout,
-                met: AtomicBool::new(false),
-                served: AtomicBool::new(false),
+                has_responded: AtomicBool::new(false),
+                has_succeeded: AtomicBool::new(false),
                 changed: AtomicBool::new(false),
             }),
         })
     }
 
-    /// A client that waits no longer than this, and shares nothing with this one but its connections.
+    /// Returns a client with a timeout of at most `max_timeout`, which shares this client's
+    /// connections but not its state.
     #[must_use]
-    pub fn probe(&self, most: Duration) -> Self {
+    pub fn probe(&self, max_timeout: Duration) -> Self {
         let inner = Inner {
             pool: self.inner.pool.clone(),
             base: self.inner.base.clone(),
             authorization: self.inner.authorization.clone(),
-            timeout: self.inner.timeout.min(most),
-            met: false.into(),
-            served: false.into(),
+            timeout: self.inner.timeout.min(max_timeout),
+            has_responded: false.into(),
+            has_succeeded: false.into(),
             changed: false.into(),
         };
         Self {
@@ -161,52 +162,53 @@ impl Client {
         &self.inner.base
     }
 
-    /// Whether any change that it asked for was carried out.
+    /// Whether any mutating request has succeeded.
     pub fn has_changed(&self) -> bool {
         self.inner.changed.load(Ordering::Relaxed)
     }
 
-    /// How long it waits for an answer.
+    /// The timeout for each response.
     pub(crate) fn timeout(&self) -> Duration {
         self.inner.timeout
     }
 
-    /// Sends a call and reads its JSON answer.
-    pub(crate) async fn answer<T: DeserializeOwned>(&self, call: Call) -> Result<T> {
+    /// Sends a call and parses its JSON response.
+    pub(crate) async fn fetch<T: DeserializeOwned>(&self, call: Call) -> Result<T> {
         let bytes = self.bytes(call).await?;
         serde_json::from_slice(&bytes)
             .map_err(|e| self.protocol(format!("cannot parse the response: {e}")))
     }
 
-    /// Sends a call whose answer has no body.
-    pub(crate) async fn done(&self, call: Call) -> Result<()> {
+    /// Sends a call and discards the response body.
+    pub(crate) async fn execute(&self, call: Call) -> Result<()> {
         self.bytes(call).await.map(drop)
     }
 
-    /// Sends a call and reads its answer whole.
+    /// Sends a call and buffers the whole response body.
     pub(crate) async fn bytes(&self, call: Call) -> Result<Bytes> {
         let key = call.key.clone();
-        let patience = self.inner.timeout + call.patience;
+        let limit = self.inner.timeout + call.extra_timeout;
         let response = self.send(call).await?;
-        let body = Limited::new(response.into_body(), ANSWER_MAX).collect();
-        match tokio::time::timeout(patience, body).await {
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect();
+        match tokio::time::timeout(limit, body).await {
             Ok(Ok(body)) => Ok(body.to_bytes()),
             Ok(Err(e)) => Err(self.lost(key, e.to_string())),
             Err(_) => Err(self.lost(key, "timed out".to_owned())),
         }
     }
 
-    /// The same client, which looks names of jobs, sweeps and sandboxes up in this namespace. Ids say themselves what they mean.
+    /// Sets the namespace in which names of jobs, sweeps and sandboxes are resolved. IDs need no namespace.
     #[must_use]
-    pub fn within(mut self, namespace: Option<&str>) -> Self {
+    pub fn in_namespace(mut self, namespace: Option<&str>) -> Self {
         self.namespace = namespace.map(Into::into);
         self
     }
 
-    /// The same client, whose reads wait so much longer for a server that has answered and is gone. `tell` gets its address and the last error when they do.
+    /// Lets reads wait an extra `outage` for a previously reachable server. `on_outage` receives
+    /// the address and the last error when the wait starts.
     #[must_use]
-    pub fn outlasting(mut self, outage: Duration, tell: fn(&str, &ClientError)) -> Self {
-        self.outage = Some((outage, tell));
+    pub fn with_outage_wait(mut self, outage: Duration, on_outage: fn(&str, &ClientError)) -> Self {
+        self.outage = Some((outage, on_outage));
         self
     }
 
@@ -233,7 +235,7 @@ impl Client {
     }
 }
 
-fn in_clear_text(address: String) -> ClientError {
+fn clear_text_error(address: String) -> ClientError {
     let why = crate::tls::ClearText.to_string();
     ClientError::Tls { address, why }
 }

@@ -8,18 +8,18 @@ fn encode(out: &mut String, text: &str) {
             out.push(char::from(byte));
         } else {
             out.push('%');
-            for half in [byte >> 4, byte & 15] {
-                out.push(char::from(b"0123456789ABCDEF"[usize::from(half)]));
+            for nibble in [byte >> 4, byte & 15] {
+                out.push(char::from(b"0123456789ABCDEF"[usize::from(nibble)]));
             }
         }
     }
 }
 
-/// A path with its query, built piece by piece.
+/// A builder for a request path and query string.
 #[derive(Clone, Debug)]
 pub struct Target {
     text: String,
-    queried: bool,
+    has_query: bool,
 }
 
 impl Target {
@@ -27,7 +27,7 @@ impl Target {
     pub fn new(path: &str) -> Self {
         Self {
             text: path.to_owned(),
-            queried: false,
+            has_query: false,
         }
     }
 
@@ -35,7 +35,7 @@ impl Target {
     pub fn push(mut self, segment: impl std::fmt::Display) -> Self {
         self.text.push('/');
         let segment = segment.to_string();
-        // A segment of dots would be resolved away on the way.
+        // URL normalization would remove a segment that consists of dots.
         if segment.is_empty() || segment.bytes().all(|b| b == b'.') {
             self.text.push_str("%2E");
         }
@@ -45,8 +45,8 @@ impl Target {
 
     /// Adds a query parameter.
     pub fn query(mut self, name: &str, value: impl std::fmt::Display) -> Self {
-        self.text.push(if self.queried { '&' } else { '?' });
-        self.queried = true;
+        self.text.push(if self.has_query { '&' } else { '?' });
+        self.has_query = true;
         encode(&mut self.text, name);
         self.text.push('=');
         encode(&mut self.text, &value.to_string());
@@ -61,21 +61,21 @@ impl Target {
         }
     }
 
-    /// Adds a parameter `true` if set.
+    /// Adds `name=true` if `on` is set.
     pub(crate) fn flag(self, name: &str, on: bool) -> Self {
         if on { self.query(name, "true") } else { self }
     }
 
-    /// Whether it asks for what is yet to come.
+    /// Whether the query contains `follow=true`.
     pub(crate) fn follows(&self) -> bool {
         self.text
             .split(['?', '&'])
             .any(|part| part == "follow=true")
     }
 
-    /// Says in which namespace the name in the path is looked up, where there is one and nothing is said yet.
-    pub fn within(self, namespace: &str) -> Self {
-        const NAMED: &[&str] = &[
+    /// Adds a `namespace` parameter if the path names a namespaced resource and the query has none yet.
+    pub fn in_namespace(self, namespace: &str) -> Self {
+        const NAMESPACED: &[&str] = &[
             "jobs",
             "sweeps",
             "sandboxes",
@@ -85,13 +85,13 @@ impl Target {
             "explain",
         ];
         let (path, query) = self.text.split_once('?').unwrap_or((&self.text, ""));
-        let names = |noun: &&str| {
+        let resource_name = |noun: &&str| {
             let rest = path.strip_prefix("/api/v1/")?.strip_prefix(*noun)?;
             rest.strip_prefix('/')
         };
-        let said = query.split('&').any(|pair| pair.starts_with("namespace="));
-        match NAMED.iter().find_map(names) {
-            Some(_) if !said => self.query("namespace", namespace),
+        let has_namespace = query.split('&').any(|pair| pair.starts_with("namespace="));
+        match NAMESPACED.iter().find_map(resource_name) {
+            Some(_) if !has_namespace => self.query("namespace", namespace),
             _ => self,
         }
     }

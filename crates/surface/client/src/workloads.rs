@@ -105,7 +105,7 @@ impl Workloads<'_> {
                 self.with_consent(options.add_to(workload(name))),
             )
             .json(spec)?;
-        self.client.answer(call.patient(RESOLVE_WAIT)).await
+        self.client.fetch(call.extra_timeout(RESOLVE_WAIT)).await
     }
 
     /// Returns what [`Self::apply`] would change. Can also report an unfinished pull.
@@ -116,29 +116,29 @@ impl Workloads<'_> {
         options: ApplyOptions,
     ) -> Result<WorkloadPlan> {
         let call = Call::post(options.add_to(workload(name).push("plan"))).json(spec)?;
-        self.client.answer(call.patient(RESOLVE_WAIT)).await
+        self.client.fetch(call.extra_timeout(RESOLVE_WAIT)).await
     }
 
     /// Sets the number of replicas.
     pub async fn scale(&self, name: &str, replicas: u32) -> Result<WorkloadApplied> {
         let call = self.action(name, "scale").json(&ScaleBody { replicas })?;
-        self.client.answer(call).await
+        self.client.fetch(call).await
     }
 
     /// Stops all instances, keeping their files and logs.
     pub async fn stop(&self, name: &str) -> Result<WorkloadApplied> {
-        self.client.answer(self.action(name, "stop")).await
+        self.client.fetch(self.action(name, "stop")).await
     }
 
     /// Starts a stopped workload.
     pub async fn start(&self, name: &str) -> Result<WorkloadApplied> {
-        self.client.answer(self.action(name, "start")).await
+        self.client.fetch(self.action(name, "start")).await
     }
 
     /// Replaces all instances, with the same image digest and the current secrets.
     pub async fn restart(&self, name: &str) -> Result<WorkloadApplied> {
         let target = self.with_consent(workload(name).push("restart"));
-        self.client.answer(self.change(Method::POST, target)).await
+        self.client.fetch(self.change(Method::POST, target)).await
     }
 
     /// Returns to `revision`, or to the previous revision whose rollout completed.
@@ -149,17 +149,17 @@ impl Workloads<'_> {
                 self.with_consent(workload(name).push("rollback")),
             )
             .json(&RollbackBody { revision })?;
-        self.client.answer(call).await
+        self.client.fetch(call).await
     }
 
     /// Returns one page of workloads, newest first.
     pub async fn list(&self, query: &ListQuery) -> Result<Page<WorkloadView>> {
-        self.client.answer(Call::get(query.on(WORKLOADS))).await
+        self.client.fetch(Call::get(query.target(WORKLOADS))).await
     }
 
     /// Returns a workload by name or ID.
     pub async fn get(&self, name: &str) -> Result<WorkloadView> {
-        self.client.answer(Call::get(workload(name))).await
+        self.client.fetch(Call::get(workload(name))).await
     }
 
     /// Returns the workload once it or one of its instances differs from `seen`, or after `wait`
@@ -168,25 +168,30 @@ impl Workloads<'_> {
         let target = workload(&seen.id.to_string())
             .query("wait", format!("{}ms", wait.as_millis()))
             .query("changed_since", &seen.change_token);
-        self.client.answer(Call::get(target).patient(wait)).await
+        self.client
+            .fetch(Call::get(target).extra_timeout(wait))
+            .await
     }
 
     /// Returns all retained revisions, newest first.
     pub async fn revisions(&self, name: &str) -> Result<Vec<RevisionView>> {
         let path = workload(name).push("revisions");
-        let page =
-            async |query: &ListQuery| self.client.answer(Call::get(query.on(path.as_str()))).await;
-        self.client.every(ListQuery::default(), page).await
+        let page = async |query: &ListQuery| {
+            self.client
+                .fetch(Call::get(query.target(path.as_str())))
+                .await
+        };
+        self.client.all_pages(ListQuery::default(), page).await
     }
 
     /// Returns all instances, or those of one slot, by slot and then oldest first.
     pub async fn instances(&self, name: &str, slot: Option<u32>) -> Result<Vec<InstanceView>> {
         let path = workload(name).push("instances");
         let page = async |query: &ListQuery| {
-            let target = query.on(path.as_str()).maybe("slot", slot);
-            self.client.answer(Call::get(target)).await
+            let target = query.target(path.as_str()).maybe("slot", slot);
+            self.client.fetch(Call::get(target)).await
         };
-        self.client.every(ListQuery::default(), page).await
+        self.client.all_pages(ListQuery::default(), page).await
     }
 
     /// API calls for running commands in an instance. Takes an ID instead of a slot, so that a
@@ -199,15 +204,13 @@ impl Workloads<'_> {
     /// until its instances have stopped.
     pub async fn delete(&self, name: &str, volumes: bool) -> Result<WorkloadView> {
         let target = workload(name).flag("volumes", volumes);
-        self.client
-            .answer(self.change(Method::DELETE, target))
-            .await
+        self.client.fetch(self.change(Method::DELETE, target)).await
     }
 
     /// Explains the state of a workload.
     pub async fn explain(&self, name: &str) -> Result<ExplainView> {
         self.client
-            .answer(Call::get(workload(name).push("explain")))
+            .fetch(Call::get(workload(name).push("explain")))
             .await
     }
 

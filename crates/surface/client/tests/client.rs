@@ -6,24 +6,19 @@ use crate::lossy;
 use std::time::Duration;
 
 use harness::{Server, server};
-use lossy::{Lossy, Rule};
+use lossy::{LossyProxy, Rule};
 use prism_api::{ExecBody, JobKind, Role, SandboxCreate, Stream, TokenCreate};
 use prism_client::{Client, ClientError, EventsQuery, ExecOutput, ListQuery, LogsQuery};
 use prism_types::{InstanceState, JobState, Outcome, Reason};
 
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn client(server: &Server, role: Role) -> Client {
     let token = server.token(role).await;
-    Client::new(
-        &format!("http://{}", server.address),
-        Some(&token),
-        PATIENCE,
-    )
-    .unwrap()
+    Client::new(&format!("http://{}", server.address), Some(&token), TIMEOUT).unwrap()
 }
 
-fn boxed(name: &str) -> SandboxCreate {
+fn sandbox_named(name: &str) -> SandboxCreate {
     SandboxCreate {
         name: Some(name.to_owned()),
         ..SandboxCreate::empty()
@@ -97,7 +92,7 @@ async fn jobs_are_submitted_listed_and_read() {
 }
 
 #[tokio::test]
-async fn sweeps_nodes_tokens_and_the_rest_are_typed() {
+async fn typed_calls_cover_sweeps_nodes_and_tokens() {
     let server = server().await;
     let client = client(&server, Role::Admin).await;
     let body = r#"{"sweep": "s", "command": ["x"], "space": {"a": [1, 2]}, "objective": {"minimize": "accuracy"}}"#;
@@ -133,7 +128,7 @@ async fn sweeps_nodes_tokens_and_the_rest_are_typed() {
     assert_eq!(client.cluster().await.unwrap().nodes.cordoned, 1);
     assert_eq!(client.members().await.unwrap().items.len(), 1);
     assert_eq!(client.resources().await.unwrap().nodes.len(), 1);
-    let asked = TokenCreate {
+    let request = TokenCreate {
         allow_plain: None,
         name: "x".to_owned(),
         role: Role::Viewer,
@@ -142,7 +137,7 @@ async fn sweeps_nodes_tokens_and_the_rest_are_typed() {
         verbs: None,
         expires_in: None,
     };
-    let token = client.token_create(&asked).await.unwrap();
+    let token = client.token_create(&request).await.unwrap();
     assert_eq!(client.tokens(None).await.unwrap().items.len(), 2);
     client.token_revoke(&token.id.to_string()).await.unwrap();
     assert!(client.health().await.unwrap().ready);
@@ -160,7 +155,7 @@ async fn sweeps_nodes_tokens_and_the_rest_are_typed() {
 }
 
 #[tokio::test]
-async fn an_error_of_the_server_is_read_whole() {
+async fn server_errors_keep_their_reason_outcome_and_message() {
     let server = server().await;
     let client = client(&server, Role::Viewer).await;
     let error = client.jobs().get("nothing").await.unwrap_err();
@@ -177,11 +172,11 @@ async fn an_error_of_the_server_is_read_whole() {
 }
 
 #[tokio::test]
-async fn no_server_is_told_with_what_to_do() {
+async fn unreachable_and_invalid_addresses_are_reported() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     drop(listener);
-    let client = Client::new(&address, None, PATIENCE).unwrap();
+    let client = Client::new(&address, None, TIMEOUT).unwrap();
     let error = client.cluster().await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }));
     let text = error.to_string();
@@ -190,29 +185,29 @@ async fn no_server_is_told_with_what_to_do() {
         "{text}"
     );
     assert!(matches!(
-        Client::new("https://x", None, PATIENCE),
+        Client::new("https://x", None, TIMEOUT),
         Err(ClientError::Tls { .. })
     ));
     for bad in ["127.0.0.1:8008", "http://x/y", ""] {
         assert!(
             matches!(
-                Client::new(bad, None, PATIENCE),
+                Client::new(bad, None, TIMEOUT),
                 Err(ClientError::Address { .. })
             ),
             "{bad}"
         );
     }
-    assert!(Client::new(&address, Some("a\nb"), PATIENCE).is_err());
+    assert!(Client::new(&address, Some("a\nb"), TIMEOUT).is_err());
 }
 
 #[tokio::test]
-async fn a_submission_whose_answer_is_lost_is_repeated_and_done_once() {
+async fn a_lost_submission_is_retried_and_applied_once() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
-    let lossy = Lossy::start(server.address).await;
-    let client = Client::new(&format!("http://{}", lossy.address), Some(&token), PATIENCE).unwrap();
+    let lossy = LossyProxy::start(server.address).await;
+    let client = Client::new(&format!("http://{}", lossy.address), Some(&token), TIMEOUT).unwrap();
     client.cluster().await.unwrap();
-    for rule in [Rule::LoseAnswer, Rule::LoseRequest, Rule::LoseAnswer] {
+    for rule in [Rule::LoseResponse, Rule::LoseRequest, Rule::LoseResponse] {
         lossy.next(rule);
         client
             .jobs()
@@ -225,12 +220,12 @@ async fn a_submission_whose_answer_is_lost_is_repeated_and_done_once() {
 }
 
 #[tokio::test]
-async fn a_removal_whose_answer_is_lost_is_repeated_and_was_done() {
+async fn a_lost_removal_is_retried_and_succeeds() {
     let server = server().await;
     let token = server.token(Role::Admin).await;
-    let lossy = Lossy::start(server.address).await;
-    let client = Client::new(&format!("http://{}", lossy.address), Some(&token), PATIENCE).unwrap();
-    for rule in [Rule::LoseAnswer, Rule::LoseRequest, Rule::LoseAnswer] {
+    let lossy = LossyProxy::start(server.address).await;
+    let client = Client::new(&format!("http://{}", lossy.address), Some(&token), TIMEOUT).unwrap();
+    for rule in [Rule::LoseResponse, Rule::LoseRequest, Rule::LoseResponse] {
         let quota = prism_api::Quota {
             cpu: None,
             memory: None,
@@ -240,35 +235,35 @@ async fn a_removal_whose_answer_is_lost_is_repeated_and_was_done() {
         };
         client.namespace_put("short-lived", &quota).await.unwrap();
         lossy.next(rule);
-        // The second try is told what became of the first, not that there is nothing to remove.
+        // The retry gets the first attempt's result, not `NotFound`.
         client.namespace_remove("short-lived").await.unwrap();
         let error = client.namespace("short-lived").await.unwrap_err();
         assert_eq!(error.reason(), Some(Reason::NotFound));
     }
-    // Another request is told so.
+    // A separate request does get `NotFound`.
     let error = client.namespace_remove("short-lived").await.unwrap_err();
     assert_eq!(error.reason(), Some(Reason::NotFound));
     assert_eq!(error.outcome(), Outcome::NotApplied);
 }
 
-/// A server that takes one request after the other and gives each the next of these answers; without one it hangs up.
-async fn scripted(answers: Vec<Option<&'static str>>) -> String {
+/// Starts a server that replies to each request with a 503 and the next body. For `None`, it closes the connection.
+async fn scripted_server(responses: Vec<Option<&'static str>>) -> String {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
-        for answer in answers {
+        for response in responses {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = vec![0; 64 << 10];
             let read = stream.read(&mut request).await.unwrap();
             assert!(read > 0);
-            if let Some(answer) = answer {
-                let length = answer.len();
+            if let Some(response) = response {
+                let length = response.len();
                 let head = format!(
                     "HTTP/1.1 503 x\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n"
                 );
                 stream.write_all(head.as_bytes()).await.unwrap();
-                stream.write_all(answer.as_bytes()).await.unwrap();
+                stream.write_all(response.as_bytes()).await.unwrap();
             }
         }
     });
@@ -276,20 +271,20 @@ async fn scripted(answers: Vec<Option<&'static str>>) -> String {
 }
 
 #[tokio::test]
-async fn after_a_try_without_an_answer_no_later_one_says_that_nothing_was_done() {
-    const NO: &str = r#"{"code": "PRISM-Q001", "message": "nobody leads", "reason": "not_leader", "retryable": false, "outcome": "not_applied", "request_id": "r", "details": {}}"#;
-    let remove = async |answers| {
-        let address = scripted(answers).await;
+async fn the_outcome_stays_unknown_after_a_lost_response() {
+    const NOT_LEADER: &str = r#"{"code": "PRISM-Q001", "message": "nobody leads", "reason": "not_leader", "retryable": false, "outcome": "not_applied", "request_id": "r", "details": {}}"#;
+    let remove = async |responses| {
+        let address = scripted_server(responses).await;
         let client = Client::new(&address, None, Duration::from_secs(2)).unwrap();
         client.namespace_remove("x").await.unwrap_err()
     };
-    let error = remove(vec![Some(NO)]).await;
+    let error = remove(vec![Some(NOT_LEADER)]).await;
     assert_eq!(error.outcome(), Outcome::NotApplied, "{error}");
-    let error = remove(vec![None, Some(NO)]).await;
+    let error = remove(vec![None, Some(NOT_LEADER)]).await;
     assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
     let text = error.to_string();
     assert!(text.contains("nobody leads; an earlier attempt"), "{text}");
-    // The server goes away after the first: "nothing was sent" is true of the last try only.
+    // The server disappears after the first attempt, so "nothing was sent" only holds for the last one.
     let error = remove(vec![None]).await;
     assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
 }
@@ -298,12 +293,12 @@ async fn after_a_try_without_an_answer_no_later_one_says_that_nothing_was_done()
 async fn sandboxes_run_programs() {
     let server = server().await;
     let client = client(&server, Role::Submitter).await;
-    let made = client
+    let created = client
         .sandboxes()
-        .create(&boxed("box"), true)
+        .create(&sandbox_named("box"), true)
         .await
         .unwrap();
-    assert_eq!(made.status, InstanceState::Running);
+    assert_eq!(created.status, InstanceState::Running);
     let mut stream = client
         .sandboxes()
         .exec_stream("box", &argv(&["say", "out", "err", "4"]))
@@ -335,13 +330,13 @@ async fn sandboxes_run_programs() {
         .input(&cat.id, "fed", true)
         .await
         .unwrap();
-    let over = client
+    let finished = client
         .sandboxes()
         .execs_in("box")
         .get(&cat.id, Some(Duration::from_secs(5)))
         .await
         .unwrap();
-    assert_eq!(over.exit.unwrap().code, Some(0));
+    assert_eq!(finished.exit.unwrap().code, Some(0));
     let output = client
         .sandboxes()
         .exec_output("box", &cat.id, &LogsQuery::default())
@@ -361,7 +356,7 @@ async fn files_and_snapshots_of_a_sandbox() {
     let client = client(&server, Role::Submitter).await;
     client
         .sandboxes()
-        .create(&boxed("box"), true)
+        .create(&sandbox_named("box"), true)
         .await
         .unwrap();
     let files = client.sandboxes().files("box");
@@ -399,14 +394,14 @@ async fn files_and_snapshots_of_a_sandbox() {
 }
 
 #[tokio::test]
-async fn a_lost_exec_stream_goes_on_where_it_stood() {
+async fn a_lost_exec_stream_resumes_at_its_offset() {
     let server = server().await;
     let token = server.token(Role::Submitter).await;
-    let lossy = Lossy::start(server.address).await;
-    let client = Client::new(&format!("http://{}", lossy.address), Some(&token), PATIENCE).unwrap();
+    let lossy = LossyProxy::start(server.address).await;
+    let client = Client::new(&format!("http://{}", lossy.address), Some(&token), TIMEOUT).unwrap();
     client
         .sandboxes()
-        .create(&boxed("box"), true)
+        .create(&sandbox_named("box"), true)
         .await
         .unwrap();
     let body = ExecBody {
@@ -447,12 +442,12 @@ async fn a_lost_exec_stream_goes_on_where_it_stood() {
 }
 
 #[tokio::test]
-async fn events_go_on_after_a_lost_connection_without_a_gap() {
+async fn events_resume_without_a_gap_after_a_lost_connection() {
     let server = server().await;
-    // Of the events that others see, some numbers are missing: those of audit events.
+    // Use an admin token: other roles do not see audit events, which leaves gaps in the sequence.
     let token = server.token(Role::Admin).await;
-    let lossy = Lossy::start(server.address).await;
-    let client = Client::new(&format!("http://{}", lossy.address), Some(&token), PATIENCE).unwrap();
+    let lossy = LossyProxy::start(server.address).await;
+    let client = Client::new(&format!("http://{}", lossy.address), Some(&token), TIMEOUT).unwrap();
     client.cluster().await.unwrap();
     let query = EventsQuery {
         since: Some(0),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::client::{PATIENCE, argv, client};
+use crate::client::{TIMEOUT, argv, client};
 use crate::harness::{Server, server};
 
 fn web(program: &str) -> Value {
@@ -23,7 +23,7 @@ async fn deploy() -> (Server, Client, WorkloadView) {
         .await;
     let mut view = applied.unwrap().workload;
     while view.ready < 2 {
-        let next = workloads.next_change(&view, PATIENCE).await.unwrap();
+        let next = workloads.next_change(&view, TIMEOUT).await.unwrap();
         assert_ne!(next.change_token, view.change_token, "{next:?}");
         view = next;
     }
@@ -81,7 +81,7 @@ async fn an_unfinished_pull_is_reported_without_a_retry() {
             format!("HTTP/1.1 503 Unavailable\r\ncontent-length: {length}\r\n\r\n{body}");
         socket.write_all(response.as_bytes()).await.unwrap();
     };
-    let client = Client::new(&address, None, PATIENCE).unwrap();
+    let client = Client::new(&address, None, TIMEOUT).unwrap();
     let (workloads, spec) = (client.workloads(), web("serve"));
     let apply = workloads.apply("web", &spec, ApplyOptions::default());
     let (result, ()) = tokio::join!(apply, respond_once);

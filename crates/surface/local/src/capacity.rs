@@ -197,7 +197,7 @@ mod tests {
     }
 
     fn locked(root: &std::path::Path, digest: &str) -> (RunDir, File) {
-        let home = RunDir::beneath(root.to_owned(), digest);
+        let home = RunDir::under(root.to_owned(), digest);
         let lock = home.mark_running().unwrap().unwrap();
         (home, lock)
     }

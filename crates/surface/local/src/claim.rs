@@ -68,7 +68,7 @@ impl RunDir {
     /// # Errors
     /// When the directory cannot be written.
     pub fn mark_running(&self) -> Result<Option<File>, LocalError> {
-        let file = crate::dirs::make_private(&self.dir)
+        let file = crate::dirs::create_private(&self.dir)
             .and_then(|()| File::create(self.dir.join(RUNNING)))
             .map_err(|e| self.fail("prepare", &e))?;
         if file.try_lock().is_err() {

@@ -3,17 +3,18 @@
 use prism_spec::Submission;
 use sha2::{Digest, Sha256};
 
-/// What a run is recognised by: everything that is submitted, contents of files included.
+/// Hashes the whole submission, including file contents, to identify a run.
 pub fn digest(submission: &Submission) -> String {
-    let mut same = submission.clone();
-    // A file that was only touched is the same.
-    same.spec.file_times = Vec::new();
-    same.spec
+    let mut normalized = submission.clone();
+    // Ignore mtimes, so that touching a file does not change the digest.
+    normalized.spec.file_times = Vec::new();
+    normalized
+        .spec
         .project
         .trees
         .iter_mut()
         .for_each(|tree| tree.sha256.clear());
-    hex_digest(&same.to_wire().to_string())
+    hex_digest(&normalized.to_wire().to_string())
 }
 
 pub(crate) fn hex_digest(text: &str) -> String {

@@ -22,49 +22,49 @@ pub struct RunDir {
     pub dir: PathBuf,
 }
 
-/// Held while the run goes on; the system lets go of it when the process ends, however it ends.
+/// Held for the duration of a run. The kernel releases it when the process exits, even on a crash.
 #[derive(Debug)]
 pub struct Lock {
     _file: File,
 }
 
 impl RunDir {
-    /// The directory for a content digest; not made yet.
+    /// Returns the directory for a content digest, without creating it.
     ///
     /// # Errors
-    /// When it is not known where a person's state is kept.
+    /// Fails if the user's state directory cannot be determined.
     pub fn of(digest: &str) -> Result<Self, LocalError> {
         let state = dirs::state().ok_or_else(|| {
             LocalError::file("cannot store the run: XDG_STATE_HOME is not set and there is no writable home directory")
         })?;
-        Ok(Self::beneath(state.join("run"), digest))
+        Ok(Self::under(state.join("run"), digest))
     }
 
-    pub(crate) fn beneath(root: PathBuf, digest: &str) -> Self {
+    pub(crate) fn under(root: PathBuf, digest: &str) -> Self {
         let dir = root.join(digest.get(..16).unwrap_or(digest));
         Self { root, dir }
     }
 
-    /// Those of all runs.
+    /// Lists the directories of all local runs.
     pub fn all() -> Vec<Self> {
         let Some(root) = dirs::state().map(|state| state.join("run")) else {
             return Vec::new();
         };
         let entries = std::fs::read_dir(&root).into_iter().flatten().flatten();
-        let homes = entries.map(|entry| Self {
+        let run_dirs = entries.map(|entry| Self {
             root: root.clone(),
             dir: entry.path(),
         });
-        homes.collect()
+        run_dirs.collect()
     }
 
-    /// How its last job stood when it was last looked at, for lists.
+    /// The cached view of the latest job, used for listings.
     pub fn view(&self) -> Option<Value> {
         read_view(&self.dir.join("view.json"))
     }
 
-    /// When that was.
-    pub(crate) fn viewed(&self) -> Option<TimeMs> {
+    /// When the cached view was last written.
+    pub(crate) fn view_modified(&self) -> Option<TimeMs> {
         let when = self
             .dir
             .join("view.json")
@@ -76,51 +76,51 @@ impl RunDir {
         since.as_millis().try_into().ok().map(TimeMs)
     }
 
-    /// [`RunDir::view`] of an earlier one, if this is its id.
+    /// The cached view of the earlier job with this ID, or else of the latest job.
     pub fn view_of(&self, job: &str) -> Option<Value> {
-        match self.has_run(job) {
-            true => read_view(&self.dir.join(EARLIER).join(job)),
+        match self.has_earlier_job(job) {
+            true => read_view(&self.dir.join(EARLIER_DIR).join(job)),
             false => self.view(),
         }
     }
 
-    /// Keeps that. Without it the job is not in lists.
-    pub fn keep_view(&self, view: &Value) {
-        let path = match view["id"]
-            .as_str()
-            .filter(|id| self.has_run(id) && self.job().is_some_and(|(last, _)| last != *id))
-        {
-            Some(earlier) => self.dir.join(EARLIER).join(earlier),
+    /// Caches a job's view. Listings omit jobs without one.
+    pub fn save_view(&self, view: &Value) {
+        let path = match view["id"].as_str().filter(|id| {
+            self.has_earlier_job(id) && self.job().is_some_and(|(last, _)| last != *id)
+        }) {
+            Some(earlier) => self.dir.join(EARLIER_DIR).join(earlier),
             None => self.dir.join("view.json"),
         };
         let part = self.dir.join("view.part");
         let written = std::fs::write(&part, view.to_string());
-        let _the_old_one_stays = written.and_then(|()| std::fs::rename(part, path));
+        // On failure, the previous view remains.
+        let _ = written.and_then(|()| std::fs::rename(part, path));
     }
 
-    /// How its earlier jobs ended: the same content may be run again and again.
+    /// The cached views of earlier jobs. The same content can be run many times.
     pub fn earlier_views(&self) -> Vec<Value> {
-        let entries = std::fs::read_dir(self.dir.join(EARLIER));
+        let entries = std::fs::read_dir(self.dir.join(EARLIER_DIR));
         let entries = entries.into_iter().flatten().flatten();
         entries
             .filter_map(|entry| read_view(&entry.path()))
             .collect()
     }
 
-    /// Whether a job of this id ran here, and not as the last one.
-    pub fn has_run(&self, id: &str) -> bool {
+    /// Whether `id` is an earlier job of this directory, as opposed to the latest.
+    pub fn has_earlier_job(&self, id: &str) -> bool {
         let is_id = id.bytes().all(|b| b.is_ascii_alphanumeric());
-        is_id && self.dir.join(EARLIER).join(id).exists()
+        is_id && self.dir.join(EARLIER_DIR).join(id).exists()
     }
 
-    /// Whether a process has the run.
+    /// Whether a process holds the run's lock.
     pub fn is_locked(&self) -> bool {
         self.is_held("lock")
     }
 
-    /// Whether a process has locked this file of it.
+    /// Whether a process holds a lock on the file `name` in this directory.
     pub(crate) fn is_held(&self, name: &str) -> bool {
-        // Looking must not make it, nor change when it was last used.
+        // Open read-only: the check must not create the file or update its mtime.
         let lock = File::open(self.dir.join(name));
         lock.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
@@ -132,35 +132,35 @@ impl RunDir {
         Some((id.to_owned(), name.to_owned()))
     }
 
-    /// Keeps which job runs here, for [`RunDir::of_job`]. Without it the job is only not found by its name.
-    pub fn note_job(&self, name: &Name, id: &str) {
+    /// Records the current job for [`RunDir::of_job`]. If this fails, only lookup by name is affected.
+    pub fn record_job(&self, name: &Name, id: &str) {
         if let Some((last, _)) = self.job().filter(|(last, _)| last != id) {
-            let earlier = self.dir.join(EARLIER);
+            let earlier = self.dir.join(EARLIER_DIR);
             let _ = std::fs::create_dir_all(&earlier);
-            // One without a view is not in lists, and found by its id.
+            // Without a view, leave an empty marker: the job is unlisted but can be found by ID.
             let _ = std::fs::rename(self.dir.join("view.json"), earlier.join(&last))
                 .or_else(|_| std::fs::write(earlier.join(last), ""));
         }
         let _ = std::fs::write(self.dir.join("job"), format!("{id} {name}\n"));
     }
 
-    /// Takes a job out of the lists. If it was the last, the one before it is that now.
+    /// Removes a job from the listings. If it was the latest, the previous job becomes the latest.
     pub fn forget(&self, id: &str) -> std::io::Result<()> {
-        let earlier = self.dir.join(EARLIER);
-        if self.has_run(id) {
+        let earlier = self.dir.join(EARLIER_DIR);
+        if self.has_earlier_job(id) {
             return std::fs::remove_file(earlier.join(id));
         }
         let views = self.earlier_views();
         let jobs = views
             .iter()
             .filter_map(|view| view["id"].as_str().zip(view["name"].as_str()));
-        let Some((before, name)) = jobs.max() else {
+        let Some((previous, name)) = jobs.max() else {
             return Ok(());
         };
-        std::fs::rename(earlier.join(before), self.dir.join("view.json"))?;
-        std::fs::write(self.dir.join("job"), format!("{before} {name}\n"))?;
-        // Or the one before would count as not yet shown.
-        let _mostly_not_there = std::fs::remove_file(self.dir.join("unfinished"));
+        std::fs::rename(earlier.join(previous), self.dir.join("view.json"))?;
+        std::fs::write(self.dir.join("job"), format!("{previous} {name}\n"))?;
+        // Otherwise the previous job's result would count as not yet shown. The marker is usually absent.
+        let _ = std::fs::remove_file(self.dir.join("unfinished"));
         Ok(())
     }
 
@@ -168,78 +168,79 @@ impl RunDir {
         self.dir.with_extension("watched")
     }
 
-    /// Keeps which job of a server is being watched, until its result is shown. Without it the same command later runs it again.
+    /// Records that a server job is being watched, until its result is shown. Without the record,
+    /// repeating the command reruns the job.
     pub fn watch(&self, id: &str) {
         let _ =
             std::fs::create_dir_all(&self.root).and_then(|()| std::fs::write(self.watched(), id));
     }
 
-    /// Its result is shown.
+    /// Clears the record of a watched job once its result has been shown.
     pub fn unwatch(&self, id: &str) {
         if self.is_watched(id) {
             let _ = std::fs::remove_file(self.watched());
         }
     }
 
-    /// Whether somebody here waited for a job and has not seen its result.
+    /// Whether this user waited for the job and has not seen its result.
     pub fn is_watched(&self, id: &str) -> bool {
         std::fs::read_to_string(self.watched()).is_ok_and(|watched| watched == id)
     }
 
-    /// Where the node keeps its data.
+    /// The embedded node's data directory.
     pub fn data(&self) -> PathBuf {
         self.dir.join("node")
     }
 
-    /// Whether a run was begun here and is not over.
+    /// Whether a run was started here and has not finished.
     pub fn is_unfinished(&self) -> bool {
         self.unfinished().is_some()
     }
 
-    /// The words after `prismctl run` of a run that was begun here and is not over.
+    /// The `prismctl run` arguments of the unfinished run, if there is one.
     pub fn unfinished(&self) -> Option<String> {
         let file = std::fs::read_to_string(self.dir.join("unfinished")).ok()?;
         Some(file.trim_end().to_owned())
     }
 
-    /// Files whose runs were killed and still have work here.
-    pub fn left_running(&self) -> Vec<String> {
+    /// The arguments of other runs that were killed and still have running tasks.
+    pub fn orphaned_runs(&self) -> Vec<String> {
         let all = std::fs::read_dir(&self.root)
             .into_iter()
             .flatten()
             .flatten();
         let others = all.map(|entry| entry.path()).filter(|dir| *dir != self.dir);
-        let left = others.filter(|dir| {
-            // Whoever holds the lock looks after it.
+        let orphaned = others.filter(|dir| {
+            // A locked run is still managed by the lock holder.
             let is_free = open_lock(dir).is_ok_and(|lock| lock.try_lock().is_ok());
             is_free && prism_daemon::still_runs(&dir.join("node"))
         });
-        let named = left.map(|dir| std::fs::read_to_string(dir.join("unfinished")));
-        named
+        let arguments = orphaned.map(|dir| std::fs::read_to_string(dir.join("unfinished")));
+        arguments
             .map(|file| file.unwrap_or_default().trim_end().to_owned())
             .collect()
     }
 
-    /// Takes the run for this process.
+    /// Locks the run for this process.
     ///
     /// # Errors
-    /// When another process has it, or the directory cannot be made.
+    /// Fails if another process holds the lock, or the directory cannot be created.
     pub fn lock(&self) -> Result<Lock, LocalError> {
         if let Some(lock) = self.try_lock()? {
             return Ok(lock);
         }
-        // Whoever only looks whether it is locked has it for a moment.
+        // Retry once, because a process that only tests the lock holds it briefly.
         std::thread::sleep(Duration::from_millis(20));
         self.try_lock()?.ok_or_else(|| self.already_running())
     }
 
-    /// The process that has the lock, or had it last.
+    /// PID of the current or last lock holder.
     pub(crate) fn holder(&self) -> Option<u32> {
         let pid = std::fs::read_to_string(self.dir.join("lock")).ok()?;
         pid.trim().parse().ok()
     }
 
-    /// That process, if it was stopped, as by Ctrl-Z: it answers nobody.
+    /// PID of the lock holder if it is suspended, as by Ctrl-Z, and so cannot respond.
     pub fn suspended_holder(&self) -> Option<u32> {
         let pid = self.holder().filter(|_| self.is_locked())?;
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -262,14 +263,14 @@ impl RunDir {
         ))
     }
 
-    /// As [`RunDir::lock`]; `None` when another process has it.
+    /// Like [`RunDir::lock`], but returns `None` if another process holds the lock.
     ///
     /// # Errors
-    /// When the directory cannot be made.
+    /// Fails if the directory cannot be created.
     pub fn try_lock(&self) -> Result<Option<Lock>, LocalError> {
         let fail = |e: std::io::Error| self.fail("prepare", &e);
         point!("run.home.before_make")
-            .and_then(|()| dirs::make_private(&self.dir))
+            .and_then(|()| dirs::create_private(&self.dir))
             .map_err(fail)?;
         let file = open_lock(&self.dir).map_err(fail)?;
         match file.try_lock() {
@@ -282,17 +283,14 @@ impl RunDir {
             .write_all(format!("{}\n", std::process::id()).as_bytes())
             .and_then(|()| point!("run.home.after_lock"))
             .map_err(fail)?;
-        // Left over from a run that was killed; something else may listen there by now.
+        // Remove the endpoint left by a killed run, as another program may use that port now.
         let _ = std::fs::remove_file(self.dir.join("api"));
         Ok(Some(Lock { _file: file }))
     }
 
-    /// Says that the run is not over, until [`RunDir::mark_finished`].
-    ///
-    /// # Errors
-    /// When it cannot be written.
-    pub fn mark_unfinished(&self, words: &str) -> Result<(), LocalError> {
-        let text = format!("{words}\n");
+    /// Marks the run as unfinished until [`RunDir::mark_finished`] is called.
+    pub fn mark_unfinished(&self, arguments: &str) -> Result<(), LocalError> {
+        let text = format!("{arguments}\n");
         self.note_working_directory();
         point!("run.home.before_mark")
             .and_then(|()| std::fs::write(self.dir.join("unfinished"), text))
@@ -300,10 +298,7 @@ impl RunDir {
             .map_err(|e| self.fail("mark", &e))
     }
 
-    /// Says that the run is over.
-    ///
-    /// # Errors
-    /// When it cannot be written.
+    /// Removes the unfinished marker.
     pub fn mark_finished(&self) -> Result<(), LocalError> {
         point!("run.home.before_finish")
             .and_then(|()| std::fs::remove_file(self.dir.join("unfinished")))
@@ -311,25 +306,25 @@ impl RunDir {
             .map_err(|e| self.fail("mark", &e))
     }
 
-    pub(crate) fn fail(&self, what: &str, e: &std::io::Error) -> LocalError {
+    pub(crate) fn fail(&self, action: &str, e: &std::io::Error) -> LocalError {
         LocalError::failed(
             Fault::DataDir,
             format!(
-                "cannot {what} the run directory {}: {e}",
+                "cannot {action} the run directory {}: {e}",
                 self.dir.display()
             ),
         )
         .next(
-            match dirs::dead_link(&self.dir).or_else(|| dirs::of_another(&self.dir)) {
-                Some(whose) => format!("{whose}; or choose another directory with XDG_STATE_HOME"),
+            match dirs::dangling_link(&self.dir).or_else(|| dirs::ownership_problem(&self.dir)) {
+                Some(cause) => format!("{cause}; or choose another directory with XDG_STATE_HOME"),
                 None => "choose another directory with XDG_STATE_HOME".to_owned(),
             },
         )
     }
 }
 
-/// Holds how the jobs stood that ran before the last one, by their ids.
-const EARLIER: &str = "earlier";
+/// Subdirectory with the cached views of earlier jobs, named by job ID.
+const EARLIER_DIR: &str = "earlier";
 
 pub(crate) fn read_view(path: &Path) -> Option<Value> {
     serde_json::from_slice(&std::fs::read(path).ok()?).ok()
@@ -355,29 +350,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_process_at_a_time_and_it_is_named() {
+    fn the_lock_is_exclusive_and_its_error_names_the_holder() {
         let dir = tempfile::tempdir().unwrap();
-        let home = RunDir::beneath(dir.path().to_owned(), &"ab".repeat(32));
-        let lock = home.lock().unwrap();
-        let told = home.lock().unwrap_err();
+        let run_dir = RunDir::under(dir.path().to_owned(), &"ab".repeat(32));
+        let lock = run_dir.lock().unwrap();
+        let error = run_dir.lock().unwrap_err();
         assert!(
-            told.message
+            error
+                .message
                 .contains(&format!("pid {}", std::process::id())),
-            "{told:?}"
+            "{error:?}"
         );
         drop(lock);
-        assert!(home.lock().is_ok());
+        assert!(run_dir.lock().is_ok());
     }
 
     #[test]
     fn a_run_is_unfinished_until_it_is_marked() {
         let dir = tempfile::tempdir().unwrap();
-        let home = RunDir::beneath(dir.path().to_owned(), &"cd".repeat(32));
-        let _lock = home.lock().unwrap();
-        assert!(!home.is_unfinished());
-        home.mark_unfinished("x.yaml").unwrap();
-        assert!(home.is_unfinished());
-        home.mark_finished().unwrap();
-        assert!(!home.is_unfinished());
+        let run_dir = RunDir::under(dir.path().to_owned(), &"cd".repeat(32));
+        let _lock = run_dir.lock().unwrap();
+        assert!(!run_dir.is_unfinished());
+        run_dir.mark_unfinished("x.yaml").unwrap();
+        assert!(run_dir.is_unfinished());
+        run_dir.mark_finished().unwrap();
+        assert!(!run_dir.is_unfinished());
     }
 }

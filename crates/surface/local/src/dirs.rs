@@ -7,31 +7,28 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Makes a directory and what is missing above it, for its owner alone. Beneath somebody's home they are that person's, also where root makes
-/// them, as with `sudo -E`.
-///
-/// # Errors
-/// The kernel's.
-pub fn make_private(dir: &Path) -> io::Result<()> {
+/// Creates a directory and any missing parents with mode 0700. Under a user's home they belong to
+/// that user even if root creates them, as with `sudo -E`.
+pub fn create_private(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
-    let above = dir.parent().unwrap_or(Path::new("/"));
-    make_private(above)?;
+    let parent = dir.parent().unwrap_or(Path::new("/"));
+    create_private(parent)?;
     match std::fs::DirBuilder::new().mode(0o700).create(dir) {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => return Ok(()),
-        made => made?,
+        created => created?,
     }
     let flags = rustix::fs::OFlags::DIRECTORY | rustix::fs::OFlags::NOFOLLOW;
     let mut options = std::fs::OpenOptions::new();
     let flags = flags.bits().cast_signed();
-    let made = options.read(true).custom_flags(flags).open(dir)?;
-    give_to_owner(&made, above);
+    let created = options.read(true).custom_flags(flags).open(dir)?;
+    chown_to_dir_owner(&created, parent);
     Ok(())
 }
 
-/// Gives what root has just made to whose directory it is in.
-pub fn give_to_owner(made: &File, dir: &Path) {
+/// When running as root, gives a newly created file the owner of its directory.
+pub fn chown_to_dir_owner(created: &File, dir: &Path) {
     let Ok(owner) = std::fs::metadata(dir) else {
         return;
     };
@@ -41,117 +38,126 @@ pub fn give_to_owner(made: &File, dir: &Path) {
             rustix::fs::Uid::from_raw(uid),
             rustix::fs::Gid::from_raw(gid),
         );
-        // Where that is not possible, it is root's, as it was.
-        let _ = rustix::fs::fchown(made, Some(uid), Some(gid));
+        // On failure, the file stays owned by root.
+        let _ = rustix::fs::fchown(created, Some(uid), Some(gid));
     }
 }
 
 /// `$XDG_CONFIG_HOME/prism`, or `~/.config/prism`.
 pub fn config() -> Option<PathBuf> {
-    told("XDG_CONFIG_HOME").or_else(|| {
+    xdg_dir("XDG_CONFIG_HOME").or_else(|| {
         let config = home(".config")?;
         match config.exists() || is_writable(&config) {
             true => Some(config),
-            false => own_beneath(&std::env::temp_dir())
+            false => private_subdir(&std::env::temp_dir())
                 .or_else(config_on_volume)
-                .or_else(|| own_beneath(Path::new(SHARED_MEMORY))),
+                .or_else(|| private_subdir(Path::new(SHARED_MEMORY))),
         }
     })
 }
 
-/// This account's own on a volume that is for all; it may have one at the top from when that was not so.
+/// This account's config directory on the shared volume. Prefers a top-level one that it owns from
+/// before the volume was shared.
 fn config_on_volume() -> Option<PathBuf> {
     let top = volume()?.join("config");
-    let own = rustix::process::geteuid().as_raw();
-    match std::fs::metadata(&top).is_ok_and(|meta| meta.uid() == own) {
+    let euid = rustix::process::geteuid().as_raw();
+    match std::fs::metadata(&top).is_ok_and(|meta| meta.uid() == euid) {
         true => Some(top),
-        false => Some(own_part(volume()?).join("config")),
+        false => Some(per_user_dir(volume()?).join("config")),
     }
 }
 
-/// `~/.config/prism`, if the variable names another place and this account may have a service, which does not see it.
-pub fn usual_config() -> Option<PathBuf> {
+/// Returns `~/.config/prism` if `XDG_CONFIG_HOME` points elsewhere and this account may have a user
+/// service, which does not see that variable.
+pub fn default_config() -> Option<PathBuf> {
     let has_service = Path::new("/run/systemd/system").exists()
         && prism_sandbox::has_user_unit()
         && !rustix::process::geteuid().is_root();
-    let named = told("XDG_CONFIG_HOME").filter(|_| has_service)?;
-    home(".config").filter(|usual| *usual != named)
+    let explicit = xdg_dir("XDG_CONFIG_HOME").filter(|_| has_service)?;
+    home(".config").filter(|usual| *usual != explicit)
 }
 
-/// `$XDG_STATE_HOME/prism`, or `~/.local/state/prism`. With another's home, as after `sudo -E`, root takes its own: that person could not go on
-/// with what root has written.
+/// `$XDG_STATE_HOME/prism`, or `~/.local/state/prism`.
+///
+/// If root has another user's home, as after `sudo -E`, it uses `/root` instead. That user could
+/// not resume from files written by root.
 pub fn state() -> Option<PathBuf> {
-    let named = named_state().map(own_part);
-    // The image's volume may be read-only or a server's. It is not left for another place once runs are kept there: they would begin anew.
-    let is_of_use = |dir: &PathBuf| {
-        told("XDG_STATE_HOME").is_some() || is_writable(dir) || dir.join("run").exists()
+    let explicit = explicit_state().map(per_user_dir);
+    // The image's volume may be read-only or belong to a server. Keep using it once it holds runs,
+    // or they would start over.
+    let is_usable = |dir: &PathBuf| {
+        xdg_dir("XDG_STATE_HOME").is_some() || is_writable(dir) || dir.join("run").exists()
     };
-    named.filter(is_of_use).or_else(|| {
+    explicit.filter(is_usable).or_else(|| {
         let state = home(".local/state")?;
-        let own = rustix::process::geteuid();
-        match own.is_root() {
-            true if is_anothers(&state) => Some(PathBuf::from("/root").join(".local/state/prism")),
-            _ if !is_writable(&state) => own_beneath(&std::env::temp_dir())
+        let euid = rustix::process::geteuid();
+        match euid.is_root() {
+            true if has_non_root_owner(&state) => {
+                Some(PathBuf::from("/root").join(".local/state/prism"))
+            }
+            _ if !is_writable(&state) => private_subdir(&std::env::temp_dir())
                 .or_else(volume)
-                .or_else(|| own_beneath(Path::new(SHARED_MEMORY))),
+                .or_else(|| private_subdir(Path::new(SHARED_MEMORY))),
             _ => Some(state),
         }
     })
 }
 
-/// By the variable, or in Prism's image its volume. The image does not set the variable: other programs would follow it.
-fn named_state() -> Option<PathBuf> {
-    let is_image = || Path::new(SETTINGS_OF_IMAGE).exists() && Path::new(OF_MACHINE).exists();
-    told("XDG_STATE_HOME").or_else(|| is_image().then(|| OF_MACHINE.into()))
+/// The state directory from `XDG_STATE_HOME`, or the volume in Prism's container image. The image
+/// does not set the variable, because other programs would use it too.
+fn explicit_state() -> Option<PathBuf> {
+    let is_image = || Path::new(CONTAINER_CONFIG).exists() && Path::new(SYSTEM_DATA_DIR).exists();
+    xdg_dir("XDG_STATE_HOME").or_else(|| is_image().then(|| SYSTEM_DATA_DIR.into()))
 }
 
-/// The directory itself, or this account's own in it where it is one for all accounts, as the image's volume is.
-fn own_part(dir: PathBuf) -> PathBuf {
-    const FOR_ALL: u32 = 0o1002;
-    let is_shared = std::fs::metadata(&dir).is_ok_and(|meta| meta.mode() & FOR_ALL == FOR_ALL);
+/// This account's subdirectory if `dir` is shared by all accounts, like the image's volume. Otherwise `dir` itself.
+fn per_user_dir(dir: PathBuf) -> PathBuf {
+    const STICKY_WORLD_WRITABLE: u32 = 0o1002;
+    let is_shared = std::fs::metadata(&dir)
+        .is_ok_and(|meta| meta.mode() & STICKY_WORLD_WRITABLE == STICKY_WORLD_WRITABLE);
     // A copy of the volume may have another mode.
     let uid = rustix::process::geteuid().as_raw();
     let was_shared = dir.join(format!("prism-{uid}")).exists();
-    let own = (is_shared || was_shared).then(|| own_beneath(&dir));
+    let own = (is_shared || was_shared).then(|| private_subdir(&dir));
     own.flatten().unwrap_or(dir)
 }
 
-/// Where packages put the settings of the machine's own server.
-pub const SETTINGS: &str = "/etc/prism/prism.toml";
-/// Where its data is, and the volume of the image.
-pub const OF_MACHINE: &str = "/var/lib/prism";
-/// Only the image has it.
-const SETTINGS_OF_IMAGE: &str = "/usr/share/prism/container.toml";
-/// What every container may write in.
+/// The system-wide server's configuration file, installed by packages.
+pub const SYSTEM_CONFIG: &str = "/etc/prism/prism.toml";
+/// The system-wide server's data directory, which is also the container image's volume.
+pub const SYSTEM_DATA_DIR: &str = "/var/lib/prism";
+/// A file that exists only in Prism's container image.
+const CONTAINER_CONFIG: &str = "/usr/share/prism/container.toml";
+/// A directory that is writable in every container.
 const SHARED_MEMORY: &str = "/dev/shm";
 
-/// The one place that may be written in a container whose root is read-only.
+/// The image's volume, if writable. It is the only writable place in a container with a read-only root.
 fn volume() -> Option<PathBuf> {
-    Some(PathBuf::from(OF_MACHINE)).filter(|dir| is_writable(dir))
+    Some(PathBuf::from(SYSTEM_DATA_DIR)).filter(|dir| is_writable(dir))
 }
 
-/// Beneath which this account's servers keep their data unless told otherwise.
+/// The default parent directory for the data of this account's servers.
 ///
 /// # Errors
-/// Why there is no such place.
-pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
+/// Fails if there is no suitable writable directory.
+pub fn server_base(is_dev: bool) -> Result<PathBuf, String> {
     let root = rustix::process::geteuid().is_root();
-    let base = if let Some(named) = named_state() {
-        named
+    let base = if let Some(explicit) = explicit_state() {
+        explicit
     } else if root {
-        PathBuf::from(OF_MACHINE)
+        PathBuf::from(SYSTEM_DATA_DIR)
     } else {
         state().ok_or(
             "XDG_STATE_HOME is not set and there is no writable home directory: choose a data directory with --data-dir",
         )?
     };
-    // What a server keeps must not go with a reboot or a container.
-    let base = match is_temporary(&base) && !is_throwaway {
+    // A server's data must outlive a reboot or a container.
+    let base = match is_temporary(&base) && !is_dev {
         false => base,
-        true if is_writable(Path::new(OF_MACHINE)) => PathBuf::from(OF_MACHINE),
+        true if is_writable(Path::new(SYSTEM_DATA_DIR)) => PathBuf::from(SYSTEM_DATA_DIR),
         true => {
             return Err(format!(
-                "{}, and neither is {OF_MACHINE}: choose a data directory with --data-dir",
+                "{}, and neither is {SYSTEM_DATA_DIR}: choose a data directory with --data-dir",
                 why_temporary()
             ));
         }
@@ -159,114 +165,117 @@ pub fn of_servers(is_throwaway: bool) -> Result<PathBuf, String> {
     Ok(base)
 }
 
-/// Why this account's state is not in its home. An engine makes the folders above a volume as root.
+/// Explains why this account's state is not in its home. One cause is that container engines create
+/// a volume's parent directories as root.
 pub fn why_temporary() -> String {
-    let own = rustix::process::geteuid().as_raw();
+    let euid = rustix::process::geteuid().as_raw();
     let state = home(".local/state")
         .filter(|_| std::env::home_dir().is_some_and(|home| home.exists() && is_writable(&home)));
-    let closed = state
+    let nearest = state
         .as_deref()
         .and_then(|state| state.ancestors().find(|dir| dir.exists()));
-    match closed.filter(|dir| !is_writable(dir)) {
+    match nearest.filter(|dir| !is_writable(dir)) {
         Some(dir) => format!(
-            "{0} is not writable (as root: chown {own} {0})",
+            "{0} is not writable (as root: chown {euid} {0})",
             dir.display()
         ),
         None => "this account's home directory is not writable".to_owned(),
     }
 }
 
-/// Whether this is root on a machine that has such settings.
-pub fn has_settings() -> bool {
-    rustix::process::geteuid().is_root() && Path::new(SETTINGS).exists()
+/// Whether we are root and the system-wide configuration file exists.
+pub fn has_system_config() -> bool {
+    rustix::process::geteuid().is_root() && Path::new(SYSTEM_CONFIG).exists()
 }
 
-/// Where the settings of the machine's own server put its data, for root, whose server that is.
-pub fn of_settings() -> Option<PathBuf> {
-    let settings: toml::Table = std::fs::read_to_string(SETTINGS).ok()?.parse().ok()?;
-    let named = settings.get("data_dir")?.as_str()?;
-    let data = match named.strip_prefix("~/") {
-        Some(beneath) => std::env::home_dir()?.join(beneath),
-        None => Path::new(SETTINGS).parent()?.join(named),
+/// The `data_dir` in the system-wide configuration. Only returned for root, who owns that server.
+pub fn configured_data_dir() -> Option<PathBuf> {
+    let settings: toml::Table = std::fs::read_to_string(SYSTEM_CONFIG).ok()?.parse().ok()?;
+    let explicit = settings.get("data_dir")?.as_str()?;
+    let data = match explicit.strip_prefix("~/") {
+        Some(relative) => std::env::home_dir()?.join(relative),
+        None => Path::new(SYSTEM_CONFIG).parent()?.join(explicit),
     };
     rustix::process::geteuid().is_root().then_some(data)
 }
 
-/// The link beside the usual places to the data of this account's service, where that is elsewhere.
-pub const OF_SERVICE: &str = "service";
+/// Name of the symlink, next to the default data directories, that points to a service's non-default data directory.
+pub const SERVICE_LINK: &str = "service";
 
-/// Where this account's server or worker keeps its data, if that is no usual place: by the environment, the machine's settings or its service.
-pub fn named_data() -> Option<PathBuf> {
-    let of_service = || {
-        let base = of_servers(false).ok()?;
-        let data = base.join(OF_SERVICE).read_link().ok()?;
-        // The link outlasts a move back to a usual place while work is left there.
-        let is_back = ["server", "worker"]
+/// The non-default data directory of this account's server or worker, from the environment, the
+/// system configuration or its service.
+pub fn custom_data_dir() -> Option<PathBuf> {
+    let from_service = || {
+        let base = server_base(false).ok()?;
+        let data = base.join(SERVICE_LINK).read_link().ok()?;
+        // After a move back to a default directory, the link remains while the old one still has work.
+        let default_is_running = ["server", "worker"]
             .iter()
             .any(|usual| prism_daemon::is_running(&base.join(usual)));
-        (!is_back || prism_daemon::is_running(&data)).then_some(data)
+        (!default_is_running || prism_daemon::is_running(&data)).then_some(data)
     };
     std::env::var_os("PRISM_DATA_DIR")
         .and_then(|dir| std::path::absolute(dir).ok())
-        .or_else(of_settings)
-        .or_else(|| of_service().filter(|data| data.exists()))
+        .or_else(configured_data_dir)
+        .or_else(|| from_service().filter(|data| data.exists()))
 }
 
-/// Whether the directory can be used or made. A number without an account, as in a container, has `/` for its home.
+/// Whether the directory is writable or can be created. A UID without an account, as in a
+/// container, has `/` as its home.
 pub fn is_writable(dir: &Path) -> bool {
-    let there = dir.ancestors().find(|dir| dir.exists());
-    there.is_some_and(|dir| rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok())
+    let nearest = dir.ancestors().find(|dir| dir.exists());
+    nearest.is_some_and(|dir| rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok())
 }
 
-/// Says so if a directory, or something near its top, is closed to this account because another one has used it.
-pub fn of_another(dir: &Path) -> Option<String> {
-    let own = rustix::process::geteuid().as_raw();
+/// Returns advice if `dir`, or an entry in its top two levels, is unwritable because another account owns it.
+pub fn ownership_problem(dir: &Path) -> Option<String> {
+    let euid = rustix::process::geteuid().as_raw();
     let owner = |path: &Path| Some(std::fs::metadata(path).ok()?.uid());
-    // A file system that is read-only is so for everybody.
-    let may = |path: &Path, access| {
+    // A read-only file system is not an ownership problem.
+    let can_access = |path: &Path, access| {
         matches!(
             rustix::fs::access(path, access),
             Ok(()) | Err(rustix::io::Errno::ROFS)
         )
     };
-    let closed = |path: &Path| !may(path, rustix::fs::Access::WRITE_OK);
+    let is_unwritable = |path: &Path| !can_access(path, rustix::fs::Access::WRITE_OK);
     let entries = |dir: &Path| {
         let all = std::fs::read_dir(dir).into_iter().flatten().flatten();
         all.map(|entry| entry.path())
     };
     let nearest = dir.ancestors().find(|path| path.exists())?;
-    // What is only missing, beneath a folder that all may enter, is nobody's; and that folder may be the system's.
-    if nearest != dir && may(nearest, rustix::fs::Access::EXEC_OK) {
-        let uid = owner(nearest).filter(|uid| *uid != own && closed(nearest))?;
+    // The directory is only missing. Its accessible parent may be a system directory, so do not suggest chown.
+    if nearest != dir && can_access(nearest, rustix::fs::Access::EXEC_OK) {
+        let uid = owner(nearest).filter(|uid| *uid != euid && is_unwritable(nearest))?;
         let first = dir.ancestors().find(|dir| dir.parent() == Some(nearest))?;
         return Some(format!(
-            "{} belongs to uid {uid}, but you are uid {own}: as root, run install -d -o {own} {}",
+            "{} belongs to uid {uid}, but you are uid {euid}: as root, run install -d -o {euid} {}",
             nearest.display(),
             first.display()
         ));
     }
-    // Files of sandboxes belong to further ids of the account, so within only root's count.
+    // Sandbox files belong to the account's subordinate IDs, so only root-owned entries count here.
     let mut within = entries(dir).flat_map(|path| entries(&path).chain([path]));
     let (path, uid) = match owner(nearest)? {
-        uid if uid != own && closed(nearest) => (nearest.to_owned(), uid),
-        _ if let Some(found) = supervisor_of_another(dir) => found,
+        uid if uid != euid && is_unwritable(nearest) => (nearest.to_owned(), uid),
+        _ if let Some(found) = foreign_supervisor_dir(dir) => found,
         _ => (
-            within.find(|path| owner(path) == Some(0) && closed(path))?,
+            within.find(|path| owner(path) == Some(0) && is_unwritable(path))?,
             0,
         ),
     };
     Some(format!(
-        "{} belongs to uid {uid}, but you are uid {own}: run as that user, or as root run chown -R {own}:{} {} (this also resets file ownership inside sandboxes)",
+        "{} belongs to uid {uid}, but you are uid {euid}: run as that user, or as root run chown -R {euid}:{} {} (this also resets file ownership inside sandboxes)",
         path.display(),
         rustix::process::getegid().as_raw(),
         nearest.display()
     ))
 }
 
-/// The link on the way to a directory that leads nowhere.
-pub fn dead_link(data: &Path) -> Option<String> {
-    let leads_nowhere = |dir: &&Path| dir.try_exists().is_ok_and(|there| !there);
-    let mut missing = data.ancestors().filter(leads_nowhere);
+/// Describes a dangling symlink on the path to `data`, if there is one.
+pub fn dangling_link(data: &Path) -> Option<String> {
+    let is_missing = |dir: &&Path| dir.try_exists().is_ok_and(|exists| !exists);
+    let mut missing = data.ancestors().filter(is_missing);
     let (link, to) = missing.find_map(|dir| Some((dir, dir.read_link().ok()?)))?;
     Some(format!(
         "{} is a link to {}, which does not exist",
@@ -275,16 +284,16 @@ pub fn dead_link(data: &Path) -> Option<String> {
     ))
 }
 
-/// The directory of the supervisor of this data and its owner, if that is another account. It has to be one's own, whatever its mode.
-pub fn supervisor_of_another(data: &Path) -> Option<(PathBuf, u32)> {
-    let own = rustix::process::geteuid().as_raw();
+/// Returns the supervisor directory and its owner if another account owns it. We must own it, regardless of its mode.
+pub fn foreign_supervisor_dir(data: &Path) -> Option<(PathBuf, u32)> {
+    let euid = rustix::process::geteuid().as_raw();
     let dir = data.join("supervisor");
     let uid = std::fs::metadata(&dir).ok()?.uid();
-    (own != 0 && uid != own).then_some((dir, uid))
+    (euid != 0 && uid != euid).then_some((dir, uid))
 }
 
-/// A directory of this account among the temporary ones, unless another has taken its name.
-fn own_beneath(temporary: &Path) -> Option<PathBuf> {
+/// Creates or reuses this account's subdirectory of a shared directory. `None` if another account has taken the name.
+fn private_subdir(temporary: &Path) -> Option<PathBuf> {
     let uid = rustix::process::geteuid().as_raw();
     let dir = temporary.join(format!("prism-{uid}"));
     let _ = std::fs::DirBuilder::new().mode(0o700).create(&dir);
@@ -293,44 +302,48 @@ fn own_beneath(temporary: &Path) -> Option<PathBuf> {
     is_ours.then_some(dir)
 }
 
-/// Whether what an account keeps will not be there for long, as its home cannot be written to.
+/// Whether `state` is in the temporary fallback for accounts without a writable home.
 pub fn is_temporary(state: &Path) -> bool {
-    let own = rustix::process::geteuid().as_raw();
+    let euid = rustix::process::geteuid().as_raw();
     [std::env::temp_dir(), SHARED_MEMORY.into()]
         .iter()
-        .any(|dir| state.starts_with(dir.join(format!("prism-{own}"))))
+        .any(|dir| state.starts_with(dir.join(format!("prism-{euid}"))))
 }
 
-/// Whether the directory, or the nearest one above it that is there, belongs to another account than root.
-fn is_anothers(dir: &Path) -> bool {
-    let there = dir.ancestors().find_map(|dir| std::fs::metadata(dir).ok());
-    there.is_some_and(|dir| dir.uid() != 0)
+/// Whether the directory, or its nearest existing ancestor, has an owner other than root.
+fn has_non_root_owner(dir: &Path) -> bool {
+    let nearest = dir.ancestors().find_map(|dir| std::fs::metadata(dir).ok());
+    nearest.is_some_and(|dir| dir.uid() != 0)
 }
 
-/// Whether this account has not been told this yet; from now on it has. Where nothing can be kept, it is told again.
-pub fn first_time(what: &str) -> bool {
-    let told = state().map(|state| state.join("told"));
-    let is_new = |told: PathBuf| {
-        make_private(&told)?;
-        File::create_new(told.join(what))
+/// Returns true the first time that this account asks about `notice`, and records that. Always true
+/// if nothing can be recorded.
+pub fn first_time(notice: &str) -> bool {
+    let markers = state().map(|state| state.join("told"));
+    let is_new = |markers: PathBuf| {
+        create_private(&markers)?;
+        File::create_new(markers.join(notice))
     };
-    !told.is_some_and(|told| is_new(told).is_err_and(|e| e.kind() == io::ErrorKind::AlreadyExists))
+    !markers.is_some_and(|markers| {
+        is_new(markers).is_err_and(|e| e.kind() == io::ErrorKind::AlreadyExists)
+    })
 }
 
-/// The directory for Prism in the one that a variable of the specification names, if it names one.
-pub fn told(variable: &str) -> Option<PathBuf> {
-    ours(std::env::var_os(variable))
+/// Prism's subdirectory of the directory in an XDG variable, if that is set.
+pub fn xdg_dir(variable: &str) -> Option<PathBuf> {
+    prism_subdir(std::env::var_os(variable))
 }
 
-/// A relative path is ignored, as the specification asks: it would mean another directory wherever the program is started.
-fn ours(value: Option<OsString>) -> Option<PathBuf> {
+/// Appends `prism` to an XDG base directory. Ignores relative paths, as the specification requires:
+/// they would depend on the working directory.
+fn prism_subdir(value: Option<OsString>) -> Option<PathBuf> {
     let base = value.map(PathBuf::from).filter(|p| p.is_absolute());
     base.map(|p| p.join("prism"))
 }
 
-fn home(beneath: &str) -> Option<PathBuf> {
+fn home(relative: &str) -> Option<PathBuf> {
     let home = std::env::home_dir().filter(|p| p.is_absolute());
-    home.map(|h| h.join(beneath).join("prism"))
+    home.map(|h| h.join(relative).join("prism"))
 }
 
 #[cfg(test)]
@@ -339,21 +352,21 @@ mod tests {
 
     #[test]
     fn only_absolute_paths_count() {
-        let of = |value: &str| ours(Some(value.into()));
-        assert_eq!(of("/a/state"), Some("/a/state/prism".into()));
+        let resolve = |value: &str| prism_subdir(Some(value.into()));
+        assert_eq!(resolve("/a/state"), Some("/a/state/prism".into()));
         for ignored in ["", "state", "./state", "../state", "~/state"] {
-            assert_eq!(of(ignored), None, "{ignored:?}");
+            assert_eq!(resolve(ignored), None, "{ignored:?}");
         }
-        assert_eq!(ours(None), None);
+        assert_eq!(prism_subdir(None), None);
     }
 
     #[test]
-    fn an_account_keeps_its_part_of_a_volume_whose_mode_has_changed() {
+    fn a_per_user_dir_survives_a_change_of_the_volume_mode() {
         use std::os::unix::fs::PermissionsExt;
         let volume = tempfile::tempdir().unwrap();
         let with_mode = |mode| {
             std::fs::set_permissions(&volume, std::fs::Permissions::from_mode(mode)).unwrap();
-            own_part(volume.path().to_owned())
+            per_user_dir(volume.path().to_owned())
         };
         assert_eq!(with_mode(0o755), volume.path());
         let own = with_mode(0o1777);
@@ -362,14 +375,14 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_of_what_is_not_there_yet_is_that_of_what_is() {
+    fn a_missing_path_has_the_owner_of_its_nearest_ancestor() {
         if !rustix::process::geteuid().is_root() {
             prism_test_kit::skip_optional!("needs root");
         }
         let home = tempfile::tempdir().unwrap();
         let state = home.path().join(".local/state/prism");
-        assert!(!is_anothers(&state));
+        assert!(!has_non_root_owner(&state));
         std::os::unix::fs::chown(home.path(), Some(1000), None).unwrap();
-        assert!(is_anothers(&state));
+        assert!(has_non_root_owner(&state));
     }
 }

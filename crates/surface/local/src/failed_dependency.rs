@@ -71,8 +71,8 @@ pub fn keep(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalEr
     };
     // Who else has the lock keeps the same.
     if let Some(_lock) = home.try_lock()? {
-        home.keep_view(&serde_json::json!(view));
-        home.note_job(&spec.name, &view.id.to_string());
+        home.save_view(&serde_json::json!(view));
+        home.record_job(&spec.name, &view.id.to_string());
     }
     Ok(())
 }

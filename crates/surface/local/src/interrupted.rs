@@ -89,7 +89,7 @@ mod tests {
     /// Interrupts eight runs of one command, applies `change` to the oldest, and returns those that are kept.
     fn kept<T>(change: impl FnOnce(&RunDir) -> T) -> Vec<usize> {
         let root = tempfile::tempdir().unwrap();
-        let run = |n: usize| RunDir::beneath(root.path().to_owned(), &n.to_string());
+        let run = |n: usize| RunDir::under(root.path().to_owned(), &n.to_string());
         for n in 0..8 {
             fs::create_dir(run(n).dir).unwrap();
             run(n).mark_unfinished("job.yaml").unwrap();

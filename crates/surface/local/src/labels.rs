@@ -1,12 +1,12 @@
 //! Labels and names by which `prismctl run` recognises its jobs.
 
-/// The name of a command that is given none.
+/// Default job name for a command.
 pub const UNNAMED: &str = "command";
-/// Label by which `run` finds its runs again.
+/// Label with the content digest by which `run` finds its earlier runs.
 pub const RUN_LABEL: &str = "prism-run-digest";
-/// The label with the digest that the name of a run's image had.
+/// Label with the digest that the run's image name resolved to.
 pub const IMAGE_LABEL: &str = "prism-run-image";
-/// The same without its limits.
+/// Label with the run's content digest, computed without its limits.
 pub const WORK_LABEL: &str = "prism-run-work";
-/// The folder of the machine beneath which a run may write, or `nowhere`.
+/// Label with the host directory under which the run may write, or `nowhere`.
 pub const WRITES_LABEL: &str = "prism-run-writes";

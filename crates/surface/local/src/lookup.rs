@@ -39,7 +39,7 @@ impl RunDir {
     /// Those of all, the one that ran last first.
     pub fn all_of_job(job: &str) -> Vec<Self> {
         let named = Self::all().into_iter().filter_map(|home| {
-            let (id, name) = match home.has_run(job) {
+            let (id, name) = match home.has_earlier_job(job) {
                 true => (job.to_owned(), String::new()),
                 false => home.job()?,
             };

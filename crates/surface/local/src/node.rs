@@ -44,7 +44,7 @@ impl LocalNode {
             capacity,
             port,
             cache_dir: crate::cache::cache_dir()
-                .filter(|dir| crate::dirs::make_private(dir).is_ok())
+                .filter(|dir| crate::dirs::create_private(dir).is_ok())
                 .unwrap_or_else(|| data.clone()),
             offers: crate::cache::offers()?,
             guests,
@@ -58,45 +58,49 @@ impl LocalNode {
         Ok(Self { embedded, data })
     }
 
-    /// Gives it a larger share of the machine.
+    /// Increases the node's share of the machine.
     pub fn grant(&self, share: Resources) {
         self.embedded.grant(share);
     }
 
-    /// Lets other processes of this account ask it too.
-    pub fn offer(&self, home: &RunDir) -> PublishedEndpoint {
-        home.offer(&self.embedded.api_url, &self.embedded.token)
+    /// Publishes the node's endpoint to other processes of this account.
+    pub fn publish(&self, run_dir: &RunDir) -> PublishedEndpoint {
+        run_dir.offer(&self.embedded.api_url, &self.embedded.token)
     }
 
-    /// Ends it in order: what runs is saved or taken up again by the next start.
+    /// Shuts down gracefully. Running work is saved, or resumed by the next start.
     pub async fn stop(self) {
         self.embedded.shutdown().await;
-        // Each start begins these anew, and the runs that are kept would each have some.
+        // Every start recreates the spares, so retained runs need not store them.
         let _ = std::fs::remove_dir_all(self.data.join("worker/spares"));
     }
 }
 
-/// Whether this machine is large enough for a task. Nobody can join it with another, so it would wait for ever.
+/// Checks that a task fits this machine. No other node can join, so a larger task would wait forever.
 ///
 /// # Errors
-/// What it lacks.
-pub fn can_hold(has: &Resources, task: &Resources) -> Result<(), LocalError> {
-    // Where the memory cannot be read no node starts, and that says why.
-    if task.fits(has) || has.memory.0 == 0 {
+/// Describes the resources that the machine lacks.
+pub fn check_fits(available: &Resources, task: &Resources) -> Result<(), LocalError> {
+    // If the memory size is unreadable, starting the node fails with its own error.
+    if task.fits(available) || available.memory.0 == 0 {
         return Ok(());
     }
-    if task.gpu > has.gpu {
-        return Err(LocalError::invalid(format!("resources.gpu: each task requests {}, but this machine has {}", task.gpu, has.gpu)).next("GPUs are detected from /dev/nvidia0… and /dev/kfd, and filtered by CUDA_VISIBLE_DEVICES"));
+    if task.gpu > available.gpu {
+        return Err(LocalError::invalid(format!("resources.gpu: each task requests {}, but this machine has {}", task.gpu, available.gpu)).next("GPUs are detected from /dev/nvidia0… and /dev/kfd, and filtered by CUDA_VISIBLE_DEVICES"));
     }
-    let amount = |of: &Resources| {
-        let (memory, disk) = (units::size(of.memory.0), units::size(of.disk.0));
+    let amount = |resources: &Resources| {
+        let (memory, disk) = (
+            units::size(resources.memory.0),
+            units::size(resources.disk.0),
+        );
         match task.disk.0 {
-            0 => format!("{} cpu and {memory} memory", of.cpu),
-            _ => format!("{} cpu, {memory} memory and {disk} disk", of.cpu),
+            0 => format!("{} cpu and {memory} memory", resources.cpu),
+            _ => format!("{} cpu, {memory} memory and {disk} disk", resources.cpu),
         }
     };
-    let (asks, has) = (amount(task), amount(has));
-    let text = format!("each task requests {asks}, but this machine has {has} for tasks");
+    let (requested, available) = (amount(task), amount(available));
+    let text =
+        format!("each task requests {requested}, but this machine has {available} for tasks");
     Err(LocalError::invalid(text)
         .next("request less (`resources` in a job file, or --cpu, --memory and --disk), or select a larger cluster with --api"))
 }

@@ -16,28 +16,28 @@ use crate::RunObserver;
 use crate::directory::{RunDir, open_lock};
 use crate::units;
 
-/// What finished runs may take on the disk together, and how long they are kept.
-const KEEP_BYTES: u64 = 1 << 30;
-const KEEP_TIME: Duration = Duration::from_secs(90 * 24 * 3_600);
-/// A run that begins sets 16 MiB aside for what it has to keep, and needs some for all else.
-const NEEDED: u64 = 24 << 20;
-/// With less free than this, what runs waits for room.
-const FULL: u64 = 1 << 20;
-/// How often is looked for that.
-const LOOK: Duration = Duration::from_secs(2);
-/// The list of what was removed begins anew when it is longer.
-const NOTED_MAX: u64 = 1 << 20;
+/// Maximum total disk usage of finished runs, in bytes.
+const RETAINED_BYTES_MAX: u64 = 1 << 30;
+const RETENTION_PERIOD: Duration = Duration::from_secs(90 * 24 * 3_600);
+/// Free bytes needed to start a run: a 16 MiB reserve for data that it must store, plus headroom.
+const START_FREE_BYTES: u64 = 24 << 20;
+/// Below this many free bytes, running work waits for disk space.
+const DISK_FULL_BYTES: u64 = 1 << 20;
+/// Poll interval of the full-disk check.
+const DISK_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The removal log is truncated once it exceeds this many bytes.
+const REMOVAL_LOG_MAX: u64 = 1 << 20;
 
 impl RunDir {
-    /// Removes finished runs that are too old, or too many for the disk. What cannot be removed stays; another run tries again.
+    /// Removes finished runs that exceed the age or size limit. If a removal fails, a later run retries it.
     pub fn prune(&self) {
-        // This one has changed since it was measured.
+        // This run's cached size is stale.
         let _ = std::fs::remove_file(self.dir.join("size"));
         let mut bytes = 0;
         for (n, (used, dir)) in self.finished().into_iter().enumerate() {
-            bytes += measured(&dir);
-            let is_old = used.elapsed().is_ok_and(|age| age > KEEP_TIME);
-            if n > 0 && (is_old || bytes > KEEP_BYTES) {
+            bytes += cached_size(&dir);
+            let is_old = used.elapsed().is_ok_and(|age| age > RETENTION_PERIOD);
+            if n > 0 && (is_old || bytes > RETAINED_BYTES_MAX) {
                 self.remove(&dir);
             }
         }
@@ -48,46 +48,50 @@ impl RunDir {
         {
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
             let path = entry.path();
-            // It tells of runs that are gone by then.
-            if path.extension() == Some(crate::group::EXTENSION.as_ref()) && age() > Some(KEEP_TIME)
+            // A group file this old refers to runs that have been removed.
+            if path.extension() == Some(crate::group::EXTENSION.as_ref())
+                && age() > Some(RETENTION_PERIOD)
             {
                 let _ = std::fs::remove_file(path);
             }
         }
     }
 
-    /// Whether the next run of its content is to have another directory: all runs in one make room together.
+    /// Whether the next run of this content needs a new directory, because all runs in one
+    /// directory are pruned together.
     pub(crate) fn is_full(&self) -> bool {
-        self.job().is_some() && !self.is_unfinished() && measured(&self.dir) > KEEP_BYTES / 16
+        self.job().is_some()
+            && !self.is_unfinished()
+            && cached_size(&self.dir) > RETAINED_BYTES_MAX / 16
     }
 
-    /// Whether nobody is likely to go on with an interrupted run: a later one has its name.
+    /// Whether an interrupted run is unlikely to be resumed, because a newer run has its name.
     fn is_abandoned(&self, newest: &BTreeMap<String, String>) -> bool {
-        let is_passed = self
+        let is_superseded = self
             .job()
             .is_some_and(|(id, name)| newest.get(&name) > Some(&id));
-        is_passed && !self.is_locked() && !prism_daemon::still_runs(&self.data())
+        is_superseded && !self.is_locked() && !prism_daemon::still_runs(&self.data())
     }
 
-    /// What is free where runs are kept.
+    /// Free bytes on the file system that stores the runs.
     fn free(&self) -> Option<u64> {
         let places = [&self.dir, &self.root];
         let disk = places
             .into_iter()
             .find_map(|place| prism_daemon::Disk::of(place))?;
-        // A ramfs tells no size.
+        // A ramfs reports no size.
         (disk.bytes.total > 0).then_some(disk.bytes.free)
     }
 
-    /// Refuses a run for which there is no room: it would wait for some without a word.
+    /// Checks the free space before a run, which would otherwise wait for space silently.
     ///
     /// # Errors
-    /// When there is less than it needs.
-    pub fn has_room(&self) -> Result<(), LocalError> {
-        match self.free().filter(|free| *free < NEEDED) {
+    /// Fails if there is less than a run needs.
+    pub fn check_free_space(&self) -> Result<(), LocalError> {
+        match self.free().filter(|free| *free < START_FREE_BYTES) {
             None => Ok(()),
             Some(free) => {
-                let (free, needed) = (units::size(free), units::size(NEEDED));
+                let (free, needed) = (units::size(free), units::size(START_FREE_BYTES));
                 let place = self.root.display();
                 let text =
                     format!("the disk is full: {place} has {free} left, and a run needs {needed}");
@@ -97,12 +101,12 @@ impl RunDir {
         }
     }
 
-    /// Says so whenever the disk gets full while a run goes on, and when it goes on. For ever.
-    pub async fn tell_when_full(&self, out: &impl RunObserver) {
+    /// Reports each time the disk fills up or has space again during a run. Never returns.
+    pub async fn report_disk_full(&self, out: &impl RunObserver) {
         let mut was_full = false;
         loop {
-            tokio::time::sleep(LOOK).await;
-            let is_full = self.free().is_some_and(|free| free < FULL);
+            tokio::time::sleep(DISK_POLL_INTERVAL).await;
+            let is_full = self.free().is_some_and(|free| free < DISK_FULL_BYTES);
             match (was_full, is_full) {
                 (false, true) => out.note(&format!(
                     "the disk is full: waiting for free space in {}",
@@ -115,27 +119,27 @@ impl RunDir {
         }
     }
 
-    /// Where there is less than a run needs, removes finished runs until there is enough, the oldest first; none where all of them would not do.
-    /// Answers how many it were.
-    pub fn make_room(&self) -> u64 {
-        let lacks = || NEEDED.saturating_sub(self.free().unwrap_or(NEEDED));
-        if lacks() == 0 {
+    /// Removes finished runs, oldest first, until a new run has enough space. Removes none if all
+    /// of them would not free enough. Returns the number removed.
+    pub fn reclaim_space(&self) -> u64 {
+        let shortfall = || START_FREE_BYTES.saturating_sub(self.free().unwrap_or(START_FREE_BYTES));
+        if shortfall() == 0 {
             return 0;
         }
         let others = self.finished().into_iter().rev().map(|(_, dir)| dir);
         let others: Vec<PathBuf> = others.filter(|dir| *dir != self.dir).collect();
-        if others.iter().map(|dir| size_of(dir)).sum::<u64>() < lacks() {
+        if others.iter().map(|dir| disk_usage(dir)).sum::<u64>() < shortfall() {
             return 0;
         }
         let mut removed = 0;
-        for dir in others.iter().take_while(|_| lacks() > 0) {
+        for dir in others.iter().take_while(|_| shortfall() > 0) {
             self.remove(dir);
             removed += 1;
         }
         removed
     }
 
-    /// The finished and the abandoned runs, and when each last ran, the newest first.
+    /// Lists finished and abandoned runs with the time that each last ran, newest first.
     fn finished(&self) -> Vec<(SystemTime, PathBuf)> {
         let entries = std::fs::read_dir(&self.root)
             .into_iter()
@@ -156,18 +160,20 @@ impl RunDir {
         });
         let mut finished: Vec<_> = all
             .iter()
-            .filter_map(|home| {
-                let lock = std::fs::symlink_metadata(home.dir.join("lock")).ok()?;
-                let may_go = !home.dir.join("unfinished").exists() || home.is_abandoned(&newest);
-                // Who only reads a run writes its lock too.
+            .filter_map(|run_dir| {
+                let lock = std::fs::symlink_metadata(run_dir.dir.join("lock")).ok()?;
+                let is_removable =
+                    !run_dir.dir.join("unfinished").exists() || run_dir.is_abandoned(&newest);
+                // Reading a run also updates its lock's mtime, so use the earlier of the two times.
                 let (used, ran) = (
                     lock.modified().ok()?,
-                    home.dir
+                    run_dir
+                        .dir
                         .join("job")
                         .metadata()
                         .and_then(|job| job.modified()),
                 );
-                may_go.then_some((ran.map_or(used, |ran| ran.min(used)), home.dir.clone()))
+                is_removable.then_some((ran.map_or(used, |ran| ran.min(used)), run_dir.dir.clone()))
             })
             .collect();
         finished.sort();
@@ -176,92 +182,93 @@ impl RunDir {
     }
 
     pub(crate) fn remove(&self, dir: &Path) {
-        // Held over the removal, so that no run begins in a directory that vanishes.
+        // Hold the lock during removal, so that no run starts in a directory being deleted.
         let Ok(lock) = open_lock(dir) else { return };
         if lock.try_lock().is_err() {
             return;
         }
         let job = std::fs::read_to_string(dir.join("job")).unwrap_or_default();
-        let noted = self.root.join("removed");
-        let is_long = std::fs::metadata(&noted).is_ok_and(|meta| meta.len() > NOTED_MAX);
+        let log = self.root.join("removed");
+        let is_long = std::fs::metadata(&log).is_ok_and(|meta| meta.len() > REMOVAL_LOG_MAX);
         let mut options = OpenOptions::new();
         options.create(true).mode(0o600);
         match is_long {
             true => options.write(true).truncate(true),
             false => options.append(true),
         };
-        // Without the note it is only not said what became of it.
+        // If this fails, later lookups only lose the explanation.
         let _ = options
-            .open(noted)
+            .open(log)
             .and_then(|mut file| file.write_all(job.as_bytes()));
         let _ = std::fs::remove_dir_all(dir);
     }
 }
 
-/// Whether other runs of the same content are kept with that of a job.
+/// Whether the job shares its directory with other runs of the same content.
 pub fn shares_directory(id: &str) -> bool {
-    RunDir::of_job(id).is_some_and(|home| home.has_run(id) || !home.earlier_views().is_empty())
+    RunDir::of_job(id)
+        .is_some_and(|run_dir| run_dir.has_earlier_job(id) || !run_dir.earlier_views().is_empty())
 }
 
-/// Takes such a run out of the lists, once its node has removed it.
+/// Removes a run in a shared directory from the listings, after its node has deleted it.
 ///
 /// # Errors
-/// When its directory cannot be changed.
+/// Fails if the directory cannot be modified.
 pub fn forget(id: &str) -> Result<(), LocalError> {
-    RunDir::of_job(id).map_or(Ok(()), |home| {
-        home.forget(id).map_err(|e| home.fail("change", &e))
+    RunDir::of_job(id).map_or(Ok(()), |run_dir| {
+        run_dir.forget(id).map_err(|e| run_dir.fail("change", &e))
     })
 }
 
-/// Removes a run that has its directory to itself.
+/// Removes a run that is the only one in its directory.
 ///
 /// # Errors
-/// When it goes on, or its files stay.
+/// Fails if the run is active or its files cannot be deleted.
 pub fn remove(id: &str) -> Result<(), LocalError> {
-    let refuse = |why: String| LocalError::file(why).because(Reason::WrongState);
-    let home = RunDir::of_job(id).ok_or_else(|| refuse(format!("run {id} no longer exists")))?;
-    // Held over the removal, so that no run begins in a directory that vanishes.
-    let lock = open_lock(&home.dir)
+    let reject = |why: String| LocalError::file(why).because(Reason::WrongState);
+    let run_dir = RunDir::of_job(id).ok_or_else(|| reject(format!("run {id} no longer exists")))?;
+    // Hold the lock during removal, so that no run starts in a directory being deleted.
+    let lock = open_lock(&run_dir.dir)
         .ok()
         .filter(|lock| lock.try_lock().is_ok());
-    if lock.is_none() || prism_daemon::still_runs(&home.data()) {
+    if lock.is_none() || prism_daemon::still_runs(&run_dir.data()) {
         return Err(
-            refuse(format!("run {id} is still active")).next(format!("prismctl job cancel {id}"))
+            reject(format!("run {id} is still active")).next(format!("prismctl job cancel {id}"))
         );
     }
-    std::fs::remove_dir_all(&home.dir)
-        .map_err(|e| LocalError::file(format!("cannot remove {}: {e}", home.dir.display())))
+    std::fs::remove_dir_all(&run_dir.dir)
+        .map_err(|e| LocalError::file(format!("cannot remove {}: {e}", run_dir.dir.display())))
 }
 
-/// Whether the run of a job of this name or id was removed to make room.
+/// Whether retention removed the run with this job name or ID.
 pub fn was_removed(job: &str) -> bool {
-    let noted = crate::dirs::state().map(|state| state.join("run/removed"));
-    let noted = noted.and_then(|path| std::fs::read_to_string(path).ok());
-    let mut lines = noted.iter().flat_map(|text| text.lines());
+    let log = crate::dirs::state().map(|state| state.join("run/removed"));
+    let log = log.and_then(|path| std::fs::read_to_string(path).ok());
+    let mut lines = log.iter().flat_map(|text| text.lines());
     lines.any(|line| {
         line.split_once(' ')
             .is_some_and(|(id, name)| job == id || job == name)
     })
 }
 
-/// What a run takes on the disk; kept beside it, because there may be thousands.
-fn measured(dir: &Path) -> u64 {
-    let kept = dir.join("size");
-    let known = std::fs::read_to_string(&kept).ok();
-    known
+/// A run's disk usage, cached in its directory because there may be thousands of runs.
+fn cached_size(dir: &Path) -> u64 {
+    let cache_file = dir.join("size");
+    let cached = std::fs::read_to_string(&cache_file).ok();
+    cached
         .and_then(|text| text.trim().parse().ok())
         .unwrap_or_else(|| {
-            let size = size_of(dir);
-            let _ = std::fs::write(kept, size.to_string());
+            let size = disk_usage(dir);
+            let _ = std::fs::write(cache_file, size.to_string());
             size
         })
 }
 
-/// What a directory takes on the disk.
-fn size_of(dir: &Path) -> u64 {
+/// A directory's recursive disk usage, in bytes.
+fn disk_usage(dir: &Path) -> u64 {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let sizes = entries.map(|entry| match entry.metadata() {
-        Ok(meta) if meta.is_dir() => size_of(&entry.path()),
+        Ok(meta) if meta.is_dir() => disk_usage(&entry.path()),
         Ok(meta) => meta.blocks() * 512,
         Err(_) => 0,
     });
@@ -273,37 +280,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_old_and_large_finished_runs_that_nobody_uses_are_removed() {
+    fn pruning_removes_only_unused_runs_over_the_age_or_size_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let homes: Vec<RunDir> = (0..40)
-            .map(|i| RunDir::beneath(dir.path().to_owned(), &format!("{i:064x}")[48..]))
+        let run_dirs: Vec<RunDir> = (0..40)
+            .map(|i| RunDir::under(dir.path().to_owned(), &format!("{i:064x}")[48..]))
             .collect();
         let mut held = None;
-        for (i, home) in homes.iter().enumerate() {
-            let lock = home.lock().unwrap();
-            home.note_job(&format!("job-{i}").parse().unwrap(), "1");
+        for (i, run_dir) in run_dirs.iter().enumerate() {
+            let lock = run_dir.lock().unwrap();
+            run_dir.record_job(&format!("job-{i}").parse().unwrap(), "1");
             let age = Duration::from_secs(3 * 24 * 3_600 * (39 - i as u64));
             let at = SystemTime::now() - age;
-            open_lock(&home.dir).unwrap().set_modified(at).unwrap();
+            open_lock(&run_dir.dir).unwrap().set_modified(at).unwrap();
             if i == 0 {
                 held = Some(lock);
             }
             if i == 1 {
-                home.mark_unfinished("x").unwrap();
+                run_dir.mark_unfinished("x").unwrap();
             }
         }
-        let left = || (0..40).filter(|i| homes[*i].dir.exists());
-        homes[39].prune();
+        let left = || (0..40).filter(|i| run_dirs[*i].dir.exists());
+        run_dirs[39].prune();
         assert!(left().eq([0, 1].into_iter().chain(10..40)), "too old");
-        std::fs::write(homes[20].dir.join("size"), KEEP_BYTES.to_string()).unwrap();
-        homes[39].prune();
+        std::fs::write(
+            run_dirs[20].dir.join("size"),
+            RETAINED_BYTES_MAX.to_string(),
+        )
+        .unwrap();
+        run_dirs[39].prune();
         assert!(left().eq([0, 1].into_iter().chain(21..40)), "too large");
-        let noted = std::fs::read_to_string(dir.path().join("removed")).unwrap();
-        assert!(noted.contains("1 job-2\n"), "{noted}");
-        homes[38].note_job(&"job-1".parse().unwrap(), "2");
-        homes[39].prune();
+        let log = std::fs::read_to_string(dir.path().join("removed")).unwrap();
+        assert!(log.contains("1 job-2\n"), "{log}");
+        run_dirs[38].record_job(&"job-1".parse().unwrap(), "2");
+        run_dirs[39].prune();
         assert!(
-            !homes[1].dir.exists(),
+            !run_dirs[1].dir.exists(),
             "interrupted, and passed by a later one"
         );
         drop(held);

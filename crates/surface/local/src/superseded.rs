@@ -95,7 +95,7 @@ pub fn runs_here(file: &JobSpec) -> Vec<JobView> {
         let mut view = home.view()?;
         // One that was interrupted ended when it was last seen.
         if view["finished"].is_null() {
-            view["finished"] = serde_json::json!(home.viewed());
+            view["finished"] = serde_json::json!(home.view_modified());
         }
         Some(view)
     };

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use prism_types::TimeMs;
 
-/// `950 B`, `1.5 KiB`, `23 GiB`.
+/// Formats a byte count in binary units: `950 B`, `1.5 KiB`, `23 GiB`.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {

@@ -37,7 +37,7 @@ pub(crate) async fn run(
         config,
         settings.join.clone(),
         options.worker,
-        signals.asked(),
+        signals.requested(),
         ready,
     )
     .await;

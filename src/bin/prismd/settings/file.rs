@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::etcd::{self, StoreFile};
 use crate::issuer::{self, IssuerFile};
 use crate::keep;
-use crate::places::beside;
+use crate::places::resolve_config_path;
 
 /// The keys of the configuration file.
 #[derive(Debug, Default, Deserialize)]
@@ -161,7 +161,7 @@ pub(super) fn read_file(path: &Path) -> Result<File, String> {
         &mut file.guests.microvm_modules,
     ];
     for named in paths.into_iter().flatten() {
-        *named = beside(folder, named);
+        *named = resolve_config_path(folder, named);
     }
     Ok(file)
 }

@@ -10,49 +10,49 @@ use crate::places::data_dir;
 
 const HOW_TO_START: &str = "choose how to start: `prismd dev` to try Prism, `prismd --bootstrap` to create a cluster, `prismd --join=SERVER:4200` to add a server, or `prismd --role=worker --join=SERVER:4200` to add a worker; in a configuration file, use keys such as `bootstrap = true`";
 
-/// How the node lives.
+/// How the node starts. Except in `Dev`, running work outlives the daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// What it runs ends with it.
+    /// A development node. Its work stops when it exits.
     Dev,
-    /// What it runs goes on without it.
+    /// A server that creates its own cluster.
     Bootstrap,
-    /// One of several servers; what it runs goes on without it.
+    /// A server that joins an existing cluster.
     Join,
-    /// One of several that found a cluster together; what it runs goes on without it.
+    /// One of several servers that bootstrap a cluster together.
     Expect,
-    /// It runs work for a server; what it runs goes on without it.
+    /// A node that only runs work for the servers.
     Worker,
 }
 
 impl Args {
-    /// From what the parser found.
-    pub(crate) fn read(found: &clap::ArgMatches) -> Result<Self, clap::Error> {
-        let mut args: Self = clap::FromArgMatches::from_arg_matches(found)?;
+    /// Builds the arguments from clap's matches.
+    pub(crate) fn read(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+        let mut args: Self = clap::FromArgMatches::from_arg_matches(matches)?;
         args.bootstrap_is_default =
-            found.value_source("bootstrap") == Some(clap::parser::ValueSource::EnvVariable);
+            matches.value_source("bootstrap") == Some(clap::parser::ValueSource::EnvVariable);
         Ok(args)
     }
 
-    /// Whether it is to begin a cluster of its own.
+    /// Whether the node should create its own cluster.
     fn bootstraps(&self, file: &File) -> bool {
-        let file_begins = file.join.is_some()
+        let file_sets_mode = file.join.is_some()
             || file.bootstrap_expect.is_some()
             || file.role.as_deref() == Some("worker");
-        let gives_way = self.bootstrap_is_default && (self.begins() || file_begins);
-        (self.bootstrap && !gives_way) || (file.bootstrap == Some(true) && !self.begins())
+        let is_overridden = self.bootstrap_is_default && (self.sets_mode() || file_sets_mode);
+        (self.bootstrap && !is_overridden) || (file.bootstrap == Some(true) && !self.sets_mode())
     }
 
-    /// Whether the command line or the environment says how to begin, which counts above `bootstrap` of the file.
-    fn begins(&self) -> bool {
+    /// Whether the command line or environment selects a mode, which overrides `bootstrap` in the file.
+    fn sets_mode(&self) -> bool {
         self.command.is_some()
             || self.join.is_some()
             || self.bootstrap_expect.is_some()
             || self.role.as_deref() == Some("worker")
     }
 
-    /// How the node lives, and the servers that it is told of. A data directory that is named goes on as what it was.
-    pub(super) fn how(&self, file: &File) -> Result<(Mode, Vec<String>), String> {
+    /// Resolves the mode and the servers to join. An explicit data directory resumes in its previous role.
+    pub(super) fn resolve_mode(&self, file: &File) -> Result<(Mode, Vec<String>), String> {
         let bootstrap = self.bootstraps(file);
         let role = self.role.as_ref().or(file.role.as_ref());
         let role = role
@@ -60,14 +60,14 @@ impl Args {
             .transpose()?;
         let worker = role.as_deref() == Some("worker");
         let join = self.join.as_deref().or(file.join.as_deref());
-        let named = self.data_dir.clone().or(file.data_dir.clone());
-        let data = match named {
+        let explicit = self.data_dir.clone().or(file.data_dir.clone());
+        let data = match explicit {
             None => data_dir(None, Mode::Worker).ok().filter(|_| worker),
-            named => Some(data_dir(named, Mode::Worker)?),
+            explicit => Some(data_dir(explicit, Mode::Worker)?),
         };
-        let was = data.as_deref().and_then(prism_daemon::started_as);
-        let begins = self.command.is_some() || bootstrap;
-        // A founder is replaced by a machine with the same settings, and a token of the cluster that is there by now.
+        let previous_role = data.as_deref().and_then(prism_daemon::started_as);
+        let creates_cluster = self.command.is_some() || bootstrap;
+        // A replacement for a founding server has the same settings, but a join token for the existing cluster.
         let token_file = self.token_file.as_ref().or(file.token_file.as_ref());
         let has_join_token = || {
             token_file.is_some_and(|path| {
@@ -78,14 +78,14 @@ impl Args {
             .bootstrap_expect
             .or(file.bootstrap_expect)
             .filter(|_| !has_join_token());
-        let mode = match (expected, was) {
-            (Some(n), _) => expect_mode(n, begins || worker, join.is_some())?,
-            (None, Some(StartedAs::Worker)) if !begins && role.is_none() => Mode::Worker,
-            (None, Some(StartedAs::Server)) if !begins && !worker && join.is_none() => {
+        let mode = match (expected, previous_role) {
+            (Some(n), _) => expect_mode(n, creates_cluster || worker, join.is_some())?,
+            (None, Some(StartedAs::Worker)) if !creates_cluster && role.is_none() => Mode::Worker,
+            (None, Some(StartedAs::Server)) if !creates_cluster && !worker && join.is_none() => {
                 Mode::Bootstrap
             }
             (None, None)
-                if !begins
+                if !creates_cluster
                     && !worker
                     && join.is_none()
                     && let Some(data) = &data =>
@@ -97,16 +97,16 @@ impl Args {
             }
             (None, _) => mode(self.command.as_ref(), bootstrap, worker, join.is_some())?,
         };
-        let founds = || {
+        let is_fresh = || {
             let data = data_dir(self.data_dir.clone().or(file.data_dir.clone()), mode);
             data.is_ok_and(|data| prism_daemon::started_as(&data).is_none())
         };
-        if mode == Mode::Bootstrap && join.is_none() && has_join_token() && founds() {
+        if mode == Mode::Bootstrap && join.is_none() && has_join_token() && is_fresh() {
             return Err("these settings would create a new cluster, but --token-file contains a join token for an existing one; to join it, set --join (PRISM_JOIN), plus --role=worker (PRISM_ROLE) for a worker".to_owned());
         }
-        match (join, was) {
+        match (join, previous_role) {
             (None, Some(StartedAs::Worker)) => Ok((mode, Vec::new())),
-            // The first server is told where the others are now, and its unit file still says how it began.
+            // The first server may be given `--join` while its unit file still has `--bootstrap`.
             (Some(_), Some(StartedAs::Server)) if mode == Mode::Bootstrap => {
                 Ok((Mode::Join, servers(join, Mode::Join)?))
             }
@@ -115,14 +115,14 @@ impl Args {
     }
 }
 
-/// How the node lives, as the command line says.
+/// Selects the mode from the subcommand and flags.
 fn mode(
-    verb: Option<&DaemonCommand>,
+    command: Option<&DaemonCommand>,
     bootstrap: bool,
     worker: bool,
     joins: bool,
 ) -> Result<Mode, String> {
-    match (verb, bootstrap) {
+    match (command, bootstrap) {
         (None, false) if joins && !worker => Ok(Mode::Join),
         (None, false) if worker => Ok(Mode::Worker),
         (Some(DaemonCommand::Server(_) | DaemonCommand::End { .. } | DaemonCommand::Purge { .. } | DaemonCommand::Manual { .. }), _) => {
@@ -136,9 +136,9 @@ fn mode(
     }
 }
 
-/// The same when several servers are to found a cluster together.
-fn expect_mode(servers: u16, other: bool, joins: bool) -> Result<Mode, String> {
-    if other {
+/// Validates the flags for `--bootstrap-expect`, with which several servers create a cluster together.
+fn expect_mode(servers: u16, has_other_mode: bool, joins: bool) -> Result<Mode, String> {
+    if has_other_mode {
         return Err("--bootstrap-expect cannot be used with `dev`, --bootstrap or --role=worker: it starts one of the initial servers of a new cluster".to_owned());
     }
     if !(1..=7).contains(&servers) {
@@ -152,10 +152,10 @@ fn expect_mode(servers: u16, other: bool, joins: bool) -> Result<Mode, String> {
     Ok(Mode::Expect)
 }
 
-/// Whether there is anything to be strict about.
-pub(super) fn strict(asked: bool, mode: Mode) -> Result<(), String> {
+/// Checks that `--strict-join` applies to the mode.
+pub(super) fn check_strict_join(enabled: bool, mode: Mode) -> Result<(), String> {
     match mode {
-        _ if !asked => Ok(()),
+        _ if !enabled => Ok(()),
         Mode::Join | Mode::Worker => Ok(()),
         Mode::Expect => Err("--strict-join cannot be used with --bootstrap-expect, which already waits for every listed server".to_owned()),
         Mode::Dev | Mode::Bootstrap => Err("--strict-join requires --join".to_owned()),

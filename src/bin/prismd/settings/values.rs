@@ -42,8 +42,9 @@ pub(super) fn public_url(given: Option<String>) -> Result<Option<prism_server::P
 }
 
 pub(super) fn origins(given: &[String]) -> Result<Vec<prism_daemon::CorsOrigin>, String> {
-    let said = given.iter().filter(|text| !text.trim().is_empty());
-    said.map(|text| text.parse().map_err(|why| format!("--cors-origins: {why}")))
+    let non_empty = given.iter().filter(|text| !text.trim().is_empty());
+    non_empty
+        .map(|text| text.parse().map_err(|why| format!("--cors-origins: {why}")))
         .collect()
 }
 
@@ -62,7 +63,7 @@ pub(super) fn log_json(given: Option<String>) -> Result<bool, String> {
     Ok(one_of("--log-format", &format, &["text", "json"])? == "json")
 }
 
-/// The share of memory in use above which nothing new is started.
+/// Validates the fraction of memory in use above which no new work starts.
 pub(super) fn threshold(given: Option<f64>) -> Result<f64, String> {
     let threshold = given.unwrap_or(0.8);
     if (0.0..=1.0).contains(&threshold) {
@@ -73,7 +74,7 @@ pub(super) fn threshold(given: Option<f64>) -> Result<f64, String> {
     ))
 }
 
-/// The labels of the file, and those of the command line above them.
+/// Merges command-line labels into those from the file, overriding them.
 pub(super) fn labels(mut all: Labels, given: Option<&str>) -> Result<Labels, String> {
     let pairs = given.unwrap_or_default().split(',');
     for pair in pairs.filter(|p| !p.is_empty()) {
@@ -96,7 +97,7 @@ pub(super) fn time_or_never(flag: &str, given: &str) -> Result<Option<Duration>,
     }
 }
 
-/// The token in a file; `None` when there is no such file, as after it was removed from a machine that has joined.
+/// Reads a token file. Returns `None` if it is missing, as it may be deleted once the node has joined.
 pub(super) fn token<T: std::str::FromStr<Err = String>>(path: &Path) -> Result<Option<T>, String> {
     match std::fs::read_to_string(path) {
         Ok(text) => match text.parse() {
@@ -108,19 +109,19 @@ pub(super) fn token<T: std::str::FromStr<Err = String>>(path: &Path) -> Result<O
     }
 }
 
-pub(crate) fn one_of(what: &str, given: &str, known: &[&str]) -> Result<String, String> {
+pub(crate) fn one_of(flag: &str, given: &str, known: &[&str]) -> Result<String, String> {
     if known.contains(&given) {
         return Ok(given.to_owned());
     }
     let hint = nearest(given, known.iter().copied())
         .map_or_else(String::new, |n| format!("; did you mean {n:?}"));
     Err(format!(
-        "{what}: {given:?} is not one of {}{hint}",
+        "{flag}: {given:?} is not one of {}{hint}",
         known.join(", ")
     ))
 }
 
-/// The files of a certificate for the API.
+/// Validates the combination of TLS files for the API.
 pub(super) fn tls_files(
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,

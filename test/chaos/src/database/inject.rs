@@ -6,16 +6,16 @@ use anyhow::{Result, ensure};
 use prism_e2e::chaos::Random;
 
 use super::{DatabaseFault, service};
-use crate::fault::{hold, kill, leader, mended};
+use crate::fault::{heal_after_drop, hold, kill, leader};
 use crate::operator::eventually;
-use crate::site::Site;
+use crate::site::TestCluster;
 use crate::stateful::StatefulLoad;
 
 impl DatabaseFault {
     /// Injects, holds and reverts the fault. Returns the name of the affected node.
     pub(crate) fn inject(
         self,
-        site: &mut Site,
+        site: &mut TestCluster,
         load: &StatefulLoad,
         random: &mut Random,
     ) -> Result<String> {
@@ -26,11 +26,11 @@ impl DatabaseFault {
         let name = site.members[target].name.clone();
         let operator = &load.operator;
         match self {
-            Self::Update => service::apply(operator, random.number())?,
+            Self::Update => service::apply(operator, random.next_u64())?,
             Self::UpdateKillLeader | Self::UpdateKillDaemon => {
-                service::apply(operator, random.number())?;
+                service::apply(operator, random.next_u64())?;
                 // The rollout takes at least two seconds: one to stop, and one for `min_healthy`.
-                std::thread::sleep(random.moment(1_800));
+                std::thread::sleep(random.duration_below(1_800));
                 kill(site, random, target)?;
             }
             Self::Drain => {
@@ -44,17 +44,17 @@ impl DatabaseFault {
                 site.members[target].start(&[])?;
             }
             Self::Partition | Self::PartitionUpdate => {
-                site.split(&[target])?;
+                site.partition(&[target])?;
                 eventually("the node to go offline", || {
                     let state = &operator.get("node", &name)?["state"];
                     ensure!(state == "OFFLINE", "{name} is {state}");
                     Ok(())
                 })?;
                 if self == Self::PartitionUpdate {
-                    service::apply(operator, random.number())?;
+                    service::apply(operator, random.next_u64())?;
                 }
                 hold(random);
-                mended(site)?;
+                heal_after_drop(site)?;
             }
             Self::FullDisk => fill_disk(site, load, random)?,
         }
@@ -62,7 +62,7 @@ impl DatabaseFault {
     }
 }
 
-fn fill_disk(site: &Site, load: &StatefulLoad, random: &mut Random) -> Result<()> {
+fn fill_disk(site: &TestCluster, load: &StatefulLoad, random: &mut Random) -> Result<()> {
     let disk = &site.members[load.node].disk;
     let errors = || load.rows.disk_errors.load(Ordering::Relaxed);
     let before = errors();

@@ -10,28 +10,28 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::http::Api;
-use crate::place::Place;
 use crate::procs::{self, Process};
 use crate::program::{Output, Running};
-use crate::server::api_of;
-use crate::wait::{LIMIT, until};
+use crate::server::api_from_context;
+use crate::test_env::TestEnv;
+use crate::wait::{TIMEOUT, until};
 
-/// A daemon and the place where it lives.
+/// A `prismd` process and its test environment.
 #[derive(Debug)]
 pub struct Daemon {
-    // Dropped first, so that the place is quiet when it is removed.
+    // Dropped first, so that the process stops before its directory is removed.
     running: Option<Running>,
     api: Api,
     data: PathBuf,
     env: Vec<(String, OsString)>,
-    /// Where it lives.
-    pub place: Place,
+    /// The daemon's test environment.
+    pub place: TestEnv,
 }
 
 impl Daemon {
-    /// One that does not run yet.
+    /// Creates a daemon without starting it.
     pub fn new() -> Self {
-        let place = Place::new();
+        let place = TestEnv::new();
         Self {
             running: None,
             api: Api {
@@ -44,28 +44,28 @@ impl Daemon {
         }
     }
 
-    /// The same with its data elsewhere.
+    /// Overrides the data directory.
     #[must_use]
     pub fn with_data(mut self, data: &Path) -> Self {
         self.data = data.to_owned();
         self
     }
 
-    /// The same with a variable in its environment.
+    /// Adds an environment variable.
     #[must_use]
     pub fn with_env(mut self, name: &str, value: impl Into<OsString>) -> Self {
         self.env.push((name.to_owned(), value.into()));
         self
     }
 
-    /// Where it keeps its data.
+    /// The data directory.
     pub fn data(&self) -> &Path {
         &self.data
     }
 
     fn launch(&self) -> Running {
-        // What an earlier one wrote is of no use any more.
-        let _ = fs::remove_file(self.contexts());
+        // Remove the stale context of the previous start.
+        let _ = fs::remove_file(self.contexts_path());
         let mut command = self.place.command("prismd");
         command
             .args(["dev", "--api=127.0.0.1:0", "--data-dir"])
@@ -74,24 +74,24 @@ impl Daemon {
         self.place.launch(command)
     }
 
-    fn contexts(&self) -> PathBuf {
+    fn contexts_path(&self) -> PathBuf {
         self.place.path().join("config/prism/contexts.toml")
     }
 
-    /// Starts it and waits until it takes work.
+    /// Starts the daemon and waits until it is ready.
     ///
     /// # Errors
-    /// When it ends before, or does not take work in time; with what it printed.
+    /// Returns its output if it exits or is not ready in time.
     pub fn start(&mut self) -> Result<()> {
         let mut running = self.launch();
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             if let Some(api) = self.ready() {
                 self.api = api;
                 self.running = Some(running);
                 return Ok(());
             }
-            if running.is_over() || began.elapsed() > LIMIT {
+            if running.has_exited() || started.elapsed() > TIMEOUT {
                 bail!(
                     "prismd did not start: {}{}",
                     running.stdout(),
@@ -103,31 +103,31 @@ impl Daemon {
     }
 
     fn ready(&self) -> Option<Api> {
-        let api = api_of(&fs::read_to_string(self.contexts()).ok()?)?;
+        let api = api_from_context(&fs::read_to_string(self.contexts_path()).ok()?)?;
         let health = api.try_send("GET", "/health", &[], b"").ok()?;
         let view: Value = serde_json::from_slice(&health.body).ok()?;
         (health.status == 200 && view["ready"] == true).then_some(api)
     }
 
-    /// Starts it although it cannot be; what it said when it ended.
+    /// Starts the daemon, expecting startup to fail, and returns its output.
     ///
     /// # Panics
-    /// When it does not end.
-    pub fn start_refused(&self) -> Output {
-        self.launch().wait(LIMIT)
+    /// If it does not exit.
+    pub fn start_expecting_failure(&self) -> Output {
+        self.launch().wait(TIMEOUT)
     }
 
-    /// Its API, with the token of the context that it wrote last.
+    /// An API client with the token from the daemon's latest context.
     pub fn api(&self) -> &Api {
         &self.api
     }
 
-    /// Whether it runs.
+    /// Whether the daemon is running.
     pub fn is_up(&mut self) -> bool {
-        self.running.as_mut().is_some_and(|r| !r.is_over())
+        self.running.as_mut().is_some_and(|r| !r.has_exited())
     }
 
-    /// What it printed on standard error since its last start.
+    /// Standard error output since the last start.
     pub fn stderr(&self) -> String {
         self.running
             .as_ref()
@@ -135,37 +135,37 @@ impl Daemon {
             .unwrap_or_default()
     }
 
-    /// Waits until it ends by itself.
+    /// Waits for the daemon to exit on its own.
     ///
     /// # Panics
-    /// When it does not, or does not run.
-    pub fn ended(&mut self) -> Output {
-        self.running.take().expect("it runs").wait(LIMIT)
+    /// On timeout, or if it was not started.
+    pub fn wait_for_exit(&mut self) -> Output {
+        self.running.take().expect("it runs").wait(TIMEOUT)
     }
 
-    /// `kill -9` of the daemon alone.
+    /// Sends SIGKILL to the daemon but not its children.
     pub fn kill(&mut self) {
         if let Some(running) = self.running.take() {
             procs::kill(running.pid());
-            running.wait(LIMIT);
+            running.wait(TIMEOUT);
         }
     }
 
-    /// Its supervisor.
+    /// Waits for the supervisor process and returns it.
     ///
     /// # Panics
-    /// When there is none for a long time.
+    /// On timeout.
     pub fn supervisor(&self) -> Process {
         until("a supervisor", || procs::supervisor(&self.data))
     }
 
-    /// `kill -9` of the supervisor alone; what it ran at that moment.
+    /// Sends SIGKILL to the supervisor only, and returns the processes that this orphans.
     ///
     /// # Panics
-    /// When there is none, or it does not die.
+    /// If there is no supervisor, or it does not die.
     pub fn kill_supervisor(&self) -> Vec<Process> {
         let supervisor = self.supervisor();
-        let orphans = procs::beneath(supervisor.pid);
+        let orphans = procs::descendants(supervisor.pid);
         procs::kill(supervisor.pid);
         until("the supervisor's death", || {
             (!supervisor.is_alive()).then_some(())
@@ -173,14 +173,14 @@ impl Daemon {
         orphans
     }
 
-    /// Asks it to end in order.
+    /// Stops the daemon gracefully with SIGTERM.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if it is not running.
     pub fn stop(&mut self) -> Result<Output> {
         let running = self.running.take().context("it runs")?;
         running.signal(Signal::TERM);
-        Ok(running.wait(LIMIT))
+        Ok(running.wait(TIMEOUT))
     }
 }
 

@@ -7,32 +7,32 @@ use crate::oracle::Oracle;
 
 use super::Random;
 
-/// What one round of load does at most.
+/// Limits for one round of load.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
-    /// Tasks of the first job.
+    /// Number of tasks in the first job.
     pub tasks: u64,
-    /// Small jobs after it.
+    /// Number of small jobs submitted after the first.
     pub jobs: u64,
-    /// The sandbox that gets files, if there is one.
+    /// The sandbox to write files to, if any.
     pub sandbox: Option<usize>,
 }
 
-/// What a round of load came to.
+/// Results of one round of load.
 #[derive(Clone, Debug, Default)]
-pub struct Loaded {
-    /// Jobs that were acknowledged.
+pub struct LoadStats {
+    /// IDs of the acknowledged jobs.
     pub ids: Vec<String>,
-    /// Requests with the right answer.
-    pub done: u64,
-    /// Requests without one.
+    /// Number of successful requests.
+    pub succeeded: u64,
+    /// Number of failed requests.
     pub failed: u64,
 }
 
-impl Loaded {
-    fn note<T>(&mut self, result: anyhow::Result<T>) -> Option<T> {
+impl LoadStats {
+    fn record<T>(&mut self, result: anyhow::Result<T>) -> Option<T> {
         match &result {
-            Ok(_) => self.done += 1,
+            Ok(_) => self.succeeded += 1,
             Err(_) => self.failed += 1,
         }
         result.ok()
@@ -40,32 +40,32 @@ impl Loaded {
 }
 
 impl Load {
-    /// Goes on until all is done, `stop` is set, or a request has no answer.
+    /// Runs until the round is complete, `stop` is set or a request fails.
     pub fn run(
         self,
         oracle: &mut Oracle,
         api: &Api,
         random: &mut Random,
         stop: &AtomicBool,
-    ) -> Loaded {
-        let mut loaded = Loaded::default();
-        let first = loaded.note(oracle.submit(api, self.tasks));
-        loaded.ids.extend(first);
+    ) -> LoadStats {
+        let mut stats = LoadStats::default();
+        let first = stats.record(oracle.submit(api, self.tasks));
+        stats.ids.extend(first);
         for _ in 0..self.jobs {
-            if stop.load(Ordering::Relaxed) || loaded.failed > 0 {
+            if stop.load(Ordering::Relaxed) || stats.failed > 0 {
                 break;
             }
             let tasks = 1 + random.below(30);
-            let job = loaded.note(oracle.submit(api, tasks));
-            loaded.ids.extend(job);
+            let job = stats.record(oracle.submit(api, tasks));
+            stats.ids.extend(job);
             if let Some(sandbox) = self.sandbox
                 && random.below(2) == 0
             {
                 let size = usize::try_from(random.below(9_000)).unwrap_or(1);
-                let content = vec![b'a' + random.number() as u8 % 26; size];
-                loaded.note(oracle.file(api, sandbox, &content));
+                let content = vec![b'a' + random.next_u64() as u8 % 26; size];
+                stats.record(oracle.write_file(api, sandbox, &content));
             }
         }
-        loaded
+        stats
     }
 }

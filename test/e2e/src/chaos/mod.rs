@@ -2,13 +2,13 @@
 
 mod daemon;
 mod load;
+mod options;
 mod random;
 mod shim;
-mod wanted;
 pub mod work;
 
 pub use daemon::Daemon;
-pub use load::{Load, Loaded};
+pub use load::{Load, LoadStats};
+pub use options::SoakOptions;
 pub use random::Random;
 pub use shim::{Shim, Tmpfs};
-pub use wanted::Wanted;

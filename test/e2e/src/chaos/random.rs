@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Where a seed comes from, if a failed run is to be repeated.
-const VARIABLE: &str = "PRISM_SEED";
+/// Environment variable that sets the seed, to reproduce a failed run.
+const SEED_VAR: &str = "PRISM_SEED";
 
-/// A sequence of numbers of a seed. Says the seed when it is dropped by a panic.
+/// A seeded random number generator that prints its seed when dropped during a panic.
 #[derive(Debug)]
 pub struct Random {
     name: String,
@@ -14,20 +14,20 @@ pub struct Random {
 }
 
 impl Random {
-    /// Numbers of a new seed, or of the one in `PRISM_SEED`; `name` is in the message.
+    /// Seeds the generator from `PRISM_SEED`, or else from the clock. `name` labels the printed seed.
     ///
     /// # Panics
-    /// When `PRISM_SEED` is not a number.
+    /// If `PRISM_SEED` is not a number.
     pub fn new(name: &str) -> Self {
-        let told = std::env::var(VARIABLE).ok();
-        let told = told.map(|s| s.parse().expect("PRISM_SEED is a number"));
+        let env_seed = std::env::var(SEED_VAR).ok();
+        let env_seed = env_seed.map(|s| s.parse().expect("PRISM_SEED is a number"));
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let fresh = now.map_or(1, |d| u64::try_from(d.as_nanos()).unwrap_or(1));
-        Self::of(name, told.unwrap_or(fresh))
+        Self::with_seed(name, env_seed.unwrap_or(fresh))
     }
 
-    /// Numbers of this seed.
-    pub fn of(name: &str, seed: u64) -> Self {
+    /// Creates a generator with a fixed seed.
+    pub fn with_seed(name: &str, seed: u64) -> Self {
         Self {
             name: name.to_owned(),
             seed,
@@ -41,7 +41,7 @@ impl Random {
     }
 
     /// The next number (SplitMix64).
-    pub fn number(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.state;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -49,30 +49,30 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number in `0..end`. `end` must not be 0.
     pub fn below(&mut self, end: u64) -> u64 {
-        self.number() % end
+        self.next_u64() % end
     }
 
-    /// A time below `ms` milliseconds.
-    pub fn moment(&mut self, ms: u64) -> Duration {
+    /// Returns a duration shorter than `ms` milliseconds.
+    pub fn duration_below(&mut self, ms: u64) -> Duration {
         Duration::from_micros(self.below(ms * 1000))
     }
 
-    /// One of these.
+    /// Picks a random element.
     ///
     /// # Panics
-    /// When there is none.
-    pub fn of_these<'t, T>(&mut self, these: &'t [T]) -> &'t T {
-        let n = usize::try_from(self.below(these.len() as u64)).expect("a list's length fits");
-        &these[n]
+    /// If the slice is empty.
+    pub fn choose<'t, T>(&mut self, items: &'t [T]) -> &'t T {
+        let n = usize::try_from(self.below(items.len() as u64)).expect("a list's length fits");
+        &items[n]
     }
 }
 
 impl Drop for Random {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}: again with {VARIABLE}={}", self.name, self.seed);
+            eprintln!("{}: again with {SEED_VAR}={}", self.name, self.seed);
         }
     }
 }

@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-use crate::place::Place;
+use crate::test_env::TestEnv;
 
-/// Size of the control file.
-const SIZE: usize = 4096;
+/// Size of the control file, in bytes.
+const CONTROL_FILE_BYTES: usize = 4096;
 
 /// The library, compiled for this test, and its control file.
 #[derive(Debug)]
@@ -25,24 +25,24 @@ pub struct Shim {
 }
 
 impl Shim {
-    /// Compiles it with the machine's C compiler.
+    /// Compiles the library with the host's C compiler.
     ///
     /// # Errors
-    /// When there is none, or it says no.
+    /// Fails if `cc` is missing or reports an error.
     pub fn new() -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("shim").tempdir()?;
         let library = directory.path().join("faults.so");
         let output = Command::new("cc")
             .args(["-O1", "-shared", "-fPIC", "-o"])
             .arg(&library)
-            .arg(Place::repo("test/shim/faults.c"))
+            .arg(TestEnv::repo("test/shim/faults.c"))
             .args(["-ldl", "-lpthread"])
             .output()
             .context("starting cc")?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "cc: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "cc: {stderr}");
         let path = directory.path().join("control");
-        fs::write(&path, [0; SIZE])?;
+        fs::write(&path, [0; CONTROL_FILE_BYTES])?;
         let control = File::options().read(true).write(true).open(path)?;
         Ok(Self {
             directory,
@@ -51,7 +51,7 @@ impl Shim {
         })
     }
 
-    /// What a program needs in its environment.
+    /// Environment variables that load the shim into a program.
     pub fn env(&self) -> [(&'static str, PathBuf); 2] {
         let at = |name: &str| self.directory.path().join(name);
         [
@@ -60,12 +60,12 @@ impl Shim {
         ]
     }
 
-    /// From now on these rules hold, one a line (see `faults.c`); none ends all faults.
+    /// Replaces the fault rules, one per line (see `faults.c`). An empty string clears all faults.
     ///
     /// # Panics
-    /// When they are too long, or the control file cannot be written.
+    /// If the rules are too long or the control file cannot be written.
     pub fn set(&self, rules: &str) {
-        let mut text = vec![0; SIZE - 8];
+        let mut text = vec![0; CONTROL_FILE_BYTES - 8];
         assert!(rules.len() < text.len(), "too many rules");
         text[..rules.len()].copy_from_slice(rules.as_bytes());
         let changes = self.changes.fetch_add(1, Ordering::Relaxed) + 1;
@@ -76,27 +76,27 @@ impl Shim {
         written.expect("the control file can be written");
     }
 
-    /// A call on paths beneath a directory fails with this error, after so many good ones.
-    pub fn fail(&self, call: &str, beneath: &Path, error: rustix::io::Errno, after: u32) {
+    /// Makes `call` fail with `error` for paths under `dir`, after `after` successful calls.
+    pub fn fail(&self, call: &str, dir: &Path, error: rustix::io::Errno, after: u32) {
         let number = error.raw_os_error();
-        self.set(&format!("{call} {} {number} {after}", beneath.display()));
+        self.set(&format!("{call} {} {number} {after}", dir.display()));
     }
 
-    /// A call on paths beneath a directory takes so much longer.
-    pub fn slow(&self, call: &str, beneath: &Path, ms: u32) {
-        self.set(&format!("{call} {} ~{ms} 0", beneath.display()));
+    /// Delays `call` by `ms` milliseconds for paths under `dir`.
+    pub fn slow(&self, call: &str, dir: &Path, ms: u32) {
+        self.set(&format!("{call} {} ~{ms} 0", dir.display()));
     }
 
-    /// The time of day is so far ahead, or behind.
-    pub fn clock(&self, ms: i64) {
+    /// Offsets the wall clock by `ms` milliseconds, which may be negative.
+    pub fn offset_clock(&self, ms: i64) {
         self.set(&format!("clock - ~{ms} 0"));
     }
 
-    /// Faults given so far.
+    /// Number of faults injected so far.
     ///
     /// # Panics
-    /// When the control file cannot be read.
-    pub fn given(&self) -> u32 {
+    /// If the control file cannot be read.
+    pub fn injected_count(&self) -> u32 {
         let mut count = [0; 4];
         let read = self.control.read_exact_at(&mut count, 4);
         read.expect("the control file can be read");
@@ -104,18 +104,15 @@ impl Shim {
     }
 }
 
-/// A small disk in memory; only root can make one.
+/// A size-limited tmpfs mount. Requires root.
 #[derive(Debug)]
 pub struct Tmpfs {
     directory: TempDir,
-    filled: Cell<u32>,
+    filler_count: Cell<u32>,
 }
 
 impl Tmpfs {
-    /// Makes one of so many MiB.
-    ///
-    /// # Errors
-    /// When it cannot be mounted.
+    /// Mounts a tmpfs of `mib` MiB.
     pub fn new(mib: u32) -> Result<Self> {
         use rustix::mount::{MountFlags, mount};
         let directory = tempfile::Builder::new().prefix("disk").tempdir()?;
@@ -125,23 +122,23 @@ impl Tmpfs {
             .context("mounting a small disk")?;
         Ok(Self {
             directory,
-            filled: Cell::new(0),
+            filler_count: Cell::new(0),
         })
     }
 
-    /// Its path.
+    /// The mount point.
     pub fn path(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Fills it to the last byte.
+    /// Uses up all free space with a filler file.
     ///
     /// # Panics
-    /// When it does not get full.
+    /// If the file cannot be created.
     pub fn fill(&self) {
         use std::io::Write;
-        let n = self.filled.get();
-        self.filled.set(n + 1);
+        let n = self.filler_count.get();
+        self.filler_count.set(n + 1);
         let mut file = File::create(self.path().join(format!("filler{n}"))).expect("a new file");
         for size in [1 << 20, 4096, 1] {
             let bytes = vec![1; size];
@@ -149,21 +146,21 @@ impl Tmpfs {
         }
     }
 
-    /// Gives the space back.
+    /// Removes the filler files.
     ///
     /// # Panics
-    /// When the files cannot be removed.
+    /// If they cannot be removed.
     pub fn free(&self) {
-        for n in 0..self.filled.replace(0) {
+        for n in 0..self.filler_count.replace(0) {
             let removed = fs::remove_file(self.path().join(format!("filler{n}")));
             removed.expect("our own file can be removed");
         }
     }
 
-    /// Makes it read-only, or writable again.
+    /// Remounts the filesystem read-only or writable.
     ///
     /// # Errors
-    /// When a file is open for writing, or the kernel says no.
+    /// Fails if a file is open for writing or the kernel rejects the remount.
     pub fn read_only(&self, on: bool) -> Result<()> {
         use rustix::mount::{MountFlags, mount_remount};
         let flags = if on {
@@ -177,7 +174,7 @@ impl Tmpfs {
 
 impl Drop for Tmpfs {
     fn drop(&mut self) {
-        // Removing the directory says so if this did not work.
+        // If this fails, removing the directory fails too.
         let _ = rustix::mount::unmount(self.path(), rustix::mount::UnmountFlags::DETACH);
     }
 }

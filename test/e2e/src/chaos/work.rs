@@ -3,23 +3,23 @@
 use serde_json::{Value, json};
 
 use crate::http::Api;
-use crate::place::Place;
-use crate::wait::{LIMIT, until};
+use crate::test_env::TestEnv;
+use crate::wait::{TIMEOUT, until};
 
 use super::Random;
 
-/// Tasks of a job that `prismctl run` is killed over.
+/// Number of tasks in the job during which `prismctl run` is killed.
 const RUN_TASKS: u64 = 600;
 
 fn resources() -> Value {
     json!({"cpu": "50m", "memory": "32Mi"})
 }
 
-/// Submits a sweep of eight beams; its id.
+/// Submits a sweep of eight beams and returns its ID.
 ///
 /// # Panics
-/// When it is refused.
-pub fn sweep(api: &Api) -> String {
+/// If the sweep is rejected.
+pub fn submit_sweep(api: &Api) -> String {
     let spec = json!({
         "sweep": "points", "task": "the best of a few points",
         "command": ["sh", "-c", "printf '%s\\n' \"$PRISM_PARAMS\""],
@@ -30,10 +30,10 @@ pub fn sweep(api: &Api) -> String {
     view["id"].as_str().expect("a sweep has an id").to_owned()
 }
 
-/// Waits for the end of a sweep of [`sweep`]; each beam is there once, and the best is the best.
+/// Waits for a sweep submitted by [`submit_sweep`] to finish.
 ///
 /// # Panics
-/// When it is not so.
+/// Unless each beam completed exactly once and the correct one is reported as best.
 pub fn check_sweep(api: &Api, id: &str) {
     let view = until("the end of a sweep", || {
         let view = api.get(&format!("/api/v1/sweeps/{id}")).expect(200).json();
@@ -46,17 +46,17 @@ pub fn check_sweep(api: &Api, id: &str) {
     assert_eq!(view["best"]["result"]["x"], 8, "{view}");
 }
 
-/// `prismctl run` of a job, killed so often at random moments, half of the times with its supervisor, then left to finish: every
-/// task is there once. How many there are.
+/// Kills `prismctl run` at `kills` random times, half of them together with its supervisor, then
+/// lets it finish. Returns the number of tasks.
 ///
 /// # Panics
-/// When it is not so.
-pub fn run_killed(random: &mut Random, place: &Place, name: &str, kills: u32) -> u64 {
+/// Unless every task has exactly one successful result.
+pub fn run_with_kills(random: &mut Random, place: &TestEnv, name: &str, kills: u32) -> u64 {
     let text = format!(
         "job: {name}\ncommand: [sh, -c, 'sleep 0.1; echo done']\narray: {RUN_TASKS}\nresources: {{cpu: 50m, memory: 32Mi}}\n"
     );
     let file = place.write(&format!("{name}.yaml"), text);
-    // It must not find the server of the context that a daemon here may have written.
+    // Use a separate config directory, so that the run does not pick up the context of a daemon in this environment.
     let start = || {
         let mut command = place.command("prismctl");
         command
@@ -67,16 +67,16 @@ pub fn run_killed(random: &mut Random, place: &Place, name: &str, kills: u32) ->
     for n in 0..kills {
         let mut running = start();
         until("the run to say that it runs", || {
-            (running.is_over() || !running.stderr().is_empty()).then_some(())
+            (running.has_exited() || !running.stderr().is_empty()).then_some(())
         });
-        assert!(!running.is_over(), "kill {n}:\n{}", running.stderr());
-        std::thread::sleep(random.moment(60));
+        assert!(!running.has_exited(), "kill {n}:\n{}", running.stderr());
+        std::thread::sleep(random.duration_below(60));
         running.kill_group();
         if random.below(2) == 0 {
             kill_supervisors(place);
         }
     }
-    let results = start().wait(LIMIT).expect(0).json_or_lines();
+    let results = start().wait(TIMEOUT).expect(0).json_or_lines();
     assert!(
         results.iter().all(|r| r["status"] == "COMPLETED"),
         "{results:?}"
@@ -87,8 +87,8 @@ pub fn run_killed(random: &mut Random, place: &Place, name: &str, kills: u32) ->
     RUN_TASKS
 }
 
-/// Kills the supervisors of embedded nodes of a place.
-fn kill_supervisors(place: &Place) {
+/// Kills the supervisors of all embedded nodes in a test environment.
+fn kill_supervisors(place: &TestEnv) {
     let runs = place.path().join("state/prism/run");
     for entry in std::fs::read_dir(runs).into_iter().flatten().flatten() {
         if let Some(supervisor) = crate::procs::supervisor(&entry.path().join("node")) {
@@ -97,27 +97,27 @@ fn kill_supervisors(place: &Place) {
     }
 }
 
-fn ended(api: &Api, id: &str) -> Value {
+fn wait_for_job(api: &Api, id: &str) -> Value {
     until("the end of a job", || {
         let view = api.get(&format!("/api/v1/jobs/{id}")).expect(200).json();
         (!matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING"))).then_some(view)
     })
 }
 
-/// A job is cancelled and ends so; another is paused and resumed and completes.
+/// Cancels one job, and pauses and resumes another.
 ///
 /// # Panics
-/// When it is not so.
-pub fn control(api: &Api, number: usize) {
+/// Unless the first ends as cancelled and the second completes.
+pub fn check_job_control(api: &Api, number: usize) {
     let submit = |name: &str, command: &str| {
         let spec = json!({"job": format!("{name}-{number}"), "command": ["sh", "-c", command],
             "array": 60, "resources": resources()});
         let view = api.post("/api/v1/jobs", &spec).expect(201).json();
         view["id"].as_str().expect("an id").to_owned()
     };
-    let act = |id: &str, what: &str| {
-        let answer = api.post(&format!("/api/v1/jobs/{id}/{what}"), &json!({}));
-        assert!(answer.status < 300, "{what}: {}", answer.text());
+    let act = |id: &str, action: &str| {
+        let response = api.post(&format!("/api/v1/jobs/{id}/{action}"), &json!({}));
+        assert!(response.status < 300, "{action}: {}", response.text());
     };
     let (cancelled, paused) = (
         submit("cancelled", "sleep 300"),
@@ -125,9 +125,9 @@ pub fn control(api: &Api, number: usize) {
     );
     act(&paused, "pause");
     act(&cancelled, "cancel");
-    assert_eq!(ended(api, &cancelled)["status"], "CANCELLED");
+    assert_eq!(wait_for_job(api, &cancelled)["status"], "CANCELLED");
     act(&paused, "resume");
-    let view = ended(api, &paused);
+    let view = wait_for_job(api, &paused);
     assert_eq!(view["status"], "COMPLETED", "{view}");
     assert_eq!(view["counts"]["completed"], 60, "{view}");
 }

@@ -1,14 +1,14 @@
 //! Tests the Python SDK, its adapters and `examples/agents`, in a network namespace without a route out.
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 use crate::attachments::{AS_ROOT, on_machine_as};
 
 /// Runs a function of `python/cases.sh`.
 fn run(case: &str) {
     let (tests, examples) = (
-        Place::repo("test/e2e/tests"),
-        Place::repo("examples/agents"),
+        TestEnv::repo("test/e2e/tests"),
+        TestEnv::repo("examples/agents"),
     );
     let prepare = format!(
         "cp '{tests}'/{{operations/machines.sh,agents/shell/helpers.sh,agents/python/*.*}} '{examples}'/*.* ."
@@ -84,7 +84,7 @@ fn pydantic_ai_repeats_no_model_call_after_kills() {
 
 #[test]
 fn changed_tools_nodes_and_runs_never_replay_silently() {
-    let sdk = Place::repo("sdk/python");
+    let sdk = TestEnv::repo("sdk/python");
     run(&format!(
         "PYTHONPATH='{sdk}:{sdk}/tests' $frameworks/bin/python -B adapter_upgrades.py"
     ));

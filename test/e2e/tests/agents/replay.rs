@@ -1,12 +1,12 @@
 //! Tests that a replay follows its journal, for generated programs and for journals of an earlier release.
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 use crate::attachments::{AS_ROOT, on_machine_as};
 
 /// Runs shell commands among the files of `replay/`.
 fn run(commands: &str) {
-    let tests = Place::repo("test/e2e/tests");
+    let tests = TestEnv::repo("test/e2e/tests");
     let prepare = format!(
         "cp '{tests}'/{{operations/machines.sh,agents/{{shell/helpers.sh,python/outside_world.py,replay/*.*}}}} ."
     );

@@ -1,13 +1,13 @@
 //! Tests the `process` workload of `examples/service`.
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 #[test]
 fn the_example_is_healed_updated_rolled_back_and_removed() {
     // The ordinary account may be unable to read the checkout.
     let prepare = format!(
         "mkdir examples; cp -r '{}' examples",
-        Place::repo("examples/service")
+        TestEnv::repo("examples/service")
     );
     let lines = concat!(
         "repo=$PWD kind=process\n",

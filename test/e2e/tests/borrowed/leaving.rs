@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
 use prism_e2e::cluster::{self, Worker};
-use prism_e2e::{beneath, supervisor, until};
+use prism_e2e::{descendants, supervisor, until};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Cluster, exit_of};
@@ -32,7 +32,9 @@ fn a_signal_to_all_processes_uses_no_retry() {
     let (job, mut worker) = cluster.start_busy_machine(&[]);
     let supervisor = supervisor(&worker.place.data()).unwrap().pid;
     // The worst order for the daemon: its tasks exit before it gets its own signal.
-    let others = beneath(supervisor).into_iter().map(|process| process.pid);
+    let others = descendants(supervisor)
+        .into_iter()
+        .map(|process| process.pid);
     for pid in others.chain([supervisor]) {
         let _already_gone = kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::TERM);
     }

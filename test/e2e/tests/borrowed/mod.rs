@@ -10,7 +10,7 @@ mod startup;
 use std::fs;
 
 use prism_e2e::cluster::{self, Worker};
-use prism_e2e::{LIMIT, Output, Server, until};
+use prism_e2e::{Output, Server, TIMEOUT, until};
 use serde_json::{Value, json};
 
 /// More CPUs than the server has, so that tasks need the pool.
@@ -23,7 +23,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(idle_timeout: &str) -> Self {
-        let server = cluster::founder("home", &["--serf=127.0.0.1:0", "--allow-plain"]);
+        let server = cluster::bootstrap_server("home", &["--serf=127.0.0.1:0", "--allow-plain"]);
         let provider = server
             .place
             .write("provider.py", include_str!("provider.py"));
@@ -123,13 +123,13 @@ fn launch_by(
         flags,
     ]
     .concat();
-    worker.launch_by(command, address, Some(token), &flags);
+    worker.launch_with(command, address, Some(token), &flags);
 }
 
 /// Waits for the worker to exit, checks that it shut down completely, and deletes its files.
 #[track_caller]
 fn exit_of(mut worker: Worker, code: i32) -> Output {
-    let output = worker.take().wait(LIMIT).expect(code);
+    let output = worker.take().wait(TIMEOUT).expect(code);
     assert!(
         worker.place.work().join("off").exists(),
         "{}",

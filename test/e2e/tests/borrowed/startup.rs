@@ -25,7 +25,7 @@ fn it_offers_only_its_slurm_allocation() {
 
 #[test]
 fn it_shuts_down_if_it_can_never_join() {
-    let mut server = cluster::founder("home", &["--serf=127.0.0.1:0"]);
+    let mut server = cluster::bootstrap_server("home", &["--serf=127.0.0.1:0"]);
     let (token, address) = cluster::token(&server, &[]);
     server.kill();
     let worker = launch("late", &address, &token, &["--disconnect-timeout=1s"]);

@@ -4,10 +4,10 @@ mod permissions;
 mod proxies;
 mod sessions;
 
-use prism_e2e::{Api, Server, Shared};
+use prism_e2e::{Api, Server, SharedServer};
 use serde_json::json;
 
-static SERVER: Shared = Shared::new();
+static SERVER: SharedServer = SharedServer::new();
 
 /// Creates a token that is named after its role.
 fn with_role(server: &Server, role: &str) -> Api {

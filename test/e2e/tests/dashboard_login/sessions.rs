@@ -127,7 +127,7 @@ fn a_session_ends_with_its_token() {
 #[test]
 fn a_session_works_on_followers_and_survives_the_leader() {
     let flags = [cluster::LOOPBACK, "--public-url=http://prism.test"];
-    let mut leader = cluster::founder("one", &flags);
+    let mut leader = cluster::bootstrap_server("one", &flags);
     let followers = ["two", "three"].map(|name| cluster::joined(&leader, name, &flags));
     until("three voters", || {
         (cluster::voters(&leader) == 3).then_some(())

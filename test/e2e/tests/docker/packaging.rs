@@ -1,12 +1,12 @@
 //! Tests that Prism's own image drives the engine that it runs on.
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 use super::{bash_beside, engine_with_registry};
 
 fn run_image(options: &str) {
     let lines = format!("options=({options})\n{}", include_str!("packaging.sh"));
-    bash_beside(&engine_with_registry(), &Place::new(), &lines);
+    bash_beside(&engine_with_registry(), &TestEnv::new(), &lines);
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! Tests the E2B API, MCP and the Python package with real clients, on loopback only.
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 const CLIENTS: &str = "/opt/prism-test/e2b";
 
 /// Runs shell lines in which `$here` is this directory.
 pub(crate) fn bash(lines: &str) {
-    let here = Place::repo("test/e2e/tests/e2b");
-    Place::new().bash(&format!("here='{here}'\n{lines}"));
+    let here = TestEnv::repo("test/e2e/tests/e2b");
+    TestEnv::new().bash(&format!("here='{here}'\n{lines}"));
 }
 
 /// Returns the command that runs a test file in one of the environments of `requirements/`.
@@ -58,7 +58,7 @@ fn mcp_clients_complete_tasks() {
 #[test]
 fn the_python_package_runs_sandboxes_jobs_sweeps_and_functions() {
     // The executor needs the same Python version as the sandboxes, which use the host's.
-    let package = Place::repo("sdk/python");
+    let package = TestEnv::repo("sdk/python");
     bash(&format!(
         r#"PYTHONPATH='{package}' "$here/with-server" /opt/prism-test/agents/bin/python -m pytest "$here/package""#
     ));

@@ -43,7 +43,7 @@ fn a_cordoned_node_keeps_only_what_runs_also_after_very_short_tasks() {
 
 #[test]
 fn one_at_a_time_keeps_the_order_behind_a_slow_task() {
-    prism_e2e::Place::new().bash(r#"mkdir out
+    prism_e2e::TestEnv::new().bash(r#"mkdir out
 prismctl run --array 80 --concurrency 1 --volume out -- '[ {index} != 30 ] || sleep 1; echo {index} >> out/all'
 same "$(cat out/all)" "$(seq 0 79)""#);
 }

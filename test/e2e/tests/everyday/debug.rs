@@ -2,7 +2,7 @@
 
 #[test]
 fn debug_true_turns_on_debug_logs() {
-    prism_e2e::Place::new().bash(
+    prism_e2e::TestEnv::new().bash(
         r#"DEBUG=true prismd dev --data-dir="$XDG_DATA_HOME/dev" --api=127.0.0.1:0 &> log &
 soon prismctl --context dev info
 soon grep 'DEBUG.*request' log

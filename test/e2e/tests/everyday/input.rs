@@ -2,10 +2,10 @@
 
 use std::process::{Command, Stdio};
 
-use prism_e2e::{LIMIT, Output, Place, Server};
+use prism_e2e::{Output, Server, TIMEOUT, TestEnv};
 
 /// A line for the shell in the place's working directory; `$0` is `prismctl`.
-fn shell(place: &Place, line: &str) -> Output {
+fn shell(place: &TestEnv, line: &str) -> Output {
     let prismctl = place.command("prismctl");
     let mut command = Command::new("sh");
     command.args(["-c", line]).arg(prismctl.get_program());
@@ -13,12 +13,12 @@ fn shell(place: &Place, line: &str) -> Output {
         command.env(name, value.unwrap_or_default());
     }
     command.current_dir(place.work()).stdin(Stdio::null());
-    place.launch(command).wait(LIMIT)
+    place.launch(command).wait(TIMEOUT)
 }
 
 #[test]
 fn a_command_gets_what_is_handed_to_it() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("data.csv", "1\n3\n2\n");
     place.write(
         "sum.py",
@@ -71,7 +71,7 @@ same "$(ls "$XDG_STATE_HOME/prism/input" 2>&1)" ''"#,
 
 #[test]
 fn a_byte_order_mark_hides_no_first_line() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"printf '\xef\xbb\xbf#!/bin/bash\r\necho {1..2}\r\n' > a.slurm
 same "$(prismctl run a.slurm)" '1 2'"#,
     );
@@ -102,7 +102,7 @@ fn a_loop_around_a_command_keeps_its_list() {
 
 #[test]
 fn what_lies_beside_a_script_is_named_as_it_is_sent() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("data.csv", "1\n");
     place.write("helpers.py", "mean = 1\n");
     place.write("read.py", "open('data.csv')\n");
@@ -129,7 +129,7 @@ fn what_lies_beside_a_script_is_named_as_it_is_sent() {
 
 #[test]
 fn a_folder_that_is_a_link_is_sent_where_it_was_typed() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let disk = place.path().join("disk");
     std::fs::create_dir(&disk).expect("a folder");
     std::fs::write(disk.join("one.csv"), "1\n").expect("a file");
@@ -144,7 +144,7 @@ fn a_folder_that_is_a_link_is_sent_where_it_was_typed() {
 
 #[test]
 fn a_run_that_never_was_is_not_there() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let said = place.ctl(&["job", "logs", "gone"]).expect(4).stderr;
     assert!(said.contains("there is no local run of gone"), "{said}");
     let said = place.ctl(&["run", "--", "true"]).expect(0).stderr;
@@ -155,7 +155,7 @@ fn a_run_that_never_was_is_not_there() {
 
 #[test]
 fn what_runs_once_prints_as_it_does_by_hand() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let ran = place.ctl(&[
         "run",
         "--",
@@ -174,7 +174,7 @@ fn what_runs_once_prints_as_it_does_by_hand() {
 /// As Node gives its children one, into which it may write later.
 #[test]
 fn a_silent_socket_is_said_not_to_be_sent() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let (_kept, given) = std::os::unix::net::UnixStream::pair().expect("sockets");
     let mut command = place.command("prismctl");
     command.args(["run", "--", "wc", "-l"]);
@@ -185,7 +185,7 @@ fn a_silent_socket_is_said_not_to_be_sent() {
 
 #[test]
 fn with_input_too_a_missing_interpreter_is_named() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"printf '#!/bin/nowhere -f\ncat\n' > a.csh
 fails 'program not found: /bin/nowhere, which' prismctl run a.csh < a.csh"#,
     );
@@ -193,7 +193,7 @@ fails 'program not found: /bin/nowhere, which' prismctl run a.csh < a.csh"#,
 
 #[test]
 fn filters_with_equal_input_run_side_by_side() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"echo a | tee 1 > 2; touch 3 4
 for n in 1 2 3 4; do prismctl run -- wc -l < $n > $n.out & done; wait
 same "$(cat ?.out | xargs)" '1 1 0 0'"#,
@@ -202,7 +202,7 @@ same "$(cat ?.out | xargs)" '1 1 0 0'"#,
 
 #[test]
 fn large_input_stays_the_same_when_its_file_is_written_over() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"mkdir v; seq 2500000 > v/log
 prismctl run --array 2 --concurrency 1 --volume v -- 'echo > v/log; wc -l' < v/log
 same "$(prismctl job logs command --all | xargs)" '2500000 2500000'"#,
@@ -211,5 +211,5 @@ same "$(prismctl job logs command --all | xargs)" '2500000 2500000'"#,
 
 #[test]
 fn line_ends_of_windows_in_a_command_do_not_matter() {
-    Place::new().bash(r#"same "$(prismctl run -- $'a=1\r\necho "$a"2\r\n')" 12"#);
+    TestEnv::new().bash(r#"same "$(prismctl run -- $'a=1\r\necho "$a"2\r\n')" 12"#);
 }

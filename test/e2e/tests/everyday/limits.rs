@@ -1,6 +1,6 @@
 //! Tests raising time or memory limits for tasks that exceeded them, without rerunning the others.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
 const FILE: &str = r#"
 file() { printf 'job: fit\narray: 3\ncommand: [python3, -c, "x = b%s * ({index} // 2 << 27)"]\nresources: {memory: %s}\n' "'x'" $1 > fit.yaml; }
@@ -49,7 +49,7 @@ same "$(prismctl run fit.yaml -o csv | tries)" 'attempt 1 1 2'"#
 
 #[test]
 fn the_memory_of_a_task_is_without_the_files_that_the_one_before_has_written() {
-    let place = prism_e2e::Place::new();
+    let place = prism_e2e::TestEnv::new();
     std::fs::create_dir(place.work().join("out")).expect("a folder is made");
     let job = "job: peak\narray: 4\nconcurrency: 1\nvolumes: [out]\n\
         command: '[ {index} != 0 ] || head -c 40M /dev/zero >out/large'\n";
@@ -138,7 +138,7 @@ same "$(prismctl job logs report --task 0)" 2"#
 
 #[test]
 fn without_a_server_a_name_means_its_newest_job_too() {
-    prism_e2e::Place::new().bash(
+    prism_e2e::TestEnv::new().bash(
         r#"
 mkdir o; day() { prismctl run --name load --array 2 --volume o:/o:ro -e DAY=$1 -- 'test {index} = 0 -o -e /o/$DAY'; }
 ends 3 day 1; ends 3 day 2; touch o/1; day 1
@@ -148,7 +148,7 @@ ends 3 prismctl job wait load"#,
 
 #[test]
 fn a_truth_value_arrives_as_it_is_spelled() {
-    prism_e2e::Place::new().bash(
+    prism_e2e::TestEnv::new().bash(
         r#"
 printf 'job: a\nenv: {DRY: True}\ncommand: test $DRY = True\n' > a.yaml; prismctl run a.yaml"#,
     );
@@ -177,7 +177,7 @@ done"#,
 
 #[test]
 fn plain_runs_with_two_values_do_not_mix_their_files() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"run() { prismctl run --isolation none --array 2 -e T=$1 -- "cd $PWD; echo \$T > {index}.out; test -e {index}"; }
 touch 0; ends 3 run 300; touch 1; run 350; run 300
 same "$(cat ?.out | xargs)" '300 300'"#,

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use prism_e2e::{LIMIT, Place, Server, until};
+use prism_e2e::{Server, TIMEOUT, TestEnv, until};
 
 use super::SMALL;
 
@@ -19,7 +19,7 @@ fn on_disk(path: &Path) -> u64 {
 
 #[test]
 fn results_stay_for_long_and_who_asks_for_one_that_is_gone_is_told() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let run = |name: &str| {
         let text = format!("job: {name}\ncommand: echo {name}\n{SMALL}");
         let file = place.write(&format!("{name}.yaml"), text);
@@ -48,7 +48,7 @@ fn results_stay_for_long_and_who_asks_for_one_that_is_gone_is_told() {
 
 #[test]
 fn a_run_is_looked_at_from_elsewhere_while_it_goes_on() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let epochs = "for n in 1 2 3; do echo epoch $n; sleep 1; done";
     let text = format!("job: train\ncommand: '{epochs}'\n{SMALL}");
     let file = place.write("train.yaml", text);
@@ -74,7 +74,7 @@ fn a_run_is_looked_at_from_elsewhere_while_it_goes_on() {
 
 #[test]
 fn who_follows_a_run_that_is_interrupted_is_told() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let text = format!("job: long\ncommand: 'echo begun; sleep 600'\n{SMALL}");
     let file = place.write("long.yaml", text);
     let run = place.start("prismctl", &["run", &file]);
@@ -97,7 +97,7 @@ fn who_follows_a_run_that_is_interrupted_is_told() {
 
 #[test]
 fn a_sweep_is_shown_again_the_next_day() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let text = format!(
         "sweep: valley\ncommand: 'echo \"{{\\\"depth\\\": $PRISM_PARAM_X}}\"'\nspace: {{x: [3, 1, 2]}}\nobjective: {{minimize: depth}}\n{SMALL}"
     );
@@ -130,7 +130,7 @@ fn a_run_without_a_server_is_found_beside_one() {
 
 #[test]
 fn arguments_and_variables_reach_a_script_and_lost_files_are_told_of() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let script = place.write("score.sh", "echo $SEED $(cat \"$1\")\n");
     place.write("data.txt", "12\n");
     let name = Path::new(&script).file_name().and_then(|n| n.to_str());
@@ -138,7 +138,7 @@ fn arguments_and_variables_reach_a_script_and_lost_files_are_told_of() {
     command.current_dir(Path::new(&script).parent().expect("a folder"));
     command.args(["run", "--file", "data.txt", "--env", "SEED=7"]);
     command.args([name.expect("a name"), "data.txt"]);
-    let out = place.launch(command).wait(LIMIT).expect(0);
+    let out = place.launch(command).wait(TIMEOUT).expect(0);
     assert!(out.stdout.contains("7 12"), "{}", out.stdout);
     let pack = place.write(
         "pack.yaml",
@@ -150,7 +150,7 @@ fn arguments_and_variables_reach_a_script_and_lost_files_are_told_of() {
 
 #[test]
 fn each_plain_task_has_a_directory_of_its_own() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let text = format!(
         "job: two\narray: 2\nisolation: none\ncommand: echo {{index}} > mine; sleep 1; echo \"reads $(cat mine) in $HOME\"\n{SMALL}"
     );
@@ -168,7 +168,7 @@ fn each_plain_task_has_a_directory_of_its_own() {
 
 #[test]
 fn what_is_printed_is_that_of_the_try_which_succeeded() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let script = "echo row $PRISM_TASK_ATTEMPT\n[ $PRISM_TASK_ATTEMPT = 2 ]\n";
     let file = place.write("fetch.sh", script);
     let printed = place.ctl(&["run", "--retries", "1", &file]).expect(0);
@@ -177,7 +177,7 @@ fn what_is_printed_is_that_of_the_try_which_succeeded() {
 
 #[test]
 fn each_run_of_the_same_script_can_be_read_afterwards() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let file = place.write("anneal.sh", "echo $PRISM_JOB_ID\n");
     let run = || place.ctl(&["run", &file]).expect(0).stdout;
     let ids = [run(), run()];
@@ -192,7 +192,7 @@ fn each_run_of_the_same_script_can_be_read_afterwards() {
 /// A sparse file takes no room, and is larger than what a task may have of the disk.
 #[test]
 fn folders_of_the_machine_have_no_limit_of_a_task() {
-    let place = Place::new();
+    let place = TestEnv::new();
     std::fs::create_dir(place.work().join("out")).expect("a folder");
     let file = place.write("grid.sh", "truncate -s 20G out/grid\n");
     let run = ["run", "--disk", "1Gi", "--volume", "out", &file];
@@ -203,7 +203,7 @@ fn folders_of_the_machine_have_no_limit_of_a_task() {
 
 #[test]
 fn a_command_in_the_place_of_a_file_is_told_its_own() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("train.py", "print(1)\n");
     let said = place.ctl(&["run", "python3", "train.py"]).expect(2).stderr;
     assert!(said.contains("prismctl run -- python3 train.py"), "{said}");
@@ -211,14 +211,14 @@ fn a_command_in_the_place_of_a_file_is_told_its_own() {
 
 #[test]
 fn what_an_interrupted_run_leaves_can_be_removed_as_any_folder() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let file = place.write("long.sh", "echo begun; sleep 600\n");
     let mut run = place.command("prismctl");
     run.args(["run", "--disk", "100Mi", &file]);
     let run = place.launch(run);
     prism_e2e::until("it runs", || run.stdout().contains("begun").then_some(()));
     run.signal(rustix::process::Signal::INT);
-    run.wait(prism_e2e::LIMIT);
+    run.wait(prism_e2e::TIMEOUT);
     let removed = std::process::Command::new("find")
         .arg(place.path())
         .args(["-type", "d", "!", "-perm", "-u=rwx"])
@@ -229,7 +229,7 @@ fn what_an_interrupted_run_leaves_can_be_removed_as_any_folder() {
 
 #[test]
 fn a_script_from_elsewhere_writes_where_one_stands() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let tool = place.write("tools/fit.sh", "echo slope > results/fit.txt\n");
     std::fs::create_dir_all(place.work().join("results")).expect("a folder");
     place.ctl(&["run", "--volume", "results", &tool]).expect(0);
@@ -240,7 +240,7 @@ fn a_script_from_elsewhere_writes_where_one_stands() {
 /// More than a log keeps.
 #[test]
 fn a_long_table_is_whole_also_where_it_could_be_tried_again() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let file = place.write("export.sh", "seq 3000000\n");
     let printed = place
         .ctl(&["run", "--retries", "2", &file])
@@ -252,7 +252,7 @@ fn a_long_table_is_whole_also_where_it_could_be_tried_again() {
 
 #[test]
 fn a_run_whose_reader_has_gone_is_over_and_the_next_one_is_new() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let line = [
         "run",
         "--volume",
@@ -280,7 +280,7 @@ fn a_run_whose_reader_has_gone_is_over_and_the_next_one_is_new() {
 
 #[test]
 fn an_interrupted_list_is_read_and_cancelled_and_what_was_saved_of_it_stays() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let run = place.start(
         "prismctl",
         &[
@@ -298,7 +298,7 @@ fn an_interrupted_list_is_read_and_cancelled_and_what_was_saved_of_it_stays() {
         results().stdout.contains("COMPLETED").then_some(())
     });
     run.signal(rustix::process::Signal::INT);
-    run.wait(LIMIT).expect(130);
+    run.wait(TIMEOUT).expect(130);
     let told = results().expect(0).stderr;
     assert!(
         told.contains("prismctl run --array 3 --concurrency 1 -- 'echo"),
@@ -317,7 +317,7 @@ fn an_interrupted_list_is_read_and_cancelled_and_what_was_saved_of_it_stays() {
 #[test]
 fn what_other_tools_would_have_set_or_added_is_named() {
     let line = ["run", "--map", "-", "--", "echo $SLURM_ARRAY_TASK_ID"];
-    let told = Place::new().ctl_with(b"a b\0c\0", &line).expect(0).stderr;
+    let told = TestEnv::new().ctl_with(b"a b\0c\0", &line).expect(0).stderr;
     for said in ["2 tasks", "SLURM_ARRAY_TASK_ID is not set", "add {item}"] {
         assert!(told.contains(said), "{told}");
     }
@@ -325,7 +325,7 @@ fn what_other_tools_would_have_set_or_added_is_named() {
 
 #[test]
 fn ctrl_c_leaves_a_task_time_to_save_and_it_goes_on_from_that() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("state", "");
     let script = "grep saved state || { trap 'sleep 1; echo saved > state; exit 0' TERM; echo begun; sleep 600 & wait; }";
     let line = ["run", "--volume", "state", "--", script];
@@ -334,13 +334,13 @@ fn ctrl_c_leaves_a_task_time_to_save_and_it_goes_on_from_that() {
         run.stdout().contains("begun").then_some(())
     });
     run.signal(rustix::process::Signal::INT);
-    run.wait(LIMIT).expect(130);
+    run.wait(TIMEOUT).expect(130);
     assert_eq!(place.ctl(&line).expect(0).stdout, "saved\n");
 }
 
 #[test]
 fn what_a_plain_task_puts_in_the_place_of_a_volume_arrives_or_it_fails() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("out/result", "old\n");
     place.write("data/table.csv", "old\n");
     let run = |command: &str| {
@@ -363,12 +363,12 @@ fn what_a_plain_task_puts_in_the_place_of_a_volume_arrives_or_it_fails() {
 
 #[test]
 fn a_variable_of_the_shell_is_named_when_it_is_missed_and_passed_on_by_its_name() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let run = |flags: &[&str]| {
         let mut command = place.command("prismctl");
         command.env("API_KEY", "secret").arg("run").args(flags);
         command.args(["--", "bash", "-uc", "echo $API_KEY"]);
-        place.launch(command).wait(LIMIT)
+        place.launch(command).wait(TIMEOUT)
     };
     let said = run(&[]).expect(1).stderr;
     assert!(said.contains("--env API_KEY"), "{said}");
@@ -377,7 +377,7 @@ fn a_variable_of_the_shell_is_named_when_it_is_missed_and_passed_on_by_its_name(
 
 #[test]
 fn a_replaced_volume_is_not_written_through_the_links_that_it_had() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("out/result", "old\n");
     place.write("elsewhere", "precious\n");
     std::os::unix::fs::symlink("../elsewhere", place.work().join("out/latest")).expect("a link");
@@ -391,7 +391,7 @@ fn a_replaced_volume_is_not_written_through_the_links_that_it_had() {
 
 #[test]
 fn sigint_from_another_process_ends_the_loop_around_a_run() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"python3 - <<'END'
 import os, signal, subprocess
 signal.signal(signal.SIGINT, signal.SIG_DFL)

@@ -1,6 +1,6 @@
 //! Tests that nightly repeats of a local command are separate runs.
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 const NIGHT: &str = r#"mkdir v; night=(--name n --array 2 --volume v -- 'touch v/{index}; [ {index} = 0 ] || [ ! -e v/slow ] || sleep 100; echo $PRISM_JOB_ID')
 last() { prismctl job logs n.0; }
@@ -10,7 +10,7 @@ prismctl run --concurrency 1 "${night[@]}"; first=$(last)
 
 #[test]
 fn last_nights_success_is_not_taken_for_tonights() {
-    Place::new().bash(
+    TestEnv::new().bash(
         &(NIGHT.to_owned()
             + r#"touch v/slow; cut_short; prismctl job wait $first
 cut_short --retries 1; rm v/slow v/1
@@ -20,7 +20,7 @@ prismctl run --concurrency 1 "${night[@]}"; test -e v/1"#),
 
 #[test]
 fn one_night_is_removed_alone() {
-    Place::new().bash(
+    TestEnv::new().bash(
         &(NIGHT.to_owned()
             + r#"again() { prismctl run --concurrency 1 "${night[@]}"; }
 again; second=$(last); again; prismctl job rm n; same "$(last)" $second
@@ -30,7 +30,7 @@ prismctl job rm $first; same "$(prismctl job ls | grep -c COMPLETED)" 1; again"#
 
 #[test]
 fn large_nights_make_room_one_by_one() {
-    Place::new().bash(
+    TestEnv::new().bash(
         &(NIGHT.to_owned()
             + r#"echo $((1 << 30)) >"$(echo "$XDG_STATE_HOME"/prism/run/*/size)"
 prismctl run --concurrency 1 "${night[@]}"; prismctl run -- true
@@ -40,7 +40,7 @@ fails 'removed to free disk space' prismctl job get $first; prismctl job wait n"
 
 #[test]
 fn the_end_of_a_failed_chain_does_not_run_on_last_nights_work() {
-    Place::new().bash(r#"mkdir v; echo '{job: a, volumes: [v], command: "test ! -e v/bad"}' >a.yaml
+    TestEnv::new().bash(r#"mkdir v; echo '{job: a, volumes: [v], command: "test ! -e v/bad"}' >a.yaml
 echo '{job: b, after: [a], command: "true"}' >b.yaml; echo '{job: c, after: [b], command: "true"}' >c.yaml
 night() { for step in a b c; do prismctl run --new $step.yaml >&2 && echo -n $step || true; done; }
 same "$(night)" abc; touch v/bad; same "$(night)" ''; rm v/bad; same "$(night)" abc"#);
@@ -48,7 +48,7 @@ same "$(night)" abc; touch v/bad; same "$(night)" ''; rm v/bad; same "$(night)" 
 
 #[test]
 fn a_refused_step_counts_in_its_group_and_for_who_waits() {
-    Place::new().bash(r#"mkdir v; echo '{job: a, volumes: [v], command: "test ! -e v/bad"}' >a.yaml
+    TestEnv::new().bash(r#"mkdir v; echo '{job: a, volumes: [v], command: "test ! -e v/bad"}' >a.yaml
 echo '{job: b, group: g, after: [a], command: "true"}' >b.yaml; echo '{job: c, after: [g], command: "true"}' >c.yaml
 night() { for step in a b c; do prismctl run --new $step.yaml >&2 && echo -n $step || true; done; }
 same "$(night)" abc; touch v/bad; same "$(night)" ''
@@ -59,7 +59,7 @@ rm v/bad; same "$(night)" abc; prismctl job wait --group g"#);
 
 #[test]
 fn names_mean_the_runs_of_their_namespace() {
-    Place::new().bash(r#"echo '{job: fit, after: [fetch], command: "true"}' >fit.yaml
+    TestEnv::new().bash(r#"echo '{job: fit, after: [fetch], command: "true"}' >fit.yaml
 ends 1 prismctl run --namespace a --name fetch -- false; prismctl run --namespace b --name fetch -- true
 same "$(prismctl job ls --namespace a | grep -c fetch)" 1; ends 1 prismctl job wait --namespace a fetch
 fails 'which is FAILED' prismctl run --namespace a fit.yaml; prismctl run --namespace b fit.yaml"#);
@@ -67,7 +67,7 @@ fails 'which is FAILED' prismctl run --namespace a fit.yaml; prismctl run --name
 
 #[test]
 fn a_job_that_follows_its_own_last_run_is_mended() {
-    Place::new().bash(r#"mkdir v; printf 'job: n\narray: 2\nvolumes: [v]\ncommand: test ! -e v/bad{index} && echo {index} >>v/rows\n' >n.yaml
+    TestEnv::new().bash(r#"mkdir v; printf 'job: n\narray: 2\nvolumes: [v]\ncommand: test ! -e v/bad{index} && echo {index} >>v/rows\n' >n.yaml
 prismctl run n.yaml; echo 'after: [n]' >>n.yaml; rm v/rows
 touch v/bad1; ends 3 prismctl run --new n.yaml; ends 2 prismctl run --new n.yaml
 rm v/bad1; prismctl run n.yaml; same "$(xargs <v/rows)" '0 1'"#);
@@ -75,7 +75,7 @@ rm v/bad1; prismctl run n.yaml; same "$(xargs <v/rows)" '0 1'"#);
 
 #[test]
 fn a_look_at_a_killed_run_keeps_what_ended_since_and_begins_nothing() {
-    Place::new().bash(r#"mkdir v; words=(--name n --array 3 --concurrency 1 --volume v --time-limit 5m -- 'echo {index} >>v/rows; until test -e v/go; do sleep 0.1; done')
+    TestEnv::new().bash(r#"mkdir v; words=(--name n --array 3 --concurrency 1 --volume v --time-limit 5m -- 'echo {index} >>v/rows; until test -e v/go; do sleep 0.1; done')
 prismctl run "${words[@]}" & soon test -s v/rows; soon prismctl job get n; kill -9 $!; ends 137 wait $!
 touch v/go; soon prismctl job results n
 same "$(prismctl job results n | grep -c COMPLETED)" 1; same "$(cat v/rows)" 0
@@ -84,7 +84,7 @@ prismctl run "${words[@]}"; same "$(xargs <v/rows)" '0 1 2'"#);
 
 #[test]
 fn a_command_that_is_cancelled_before_it_begins_is_over() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"most=$({ prismctl run --memory 1000Gi -- true 2>&1 || true; } | sed -nE 's/.*machine has .* and ([0-9.]+) ([MG]i)B.*/\1 \2/p' | awk '{print int($1 * ($2 == "Gi" ? 1024 : 1) * 0.7) "Mi"}')
 prismctl run --name a --memory $most -- 'echo begun; sleep 60' > a.out &
 soon grep begun a.out

@@ -1,11 +1,11 @@
 //! Tests retrieving a job's task output as combined text or as files.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
 use super::SMALL;
 
 /// The output of 300 tasks by the commands that `ctl` runs.
-fn is_had_as_one(place: &Place, ctl: impl Fn(&[&str]) -> prism_e2e::Output) {
+fn is_had_as_one(place: &TestEnv, ctl: impl Fn(&[&str]) -> prism_e2e::Output) {
     let all = ctl(&["job", "logs", "sizes", "--all"]).expect(0).stdout;
     let lines = (0..300).map(|n| format!("input {n}\n"));
     assert_eq!(all, lines.collect::<String>());
@@ -21,14 +21,14 @@ fn is_had_as_one(place: &Place, ctl: impl Fn(&[&str]) -> prism_e2e::Output) {
     assert_eq!(rows.lines().count(), 301);
 }
 
-fn sizes(place: &Place) -> String {
+fn sizes(place: &TestEnv) -> String {
     let text = format!("job: sizes\narray: 300\ncommand: [echo, 'input {{index}}']\n{SMALL}");
     place.write("sizes.yaml", text)
 }
 
 #[test]
 fn all_of_it_is_had_at_once_from_a_run_without_a_server() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let ran = place.ctl(&["run", &sizes(&place)]).expect(0);
     assert!(
         ran.stderr.contains(&format!(
@@ -90,7 +90,7 @@ fn results_are_followed_through_a_restart_each_once() {
 
 #[test]
 fn what_was_dropped_is_marked_where_it_is_missing() {
-    Place::new().bash(r#"prismctl run --name a --array 3 -- 'seq 3000000; echo end {index}'
+    TestEnv::new().bash(r#"prismctl run --name a --array 3 -- 'seq 3000000; echo end {index}'
 ends 3 bash -c 'prismctl job logs a --all >all 2>&1'
 same "$(grep -oE '^end .|dropped.*task .' all | sed 's/:.*task//' | xargs)" 'dropped 0 end 0 dropped 1 end 1 dropped 2 end 2'"#);
 }
@@ -108,7 +108,7 @@ ends 1 bash -c 'prismctl run -- "seq 9 >&2" 2>/dev/full'"#);
 
 #[test]
 fn quoted_rows_and_tiny_numbers_stay_as_they_are() {
-    Place::new().bash(r#"printf '%s\n' '"S1","liver, left"' '"liver, left",3' >rows
+    TestEnv::new().bash(r#"printf '%s\n' '"S1","liver, left"' '"liver, left",3' >rows
 prismctl run --name a --map rows -- 'row={item}; echo "$row"'; prismctl job logs a --all | cmp - rows
 prismctl run --name p -- echo '{"p":3.2e-412}'
 for form in json ndjson csv; do prismctl job results p -o $form | grep 3.2e-412; done
@@ -117,7 +117,7 @@ prismctl run -o ndjson -- echo '{"sum":123456789012.345678}' | grep -F 123456789
 
 #[test]
 fn what_an_interrupted_command_says_as_it_saves_is_printed() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"prismctl run -- 'trap "echo saved; echo bye >&2; exit 1" TERM; echo begun; sleep 60 & wait' >out 2>err &
 soon grep begun out; kill $!; ends 130 wait $!
 same "$(xargs < out)" 'begun saved'; grep -x bye err"#,

@@ -1,10 +1,10 @@
 //! Tests that each view explains why a task has no result.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
 #[test]
 fn tasks_without_a_result_among_others_are_named_and_explained() {
-    Place::new().bash(r#"prismctl run --name e --array 3 -o ndjson -- 'case {index} in 0) echo "{\"a\":1}";; 1) echo "{\"a\":1}" >&2;; 2) echo Error: 429 >&2;; esac' >rows 2>said
+    TestEnv::new().bash(r#"prismctl run --name e --array 3 -o ndjson -- 'case {index} in 0) echo "{\"a\":1}";; 1) echo "{\"a\":1}" >&2;; 2) echo Error: 429 >&2;; esac' >rows 2>said
 grep '2 tasks completed without a result (1, 2)' said; grep 'JSON object to standard error' rows
 prismctl explain e.2 | grep 'printed nothing.*Error: 429'
 prismctl explain e | grep 'task 1 completed:.*JSON object to standard error'"#);
@@ -64,7 +64,7 @@ prismctl job cancel busy; wait $!; same "$(cat all)" 'row 2'"#);
 
 #[test]
 fn an_error_within_a_pipe_is_told_though_the_task_completes() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"prismctl run --array 2 -- 'cat results/{index} | wc -l' > table
 grep 'COMPLETED.* 0; .*cat: results/1: No such' table
 prismctl job get command | grep 'No such file'

@@ -2,7 +2,7 @@
 
 #[test]
 fn every_short_unsandboxed_task_starts_in_empty_directories() {
-    prism_e2e::Place::new().bash(
+    prism_e2e::TestEnv::new().bash(
         r#"cat > job.yaml <<'END'
 job: short
 isolation: none

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prism_e2e::{LIMIT, Server};
+use prism_e2e::{Server, TIMEOUT};
 
 use super::SMALL;
 
@@ -36,8 +36,8 @@ fn who_follows_a_name_stays_with_the_job_that_had_it() {
     // Both have asked by then.
     std::thread::sleep(Duration::from_secs(1));
     begun(&server, "build", "echo \"somebody else's\"; sleep 600");
-    assert_eq!(logs.wait(LIMIT).expect(0).stdout, "mine\n");
-    let rows = results.wait(LIMIT).expect(0).stdout;
+    assert_eq!(logs.wait(TIMEOUT).expect(0).stdout, "mine\n");
+    let rows = results.wait(TIMEOUT).expect(0).stdout;
     assert_eq!(rows.lines().count(), 2, "{rows}");
 }
 

@@ -3,14 +3,14 @@
 use std::io::Read;
 use std::process::Stdio;
 
-use prism_e2e::{LIMIT, Place, Server, until};
+use prism_e2e::{Server, TIMEOUT, TestEnv, until};
 use rustix::process::Signal;
 
 use super::SMALL;
 
 #[test]
 fn a_group_counts_alike_with_and_without_a_server() {
-    let (alone, server) = (Place::new(), Server::start());
+    let (alone, server) = (TestEnv::new(), Server::start());
     for place in [&alone, &server.place] {
         let report = format!("job: report\nafter: [loads]\ncommand: echo done\n{SMALL}");
         let report = place.write("report.yaml", report);
@@ -41,7 +41,7 @@ fn a_group_counts_alike_with_and_without_a_server() {
 
 #[test]
 fn single_instances_of_one_name_take_turns_whatever_their_variables() {
-    let place = Place::new();
+    let place = TestEnv::new();
     std::fs::create_dir(place.work().join("out")).expect("a folder is made");
     let line = "echo begin $HOUR >>out/log; until [ -e out/go ]; do sleep 0.1; done; echo end $HOUR >>out/log";
     let text =
@@ -62,14 +62,14 @@ fn single_instances_of_one_name_take_turns_whatever_their_variables() {
     });
     place.write("out/go", "");
     for run in runs {
-        run.wait(LIMIT).expect(0);
+        run.wait(TIMEOUT).expect(0);
     }
     assert_eq!(log(), "begin 1\nend 1\nbegin 2\nend 2\nbegin 3\nend 3\n");
 }
 
 #[test]
 fn several_runs_without_a_server_are_waited_for_and_ended_in_one_command() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let runs = ["one", "two", "three"].map(|name| {
         let text = format!("job: {name}\ngroup: all\ncommand: sleep 600\n{SMALL}");
         let file = place.write(&format!("{name}.yaml"), text);
@@ -84,7 +84,7 @@ fn several_runs_without_a_server_are_waited_for_and_ended_in_one_command() {
     place.ctl(&["job", "cancel", "one", "two"]).expect(0);
     place.ctl(&["job", "cancel", "--group", "all"]).expect(0);
     for run in runs {
-        run.wait(LIMIT).expect(1);
+        run.wait(TIMEOUT).expect(1);
     }
     let over = place.ctl(&["job", "wait", "one", "three", "-o", "csv"]);
     assert_eq!(over.expect(1).stdout.matches("CANCELLED").count(), 2);
@@ -96,7 +96,7 @@ fn runs_that_begin_anew_at_once_are_a_job_each() {
     let text = format!("job: sim\ncommand: echo\n{SMALL}");
     let file = server.place.write("sim.yaml", text);
     let runs = [(); 6].map(|()| server.place.start("prismctl", &["run", "--new", &file]));
-    let ids = runs.map(|run| run.wait(LIMIT).expect(0).stderr);
+    let ids = runs.map(|run| run.wait(TIMEOUT).expect(0).stderr);
     let ids = ids.map(|said| {
         said.lines()
             .find(|line| line.starts_with("job sim"))
@@ -107,7 +107,7 @@ fn runs_that_begin_anew_at_once_are_a_job_each() {
 
 #[test]
 fn what_failed_last_night_is_not_gone_on_with_after_a_newer_job_before_it() {
-    let (alone, server) = (Place::new(), Server::start());
+    let (alone, server) = (TestEnv::new(), Server::start());
     for place in [&alone, &server.place] {
         let load = format!("job: load\nafter: [fetch]\narray: 2\ncommand: exit {{index}}\n{SMALL}");
         let load = place.write("load.yaml", load);
@@ -126,7 +126,7 @@ fn what_failed_last_night_is_not_gone_on_with_after_a_newer_job_before_it() {
 
 #[test]
 fn a_run_that_waits_is_seen_and_cancelled_as_any_other() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let text = format!("job: sync\nsingle_instance: true\ncommand: sleep 600\n{SMALL}");
     let file = place.write("sync.yaml", text);
     let runs = ["1 running", "waiting for an earlier run"].map(|said| {
@@ -143,13 +143,13 @@ fn a_run_that_waits_is_seen_and_cancelled_as_any_other() {
     assert!(why.contains("an earlier run"), "{why}");
     place.ctl(&["job", "cancel", "sync", "--all"]).expect(0);
     for run in runs {
-        run.wait(LIMIT).expect(1);
+        run.wait(TIMEOUT).expect(1);
     }
 }
 
 #[test]
 fn a_log_that_is_open_in_a_pager_holds_up_no_run() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let text = format!("job: night\nsingle_instance: true\ncommand: seq 300000\n{SMALL}");
     let file = place.write("night.yaml", text);
     place.ctl(&["run", &file]).expect(0);
@@ -168,7 +168,7 @@ fn a_log_that_is_open_in_a_pager_holds_up_no_run() {
 
 #[test]
 fn a_run_that_is_suspended_paused_or_interrupted_leaves_a_way_on() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let prepare = |line: &str| {
         place.write(
             "a.yaml",
@@ -195,10 +195,10 @@ fn a_run_that_is_suspended_paused_or_interrupted_leaves_a_way_on() {
     run.signal(Signal::CONT);
     place.ctl(&["job", "pause", "a"]).expect(0);
     run.signal(Signal::INT);
-    run.wait(LIMIT).expect(130);
+    run.wait(TIMEOUT).expect(130);
     let run = start();
     run.signal(Signal::INT);
-    run.wait(LIMIT).expect(130);
+    run.wait(TIMEOUT).expect(130);
 
     let report = format!("job: report\nafter: [prep]\ncommand: echo\n{SMALL}");
     let report = place.write("report.yaml", report);
@@ -214,7 +214,7 @@ fn a_run_that_is_suspended_paused_or_interrupted_leaves_a_way_on() {
 
 #[test]
 fn a_slow_follower_reads_on_after_the_run_has_ended() {
-    let place = Place::new();
+    let place = TestEnv::new();
     std::fs::create_dir(place.work().join("out")).expect("a folder is made");
     let line = "echo 0; until [ -e out/go ]; do sleep 0.1; done; seq 300000";
     let text = format!("job: long\narray: 2\nvolumes: [out]\ncommand: {line}\n{SMALL}");
@@ -228,7 +228,7 @@ fn a_slow_follower_reads_on_after_the_run_has_ended() {
     let (mut pipe, mut text) = (pager.stdout.take().expect("its output"), String::new());
     pipe.read_exact(&mut [0; 2]).expect("it prints");
     place.write("out/go", "");
-    run.wait(LIMIT).expect(0);
+    run.wait(TIMEOUT).expect(0);
     pipe.read_to_string(&mut text).expect("the rest");
     assert!(pager.wait().expect("it ends").success());
     assert_eq!(text.lines().count(), 600_001);
@@ -236,7 +236,7 @@ fn a_slow_follower_reads_on_after_the_run_has_ended() {
 
 #[test]
 fn more_memory_keeps_what_completed_on_every_day() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let line = "[ {index} = 0 ] || [ $PRISM_TASK_ATTEMPT -gt 1 ]";
     for _day in 0..2 {
         for (memory, end) in [("32Mi", 3), ("64Mi", 0)] {
@@ -249,7 +249,7 @@ fn more_memory_keeps_what_completed_on_every_day() {
 
 #[test]
 fn an_interrupted_run_does_not_wake_up_beside_the_one_that_takes_its_place() {
-    let place = Place::new();
+    let place = TestEnv::new();
     std::fs::create_dir(place.work().join("out")).expect("a folder is made");
     let line = "until [ {index} = 0 -o -e out/go ]; do sleep 0.1; done; echo {index} >>out/rows";
     let text = format!(
@@ -267,7 +267,7 @@ fn an_interrupted_run_does_not_wake_up_beside_the_one_that_takes_its_place() {
         run.stderr().contains("1/3").then_some(())
     });
     run.signal(Signal::INT);
-    run.wait(LIMIT).expect(130);
+    run.wait(TIMEOUT).expect(130);
     fetch();
     place.write("out/go", "");
     place.write("load.yaml", text.replace("32Mi", "64Mi"));

@@ -1,6 +1,6 @@
 //! Tests describing jobs on the command line and submitting unmodified scripts.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
 use super::SMALL;
 
@@ -74,12 +74,12 @@ fn a_line_for_the_shell_needs_no_shell_before_it() {
 
 #[test]
 fn what_is_installed_in_an_activated_environment_is_hinted_at() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("fit.py", "import a_package_of_mine\n");
     let mut run = place.command("prismctl");
     run.args(["run", "fit.py"])
         .env("VIRTUAL_ENV", "/home/me/env");
-    let said = place.launch(run).wait(prism_e2e::LIMIT).expect(1).stderr;
+    let said = place.launch(run).wait(prism_e2e::TIMEOUT).expect(1).stderr;
     let ways = ["isolation: none", "/home/me/env/bin/python"];
     assert!(ways.iter().all(|way| said.contains(way)), "{said}");
 }

@@ -1,6 +1,6 @@
 //! Tests leftover task processes, operations on individual tasks, and attributing reasons to tasks.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 use serde_json::json;
 
 use super::{SMALL, submitted};
@@ -131,7 +131,7 @@ fn several_jobs_end_at_once_and_others_of_a_name_are_told_of() {
 /// As root its files are in its memory and too large for it; an account has them on the disk.
 #[test]
 fn a_large_file_is_counted_whole_or_is_the_reason_of_the_failure() {
-    let place = Place::new();
+    let place = TestEnv::new();
     for resources in ["memory: 32Mi", "memory: 32Mi, disk: 60Mi"] {
         let script = "head -c 100000000 /dev/zero >table; wc -c <table; rm table";
         let text =
@@ -209,7 +209,7 @@ fn the_code_that_a_program_ended_with_stands_beside_what_it_printed() {
 
 #[test]
 fn a_path_of_the_jobs_own_runs_a_line_and_is_named_where_it_lacks_a_program() {
-    let place = prism_e2e::Place::new();
+    let place = prism_e2e::TestEnv::new();
     let run = |command: &[&str]| {
         place.ctl(&[&["run", "--env", "PATH=/opt/x:$PATH", "--"], command].concat())
     };
@@ -223,7 +223,7 @@ fn a_path_of_the_jobs_own_runs_a_line_and_is_named_where_it_lacks_a_program() {
 
 #[test]
 fn an_item_is_one_word_where_it_is_assigned_or_written_to() {
-    let place = prism_e2e::Place::new();
+    let place = prism_e2e::TestEnv::new();
     place.write("list", "a echo b\n");
     let line =
         "x='1 2' f=in/{item}; echo \"$f\" > {item}.out; cat <{item}.out; printf '[%s]' lr={item}";
@@ -234,7 +234,7 @@ fn an_item_is_one_word_where_it_is_assigned_or_written_to() {
 
 #[test]
 fn an_item_is_one_word_also_behind_a_command_in_its_word() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("list", "a b\n");
     let line = "d=$(echo 1 2) f=`echo 3`$((2 * 2))/{item}; echo \"$d $f\" >| $(echo 5)-{item}; cat '5-a b'; \
                 printf '[%s]' \"$(g={item}; echo $g)\" $(true)x={item}";
@@ -281,7 +281,7 @@ fn a_warning_is_no_reason_where_standard_output_has_one() {
 
 #[test]
 fn a_volume_is_also_at_its_relative_path() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let folder = place.work().join("results/one");
     std::fs::create_dir_all(&folder).expect("a folder");
     place.write(
@@ -317,7 +317,7 @@ command: |
 
 #[test]
 fn windows_line_ends_of_a_script_that_is_sent_along_are_named() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("settings.sh", "WORD=fruit\r\n");
     let line = [
         "run",

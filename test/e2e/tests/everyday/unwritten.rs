@@ -1,6 +1,6 @@
 //! Tests that `run` keeps a result that it could not write.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
 const WRITE_FAILS: &str = r#"
 echo '{job: a, command: "echo 1 > model", outputs: [model]}' > a.yaml
@@ -15,7 +15,7 @@ prismctl run a.yaml; same "$(count)" 2
 
 #[test]
 fn a_local_result_is_kept_until_it_is_written() {
-    Place::new().bash(WRITE_FAILS);
+    TestEnv::new().bash(WRITE_FAILS);
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! Tests that items, scripts and directories mean the same as in a shell, or that the difference is reported.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
 use super::submitted;
 
 #[test]
 fn an_item_is_data_also_to_a_shell_within_the_line() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let item = r#"R&D's "$2026" `x` \n;"#;
     place.write("list", format!("{item}\n"));
     let lines = [
@@ -26,7 +26,7 @@ fn an_item_is_data_also_to_a_shell_within_the_line() {
 
 #[test]
 fn an_item_that_is_all_of_an_inner_line_is_a_command() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("list", "echo a | tr a b\n");
     let line = ["run", "--map", "list", "--", "bash -c \"{item}\""];
     place.ctl(&line).expect(0);
@@ -44,7 +44,7 @@ fn a_command_is_read_by_the_shell_of_its_first_line() {
 
 #[test]
 fn spellings_of_other_tools_are_named() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("list", "a.csv\n");
     for (line, told) in [
         ("echo {item} ${item%.csv}", "are unset shell variables"),
@@ -61,7 +61,7 @@ fn spellings_of_other_tools_are_named() {
 
 #[test]
 fn folders_of_one_name_keep_their_paths() {
-    let place = Place::new();
+    let place = TestEnv::new();
     for folder in ["data", "results/data", "train/images", "test/images"] {
         std::fs::create_dir_all(place.work().join(folder)).expect("a folder");
         place.write(&format!("{folder}/a"), format!("{folder} "));
@@ -93,7 +93,7 @@ fn an_object_beside_text_is_said_not_to_count() {
 
 #[test]
 fn apostrophes_within_a_name_stay() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("list", "5'UTR_3'UTR.fa\n");
     let line = "f={item}; echo \"$f\" {item}";
     place.ctl(&["run", "--map", "list", "--", line]).expect(0);
@@ -103,7 +103,7 @@ fn apostrophes_within_a_name_stay() {
 
 #[test]
 fn what_only_bash_knows_is_named() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("list", "echo '&>'\ntrue &> log\n");
     let said = place.ctl(&["run", "--map", "list", "--", "{item}"]).stderr;
     assert!(said.contains("&> runs the command in the back"), "{said}");
@@ -113,7 +113,7 @@ fn what_only_bash_knows_is_named() {
 
 #[test]
 fn files_that_are_sent_one_by_one_keep_their_times() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("source", "");
     place.write("target", "");
     let target = std::fs::File::open(place.work().join("target")).expect("it opens");
@@ -126,7 +126,7 @@ fn files_that_are_sent_one_by_one_keep_their_times() {
 
 #[test]
 fn a_link_that_leaves_its_volume_is_named_with_what_shows_it() {
-    let place = Place::new();
+    let place = TestEnv::new();
     for folder in ["data/day", "store"] {
         std::fs::create_dir_all(place.work().join(folder)).expect("a folder");
     }
@@ -149,7 +149,7 @@ fn a_link_that_leaves_its_volume_is_named_with_what_shows_it() {
 
 #[test]
 fn tasks_have_process_numbers_of_their_own() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let line = ["run", "--array", "20", "--", "echo $$; sh -c 'echo $$'"];
     place.ctl(&line).expect(0);
     let printed = place.ctl(&["job", "logs", "command", "--all"]).expect(0);
@@ -159,7 +159,7 @@ fn tasks_have_process_numbers_of_their_own() {
 
 #[test]
 fn a_list_of_commands_within_a_longer_line_is_told_how_to_run() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("list", "echo \"a  b\" | tr a c\n");
     let said = place.ctl(&["run", "--map", "list", "--", "cd /tmp && {item}"]);
     assert!(said.stderr.contains("eval \"{item}\""), "{}", said.stderr);
@@ -177,14 +177,14 @@ fn a_list_of_commands_within_a_longer_line_is_told_how_to_run() {
 #[test]
 fn a_task_has_a_folder_for_temporary_files_and_is_told_that_it_has_no_user() {
     let line = "test -d \"$TMPDIR\" && echo \"[$USER]\"";
-    let ran = Place::new().ctl(&["run", "--", line]).expect(0);
+    let ran = TestEnv::new().ctl(&["run", "--", line]).expect(0);
     assert_eq!(ran.stdout, "[]\n");
     assert!(ran.stderr.contains("--env USER"), "{}", ran.stderr);
 }
 
 #[test]
 fn the_output_of_all_tasks_says_that_some_failed() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.ctl(&["run", "--array", "2", "--", "echo part; exit {index}"]);
     let all = place.ctl(&["job", "logs", "command", "--all"]).expect(0);
     assert_eq!(all.stdout, "part\npart\n");
@@ -193,7 +193,7 @@ fn the_output_of_all_tasks_says_that_some_failed() {
 
 #[test]
 fn a_programs_own_index_is_said_to_be_filled_in() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let code = "for index in 'ab': print(f'{index}')";
     let said = place.ctl(&["run", "--", "python3", "-c", code]).stderr;
     assert!(said.contains("write {{index}}"), "{said}");
@@ -205,7 +205,7 @@ fn a_programs_own_index_is_said_to_be_filled_in() {
 
 #[test]
 fn commands_in_place_of_a_job_file_are_told_how_to_run() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.write("lines", "echo {1..2}\n");
     let said = place.ctl(&["run", "lines"]).expect(2).stderr;
     assert!(said.contains("--map lines -- '{item}'"), "{said}");
@@ -228,13 +228,13 @@ fn a_job_that_has_not_begun_says_why() {
 
 #[test]
 fn a_volume_is_also_where_the_command_names_it_through_a_link() {
-    Place::new().bash(r#"mkdir -p disk/out; ln -s disk project; cd project
+    TestEnv::new().bash(r#"mkdir -p disk/out; ln -s disk project; cd project
 prismctl run --volume out -- "mkdir -p $PWD/out; echo kept > $PWD/out/a"; same "$(cat out/a)" kept"#);
 }
 
 #[test]
 fn a_read_only_volume_within_a_writable_one_stays_so() {
-    Place::new().bash(r#"mkdir -p data/raw; echo original > data/raw/a
+    TestEnv::new().bash(r#"mkdir -p data/raw; echo original > data/raw/a
 for order in 'data --volume data/raw:ro' 'data/raw:ro --volume data'; do
     prismctl run --volume $order -- "echo lost | tee data/raw/a $PWD/data/raw/a; echo kept > $PWD/data/out"
     same "$(cat data/raw/a data/out | xargs)" 'original kept'; rm data/out
@@ -281,7 +281,7 @@ prismctl job results b | grep 'grace.*epoch=1'"#,
 
 #[test]
 fn what_a_plain_task_leaves_in_its_home_is_said_to_go_with_it() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"prismctl run --isolation none -- 'mkdir ~/archive; echo saved' 2>said
 grep '~/archive is in the task.s temporary home.*--env HOME' said; grep 'are deleted when they finish' said"#,
     );
@@ -289,13 +289,13 @@ grep '~/archive is in the task.s temporary home.*--env HOME' said; grep 'are del
 
 #[test]
 fn a_pattern_in_place_of_a_list_runs_nothing() {
-    Place::new().bash(r#"echo 'echo ran' | tee a.sh b.sh
+    TestEnv::new().bash(r#"echo 'echo ran' | tee a.sh b.sh
 same "$(prismctl run --map *.sh -- bash -n {item} 2>said || echo $?)" 2; grep 'one file with a list' said"#);
 }
 
 #[test]
 fn items_that_are_files_out_of_sight_are_named() {
-    Place::new().bash(r#"touch a.tmp; echo a.tmp | prismctl run --map - -- rm -f {item} 2>said; grep 'a.tmp are local files' said"#);
+    TestEnv::new().bash(r#"touch a.tmp; echo a.tmp | prismctl run --map - -- rm -f {item} 2>said; grep 'a.tmp are local files' said"#);
 }
 
 #[test]
@@ -308,12 +308,12 @@ has begun; kill $!; has ended"#);
 
 #[test]
 fn a_command_that_is_folded_into_a_comment_is_named() {
-    Place::new().bash(r#"printf 'job: a\ncommand: >\n  # say it\n  echo hi\n' >a.yaml; prismctl run a.yaml 2>said; grep 'is a comment' said"#);
+    TestEnv::new().bash(r#"printf 'job: a\ncommand: >\n  # say it\n  echo hi\n' >a.yaml; prismctl run a.yaml 2>said; grep 'is a comment' said"#);
 }
 
 #[test]
 fn a_task_of_an_interrupted_run_is_explained() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"prismctl run --name e --array 2 --concurrency 1 -- 'sleep {index}00; cat lock' &
 for _ in $(seq 600); do prismctl job results e | grep FAILED && break; sleep 0.1; done
 kill $!; wait $! || true; prismctl explain e.0 | grep 'lock: No such file'
@@ -323,7 +323,7 @@ prismctl explain e | grep 'was interrupted.*lock: No such file'; prismctl explai
 
 #[test]
 fn a_sandbox_is_not_taken_for_the_machine_in_silence() {
-    Place::new().bash(r#"mkdir share
+    TestEnv::new().bash(r#"mkdir share
 same "$(prismctl run --volume share -- find share -nouser 2>said || echo $?)" 2; grep /etc/passwd:ro said
 prismctl run --volume share --volume /etc/passwd:/etc/passwd:ro -- find share -nouser
 prismctl run --volume /var/tmp:ro -- 'echo mountpoint /var/tmp' 2>said
@@ -332,7 +332,7 @@ grep "the host's is mounted at /work/tmp" said; grep 'every volume is a mount po
 
 #[test]
 fn a_run_whose_reader_pauses_heeds_a_signal() {
-    Place::new().bash(
+    TestEnv::new().bash(
         r#"mkfifo out; exec 3<>out; mkdir v
 prismctl run --volume v -- 'seq 100000; sleep 1; touch v/begun; sleep 900' >out 3<&- &
 soon test -e v/begun; kill $!; soon test ! -e /proc/$!"#,
@@ -341,22 +341,22 @@ soon test -e v/begun; kill $!; soon test ! -e /proc/$!"#,
 
 #[test]
 fn shared_memory_is_a_folder() {
-    Place::new().bash(r#"for disk in 0 8Mi; do same "$(prismctl run --disk $disk -- 'touch /dev/shm/x; find /dev/shm -name x')" /dev/shm/x; done"#);
+    TestEnv::new().bash(r#"for disk in 0 8Mi; do same "$(prismctl run --disk $disk -- 'touch /dev/shm/x; find /dev/shm -name x')" /dev/shm/x; done"#);
 }
 
 #[test]
 fn a_database_without_its_log_is_warned_of() {
-    Place::new().bash("touch a.db a.db-wal; prismctl run --volume a.db -- true 2>said; grep 'mount its directory' said");
+    TestEnv::new().bash("touch a.db a.db-wal; prismctl run --volume a.db -- true 2>said; grep 'mount its directory' said");
 }
 
 #[test]
 fn small_numbers_are_numbers_in_every_yaml() {
-    Place::new().bash(r#"prismctl run --name a -- echo '{"x": 1e-8}'; prismctl job results a -o yaml | grep 'x: 1.0e-8'"#);
+    TestEnv::new().bash(r#"prismctl run --name a -- echo '{"x": 1e-8}'; prismctl job results a -o yaml | grep 'x: 1.0e-8'"#);
 }
 
 #[test]
 fn a_continued_line_reads_as_one() {
-    Place::new().bash(r#"echo 'a; echo RAN' >list
+    TestEnv::new().bash(r#"echo 'a; echo RAN' >list
 for line in 'true && @ f={item} && echo "$f"' 'true > @ {item}; ls' 'bash @ -c @"echo {item}"' 'if true; then@ f={item}; fi; echo "$f"'; do
     prismctl run --name a --map list -- "${line//@/$'\\\n'}"; same "$(prismctl job logs a)" 'a; echo RAN'
 done"#);
@@ -373,6 +373,6 @@ printf 'a\nb\0c\0' >list; prismctl job submit -w j.yaml; same "$(prismctl job lo
 
 #[test]
 fn a_list_in_utf16_is_not_taken_for_one_of_letters() {
-    Place::new().bash(r#"printf 'job: f\nmap: list\ncommand: echo "{item}"\n' >j.yaml; printf 'a\0b\0\n\0c\0\n\0' >list
+    TestEnv::new().bash(r#"printf 'job: f\nmap: list\ncommand: echo "{item}"\n' >j.yaml; printf 'a\0b\0\n\0c\0\n\0' >list
 fails NUL prismctl run j.yaml; fails NUL prismctl run --map list -- echo {item}"#);
 }

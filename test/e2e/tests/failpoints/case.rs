@@ -7,41 +7,43 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use prism_e2e::{Acknowledged, LIMIT, Leftovers, Oracle, Output, Place, Sandboxes, Server, until};
+use prism_e2e::{
+    Acknowledged, ExpectedSandboxes, Leftovers, Oracle, Output, Server, TIMEOUT, TestEnv, until,
+};
 use prism_faults::{Point, Process};
 
 use super::plan::{Action, Scenario, plan};
 use super::{grown, image, work};
 
-/// The text of a failing disk, wherever it is told.
-const DISK: &str = "Input/output error";
+/// Text that every report of an injected disk error contains.
+const EIO_MESSAGE: &str = "Input/output error";
 
-/// A point and what happens there.
+/// A failpoint and the action to inject at it.
 #[derive(Clone, Copy, Debug)]
 pub struct Case {
     pub point: &'static Point,
     pub action: Action,
 }
 
-/// What a case has seen.
+/// Observations from one case.
 #[derive(Clone, Debug)]
-pub struct Seen {
-    /// What became of the process that the fault was in.
+pub struct CaseResult {
+    /// What happened to the process that hit the fault.
     pub ending: &'static str,
-    /// Names of the points that were passed.
-    pub passed: BTreeSet<String>,
+    /// Names of the failpoints that were reached.
+    pub reached: BTreeSet<String>,
     pub acknowledged: Acknowledged,
-    /// Starts after the fault.
+    /// Number of restarts after the fault.
     pub restarts: u64,
 }
 
-/// A server with its memory, while a case runs.
-struct Scene {
+/// The server, oracle and files of a running case.
+struct Fixture {
     server: Server,
     oracle: Option<Oracle>,
     leftovers: Leftovers,
     archive: String,
-    seen: PathBuf,
+    trace_file: PathBuf,
     fault: String,
 }
 
@@ -50,62 +52,61 @@ impl Case {
         plan(self.point, self.action).0
     }
 
-    /// As `PRISM_FAULTS` wants it.
+    /// The case in `PRISM_FAULTS` syntax.
     pub fn fault(&self) -> String {
-        let (_, at) = plan(self.point, self.action);
-        format!("{}={}@{at}", self.point.name, self.action.word())
+        let (_, hit) = plan(self.point, self.action);
+        format!("{}={}@{hit}", self.point.name, self.action.name())
     }
 
-    /// Runs it.
-    pub fn run(&self) -> Result<Seen> {
-        let place = Place::new();
-        let mut scene = Scene {
+    pub fn run(&self) -> Result<CaseResult> {
+        let place = TestEnv::new();
+        let mut fixture = Fixture {
             archive: image::write(&place),
-            seen: place.path().join("seen"),
+            trace_file: place.path().join("seen"),
             fault: self.fault(),
             server: Server::not_started(place),
             oracle: None,
             leftovers: Leftovers::default(),
         };
         let outcome = match self.scenario() {
-            Scenario::Run => self.run_command(&scene),
-            _ => self.run_server(&mut scene),
+            Scenario::Run => self.run_command(&fixture),
+            _ => self.run_server(&mut fixture),
         };
-        outcome.with_context(|| format!("\n{}", tail_of(&scene.server.place.logs())))
+        outcome.with_context(|| format!("\n{}", tail_of(&fixture.server.place.logs())))
     }
 
-    fn run_server(&self, scene: &mut Scene) -> Result<Seen> {
-        self.prepare(scene)?;
-        let seen = scene.seen.to_string_lossy().into_owned();
+    fn run_server(&self, fixture: &mut Fixture) -> Result<CaseResult> {
+        self.prepare(fixture)?;
+        let trace_file = fixture.trace_file.to_string_lossy().into_owned();
         let env = [
-            ("PRISM_FAULTS", scene.fault.as_str()),
-            ("PRISM_FAULTS_SEEN", &seen),
+            ("PRISM_FAULTS", fixture.fault.as_str()),
+            ("PRISM_FAULTS_SEEN", &trace_file),
         ];
-        let started = scene.server.try_start(&[], &env);
-        let mut said = String::new();
+        let started = fixture.server.try_start(&[], &env);
+        let mut errors = String::new();
         let ending = match started {
-            Err(ended) => {
-                self.check_end(&ended)?;
-                said.push_str(&ended.stderr);
+            Err(output) => {
+                self.check_exit(&output)?;
+                errors.push_str(&output.stderr);
                 "ended at its start"
             }
-            Ok(()) => self.work(scene, &mut said)?,
+            Ok(()) => self.run_workload(fixture, &mut errors)?,
         };
-        self.check_fired(scene)?;
+        self.check_fired(fixture)?;
         if self.action == Action::Eio {
-            self.check_told(scene, &said)?;
+            self.check_error_reported(fixture, &errors)?;
         }
         let lost = self.point.process == Process::Supervisor || self.scenario() != Scenario::Work;
         let expected = if lost {
-            Sandboxes::MayBeLost
+            ExpectedSandboxes::MayBeLost
         } else {
-            Sandboxes::Live
+            ExpectedSandboxes::Live
         };
-        self.check_after(scene, expected)?;
-        Ok(Seen {
+        self.check_recovery(fixture, expected)?;
+        Ok(CaseResult {
             ending,
-            passed: passed(&scene.seen),
-            acknowledged: scene
+            reached: reached_points(&fixture.trace_file),
+            acknowledged: fixture
                 .oracle
                 .as_ref()
                 .map(Oracle::acknowledged)
@@ -114,29 +115,29 @@ impl Case {
         })
     }
 
-    /// What must be there before the start that fails.
-    fn prepare(&self, scene: &mut Scene) -> Result<()> {
+    /// Prepares the data directory that the scenario needs before the fault is armed.
+    fn prepare(&self, fixture: &mut Fixture) -> Result<()> {
         match self.scenario() {
-            Scenario::Grown => {
-                scene.oracle = Some(grown::copy_into(&scene.server.place));
+            Scenario::LargeLog => {
+                fixture.oracle = Some(grown::copy_into(&fixture.server.place));
                 return Ok(());
             }
-            Scenario::Again | Scenario::Torn => {}
+            Scenario::Restart | Scenario::TornWrite => {}
             _ => return Ok(()),
         }
-        scene.server.restart();
-        let api = scene.server.api().clone();
+        fixture.server.restart();
+        let api = fixture.server.api().clone();
         let mut oracle = Oracle::new(&api, "before")?;
-        let refused = work::everything(&mut oracle, &api, &scene.archive);
-        ensure!(refused.is_empty(), "before the fault: {refused:?}");
-        scene.leftovers.note(&scene.server.place);
-        oracle.check(&api, Sandboxes::Live)?;
-        scene.oracle = Some(oracle);
-        scene.server.kill();
-        scene.server.place.kill_all();
-        let data = scene.server.place.data();
-        if self.scenario() == Scenario::Torn {
-            let (segment, end) = grown::tail(&scene.server.place);
+        let failure = work::mixed(&mut oracle, &api, &fixture.archive);
+        ensure!(failure.is_empty(), "before the fault: {failure:?}");
+        fixture.leftovers.record(&fixture.server.place);
+        oracle.check(&api, ExpectedSandboxes::Live)?;
+        fixture.oracle = Some(oracle);
+        fixture.server.kill();
+        fixture.server.place.kill_all();
+        let data = fixture.server.place.data();
+        if self.scenario() == Scenario::TornWrite {
+            let (segment, end) = grown::tail(&fixture.server.place);
             let path = data.join(format!("store/log/{segment:020}.seg"));
             let file = fs::OpenOptions::new().write(true).open(path)?;
             file.write_all_at(&[0xa5; 100], end)?;
@@ -147,90 +148,90 @@ impl Case {
         Ok(())
     }
 
-    /// Works until the fault happens, and says what became of the process that it was in.
-    fn work(&self, scene: &mut Scene, said: &mut String) -> Result<&'static str> {
-        let api = scene.server.api().clone();
-        scene.leftovers.note(&scene.server.place);
-        if scene.oracle.is_none() {
-            // The fault may be in the way of the first request already.
-            scene.oracle = Oracle::new(&api, "case")
-                .map_err(|e| said.push_str(&format!("{e:#}")))
+    /// Runs the workload until the fault fires. Returns what happened to the affected process.
+    fn run_workload(&self, fixture: &mut Fixture, errors: &mut String) -> Result<&'static str> {
+        let api = fixture.server.api().clone();
+        fixture.leftovers.record(&fixture.server.place);
+        if fixture.oracle.is_none() {
+            // The very first request may trigger the fault.
+            fixture.oracle = Oracle::new(&api, "case")
+                .map_err(|e| errors.push_str(&format!("{e:#}")))
                 .ok();
         }
-        if let Some(oracle) = &mut scene.oracle {
-            let refused = match self.scenario() {
-                Scenario::Grown => work::large_jobs(oracle, &api, 5),
-                Scenario::Rewrite => work::long_programs(oracle, &api, 8),
-                Scenario::Output => work::much_output(oracle, &api),
-                _ => work::everything(oracle, &api, &scene.archive),
+        if let Some(oracle) = &mut fixture.oracle {
+            let failure = match self.scenario() {
+                Scenario::LargeLog => work::large_jobs(oracle, &api, 5),
+                Scenario::JournalRewrite => work::long_execs(oracle, &api, 8),
+                Scenario::Output => work::large_output(oracle, &api),
+                _ => work::mixed(oracle, &api, &fixture.archive),
             };
-            said.push_str(&refused.join("\n"));
+            errors.push_str(&failure.join("\n"));
         }
-        if self.scenario() == Scenario::Leave {
-            let ended = scene.server.stop();
-            ensure!(ended.code == Some(0), "{}", ended.stderr);
+        if self.scenario() == Scenario::Shutdown {
+            let output = fixture.server.stop();
+            ensure!(output.code == Some(0), "{}", output.stderr);
             return Ok("ended as told");
         }
-        until(&format!("{} to happen", scene.fault), || {
-            self.fired(scene).then_some(())
+        until(&format!("{} to happen", fixture.fault), || {
+            self.fired(fixture).then_some(())
         });
-        if self.must_end() {
-            let ended = scene.server.ended();
-            said.push_str(&ended.stderr);
-            self.check_end(&ended)?;
+        if self.is_fatal() {
+            let output = fixture.server.wait_for_exit();
+            errors.push_str(&output.stderr);
+            self.check_exit(&output)?;
             return Ok("ended");
         }
-        self.live_on(scene, said)
+        self.check_survival(fixture, errors)
     }
 
-    /// Whether `prismd` cannot live on after this.
-    fn must_end(&self) -> bool {
+    /// Whether this fault must terminate `prismd`.
+    fn is_fatal(&self) -> bool {
         let daemon = self.point.process == Process::Daemon;
-        daemon && (self.action.is_deadly() || self.point.name.starts_with("raft."))
+        daemon && (self.action.is_fatal() || self.point.name.starts_with("raft."))
     }
 
-    /// The fault was in a part of the server, or in its supervisor: either it ends with a word, or it works as before.
-    fn live_on(&self, scene: &mut Scene, said: &mut String) -> Result<&'static str> {
-        let api = scene.server.api().clone();
-        let Some(oracle) = &mut scene.oracle else {
-            bail!("it lives, and gave no token: {said}");
+    /// After a fault in one component or in the supervisor, the server must either keep working or exit with an error.
+    fn check_survival(&self, fixture: &mut Fixture, errors: &mut String) -> Result<&'static str> {
+        let api = fixture.server.api().clone();
+        let Some(oracle) = &mut fixture.oracle else {
+            bail!("it lives, and gave no token: {errors}");
         };
         let works = oracle
             .submit(&api, 3)
-            .and_then(|_| oracle.check(&api, Sandboxes::MayBeLost));
+            .and_then(|_| oracle.check(&api, ExpectedSandboxes::MayBeLost));
         match works {
             Ok(()) => {
-                let lives = self.point.process == Process::Supervisor;
-                scene.server.kill();
-                Ok(if lives {
+                let in_supervisor = self.point.process == Process::Supervisor;
+                fixture.server.kill();
+                Ok(if in_supervisor {
                     "its supervisor was replaced"
                 } else {
                     "refused one request and went on"
                 })
             }
-            Err(_) if ends(&mut scene.server) => {
-                let ended = scene.server.ended();
-                said.push_str(&ended.stderr);
-                self.check_end(&ended)?;
+            Err(_) if exits_soon(&mut fixture.server) => {
+                let output = fixture.server.wait_for_exit();
+                errors.push_str(&output.stderr);
+                self.check_exit(&output)?;
                 Ok("ended")
             }
             Err(e) => Err(e).context("it lives on and does not work"),
         }
     }
 
-    fn fired(&self, scene: &Scene) -> bool {
-        let text = fs::read_to_string(&scene.seen).unwrap_or_default();
-        text.contains(&format!("failed {}\n", scene.fault))
+    fn fired(&self, fixture: &Fixture) -> bool {
+        let text = fs::read_to_string(&fixture.trace_file).unwrap_or_default();
+        text.contains(&format!("failed {}\n", fixture.fault))
     }
 
-    fn check_fired(&self, scene: &Scene) -> Result<()> {
-        ensure!(self.fired(scene), "the point was not passed");
+    fn check_fired(&self, fixture: &Fixture) -> Result<()> {
+        ensure!(self.fired(fixture), "the point was not passed");
         Ok(())
     }
 
-    /// A process that ended by itself did so as it should.
-    fn check_end(&self, ended: &Output) -> Result<()> {
-        let Output { code, stderr, .. } = ended;
+    /// Checks that the exit status matches the injected action.
+    fn check_exit(&self, output: &Output) -> Result<()> {
+        let Output { code, stderr, .. } = output;
         let daemon = self.point.process == Process::Daemon;
         match self.action {
             Action::Abort | Action::Kill if daemon => ensure!(code.is_none(), "{code:?}: {stderr}"),
@@ -243,43 +244,47 @@ impl Case {
         Ok(())
     }
 
-    /// A failing disk is told: in an answer, on standard error, or in the supervisor's log.
-    fn check_told(&self, scene: &Scene, said: &str) -> Result<()> {
-        // What the point itself prints does not name the error; at these two nothing is lost, so nothing is told.
+    /// Checks that the disk error appears in a response, on stderr or in the supervisor's log.
+    fn check_error_reported(&self, fixture: &Fixture, errors: &str) -> Result<()> {
+        // The failpoint's own message does not name the error. A failure at these two points loses
+        // nothing, so it is not reported.
         let quiet = ["sup.leave.before_remove", "sup.output.before_remove"];
-        let told = said.contains(DISK) || scene.server.place.logs().contains(DISK);
+        let is_reported =
+            errors.contains(EIO_MESSAGE) || fixture.server.place.logs().contains(EIO_MESSAGE);
         ensure!(
-            told || quiet.contains(&self.point.name),
-            "nobody tells of the disk: {said}"
+            is_reported || quiet.contains(&self.point.name),
+            "nobody tells of the disk: {errors}"
         );
         Ok(())
     }
 
-    /// A clean start: everything is there, new work is done, and in the end nothing is left.
-    fn check_after(&self, scene: &mut Scene, sandboxes: Sandboxes) -> Result<()> {
-        scene.leftovers.note(&scene.server.place);
-        if let Err(refused) = scene.server.try_start(&[], &[]) {
-            bail!("it does not start again: {}", refused.stderr);
+    /// Restarts without faults. Checks that acknowledged work exists, new work runs and shutdown leaks nothing.
+    fn check_recovery(&self, fixture: &mut Fixture, sandboxes: ExpectedSandboxes) -> Result<()> {
+        fixture.leftovers.record(&fixture.server.place);
+        if let Err(failure) = fixture.server.try_start(&[], &[]) {
+            bail!("it does not start again: {}", failure.stderr);
         }
-        let api = scene.server.api().clone();
-        let oracle = match &mut scene.oracle {
+        let api = fixture.server.api().clone();
+        let oracle = match &mut fixture.oracle {
             Some(oracle) => oracle,
-            None => scene.oracle.insert(Oracle::new(&api, "after")?),
+            None => fixture.oracle.insert(Oracle::new(&api, "after")?),
         };
         oracle.submit(&api, 3).context("new work")?;
         oracle.check(&api, sandboxes)?;
         let sandbox = oracle.sandbox(&api).context("a new sandbox")?;
-        oracle.file(&api, sandbox, b"new").context("a new file")?;
-        scene.leftovers.note(&scene.server.place);
-        let ended = scene.server.stop();
-        ensure!(ended.code == Some(0), "its end: {}", ended.stderr);
-        scene.leftovers.assert_none(&scene.server.place);
-        strays(&scene.server.place.data())
+        oracle
+            .write_file(&api, sandbox, b"new")
+            .context("a new file")?;
+        fixture.leftovers.record(&fixture.server.place);
+        let output = fixture.server.stop();
+        ensure!(output.code == Some(0), "its end: {}", output.stderr);
+        fixture.leftovers.assert_none(&fixture.server.place);
+        check_no_temp_files(&fixture.server.place.data())
     }
 
-    /// `prismctl run`, and the same command again.
-    fn run_command(&self, scene: &Scene) -> Result<Seen> {
-        let place = &scene.server.place;
+    /// Runs `prismctl run` with the fault, then again without it.
+    fn run_command(&self, fixture: &Fixture) -> Result<CaseResult> {
+        let place = &fixture.server.place;
         let file = place.write(
             "job.yaml",
             "job: case\ncommand: [echo, ok]\narray: 12\nresources: {cpu: 50m, memory: 32Mi}\n",
@@ -291,19 +296,29 @@ impl Case {
         };
         let mut armed = run();
         armed
-            .env("PRISM_FAULTS", &scene.fault)
-            .env("PRISM_FAULTS_SEEN", &scene.seen);
-        let ended = place.launch(armed).wait(LIMIT);
-        self.check_fired(scene)?;
+            .env("PRISM_FAULTS", &fixture.fault)
+            .env("PRISM_FAULTS_SEEN", &fixture.trace_file);
+        let output = place.launch(armed).wait(TIMEOUT);
+        self.check_fired(fixture)?;
         match self.action {
             Action::Eio => {
-                ensure!(ended.code == Some(1), "{:?}: {}", ended.code, ended.stderr);
-                ensure!(ended.stderr.contains(DISK), "{}", ended.stderr);
+                ensure!(
+                    output.code == Some(1),
+                    "{:?}: {}",
+                    output.code,
+                    output.stderr
+                );
+                ensure!(output.stderr.contains(EIO_MESSAGE), "{}", output.stderr);
             }
-            Action::Panic => ensure!(ended.code != Some(0), "{}", ended.stderr),
-            _ => ensure!(ended.code.is_none(), "{:?}: {}", ended.code, ended.stderr),
+            Action::Panic => ensure!(output.code != Some(0), "{}", output.stderr),
+            _ => ensure!(
+                output.code.is_none(),
+                "{:?}: {}",
+                output.code,
+                output.stderr
+            ),
         }
-        let again = place.launch(run()).wait(LIMIT);
+        let again = place.launch(run()).wait(TIMEOUT);
         ensure!(
             again.code == Some(0),
             "again: {:?}: {}",
@@ -316,9 +331,9 @@ impl Case {
             "{job}"
         );
         Leftovers::default().assert_none(place);
-        Ok(Seen {
+        Ok(CaseResult {
             ending: "ended",
-            passed: passed(&scene.seen),
+            reached: reached_points(&fixture.trace_file),
             acknowledged: Acknowledged {
                 jobs: 1,
                 tasks: 12,
@@ -329,24 +344,24 @@ impl Case {
     }
 }
 
-/// Whether a server that does not answer as it should is on its way out.
-fn ends(server: &mut Server) -> bool {
+/// Waits up to 10 seconds for a failing server to exit, and returns whether it did.
+fn exits_soon(server: &mut Server) -> bool {
     let deadline = Instant::now() + Duration::from_secs(10);
-    while !server.is_over() && Instant::now() < deadline {
+    while !server.has_exited() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(20));
     }
-    server.is_over()
+    server.has_exited()
 }
 
-/// Names of the points in a file of what was seen.
-fn passed(seen: &Path) -> BTreeSet<String> {
-    let text = fs::read_to_string(seen).unwrap_or_default();
+/// Reads the names of the reached failpoints from a `PRISM_FAULTS_SEEN` file.
+fn reached_points(trace_file: &Path) -> BTreeSet<String> {
+    let text = fs::read_to_string(trace_file).unwrap_or_default();
     let names = text.lines().filter_map(|l| l.strip_prefix("passed "));
     names.map(str::to_owned).collect()
 }
 
-/// Nothing half-written may be there once a server has started.
-fn strays(data: &Path) -> Result<()> {
+/// Checks that startup removed all partially written files.
+fn check_no_temp_files(data: &Path) -> Result<()> {
     let mut left = Vec::new();
     for dir in [
         "",
@@ -361,8 +376,9 @@ fn strays(data: &Path) -> Result<()> {
     ] {
         for entry in fs::read_dir(data.join(dir)).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
-            let half = name.starts_with('.') || name.ends_with(".tmp") || name.ends_with(".new");
-            if half || dir == "images/tmp" {
+            let is_temporary =
+                name.starts_with('.') || name.ends_with(".tmp") || name.ends_with(".new");
+            if is_temporary || dir == "images/tmp" {
                 left.push(format!("{dir}/{name}"));
             }
         }
@@ -371,7 +387,7 @@ fn strays(data: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The end of a text, for messages.
+/// The last 3,000 bytes of `text`, for failure messages.
 fn tail_of(text: &str) -> &str {
     let mut start = text.len().saturating_sub(3_000);
     while !text.is_char_boundary(start) {

@@ -4,57 +4,61 @@ use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
 
-use prism_e2e::{Oracle, Place, Server};
+use prism_e2e::{Oracle, Server, TestEnv};
 
 use super::work;
 
-/// Segments of the log until it counts as long.
+/// Number of segments at which the log counts as long.
 const SEGMENTS: u64 = 4;
-/// From here on a few more jobs fill the segment.
-const NEARLY: u64 = 14 << 20;
+/// Segment offset, in bytes, from which a few more jobs fill the segment.
+const NEARLY_FULL_BYTES: u64 = 14 << 20;
 
-struct Grown {
+struct LargeStore {
     server: Server,
     oracle: Oracle,
 }
 
-/// The number of the segment that is written to, and how far, as the store's `tail` says.
-pub fn tail(place: &Place) -> (u64, u64) {
+/// Reads the active segment's number and write offset from the store's `tail` file.
+pub fn tail(place: &TestEnv) -> (u64, u64) {
     let bytes = fs::read(place.data().join("store/tail")).expect("a store has a tail");
-    let number = |at: usize| {
-        u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes are there"))
+    let number = |offset: usize| {
+        u64::from_le_bytes(
+            bytes[offset..offset + 8]
+                .try_into()
+                .expect("eight bytes are there"),
+        )
     };
     (number(0), number(8))
 }
 
-fn grow() -> Grown {
+fn build_large_store() -> LargeStore {
     let mut server = Server::start();
     let mut oracle = Oracle::new(server.api(), "grown").expect("a token");
     let api = server.api().clone();
-    while tail(&server.place) < (SEGMENTS, NEARLY) {
-        let refused = work::large_jobs(&mut oracle, &api, 1);
-        assert!(refused.is_empty(), "{refused:?}");
+    while tail(&server.place) < (SEGMENTS, NEARLY_FULL_BYTES) {
+        let failures = work::large_jobs(&mut oracle, &api, 1);
+        assert!(failures.is_empty(), "{failures:?}");
     }
     oracle
-        .check(&api, prism_e2e::Sandboxes::Live)
+        .check(&api, prism_e2e::ExpectedSandboxes::Live)
         .expect("nothing failed yet");
     server.stop().expect(0);
-    Grown { server, oracle }
+    LargeStore { server, oracle }
 }
 
-/// Fills a fresh place, and answers what its store has acknowledged.
-pub fn copy_into(place: &Place) -> Oracle {
-    static GROWN: OnceLock<Grown> = OnceLock::new();
-    let grown = GROWN.get_or_init(grow);
-    copy(&grown.server.place.data(), &place.data());
-    // Copies know each other's tokens: at the same port one would take the work of another that has just failed.
+/// Copies the large store into an empty environment and returns its oracle.
+pub fn copy_into(place: &TestEnv) -> Oracle {
+    static LARGE_STORE: OnceLock<LargeStore> = OnceLock::new();
+    let store = LARGE_STORE.get_or_init(build_large_store);
+    copy(&store.server.place.data(), &place.data());
+    // The copies share tokens, so one that reused the port of a failed copy would accept its requests.
     fs::remove_file(place.data().join("port")).expect("a server keeps its port");
-    grown.oracle.clone()
+    store.oracle.clone()
 }
 
-/// Full segments are never written to again, so that a second name is enough.
+/// Copies a directory. Full segments are immutable, so they are hard-linked.
 fn copy(from: &Path, to: &Path) {
-    let full = |path: &Path| {
+    let is_full_segment = |path: &Path| {
         let number = path
             .file_stem()
             .and_then(|s| s.to_str()?.parse::<u64>().ok());
@@ -67,7 +71,9 @@ fn copy(from: &Path, to: &Path) {
         match entry.file_type().expect("it is there") {
             kind if kind.is_dir() => copy(&path, &target),
             kind if !kind.is_file() => {}
-            _ if full(&path) => fs::hard_link(&path, &target).expect("it is on one file system"),
+            _ if is_full_segment(&path) => {
+                fs::hard_link(&path, &target).expect("it is on one file system")
+            }
             _ => drop(fs::copy(&path, &target).expect("our own directory can be written")),
         }
     }

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// What it is loaded as.
+/// The name under which the image is loaded.
 pub const NAME: &str = "small:1";
 
-/// Writes the layout into a place and answers its path.
-pub fn write(place: &Place) -> String {
+/// Writes the layout into the test environment and returns its path.
+pub fn write(place: &TestEnv) -> String {
     let mut layer = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_ustar();
     header.set_size(3);
@@ -19,7 +19,7 @@ pub fn write(place: &Place) -> String {
         .append_data(&mut header, "etc/small", &b"ok\n"[..])
         .expect("memory can be written");
     let layer = layer.into_inner().expect("memory can be written");
-    let diff = format!("sha256:{}", hex(&layer));
+    let diff = format!("sha256:{}", sha256_hex(&layer));
     let config = json!({
         "architecture": "amd64", "os": "linux", "config": {},
         "rootfs": {"type": "layers", "diff_ids": [diff]},
@@ -30,10 +30,10 @@ pub fn write(place: &Place) -> String {
         "application/vnd.oci.image.config.v1+json",
         config.to_string().as_bytes(),
     );
-    let kind = "application/vnd.oci.image.manifest.v1+json";
+    let media_type = "application/vnd.oci.image.manifest.v1+json";
     let manifest =
-        json!({"schemaVersion": 2, "mediaType": kind, "config": config, "layers": [layer]});
-    let manifest = blob(place, kind, manifest.to_string().as_bytes());
+        json!({"schemaVersion": 2, "mediaType": media_type, "config": config, "layers": [layer]});
+    let manifest = blob(place, media_type, manifest.to_string().as_bytes());
     let index = json!({"schemaVersion": 2, "manifests": [manifest]});
     place.write("image/index.json", index.to_string());
     let marker = place.write("image/oci-layout", r#"{"imageLayoutVersion": "1.0.0"}"#);
@@ -41,15 +41,15 @@ pub fn write(place: &Place) -> String {
     dir.to_string_lossy().into_owned()
 }
 
-fn hex(bytes: &[u8]) -> String {
+fn sha256_hex(bytes: &[u8]) -> String {
     Sha256::digest(bytes)
         .iter()
         .map(|b| format!("{b:02x}"))
         .collect()
 }
 
-fn blob(place: &Place, kind: &str, bytes: &[u8]) -> Value {
-    let digest = hex(bytes);
+fn blob(place: &TestEnv, media_type: &str, bytes: &[u8]) -> Value {
+    let digest = sha256_hex(bytes);
     place.write(&format!("image/blobs/sha256/{digest}"), bytes);
-    json!({"mediaType": kind, "digest": format!("sha256:{digest}"), "size": bytes.len()})
+    json!({"mediaType": media_type, "digest": format!("sha256:{digest}"), "size": bytes.len()})
 }

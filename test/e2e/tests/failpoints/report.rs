@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use super::case::{Case, Seen};
+use super::case::{Case, CaseResult};
 
-/// What the cases of a run have seen.
+/// Totals over all cases of a run.
 #[derive(Debug, Default)]
 pub struct Report {
     cases: u64,
     actions: BTreeMap<&'static str, u64>,
     scenarios: BTreeMap<String, u64>,
     endings: BTreeMap<&'static str, u64>,
-    passed: BTreeSet<String>,
+    reached: BTreeSet<String>,
     jobs: u64,
     tasks: u64,
     sandboxes: u64,
@@ -23,35 +23,35 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn add(&mut self, case: &Case, seen: &Seen) {
+    pub fn add(&mut self, case: &Case, result: &CaseResult) {
         self.cases += 1;
-        *self.actions.entry(case.action.word()).or_default() += 1;
+        *self.actions.entry(case.action.name()).or_default() += 1;
         *self
             .scenarios
             .entry(format!("{:?}", case.scenario()).to_lowercase())
             .or_default() += 1;
-        *self.endings.entry(seen.ending).or_default() += 1;
-        self.passed.extend(seen.passed.iter().cloned());
-        self.jobs += seen.acknowledged.jobs;
-        self.tasks += seen.acknowledged.tasks;
-        self.sandboxes += seen.acknowledged.sandboxes;
-        self.files += seen.acknowledged.files;
-        self.snapshots += seen.acknowledged.snapshots;
-        self.restarts += seen.restarts;
+        *self.endings.entry(result.ending).or_default() += 1;
+        self.reached.extend(result.reached.iter().cloned());
+        self.jobs += result.acknowledged.jobs;
+        self.tasks += result.acknowledged.tasks;
+        self.sandboxes += result.acknowledged.sandboxes;
+        self.files += result.acknowledged.files;
+        self.snapshots += result.acknowledged.snapshots;
+        self.restarts += result.restarts;
     }
 
-    /// Points that no process passed.
-    pub fn never_passed(&self) -> Vec<&'static str> {
+    /// Failpoints that no process reached.
+    pub fn never_reached(&self) -> Vec<&'static str> {
         let names = prism_faults::POINTS.iter().map(|p| p.name);
-        names.filter(|n| !self.passed.contains(*n)).collect()
+        names.filter(|n| !self.reached.contains(*n)).collect()
     }
 
-    /// Prints it, and writes it beside the test programs where that is allowed.
+    /// Prints the report and, if permitted, writes it to the target directory.
     pub fn write(&self) {
         let root = rustix::process::geteuid().is_root();
         let report = json!({
             "mode": if root { "root" } else { "user" },
-            "points": prism_faults::POINTS.len(), "passed": self.passed.len(),
+            "points": prism_faults::POINTS.len(), "passed": self.reached.len(),
             "cases": self.cases, "actions": self.actions, "workloads": self.scenarios, "endings": self.endings,
             "acknowledged": {
                 "jobs": self.jobs, "tasks": self.tasks, "sandboxes": self.sandboxes,
@@ -67,7 +67,7 @@ impl Report {
             } else {
                 "failpoints-user.json"
             };
-            // Another user's copy lies where that user may not write; it is printed in any case.
+            // An unprivileged user may lack write access. The report has been printed anyway.
             let _ = std::fs::write(target.join(name), format!("{report:#}\n"));
         }
     }

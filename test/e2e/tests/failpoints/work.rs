@@ -6,38 +6,42 @@ use serde_json::json;
 
 use super::image;
 
-/// Tasks of the first job.
+/// Number of tasks in the first job.
 const TASKS: u64 = 24;
-/// Bytes of an argument, of which a few fill a journal.
-const LONG: usize = 100_000;
+/// Argument size, in bytes. A few such arguments fill the journal.
+const LONG_ARG_BYTES: usize = 100_000;
 
-/// What was refused or went unanswered.
-pub type Refused = Vec<String>;
+/// Error messages of the requests that were rejected or unanswered.
+pub type Failures = Vec<String>;
 
-fn note<T>(refused: &mut Refused, what: &str, outcome: Result<T>) -> Option<T> {
+fn record<T>(failures: &mut Failures, label: &str, outcome: Result<T>) -> Option<T> {
     outcome
-        .map_err(|e| refused.push(format!("{what}: {e:#}")))
+        .map_err(|e| failures.push(format!("{label}: {e:#}")))
         .ok()
 }
 
-/// Jobs with and without files, sandboxes with files and programs, a snapshot and what is made of it, an image.
-pub fn everything(oracle: &mut Oracle, api: &Api, archive: &str) -> Refused {
-    let mut refused = Refused::new();
-    let no = &mut refused;
-    note(no, "job", oracle.submit(api, TASKS));
-    note(no, "job with files", with_files(oracle, api, "the file\n"));
-    note(no, "image", oracle.image(api, archive, image::NAME));
-    if let Some(sandbox) = note(no, "sandbox", oracle.sandbox(api)) {
-        note(no, "file", oracle.file(api, sandbox, b"one"));
-        note(no, "exec", oracle.exec(api, sandbox, &["echo", "done"]));
-        note(no, "snapshot", oracle.snapshot(api, sandbox));
-        note(no, "restore", oracle.restore(api));
-        note(no, "file", oracle.file(api, sandbox, b"two"));
+/// Exercises jobs with and without files, image loading, sandbox files and execs, snapshots and restores.
+pub fn mixed(oracle: &mut Oracle, api: &Api, archive: &str) -> Failures {
+    let mut failures = Failures::new();
+    let errors = &mut failures;
+    record(errors, "job", oracle.submit(api, TASKS));
+    record(
+        errors,
+        "job with files",
+        with_files(oracle, api, "the file\n"),
+    );
+    record(errors, "image", oracle.image(api, archive, image::NAME));
+    if let Some(sandbox) = record(errors, "sandbox", oracle.sandbox(api)) {
+        record(errors, "file", oracle.write_file(api, sandbox, b"one"));
+        record(errors, "exec", oracle.exec(api, sandbox, &["echo", "done"]));
+        record(errors, "snapshot", oracle.snapshot(api, sandbox));
+        record(errors, "restore", oracle.restore(api));
+        record(errors, "file", oracle.write_file(api, sandbox, b"two"));
     }
-    refused
+    failures
 }
 
-/// Submits a job whose tasks need a file that comes along.
+/// Submits a job whose tasks need an uploaded file.
 pub fn with_files(oracle: &mut Oracle, api: &Api, content: &str) -> Result<String> {
     let spec = json!({
         "command": ["test", "-s", "data.txt"],
@@ -47,39 +51,43 @@ pub fn with_files(oracle: &mut Oracle, api: &Api, content: &str) -> Result<Strin
     oracle.submit_spec(api, spec, 2)
 }
 
-/// Jobs of a mebibyte each.
-pub fn large_jobs(oracle: &mut Oracle, api: &Api, count: usize) -> Refused {
-    let mut refused = Refused::new();
+/// Submits `count` jobs of 1 MiB each.
+pub fn large_jobs(oracle: &mut Oracle, api: &Api, count: usize) -> Failures {
+    let mut failures = Failures::new();
     for _ in 0..count {
-        // Equal content would be kept once.
-        let number = oracle.acknowledged().jobs + refused.len() as u64;
+        // Identical content would be deduplicated.
+        let number = oracle.acknowledged().jobs + failures.len() as u64;
         let content = format!("{number} {}\n", "x".repeat(1 << 20));
-        note(&mut refused, "large job", with_files(oracle, api, &content));
+        record(
+            &mut failures,
+            "large job",
+            with_files(oracle, api, &content),
+        );
     }
-    refused
+    failures
 }
 
-/// Programs with long arguments: each is written to the journal of sandboxes twice.
-pub fn long_programs(oracle: &mut Oracle, api: &Api, count: usize) -> Refused {
-    let mut refused = Refused::new();
-    let Some(sandbox) = note(&mut refused, "sandbox", oracle.sandbox(api)) else {
-        return refused;
+/// Runs execs with long arguments. Each is written to the sandbox journal twice.
+pub fn long_execs(oracle: &mut Oracle, api: &Api, count: usize) -> Failures {
+    let mut failures = Failures::new();
+    let Some(sandbox) = record(&mut failures, "sandbox", oracle.sandbox(api)) else {
+        return failures;
     };
-    let long = "y".repeat(LONG);
+    let long = "y".repeat(LONG_ARG_BYTES);
     for _ in 0..count {
         let run = oracle.exec(api, sandbox, &["true", &long]);
-        note(&mut refused, "long program", run);
+        record(&mut failures, "long program", run);
     }
-    refused
+    failures
 }
 
-/// A task that prints 20 MiB, of which 16 are kept.
-pub fn much_output(oracle: &mut Oracle, api: &Api) -> Refused {
-    let mut refused = Refused::new();
+/// Submits a task that prints 20 MiB, of which 16 MiB are retained.
+pub fn large_output(oracle: &mut Oracle, api: &Api) -> Failures {
+    let mut failures = Failures::new();
     let spec = json!({
         "command": ["head", "-c", "20971520", "/dev/zero"],
         "resources": {"cpu": "50m", "memory": "32Mi"},
     });
-    note(&mut refused, "job", oracle.submit_spec(api, spec, 1));
-    refused
+    record(&mut failures, "job", oracle.submit_spec(api, spec, 1));
+    failures
 }

@@ -1,13 +1,13 @@
 //! Tests the checks when a cluster is added, and when a request is forwarded.
 
-use prism_e2e::{Place, Server, until};
+use prism_e2e::{Server, TestEnv, until};
 use serde_json::json;
 
 use super::{Sites, get, items, put_cluster, token};
 
 #[test]
 fn adding_a_cluster_checks_its_pin_its_token_and_its_identity() {
-    let (home, place) = (Server::start(), Place::new());
+    let (home, place) = (Server::start(), TestEnv::new());
     let data = format!("--data-dir={}", place.data().display());
     let _other = place.start("prismd", &["dev", "--api=https://127.0.0.1:0", &data]);
     let [url, pin, token] = ["api", "pin", "token"].map(|key| {

@@ -1,6 +1,6 @@
 //! Tests that the ordinary commands work for a job on another cluster.
 
-use prism_e2e::{LIMIT, until};
+use prism_e2e::{TIMEOUT, until};
 use serde_json::json;
 
 use super::{Sites, cordon, get, items};
@@ -12,7 +12,7 @@ fn a_run_follows_its_job_when_it_overflows() {
     let spec = "{job: late, command: echo hello, overflow: {clusters: ['*'], after: 1s}}";
     let file = sites.home.place.write("late.yaml", spec);
     let run = sites.home.place.start("prismctl", &["run", &file]);
-    assert!(run.wait(LIMIT).expect(0).stdout.contains("hello"));
+    assert!(run.wait(TIMEOUT).expect(0).stdout.contains("hello"));
     assert_eq!(get(&sites.home, "jobs/late")["remote"]["cluster"], "b");
     assert_eq!(sites.jobs_there()[0]["namespace"], "guests");
 }

@@ -7,7 +7,7 @@ mod jobs;
 mod outages;
 mod relay;
 
-use prism_e2e::{Answer, Server, until};
+use prism_e2e::{Response, Server, until};
 use serde_json::{Value, json};
 
 use relay::Relay;
@@ -70,7 +70,7 @@ fn token(server: &Server, args: &[&str]) -> String {
     created.expect(0).stdout.trim().to_owned()
 }
 
-fn put_cluster(server: &Server, name: &str, body: &Value) -> Answer {
+fn put_cluster(server: &Server, name: &str, body: &Value) -> Response {
     let (path, kind) = (
         format!("/api/v1/clusters/{name}"),
         [("content-type", "application/json")],

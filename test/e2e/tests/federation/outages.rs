@@ -1,6 +1,6 @@
 //! Tests what happens while the other cluster is unreachable.
 
-use prism_e2e::{LIMIT, until};
+use prism_e2e::{TIMEOUT, until};
 use serde_json::json;
 
 use super::{Sites, get};
@@ -49,7 +49,7 @@ fn a_sweep_returns_its_best_result_and_files_although_the_link_is_cut_twice() {
     sites.other.finished(there["id"].as_str().unwrap());
     sites.link.restore();
 
-    let sweep = run.wait(LIMIT).expect(0).json();
+    let sweep = run.wait(TIMEOUT).expect(0).json();
     assert_eq!(sweep["id"], get(&sites.home, "jobs/tune")["id"]);
     assert_eq!(sweep["best"]["point"], json!({"x": 3}));
     assert_eq!(sweep["completed"].as_array().unwrap().len(), 4);

@@ -1,6 +1,6 @@
 //! Tests forks and memory snapshots of microVM sandboxes.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
 use super::{MICROVM, microvm_script, with_busybox};
 
@@ -9,7 +9,7 @@ use super::{MICROVM, microvm_script, with_busybox};
 /// Linux reseeds itself when its seed is older than half the uptime, which would hide a missing reseed by Prism. So the
 /// guest first idles for longer than it has been up, and renews the seed just before the fork.
 fn distinct_uuids(faults: &str) -> u32 {
-    let mut server = Server::not_started(Place::new());
+    let mut server = Server::not_started(TestEnv::new());
     server
         .try_start(MICROVM.server_flags, &[("PRISM_FAULTS", faults)])
         .expect("prismd starts");

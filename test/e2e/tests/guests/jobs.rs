@@ -1,6 +1,6 @@
 //! Tests jobs, sweeps and local runs with `isolation: microvm`.
 
-use prism_e2e::{Place, until};
+use prism_e2e::{TestEnv, until};
 
 use super::{microvm_script, start_server, with_busybox};
 
@@ -72,7 +72,7 @@ same "$(for n in 0 1 2; do field completed.$n.result.boot < sweep; done | sort -
 
 #[test]
 fn a_local_run_needs_no_server() {
-    let place = Place::new();
+    let place = TestEnv::new();
     place.bash(&microvm_script(
         r#"echo "print(open('$boot_id').read(), end='')" > boot.py
 id=$(prismctl run --isolation microvm boot.py); is_guest_boot_id "$id""#,

@@ -1,6 +1,6 @@
 //! Tests the operator's side of microVMs: `doctor`, emulation, namespaces and ordinary accounts.
 
-use prism_e2e::{LIMIT, Place};
+use prism_e2e::{TIMEOUT, TestEnv};
 use serde_json::Value;
 
 use super::{GUESTS, microvm_script, with_busybox};
@@ -8,14 +8,14 @@ use crate::attachments::{AS_ACCOUNT, on_machine_as};
 
 /// Returns the virtualisation checks by name.
 fn doctor(allow_emulation: bool, kernel: &str) -> Value {
-    let place = Place::new();
+    let place = TestEnv::new();
     let mut command = place.command("prismctl");
     command
         .args(["doctor", "-o", "json"])
         .env("PRISM_ALLOW_EMULATION", allow_emulation.to_string())
         .env("PRISM_MICROVM_KERNEL", format!("{GUESTS}/{kernel}"))
         .env("PRISM_MICROVM_MODULES", format!("{GUESTS}/modules"));
-    let report = place.launch(command).wait(LIMIT).expect(0).json();
+    let report = place.launch(command).wait(TIMEOUT).expect(0).json();
     let checks = report["virtualization"]
         .as_array()
         .expect("a list of checks")

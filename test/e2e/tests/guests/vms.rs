@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 use super::{GUESTS, shell_settings};
 use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
@@ -13,13 +13,13 @@ use crate::workloads::script;
 
 /// Runs `prepare` as root, then the named scripts behind the command prefix `launcher`.
 fn run_with(launcher: &str, prepare: &str, scripts: &[&str]) {
-    let tiny = Place::repo("test/guests/tiny.sh");
+    let tiny = TestEnv::repo("test/guests/tiny.sh");
     let mut lines = format!(
         "guests={GUESTS} tiny='{tiny}'\n{}{HELPERS}",
         shell_settings()
     );
     for name in ["helpers"].iter().chain(scripts) {
-        let path = Place::repo(&format!("test/e2e/tests/guests/vms/{name}.sh"));
+        let path = TestEnv::repo(&format!("test/e2e/tests/guests/vms/{name}.sh"));
         lines += &fs::read_to_string(path).expect("the script exists");
     }
     let prepare = format!("mkdir images; '{tiny}' count images/count\n{prepare}");
@@ -31,7 +31,7 @@ fn on_qemu(script: &str) {
 }
 
 fn on_libvirt(scripts: &[&str]) {
-    let launcher = format!("'{}' ", Place::repo("test/guests/with-libvirt.sh"));
+    let launcher = format!("'{}' ", TestEnv::repo("test/guests/with-libvirt.sh"));
     // libvirt runs QEMU as another user, who must reach the data directory.
     // It also fails on mounts that are hidden under the namespace's own `/dev`.
     let prepare = "mkdir s1; chmod 755 .. . s1; export PRISM_LIBVIRT_URI=qemu:///system

@@ -1,22 +1,25 @@
 //! The history export, against a real PostgreSQL.
 
-use prism_e2e::cluster::{self, ROOM};
-use prism_e2e::net::{inside_one, wire};
-use prism_e2e::{Place, Server, until};
+use prism_e2e::cluster::{self, IGNORE_PRESSURE};
+use prism_e2e::net::{connect_machines, run_in_netns};
+use prism_e2e::{Server, TestEnv, until};
 use serde_json::json;
 
 use super::postgres::{PASSWORD, Postgres};
 
 fn with_postgres(test: &str, body: impl FnOnce(&mut Postgres)) {
-    inside_one(&format!("observability::history::{test}"), || {
-        wire(&[], "ip link set lo up").expect("loopback starts");
+    run_in_netns(&format!("observability::history::{test}"), || {
+        connect_machines(&[], "ip link set lo up").expect("loopback starts");
         body(&mut Postgres::new());
         String::new()
     });
 }
 
 fn start_server(postgres: &Postgres) -> Server {
-    cluster::founder("s1", &[cluster::LOOPBACK, ROOM, &postgres.flag()])
+    cluster::bootstrap_server(
+        "s1",
+        &[cluster::LOOPBACK, IGNORE_PRESSURE, &postgres.flag()],
+    )
 }
 
 /// Runs a job of three tasks and returns its id.
@@ -96,7 +99,7 @@ fn each_job_is_written_once_after_both_sides_are_killed() {
 fn a_new_leader_continues_the_export() {
     with_postgres("a_new_leader_continues_the_export", |postgres| {
         let flag = postgres.flag();
-        let flags = [cluster::LOOPBACK, ROOM, &flag];
+        let flags = [cluster::LOOPBACK, IGNORE_PRESSURE, &flag];
         let mut first = start_server(postgres);
         let others = ["s2", "s3"].map(|name| cluster::joined(&first, name, &flags));
         until("three voters", || {
@@ -175,7 +178,7 @@ fn results_and_the_documented_queries_work() {
         assert_eq!(column("result #>> '{}'", 1), r#"{"a":"\u0000"}"#);
         assert_eq!(column("exit_code, stderr_tail", 2), "3|a\u{fffd}');--");
 
-        let manual = std::fs::read_to_string(Place::repo("docs/how-to/history.md")).unwrap();
+        let manual = std::fs::read_to_string(TestEnv::repo("docs/how-to/history.md")).unwrap();
         let queries: Vec<&str> = manual
             .split("```")
             .filter_map(|block| block.strip_prefix("sql\n"))

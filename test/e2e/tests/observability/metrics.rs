@@ -2,9 +2,11 @@
 
 use std::process::Command;
 
-use prism_e2e::cluster::{LOOPBACK, ROOM, Worker, founder, healthy, joined};
-use prism_e2e::net::{inside_one, wire};
-use prism_e2e::{Api, LIMIT, Place, Running, Server, until};
+use prism_e2e::cluster::{
+    IGNORE_PRESSURE, LOOPBACK, Worker, bootstrap_server, joined, wait_healthy,
+};
+use prism_e2e::net::{connect_machines, run_in_netns};
+use prism_e2e::{Api, Running, Server, TIMEOUT, TestEnv, until};
 use serde_json::{Value, json};
 
 const RULES: &str = "packaging/monitoring/alerts.yml";
@@ -21,17 +23,17 @@ fn api(address: &str) -> Api {
 }
 
 fn read(path: &str) -> String {
-    std::fs::read_to_string(Place::repo(path)).expect("a file of the repository")
+    std::fs::read_to_string(TestEnv::repo(path)).expect("a file of the repository")
 }
 
 fn items(array: &Value) -> &[Value] {
     array.as_array().expect("an array")
 }
 
-fn start_prometheus(place: &Place, targets: [&str; 3]) -> Running {
+fn start_prometheus(place: &TestEnv, targets: [&str; 3]) -> Running {
     let config = json!({
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-        "rule_files": [Place::repo(RULES)],
+        "rule_files": [TestEnv::repo(RULES)],
         "scrape_configs": [{"job_name": "prism", "static_configs": [{"targets": targets}]}],
     });
     let config = place.write("prometheus.yml", config.to_string());
@@ -86,7 +88,7 @@ fn check_rules_and_dashboard() {
     assert!(rules.iter().all(|rule| rule["health"] == "ok"), "{loaded}");
 }
 
-fn check_conventions(place: &Place, target: &str) {
+fn check_conventions(place: &TestEnv, target: &str) {
     let text = api(target).get("/metrics").expect(200).text();
     // This released name has a unit that promtool rejects.
     let text = text.replace("commit_microseconds_total", "commit_seconds_total");
@@ -94,18 +96,18 @@ fn check_conventions(place: &Place, target: &str) {
     command
         .args(["-c", "promtool check metrics <\"$0\""])
         .arg(place.write("scrape", text));
-    place.launch(command).wait(LIMIT).expect(0);
+    place.launch(command).wait(TIMEOUT).expect(0);
 }
 
 #[test]
 fn prometheus_scrapes_every_role_and_runs_the_rules_and_dashboard_queries() {
     const NAME: &str = "observability::metrics::prometheus_scrapes_every_role_and_runs_the_rules_and_dashboard_queries";
-    inside_one(NAME, || {
-        wire(&[], "ip link set lo up").expect("a loopback device");
-        let leader = founder("s1", &[LOOPBACK]);
+    run_in_netns(NAME, || {
+        connect_machines(&[], "ip link set lo up").expect("a loopback device");
+        let leader = bootstrap_server("s1", &[LOOPBACK]);
         let follower = joined(&leader, "s2", &[LOOPBACK]);
-        let mut worker = Worker::joined(&leader, "w1", &[ROOM, "--metrics", WORKER]);
-        let place = Place::new();
+        let mut worker = Worker::joined(&leader, "w1", &[IGNORE_PRESSURE, "--metrics", WORKER]);
+        let place = TestEnv::new();
         let targets = [
             leader.api().address.as_str(),
             follower.api().address.as_str(),
@@ -113,7 +115,7 @@ fn prometheus_scrapes_every_role_and_runs_the_rules_and_dashboard_queries() {
         ];
         let _prometheus = start_prometheus(&place, targets);
         for server in ["s1", "s2"] {
-            healthy(&leader, server);
+            wait_healthy(&leader, server);
             leader.ctl(&["node", "cordon", server]).expect(0);
         }
         run_work(&leader);
@@ -143,10 +145,10 @@ fn prometheus_scrapes_every_role_and_runs_the_rules_and_dashboard_queries() {
 
 #[test]
 fn alerts_fire_for_faults_and_ignore_stale_followers() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let mut command = Command::new("promtool");
-    command
-        .args(["test", "rules"])
-        .arg(Place::repo("test/e2e/tests/observability/alerts_test.yml"));
-    place.launch(command).wait(LIMIT).expect(0);
+    command.args(["test", "rules"]).arg(TestEnv::repo(
+        "test/e2e/tests/observability/alerts_test.yml",
+    ));
+    place.launch(command).wait(TIMEOUT).expect(0);
 }

@@ -5,14 +5,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use prism_e2e::{LIMIT, Output, Place, Running, until};
+use prism_e2e::{Output, Running, TIMEOUT, TestEnv, until};
 
 pub const PASSWORD: &str = "history-s3cret";
 
 pub struct Postgres {
     running: Option<Running>,
     programs: PathBuf,
-    place: Place,
+    place: TestEnv,
 }
 
 impl Postgres {
@@ -23,7 +23,7 @@ impl Postgres {
             .map(|version| version.path().join("bin"))
             .max()
             .expect("a version");
-        let place = Place::new();
+        let place = TestEnv::new();
         let identity =
             rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
         place.write("cert.pem", identity.cert.pem());
@@ -35,7 +35,7 @@ impl Postgres {
         );
         let mut chown = Command::new("chown");
         chown.args(["-R", "postgres"]).arg(place.path());
-        place.launch(chown).wait(LIMIT).expect(0);
+        place.launch(chown).wait(TIMEOUT).expect(0);
 
         let mut postgres = Self {
             running: None,
@@ -44,7 +44,7 @@ impl Postgres {
         };
         postgres
             .launch("initdb", &["--no-sync", "--encoding=UTF8", "--auth=trust"])
-            .wait(LIMIT)
+            .wait(TIMEOUT)
             .expect(0);
         postgres.start();
         postgres.query(&format!("CREATE ROLE prism LOGIN PASSWORD '{PASSWORD}'; GRANT CREATE ON DATABASE postgres TO prism"));
@@ -78,7 +78,7 @@ impl Postgres {
         ];
         until("PostgreSQL to accept connections", || {
             // It refuses to start while a backend of a killed server is still exiting.
-            if self.running.as_mut().is_none_or(Running::is_over) {
+            if self.running.as_mut().is_none_or(Running::has_exited) {
                 self.running = Some(self.launch("postgres", &args));
             }
             (self.psql("SELECT 1").code == Some(0)).then_some(())
@@ -88,12 +88,12 @@ impl Postgres {
     /// Sends SIGKILL to the server and its backends.
     pub fn kill(&mut self) {
         let running = self.running.take().expect("it runs");
-        let backends = prism_e2e::beneath(running.pid());
+        let backends = prism_e2e::descendants(running.pid());
         prism_e2e::kill(running.pid());
         for backend in backends.into_iter().filter(|backend| backend.is_alive()) {
             prism_e2e::kill(backend.pid);
         }
-        running.wait(LIMIT);
+        running.wait(TIMEOUT);
     }
 
     /// The flag that makes `prismd` export to this database.
@@ -105,7 +105,7 @@ impl Postgres {
     }
 
     fn psql(&self, sql: &str) -> Output {
-        self.launch("psql", &["-XAtc", sql]).wait(LIMIT)
+        self.launch("psql", &["-XAtc", sql]).wait(TIMEOUT)
     }
 
     /// Returns one line for each row, with `|` between columns.
@@ -126,7 +126,7 @@ impl Drop for Postgres {
         // Unlike SIGKILL, this releases the server's shared memory segment.
         if let Some(running) = self.running.take() {
             running.signal(rustix::process::Signal::QUIT);
-            running.wait(LIMIT);
+            running.wait(TIMEOUT);
         }
     }
 }

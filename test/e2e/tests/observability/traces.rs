@@ -3,8 +3,10 @@
 use std::net::TcpListener;
 use std::process::Command;
 
-use prism_e2e::cluster::{LOOPBACK, ROOM, Worker, founder, healthy, joined};
-use prism_e2e::{Answer, Place, Running, Server, until};
+use prism_e2e::cluster::{
+    IGNORE_PRESSURE, LOOPBACK, Worker, bootstrap_server, joined, wait_healthy,
+};
+use prism_e2e::{Response, Running, Server, TestEnv, until};
 use serde_json::{Value, json};
 
 const CALLER_SPAN: &str = "00000000000000aa";
@@ -13,9 +15,11 @@ struct Receiver(Running);
 
 impl Receiver {
     /// Also returns the flag that sends traces to the receiver.
-    fn start(place: &Place) -> (Self, String) {
+    fn start(place: &TestEnv) -> (Self, String) {
         let mut command = Command::new("/opt/prism-test/clients/bin/python");
-        command.arg(Place::repo("test/e2e/tests/observability/otlp_receiver.py"));
+        command.arg(TestEnv::repo(
+            "test/e2e/tests/observability/otlp_receiver.py",
+        ));
         let running = place.launch(command);
         let port = until("the receiver's port", || {
             running.stdout().trim().parse::<u16>().ok()
@@ -51,7 +55,7 @@ impl Receiver {
     }
 }
 
-fn send(server: &Server, method: &str, path: &str, traceparent: &str, spec: &Value) -> Answer {
+fn send(server: &Server, method: &str, path: &str, traceparent: &str, spec: &Value) -> Response {
     let headers = [
         ("traceparent", traceparent),
         ("content-type", "application/json"),
@@ -64,14 +68,14 @@ fn send(server: &Server, method: &str, path: &str, traceparent: &str, spec: &Val
 
 #[test]
 fn a_trace_leads_through_a_follower_to_each_kind_of_work_on_a_worker() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let (receiver, endpoint) = Receiver::start(&place);
     let flags = [LOOPBACK, endpoint.as_str()];
-    let leader = founder("s1", &flags);
+    let leader = bootstrap_server("s1", &flags);
     let follower = joined(&leader, "s2", &flags);
-    let mut worker = Worker::joined(&leader, "w1", &[ROOM, endpoint.as_str()]);
+    let mut worker = Worker::joined(&leader, "w1", &[IGNORE_PRESSURE, endpoint.as_str()]);
     for server in ["s1", "s2"] {
-        healthy(&leader, server);
+        wait_healthy(&leader, server);
         leader.ctl(&["node", "cordon", server]).expect(0);
     }
     let job = json!({"job": "quick", "command": ["true"]});
@@ -101,9 +105,9 @@ fn a_trace_leads_through_a_follower_to_each_kind_of_work_on_a_worker() {
 
 #[test]
 fn a_large_job_exports_few_spans_and_an_unsampled_job_none() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let (receiver, endpoint) = Receiver::start(&place);
-    let mut server = Server::start_with(&[ROOM, endpoint.as_str()]);
+    let mut server = Server::start_with(&[IGNORE_PRESSURE, endpoint.as_str()]);
     let run = |traceparent: &str, count: u32| {
         let spec = json!({"job": "quick", "command": ["true"], "array": count});
         let answer = send(&server, "POST", "jobs", traceparent, &spec);
@@ -122,9 +126,9 @@ fn a_large_job_exports_few_spans_and_an_unsampled_job_none() {
 
 #[test]
 fn a_dashboard_action_returns_its_trace_id() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let (receiver, endpoint) = Receiver::start(&place);
-    let mut server = Server::start_with(&[ROOM, endpoint.as_str()]);
+    let mut server = Server::start_with(&[IGNORE_PRESSURE, endpoint.as_str()]);
     let visitor = prism_e2e::dashboard::Visitor::log_in(server.api());
     let answer = visitor
         .post("/ui/submit/command", "command=true")
@@ -139,7 +143,10 @@ fn a_collector_that_never_responds_blocks_neither_work_nor_shutdown() {
     let collector = TcpListener::bind("127.0.0.1:0").expect("a free port");
     collector.set_nonblocking(true).expect("an open socket");
     let address = collector.local_addr().expect("an open socket");
-    let mut server = Server::start_with(&[ROOM, &format!("--otlp-endpoint=http://{address}")]);
+    let mut server = Server::start_with(&[
+        IGNORE_PRESSURE,
+        &format!("--otlp-endpoint=http://{address}"),
+    ]);
     let spec = json!({"job": "quick", "command": ["true"]});
     server.finished(&server.submit(&spec));
     let _stalled = until("an export", || collector.accept().ok());

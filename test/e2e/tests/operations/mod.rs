@@ -13,13 +13,13 @@ mod top;
 mod worker_away;
 mod workers;
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 use prism_e2e::chaos::Shim;
 use prism_store_kit::etcd::{Etcd, has_etcd};
 
 /// Runs lines that have the words of `machines.sh`.
 fn run(lines: &str) {
-    Place::new().bash(&format!("{}{lines}", include_str!("machines.sh")));
+    TestEnv::new().bash(&format!("{}{lines}", include_str!("machines.sh")));
 }
 
 /// The same with `ahead HOURS`.
@@ -55,7 +55,7 @@ fn in_own_network(lines: &str) {
     if !rustix::process::geteuid().is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
-    let place = Place::new();
+    let place = TestEnv::new();
     let all = format!("ip link set lo up\n{}{lines}", include_str!("machines.sh"));
     let file = place.write("lines.sh", all);
     place.bash(&format!(

@@ -1,6 +1,6 @@
 //! The `command` provider, with the program in `examples/pool-provider`.
 
-use prism_e2e::{Place, Server, cluster};
+use prism_e2e::{Server, TestEnv, cluster};
 use serde_json::{Value, json};
 
 use super::{
@@ -15,7 +15,7 @@ echo "{\"refused\": \"the key $API_KEY was revoked\"}"
 "#;
 
 fn spec(server: &Server) -> Value {
-    let example = Place::repo("examples/pool-provider/provider.py");
+    let example = TestEnv::repo("examples/pool-provider/provider.py");
     let settings = json!({
         "run": ["sh", server.place.write("provider.sh", PROVIDER), example],
         "env": {"MACHINES_DIR": server.place.work()},

@@ -24,14 +24,15 @@ fn machine_cpus() -> usize {
 }
 
 fn start_server() -> Server {
-    cluster::founder("home", &["--serf=127.0.0.1:0", "--allow-plain"])
+    cluster::bootstrap_server("home", &["--serf=127.0.0.1:0", "--allow-plain"])
 }
 
 /// Runs a test in a network namespace that has only a loopback device.
 fn offline(name: &str, test: impl FnOnce()) {
-    net::inside_one(&format!("pools::{name}"), || {
+    net::run_in_netns(&format!("pools::{name}"), || {
         // Without a second address, `getaddrinfo` assumes that the host has no IPv4.
-        net::wire(&[], "ip link set lo up; ip addr add 192.0.2.1/32 dev lo").expect("a loopback");
+        net::connect_machines(&[], "ip link set lo up; ip addr add 192.0.2.1/32 dev lo")
+            .expect("a loopback");
         test();
         String::new()
     });

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use prism_e2e::{LIMIT, Running, Server, until};
+use prism_e2e::{Running, Server, TIMEOUT, until};
 use serde_json::json;
 
 use super::{
@@ -18,7 +18,7 @@ struct SlurmSite {
 impl SlurmSite {
     fn start(partition: &str) -> Self {
         let how = ["--bootstrap", "--serf=127.0.0.1:0", "--allow-plain"];
-        let mut server = Server::started_as(&how);
+        let mut server = Server::with_args(&how);
         let mut command = slurm_command(&server, "sh");
         command.args(["-euc", include_str!("slurm.sh")]);
         command.env("CPUS", (MAX * machine_cpus()).to_string());
@@ -40,7 +40,7 @@ impl SlurmSite {
     fn run(&self, program: &str, args: &[&str]) -> String {
         let mut command = slurm_command(&self.server, program);
         command.args(args);
-        let output = self.server.place.launch(command).wait(LIMIT);
+        let output = self.server.place.launch(command).wait(TIMEOUT);
         output.expect(0).stdout
     }
 }

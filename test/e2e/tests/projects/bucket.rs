@@ -6,7 +6,7 @@ export PRISM_BUCKET=$url/bucket/team PRISM_BUCKET_CREDENTIALS_URL=$url/credentia
 "#;
 
 fn bash(lines: &str) {
-    let place = prism_e2e::Place::new();
+    let place = prism_e2e::TestEnv::new();
     place.write("../home/bucket.py", include_str!("bucket.py"));
     place.bash(&[include_str!("words.sh"), SETUP, lines].concat());
 }

@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
-use prism_e2e::{Server, Shared, until};
+use prism_e2e::{Server, SharedServer, until};
 use serde_json::{Value, json};
 
 use super::ISOLATION;
 
 fn shared_server() -> Arc<Server> {
-    static SERVER: Shared = Shared::new();
+    static SERVER: SharedServer = SharedServer::new();
     SERVER.get_with(ISOLATION.server_flags)
 }
 
 /// A sandbox that is removed at the end of its test.
-struct Box<'s> {
+struct TestSandbox<'s> {
     server: &'s Server,
     id: String,
 }
 
-impl<'s> Box<'s> {
+impl<'s> TestSandbox<'s> {
     fn new(server: &'s Server, mut spec: Value) -> Self {
         spec["isolation"] = json!(ISOLATION.name);
         spec["resources"] = json!({"cpu": ISOLATION.small_cpu, "memory": ISOLATION.small_memory});
@@ -44,17 +44,17 @@ impl<'s> Box<'s> {
         format!("/api/v1/sandboxes/{}{rest}", self.id)
     }
 
-    /// Runs a line and answers exit code, standard output and standard error.
+    /// Runs a shell command and returns its exit code, stdout and stderr.
     fn sh(&self, line: &str) -> (i64, String, String) {
         let body = json!({"argv": ["sh", "-c", line], "timeout": "60s"});
-        let answer = self
+        let response = self
             .server
             .api()
             .post(&self.path("/exec?stream=true"), &body)
             .expect(200);
         let mut text: BTreeMap<String, String> = BTreeMap::new();
         let mut code = None;
-        for line in answer.text().lines() {
+        for line in response.text().lines() {
             let event: Value = serde_json::from_str(line).expect("each line is JSON");
             assert!(event["error"].is_null(), "{event}");
             if let Some(stream) = event["stream"].as_str() {
@@ -69,9 +69,9 @@ impl<'s> Box<'s> {
     }
 }
 
-impl Drop for Box<'_> {
+impl Drop for TestSandbox<'_> {
     fn drop(&mut self) {
-        // A test that removed it itself finds it gone.
+        // The test may have deleted the sandbox already.
         let _ = self
             .server
             .api()
@@ -82,13 +82,13 @@ impl Drop for Box<'_> {
 #[test]
 fn a_command_streams_its_output_and_ends_with_its_code() {
     let server = shared_server();
-    let sandbox = Box::new(&server, json!({}));
+    let sandbox = TestSandbox::new(&server, json!({}));
     let (code, out, err) = sandbox.sh("echo one; echo two >&2; exit 7");
     assert_eq!((code, out.as_str(), err.as_str()), (7, "one\n", "two\n"));
 }
 
 #[test]
-fn the_command_line_runs_a_program_with_input_and_passes_its_status_on() {
+fn cli_exec_forwards_stdin_and_the_exit_code() {
     let server = shared_server();
     let id = server
         .ctl(&[
@@ -132,9 +132,9 @@ fn the_command_line_runs_a_program_with_input_and_passes_its_status_on() {
 }
 
 #[test]
-fn files_go_in_and_come_out_as_they_are() {
+fn files_round_trip_unchanged() {
     let server = shared_server();
-    let sandbox = Box::new(&server, json!({}));
+    let sandbox = TestSandbox::new(&server, json!({}));
     let content: Vec<u8> = (0..=255u8).cycle().take(300_000).collect();
     let file = sandbox.path("/files?path=/work/in/data.bin");
     server.api().send(
@@ -160,7 +160,7 @@ fn files_go_in_and_come_out_as_they_are() {
 #[test]
 fn files_are_copied_both_ways_by_the_command_line() {
     let server = shared_server();
-    let sandbox = Box::new(&server, json!({}));
+    let sandbox = TestSandbox::new(&server, json!({}));
     let local = server.place.write("to-copy.txt", "as it is\n");
     server
         .ctl(&[
@@ -173,23 +173,23 @@ fn files_are_copied_both_ways_by_the_command_line() {
     assert_eq!(sandbox.sh("cat /work/there.txt").1, "as it is\n");
     let relative = format!("{}:beneath.txt", sandbox.id);
     server.ctl(&["sandbox", "cp", &local, &relative]).expect(0);
-    let beneath = sandbox.sh("cat /work/beneath.txt").1;
-    assert_eq!(beneath, "as it is\n", "relative paths are beneath /work");
-    let back = server.place.work().join("back.txt");
+    let content = sandbox.sh("cat /work/beneath.txt").1;
+    assert_eq!(content, "as it is\n", "relative paths are beneath /work");
+    let downloaded = server.place.work().join("back.txt");
     let from = format!("{}:/work/there.txt", sandbox.id);
     server
-        .ctl(&["sandbox", "cp", &from, &back.to_string_lossy()])
+        .ctl(&["sandbox", "cp", &from, &downloaded.to_string_lossy()])
         .expect(0);
     assert_eq!(
-        fs::read_to_string(back).expect("it was copied"),
+        fs::read_to_string(downloaded).expect("it was copied"),
         "as it is\n"
     );
 }
 
 #[test]
-fn paths_do_not_lead_out_of_a_sandbox() {
+fn paths_cannot_escape_a_sandbox() {
     let server = shared_server();
-    let sandbox = Box::new(&server, json!({}));
+    let sandbox = TestSandbox::new(&server, json!({}));
     let secret = server.place.write("secret.txt", "of the host\n");
     sandbox.sh(&format!("mkdir -p /work; ln -s {secret} /work/link; ln -s / /work/root; ln -s /proc/1/root /work/proc"));
     for path in [
@@ -200,16 +200,16 @@ fn paths_do_not_lead_out_of_a_sandbox() {
         format!("/work/proc{secret}"),
         format!("/proc/self/root{secret}"),
     ] {
-        let answer = server
+        let response = server
             .api()
             .get(&sandbox.path(&format!("/files?path={path}")));
         assert!(
-            (400..500).contains(&answer.status),
+            (400..500).contains(&response.status),
             "{path}: {} {}",
-            answer.status,
-            answer.text()
+            response.status,
+            response.text()
         );
-        assert!(!answer.text().contains("of the host"), "{path}");
+        assert!(!response.text().contains("of the host"), "{path}");
     }
     let (code, out, _) = sandbox.sh(&format!("cat {secret}"));
     assert!(code != 0 && out.is_empty(), "{out}");
@@ -218,7 +218,7 @@ fn paths_do_not_lead_out_of_a_sandbox() {
 #[test]
 fn a_sandbox_sees_no_network_and_no_other_process() {
     let server = shared_server();
-    let sandbox = Box::new(&server, json!({}));
+    let sandbox = TestSandbox::new(&server, json!({}));
     let (_, out, _) = sandbox.sh("cut -d: -f1 /proc/net/dev | tail -n +3 | tr -d ' '");
     assert_eq!(out.trim(), "lo");
     // A guest also lists its kernel's threads, which have no memory of their own.
@@ -229,16 +229,16 @@ fn a_sandbox_sees_no_network_and_no_other_process() {
         return;
     }
     let (_, out, _) = sandbox.sh("grep -E '^(CapEff|NoNewPrivs|Seccomp):' /proc/self/status");
-    // What root needs for the files and processes of its own sandbox, and nothing more.
+    // Only the capabilities that root needs for the sandbox's own files and processes.
     assert!(out.contains("CapEff:\t00000000000000fb"), "{out}");
     assert!(out.contains("NoNewPrivs:\t1"), "{out}");
     assert!(out.contains("Seccomp:\t2"), "{out}");
 }
 
 #[test]
-fn a_snapshot_starts_other_sandboxes_where_it_was_taken() {
+fn sandboxes_restored_from_a_snapshot_are_independent_copies() {
     let server = shared_server();
-    let sandbox = Box::new(&server, json!({}));
+    let sandbox = TestSandbox::new(&server, json!({}));
     assert_eq!(sandbox.sh("echo before > /work/state").0, 0);
     let snapshot = server
         .api()
@@ -246,8 +246,8 @@ fn a_snapshot_starts_other_sandboxes_where_it_was_taken() {
         .expect(201)
         .json();
     assert_eq!(sandbox.sh("echo after > /work/state").0, 0);
-    let forks: Vec<Box<'_>> = (0..2)
-        .map(|_| Box::new(&server, json!({"snapshot": snapshot["id"]})))
+    let forks: Vec<TestSandbox<'_>> = (0..2)
+        .map(|_| TestSandbox::new(&server, json!({"snapshot": snapshot["id"]})))
         .collect();
     for fork in &forks {
         assert_eq!(fork.sh("cat /work/state").1, "before\n");
@@ -268,7 +268,7 @@ fn a_snapshot_starts_other_sandboxes_where_it_was_taken() {
 }
 
 #[test]
-fn a_sandbox_ends_when_its_time_is_over() {
+fn a_sandbox_expires_after_its_timeout() {
     let server = shared_server();
     // A microVM can expire before it has booted.
     let resources = json!({"cpu": ISOLATION.small_cpu, "memory": ISOLATION.small_memory});
@@ -283,14 +283,14 @@ fn a_sandbox_ends_when_its_time_is_over() {
 }
 
 #[test]
-fn an_exec_can_be_fed_and_signalled() {
+fn an_exec_accepts_input_and_signals() {
     let server = shared_server();
-    let sandbox = Box::new(&server, json!({}));
+    let sandbox = TestSandbox::new(&server, json!({}));
     let body = json!({"id": "feeder", "argv": ["cat"], "stdin": true});
     server.api().post(&sandbox.path("/exec"), &body);
     let input = |path: &str, bytes: &[u8]| {
-        let answer = server.api().send("POST", &sandbox.path(path), &[], bytes);
-        assert!(answer.status < 300, "{}", answer.text());
+        let response = server.api().send("POST", &sandbox.path(path), &[], bytes);
+        assert!(response.status < 300, "{}", response.text());
     };
     input("/execs/feeder/input", b"fed ");
     input("/execs/feeder/input?eof=true", b"twice");
@@ -328,7 +328,7 @@ fn an_exec_can_be_fed_and_signalled() {
 #[test]
 fn more_processes_than_allowed_cannot_be_started() {
     let server = shared_server();
-    let sandbox = Box::new(&server, json!({"pids": 8}));
+    let sandbox = TestSandbox::new(&server, json!({"pids": 8}));
     let (_, out, err) =
         sandbox.sh("for i in 1 2 3 4 5 6 7 8 9 10 11 12; do sleep 5 & done; echo made");
     assert!(!err.is_empty() || !out.contains("made"), "{out} {err}");

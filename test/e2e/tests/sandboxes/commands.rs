@@ -143,7 +143,7 @@ fails denied as_user 'touch /etc/f'; fails 'only root' inside 'sudo -u nobody su
 
 #[test]
 fn no_signal_is_ignored_because_the_server_was_started_so() {
-    prism_e2e::Server::not_started(prism_e2e::Place::new()).bash(&ISOLATION.script(
+    prism_e2e::Server::not_started(prism_e2e::TestEnv::new()).bash(&ISOLATION.script(
         r#"
 prismd dev $server_flags --api=127.0.0.1:0 > log 2>&1 &
 soon grep 'is ready' log; soon sb create --name box

@@ -1,17 +1,17 @@
 //! Tests that repeated sweeps reuse and build on earlier results.
 
-use prism_e2e::{Place, Server, until};
+use prism_e2e::{Server, TestEnv, until};
 use serde_json::json;
 
-use super::{SWEEP, beams, each, run, written};
+use super::{SWEEP_TIMEOUT, beam_fields, beams, run, write_sweep};
 
 #[test]
 fn of_a_file_with_more_in_it_only_what_is_new_or_failed_runs() {
-    let (alone, server) = (Place::new(), Server::start());
+    let (alone, server) = (TestEnv::new(), Server::start());
     for place in [&alone, &server.place] {
         let script = "[ $X$PRISM_TASK_ATTEMPT != 21 ] && say acc $X";
         let file = |values: &str| {
-            written(
+            write_sweep(
                 place,
                 script,
                 &format!("space: {{x: {values}}}\naggregate: {{script: sum.sh}}"),
@@ -30,11 +30,11 @@ fn of_a_file_with_more_in_it_only_what_is_new_or_failed_runs() {
             r#"echo "{\"done\": $(grep -o done results.json | wc -l)}""#,
         );
         let more = run(place, &file("[3, 1, 2]"), 0);
-        assert_eq!(each(&more, "/point/x"), json!([1, 2, 3]));
-        assert_eq!(each(&more, "/attempt"), json!([1, 2, 1]));
+        assert_eq!(beam_fields(&more, "/point/x"), json!([1, 2, 3]));
+        assert_eq!(beam_fields(&more, "/attempt"), json!([1, 2, 1]));
         assert_eq!(more["aggregate"]["result"]["done"], 3);
         let fewer = run(place, &file("[1]"), 0);
-        assert_eq!(each(&fewer, "/point/x"), json!([1]));
+        assert_eq!(beam_fields(&fewer, "/point/x"), json!([1]));
         run(place, &file("[7]"), 0);
         assert_eq!(
             run(place, &file("[1, 4]"), 0)["id"],
@@ -50,11 +50,11 @@ fn of_a_file_with_more_in_it_only_what_is_new_or_failed_runs() {
 
 #[test]
 fn a_search_is_extended_and_its_best_goes_into_the_next_job() {
-    let (alone, server) = (Place::new(), Server::start());
+    let (alone, server) = (TestEnv::new(), Server::start());
     for place in [&alone, &server.place] {
         let first = run(
             place,
-            &written(
+            &write_sweep(
                 place,
                 "say acc $X",
                 "space: {x: {uniform: [0, 1]}}\nsearch: {bayes: 8}",
@@ -69,7 +69,10 @@ fn a_search_is_extended_and_its_best_goes_into_the_next_job() {
             (&beams(&more)[..8], beams(&more).len()),
             (&beams(&first)[..], 12)
         );
-        assert_eq!(each(&more, "/point/x"), each(&more, "/result/acc"));
+        assert_eq!(
+            beam_fields(&more, "/point/x"),
+            beam_fields(&more, "/result/acc")
+        );
         let best = more["best"]["point"]["x"].to_string();
         let next = place.write(
             "next.yaml",
@@ -92,7 +95,7 @@ fn a_search_is_extended_and_its_best_goes_into_the_next_job() {
             .expect(0);
         let all = run(place, &second("[2, 3]"), 0);
         assert_eq!(
-            (&all["id"], each(&all, "/point/y")),
+            (&all["id"], beam_fields(&all, "/point/y")),
             (&id, json!([1, 2, 3]))
         );
         let both = place.ctl(&["sweep", "compare", "s", "s"]).expect(0).stdout;
@@ -102,15 +105,21 @@ fn a_search_is_extended_and_its_best_goes_into_the_next_job() {
 
 #[test]
 fn generations_and_attempts_go_on_from_checkpoints() {
-    let place = Place::new();
+    let place = TestEnv::new();
     std::fs::create_dir(place.work().join("saved")).expect("a folder");
     let script = r#"[ -e "$PRISM_CHECKPOINT" ] || { cat "${PRISM_RESTORE:-/dev/null}" params.json > "$PRISM_CHECKPOINT"; exit 1; }
 say acc $X; say age $(wc -l < "$PRISM_CHECKPOINT")"#;
     let more = "space: {x: {uniform: [0, 1]}}\nsearch: {population: {size: 2, generations: 3}}\n\
                 volumes: [saved]\ncheckpoints: saved\nretries: 1\nbackoff: {initial: 10ms}";
-    let sweep = run(&place, &written(&place, script, more), 0);
-    assert_eq!(each(&sweep, "/result/age"), json!([1, 1, 2, 2, 3, 3]));
-    let (x, parents) = (each(&sweep, "/point/x"), each(&sweep, "/parent"));
+    let sweep = run(&place, &write_sweep(&place, script, more), 0);
+    assert_eq!(
+        beam_fields(&sweep, "/result/age"),
+        json!([1, 1, 2, 2, 3, 3])
+    );
+    let (x, parents) = (
+        beam_fields(&sweep, "/point/x"),
+        beam_fields(&sweep, "/parent"),
+    );
     let better = usize::from(x[1].as_f64() > x[0].as_f64());
     assert_eq!(
         [&parents[2], &parents[3]],
@@ -122,7 +131,7 @@ say acc $X; say age $(wc -l < "$PRISM_CHECKPOINT")"#;
 #[test]
 fn what_finished_while_nobody_watched_is_shown_and_not_run_again() {
     let server = Server::start();
-    let file = written(
+    let file = write_sweep(
         &server.place,
         "say acc $X; sleep 600",
         "space: {x: [1, 2, 3]}\nconcurrency: 2",
@@ -133,13 +142,13 @@ fn what_finished_while_nobody_watched_is_shown_and_not_run_again() {
         (rows.contains("1,2,running,2") && rows.contains("0,1,running,1")).then_some(())
     });
     evening.signal(rustix::process::Signal::INT);
-    evening.wait(SWEEP).expect(130);
+    evening.wait(SWEEP_TIMEOUT).expect(130);
     let night = server
         .ctl(&["sweep", "finish", "s", "-o", "json"])
         .expect(0)
         .json();
     assert_eq!(
-        each(&night, "/status"),
+        beam_fields(&night, "/status"),
         json!(["early_stopped", "early_stopped", "cancelled"])
     );
     assert_eq!(run(&server.place, &file, 0), night);
@@ -147,8 +156,8 @@ fn what_finished_while_nobody_watched_is_shown_and_not_run_again() {
 
 #[test]
 fn an_interrupted_sweep_shows_what_it_has_and_can_finish_with_that() {
-    let place = Place::new();
-    let file = written(
+    let place = TestEnv::new();
+    let file = write_sweep(
         &place,
         "[ $X = 1 ] || sleep 600; say acc $X",
         "space: {x: [1, 2]}",
@@ -162,18 +171,18 @@ fn an_interrupted_sweep_shows_what_it_has_and_can_finish_with_that() {
     };
     until("a first result", || has_best().then_some(()));
     running.signal(rustix::process::Signal::INT);
-    running.wait(SWEEP).expect(130);
+    running.wait(SWEEP_TIMEOUT).expect(130);
     assert!(has_best());
     let sweep = place
         .ctl(&["sweep", "finish", "s", "-o", "json"])
         .expect(0)
         .json();
-    assert_eq!(each(&sweep, "/status"), json!(["done", "cancelled"]));
+    assert_eq!(beam_fields(&sweep, "/status"), json!(["done", "cancelled"]));
 }
 
 #[test]
 fn a_job_after_a_group_goes_on_as_long_as_the_best_is_the_same() {
-    let (alone, server) = (Place::new(), Server::start());
+    let (alone, server) = (TestEnv::new(), Server::start());
     for place in [&alone, &server.place] {
         let next = place.write(
             "next.yaml",
@@ -182,7 +191,7 @@ fn a_job_after_a_group_goes_on_as_long_as_the_best_is_the_same() {
         let [first, same, other] = ["[2]", "[2, 1]", "[2, 1, 3]"].map(|values| {
             run(
                 place,
-                &written(
+                &write_sweep(
                     place,
                     "say acc $X",
                     &format!("group: models\nspace: {{x: {values}}}"),
@@ -198,9 +207,9 @@ fn a_job_after_a_group_goes_on_as_long_as_the_best_is_the_same() {
 
 #[test]
 fn a_mistyped_value_that_was_corrected_is_left_out() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let file = |values: &str| {
-        written(
+        write_sweep(
             &place,
             "[ $X != 33 ] && say acc $X",
             &format!("space: {{x: {values}}}"),
@@ -212,14 +221,14 @@ fn a_mistyped_value_that_was_corrected_is_left_out() {
         .expect(0)
         .json();
     assert_eq!(
-        each(&sweep, "/status"),
+        beam_fields(&sweep, "/status"),
         json!(["done", "cancelled", "done"])
     );
 }
 
 #[test]
 fn a_search_that_learns_repeats_no_point_after_its_file_was_sorted() {
-    Place::new().bash(r#"file() { printf 'sweep: s\ncommand: [echo, "{\\"acc\\": {x}}"]\nobjective: {maximize: acc}\nspace: {%s}\nsearch: {bayes: %s}\n' "$@" > s.yaml; }
+    TestEnv::new().bash(r#"file() { printf 'sweep: s\ncommand: [echo, "{\\"acc\\": {x}}"]\nobjective: {maximize: acc}\nspace: {%s}\nsearch: {bayes: %s}\n' "$@" > s.yaml; }
 file 'x: [1, 2, 3, 4], a: [p, q, r]' 8; prismctl run s.yaml
 file 'a: [p, q, r], x: [1, 2, 3, 4]' 12; prismctl run s.yaml -o json > all
 same "$(python3 -c 'import json; print(len({(b["point"]["x"], b["point"]["a"]) for b in json.load(open("all"))["completed"]}))')" 12"#);
@@ -237,9 +246,9 @@ fails 'in the command or in env' prismctl run t.yaml"#);
 
 #[test]
 fn a_value_that_fails_is_taken_out_of_a_search_that_learns() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let file = |values: &str, points: u32| {
-        written(
+        write_sweep(
             &place,
             "[ $X != 64 ] && say acc $X",
             &format!("space: {{x: {values}, y: {{uniform: [0, 1]}}}}\nsearch: {{bayes: {points}}}"),
@@ -250,16 +259,16 @@ fn a_value_that_fails_is_taken_out_of_a_search_that_learns() {
         .ctl(&["sweep", "extend", "s", &file("[16, 32]", 3)])
         .expect(0);
     assert_eq!(
-        each(&run(&place, &file("[16, 32]", 4), 0), "/status"),
+        beam_fields(&run(&place, &file("[16, 32]", 4), 0), "/status"),
         json!(["cancelled", "cancelled", "done", "done"])
     );
 }
 
 #[test]
 fn a_bayesian_search_over_shifted_values_runs_the_new_ones() {
-    let place = Place::new();
+    let place = TestEnv::new();
     let file = |values| {
-        written(
+        write_sweep(
             &place,
             "say acc $X",
             &format!("space: {{x: {values}}}\nsearch: {{bayes: 3}}"),

@@ -3,7 +3,7 @@
 use prism_e2e::{Server, until};
 use serde_json::{Value, json};
 
-use super::{run, written};
+use super::{run, write_sweep};
 
 fn get(server: &Server, path: &str) -> Value {
     server
@@ -23,7 +23,7 @@ fn failed_and_diverged_beams_are_listed_but_not_ranked() {
     let server = Server::start();
     let script =
         "say acc 0; case $X in 4) say acc NaN;; 50) say acc 50; exit 1;; *) say acc $X;; esac";
-    let file = written(
+    let file = write_sweep(
         &server.place,
         script,
         "space: {x: [3.10, 10, 4, 50, 2]}\nretries: 0",
@@ -61,7 +61,7 @@ fn failed_and_diverged_beams_are_listed_but_not_ranked() {
 fn a_beam_has_a_curve_while_it_trains_and_a_rank_afterwards() {
     let server = Server::start();
     let script = "say acc 1; say acc 2; exec sleep 300";
-    let file = written(&server.place, script, "space: {x: [1]}");
+    let file = write_sweep(&server.place, script, "space: {x: [1]}");
     server.ctl(&["sweep", "run", &file, "--detach"]).expect(0);
     until("the curve and the table show the latest value", || {
         let has_curve = get(&server, "analysis")["curves"][0]["steps"] == json!([1, 2]);

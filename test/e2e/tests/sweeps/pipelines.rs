@@ -1,6 +1,6 @@
 //! Tests pausing a sweep, and dependencies between sweeps and jobs.
 
-use prism_e2e::{Place, Server};
+use prism_e2e::{Server, TestEnv};
 
 /// Writes a sweep whose second beam fails, and a job that checks the best value.
 const FILES: &str = r#"cat >tune.yaml <<'END'
@@ -18,7 +18,7 @@ fn a_local_job_can_follow_a_sweep_with_a_failed_beam() {
     let script = r#"ends 3 prismctl run tune.yaml
 sed s/some:// train.yaml >strict.yaml; fails some:tune prismctl run strict.yaml
 prismctl run train.yaml"#;
-    Place::new().bash(&[FILES, script].concat());
+    TestEnv::new().bash(&[FILES, script].concat());
 }
 
 #[test]

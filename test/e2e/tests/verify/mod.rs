@@ -1,6 +1,6 @@
 //! Tests jobs with `verify: 2` on a server and a worker.
 
-use prism_e2e::Place;
+use prism_e2e::TestEnv;
 
 /// `verified NAME COMMAND [FIELDS [FLAGS]]` submits a job.
 const VERIFIED: &str = r#"
@@ -12,7 +12,7 @@ verified() {
 
 fn run(lines: &str) {
     let machines = include_str!("../operations/machines.sh");
-    Place::new().bash(&format!("{machines}{VERIFIED}{lines}"));
+    TestEnv::new().bash(&format!("{machines}{VERIFIED}{lines}"));
 }
 
 #[test]

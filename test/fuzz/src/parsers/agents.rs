@@ -3,7 +3,7 @@
 use prism_api::agent::AgentCall;
 use prism_types::named;
 
-use super::{Parser, said, texts};
+use super::{Parser, outcome, texts};
 
 const SPEC_SEED: &str = r#"{"agent": "a", "command": ["x"], "input": {"n": [1, null]}, "budget": {"cpu_time": "1h", "cost": 2.5}, "idle_after": "never", "methods": {"m": {"input": {"type": "string"}}}}"#;
 const CALL_SEEDS: &[&str] = &[
@@ -16,15 +16,15 @@ const CALL_SEEDS: &[&str] = &[
 pub(super) const SPEC: Parser = Parser {
     name: "agent-request",
     seeds: || texts(&[SPEC_SEED]),
-    make: || Box::new(|input| said(prism_spec::parse_agent_request(input))),
-    quick: 4_000,
+    harness: || Box::new(|input| outcome(prism_spec::parse_agent_request(input))),
+    quick_inputs: 4_000,
 };
 
 pub(super) const CALL: Parser = Parser {
     name: "agent-call",
     seeds: || texts(CALL_SEEDS),
-    make: || Box::new(parse_call),
-    quick: 4_000,
+    harness: || Box::new(parse_call),
+    quick_inputs: 4_000,
 };
 
 /// An accepted call must reach the leader unchanged.
@@ -34,5 +34,5 @@ fn parse_call(input: &[u8]) -> String {
         let bytes = named::append(call, Vec::new()).expect("a call can be encoded");
         assert_eq!(named::decode::<AgentCall>(&bytes).ok().as_ref(), Some(call));
     }
-    calls.map(said).concat()
+    calls.map(outcome).concat()
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
-use super::{Feed, Parser, said};
+use super::{Harness, Parser, outcome};
 
 const LIMITS: Limits = Limits {
     entries_max: 64,
@@ -20,7 +20,7 @@ const LIMITS: Limits = Limits {
     ratio_floor_bytes: 1 << 16,
 };
 
-fn hex(bytes: &[u8]) -> String {
+fn sha256_hex(bytes: &[u8]) -> String {
     Sha256::digest(bytes)
         .iter()
         .map(|b| format!("{b:02x}"))
@@ -65,8 +65,8 @@ fn tar(pax: bool) -> Vec<u8> {
     builder.into_inner().unwrap_or_default()
 }
 
-/// A long name of GNU's kind, and an old sparse file.
-fn gnu() -> Vec<u8> {
+/// A tar with a GNU long-name entry.
+fn gnu_tar() -> Vec<u8> {
     let mut builder = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
     header.set_size(3);
@@ -84,35 +84,35 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn tars() -> Vec<Vec<u8>> {
-    vec![tar(false), tar(true), gnu()]
+    vec![tar(false), tar(true), gnu_tar()]
 }
 
-/// An input as a layer of an image whose documents are right, so that only the layer is judged.
-fn layer(media: &'static str, checksums: bool) -> Feed {
-    let place = Place::new();
+/// Loads the input as the layer of an otherwise valid image, so that only the layer parser is tested.
+fn layer(media: &'static str, checksums: bool) -> Harness {
+    let scratch = ScratchStore::new();
     Box::new(move |input| {
         let mut input = input.to_vec();
         if checksums {
-            mend(&mut input);
+            fix_checksums(&mut input);
         }
-        let config = json!({"architecture": arch(), "os": "linux", "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", hex(&input))]}}).to_string();
+        let config = json!({"architecture": arch(), "os": "linux", "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", sha256_hex(&input))]}}).to_string();
         let manifest = json!({
             "schemaVersion": 2,
-            "config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": format!("sha256:{}", hex(config.as_bytes())), "size": config.len()},
-            "layers": [{"mediaType": media, "digest": format!("sha256:{}", hex(&input)), "size": input.len()}],
+            "config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": format!("sha256:{}", sha256_hex(config.as_bytes())), "size": config.len()},
+            "layers": [{"mediaType": media, "digest": format!("sha256:{}", sha256_hex(&input)), "size": input.len()}],
         })
         .to_string();
-        let index = json!({"schemaVersion": 2, "manifests": [{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": format!("sha256:{}", hex(manifest.as_bytes())), "size": manifest.len()}]});
-        place.layout(
+        let index = json!({"schemaVersion": 2, "manifests": [{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": format!("sha256:{}", sha256_hex(manifest.as_bytes())), "size": manifest.len()}]});
+        scratch.layout(
             &[&input, config.as_bytes(), manifest.as_bytes()],
             index.to_string().as_bytes(),
         );
-        place.load(&place.dir.path().join("layout"))
+        scratch.load(&scratch.dir.path().join("layout"))
     })
 }
 
-/// Puts the right checksums into headers, without which nearly every change would only be a wrong checksum.
-fn mend(input: &mut [u8]) {
+/// Recomputes tar header checksums. Otherwise nearly every mutation would just fail the checksum.
+fn fix_checksums(input: &mut [u8]) {
     for header in input.chunks_exact_mut(512) {
         if &header[257..262] != b"ustar" {
             continue;
@@ -131,13 +131,13 @@ fn arch() -> &'static str {
     }
 }
 
-/// Where images are put together and loaded.
-struct Place {
+/// A temporary directory and image store for assembling and loading images.
+struct ScratchStore {
     dir: TempDir,
     store: ImageStore,
 }
 
-impl Place {
+impl ScratchStore {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory can be made");
         let store = ImageStore::open_with(dir.path().join("store"), LIMITS)
@@ -148,10 +148,11 @@ impl Place {
     fn layout(&self, blobs: &[&[u8]], index: &[u8]) {
         let layout = self.dir.path().join("layout");
         let _ = fs::remove_dir_all(&layout);
-        let at = layout.join("blobs/sha256");
-        fs::create_dir_all(&at).expect("our own directory can be written");
+        let blob_dir = layout.join("blobs/sha256");
+        fs::create_dir_all(&blob_dir).expect("our own directory can be written");
         for blob in blobs {
-            fs::write(at.join(hex(blob)), blob).expect("our own directory can be written");
+            fs::write(blob_dir.join(sha256_hex(blob)), blob)
+                .expect("our own directory can be written");
         }
         fs::write(
             layout.join("oci-layout"),
@@ -162,34 +163,37 @@ impl Place {
     }
 
     fn load(&self, path: &Path) -> String {
-        let answer = match self.store.load(path, Some("fuzz:1")) {
+        let result = match self.store.load(path, Some("fuzz:1")) {
             Ok(_) => {
-                // So that the next one is unpacked too.
+                // Remove the image so that the next input is unpacked too.
                 let _ = self.store.remove("fuzz:1");
                 let _ = self.store.collect_garbage(&[]);
                 "ok".to_owned()
             }
             Err(e) => e.to_string(),
         };
-        answer.replace(&*self.dir.path().to_string_lossy(), "")
+        result.replace(&*self.dir.path().to_string_lossy(), "")
     }
 }
 
-/// An input as the manifest of an image, named by its right digest.
-fn manifest() -> Feed {
-    let place = Place::new();
+/// Loads the input as an image manifest with a correct digest, and then as an index.
+fn manifest() -> Harness {
+    let scratch = ScratchStore::new();
     Box::new(move |input| {
-        let index = json!({"schemaVersion": 2, "manifests": [{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": format!("sha256:{}", hex(input)), "size": input.len()}]});
-        place.layout(&[input, b"{}", &tar(false)], index.to_string().as_bytes());
-        let one = place.load(&place.dir.path().join("layout"));
-        place.layout(&[input], input);
-        format!("{one} {}", place.load(&place.dir.path().join("layout")))
+        let index = json!({"schemaVersion": 2, "manifests": [{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": format!("sha256:{}", sha256_hex(input)), "size": input.len()}]});
+        scratch.layout(&[input, b"{}", &tar(false)], index.to_string().as_bytes());
+        let as_manifest = scratch.load(&scratch.dir.path().join("layout"));
+        scratch.layout(&[input], input);
+        format!(
+            "{as_manifest} {}",
+            scratch.load(&scratch.dir.path().join("layout"))
+        )
     })
 }
 
 fn manifests() -> Vec<Vec<u8>> {
-    let layer = hex(&tar(false));
-    let manifest = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": format!("sha256:{}", hex(b"{}")), "size": 2}, "layers": [{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": format!("sha256:{layer}"), "size": 4096}]});
+    let layer = sha256_hex(&tar(false));
+    let manifest = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": format!("sha256:{}", sha256_hex(b"{}")), "size": 2}, "layers": [{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": format!("sha256:{layer}"), "size": 4096}]});
     let index = json!({"schemaVersion": 2, "manifests": [{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": format!("sha256:{layer}"), "size": 5, "platform": {"architecture": "amd64", "os": "linux"}, "annotations": {"org.opencontainers.image.ref.name": "a:1"}}]});
     vec![
         manifest.to_string().into_bytes(),
@@ -197,15 +201,15 @@ fn manifests() -> Vec<Vec<u8>> {
     ]
 }
 
-/// An input as a whole archive in a file.
-fn archive() -> Feed {
-    let place = Place::new();
+/// Loads the input as a complete image archive.
+fn archive() -> Harness {
+    let scratch = ScratchStore::new();
     Box::new(move |input| {
-        let path = place.dir.path().join("image.tar");
+        let path = scratch.dir.path().join("image.tar");
         let mut input = input.to_vec();
-        mend(&mut input);
+        fix_checksums(&mut input);
         fs::write(&path, input).expect("our own directory can be written");
-        place.load(&path)
+        scratch.load(&path)
     })
 }
 
@@ -235,25 +239,26 @@ fn archives() -> Vec<Vec<u8>> {
     vec![gzip(&plain), plain]
 }
 
-fn snapshot() -> Feed {
+fn snapshot() -> Harness {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     Box::new(move |input| {
         let (path, upper) = (dir.path().join("archive"), dir.path().join("upper"));
         fs::write(&path, input).expect("our own directory can be written");
-        let answer = said(restore(&path, &upper, None, LIMITS));
-        // It may hold directories that are closed to us; then the next one says that it is not empty, which is no panic.
+        let result = outcome(restore(&path, &upper, None, LIMITS));
+        // Removal fails on directories without permissions. The next restore then returns an error,
+        // which is not a finding.
         let _ = fs::remove_dir_all(&upper);
-        answer.replace(&*dir.path().to_string_lossy(), "")
+        result.replace(&*dir.path().to_string_lossy(), "")
     })
 }
 
 fn snapshots() -> Vec<Vec<u8>> {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (upper, out) = (dir.path().join("upper"), dir.path().join("out"));
-    let made = fs::create_dir_all(upper.join("a/b"))
+    let created = fs::create_dir_all(upper.join("a/b"))
         .and_then(|()| fs::write(upper.join("a/file"), b"content"))
         .and_then(|()| std::os::unix::fs::symlink("a/file", upper.join("link")));
-    made.expect("our own directory can be written");
+    created.expect("our own directory can be written");
     let mut all = tars();
     if prism_image::snapshot::snapshot(&upper, &out, None, LIMITS).is_ok() {
         all.extend(fs::read(&out));
@@ -264,14 +269,14 @@ fn snapshots() -> Vec<Vec<u8>> {
 pub(super) const LAYER: Parser = Parser {
     name: "layer-tar",
     seeds: tars,
-    make: || layer("application/vnd.oci.image.layer.v1.tar", true),
-    quick: 150,
+    harness: || layer("application/vnd.oci.image.layer.v1.tar", true),
+    quick_inputs: 150,
 };
 pub(super) const GZIP: Parser = Parser {
     name: "layer-gzip",
     seeds: || tars().iter().map(|t| gzip(t)).collect(),
-    make: || layer("application/vnd.oci.image.layer.v1.tar+gzip", false),
-    quick: 150,
+    harness: || layer("application/vnd.oci.image.layer.v1.tar+gzip", false),
+    quick_inputs: 150,
 };
 pub(super) const ZSTD: Parser = Parser {
     name: "layer-zstd",
@@ -281,24 +286,24 @@ pub(super) const ZSTD: Parser = Parser {
             .filter_map(|t| zstd::encode_all(&t[..], 1).ok())
             .collect()
     },
-    make: || layer("application/vnd.oci.image.layer.v1.tar+zstd", false),
-    quick: 150,
+    harness: || layer("application/vnd.oci.image.layer.v1.tar+zstd", false),
+    quick_inputs: 150,
 };
 pub(super) const MANIFEST: Parser = Parser {
     name: "image-documents",
     seeds: manifests,
-    make: manifest,
-    quick: 150,
+    harness: manifest,
+    quick_inputs: 150,
 };
 pub(super) const ARCHIVE: Parser = Parser {
     name: "image-archive",
     seeds: archives,
-    make: archive,
-    quick: 300,
+    harness: archive,
+    quick_inputs: 300,
 };
 pub(super) const SNAPSHOT: Parser = Parser {
     name: "snapshot",
     seeds: snapshots,
-    make: snapshot,
-    quick: 300,
+    harness: snapshot,
+    quick_inputs: 300,
 };

@@ -16,7 +16,7 @@ use prism_types::{
 };
 
 use super::texts::WORKLOAD_JSON;
-use super::{Feed, Parser, said};
+use super::{Harness, Parser, outcome};
 
 const SPECS: [&str; 3] = [
     r#"{"job": "a", "command": ["x"], "array": 3, "env": {"A": "b"}}"#,
@@ -32,7 +32,7 @@ pub(super) fn task() -> TaskRef {
     }
 }
 
-fn messages() -> Vec<Vec<u8>> {
+fn message_seeds() -> Vec<Vec<u8>> {
     let job = JobId::new(1, 2);
     let bundle = parse_wire(WireKind::Job, SPECS[1]).map(|s| JobBundle {
         job,
@@ -92,14 +92,14 @@ fn messages() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Keys and values as the store gives them back, one after the other with their lengths.
-fn committed() -> Vec<Vec<u8>> {
+/// Seeds of length-prefixed keys and values, as read from the store.
+fn record_seeds() -> Vec<Vec<u8>> {
     [DataFormat::Legacy, DataFormat::Named]
-        .map(committed_in)
+        .map(record_seeds_in)
         .concat()
 }
 
-fn committed_in(format: DataFormat) -> Vec<Vec<u8>> {
+fn record_seeds_in(format: DataFormat) -> Vec<Vec<u8>> {
     let mut commands = vec![Command::CreateToken {
         id: TokenId::new(1, 1),
         name: "t".to_owned(),
@@ -139,8 +139,8 @@ fn committed_in(format: DataFormat) -> Vec<Vec<u8>> {
 
 pub(super) const LINK: Parser = Parser {
     name: "link-messages",
-    seeds: messages,
-    make: || {
+    seeds: message_seeds,
+    harness: || {
         Box::new(|input| {
             let decoded = PROTOCOL_VERSIONS.map(|version| {
                 let order = ToWorker::decode(version, input).is_some();
@@ -149,7 +149,7 @@ pub(super) const LINK: Parser = Parser {
             format!("{decoded:?}")
         })
     },
-    quick: 20_000,
+    quick_inputs: 20_000,
 };
 pub(super) const RESULTS: Parser = Parser {
     name: "result-records",
@@ -161,35 +161,35 @@ pub(super) const RESULTS: Parser = Parser {
             vec![1; 60],
         ]
     },
-    make: || {
+    harness: || {
         Box::new(|input| {
             let results = decode_results(b"results/", input);
             format!(
                 "{} {}",
-                said(results),
-                said(decode_event(b"events/", input))
+                outcome(results),
+                outcome(decode_event(b"events/", input))
             )
         })
     },
-    quick: 20_000,
+    quick_inputs: 20_000,
 };
 pub(super) const STATE: Parser = Parser {
     name: "state-records",
-    seeds: committed,
-    make: || {
+    seeds: record_seeds,
+    harness: || {
         Box::new(
             |input| match postcard::from_bytes::<Vec<(Vec<u8>, Vec<u8>)>>(input) {
-                Ok(items) => said(State::load(items)),
+                Ok(items) => outcome(State::load(items)),
                 Err(_) => "no items".to_owned(),
             },
         )
     },
-    quick: 10_000,
+    quick_inputs: 10_000,
 };
 
-/// Blocks of a backup after its head, each with its kind and length before it: their checksums are made right, so that what is behind them
-/// is reached.
-fn blocks() -> Vec<Vec<u8>> {
+/// Seeds for the blocks after a backup's header, each prefixed by kind and length. The harness adds
+/// valid checksums so that block contents get parsed.
+fn block_seeds() -> Vec<Vec<u8>> {
     let items = |pairs: &[(&str, &str)]| {
         let mut body = Vec::new();
         for (key, value) in pairs {
@@ -217,9 +217,9 @@ fn blocks() -> Vec<Vec<u8>> {
     ]
 }
 
-fn backup() -> Feed {
+fn backup() -> Harness {
     let head = br#"{"cluster":"c","revision":1,"made_ms":1,"prism":"0"}"#;
-    let put = |file: &mut Vec<u8>, kind: u8, body: &[u8]| {
+    let append_block = |file: &mut Vec<u8>, kind: u8, body: &[u8]| {
         let length = u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes();
         let mut crc = crc32fast::Hasher::new();
         crc.update(&[kind]);
@@ -233,22 +233,22 @@ fn backup() -> Feed {
     Box::new(move |input| {
         let mut file = prism_backup::MAGIC.to_vec();
         file.extend(prism_backup::VERSION.to_le_bytes());
-        put(&mut file, 1, head);
+        append_block(&mut file, 1, head);
         let mut rest = input;
         while let [kind, low, high, more @ ..] = rest {
             let length = usize::from(u16::from_le_bytes([*low, *high])).min(more.len());
             let (body, after) = more.split_at(length);
-            put(&mut file, *kind, body);
+            append_block(&mut file, *kind, body);
             rest = after;
         }
-        said(prism_backup::Reader::open(&file[..]).and_then(prism_backup::Reader::check))
+        outcome(prism_backup::Reader::open(&file[..]).and_then(prism_backup::Reader::check))
     })
 }
 
-/// A backup that somebody made to do harm.
+/// Fuzzes the backup reader with crafted blocks.
 pub(super) const BACKUP: Parser = Parser {
     name: "backup",
-    seeds: blocks,
-    make: backup,
-    quick: 20_000,
+    seeds: block_seeds,
+    harness: backup,
+    quick_inputs: 20_000,
 };

@@ -7,7 +7,7 @@ use prism_protocol::resume::{
 };
 use prism_types::{InstanceId, JobId, TaskRef, TimeMs};
 
-use super::{Feed, Parser};
+use super::{Harness, Parser};
 
 fn task(index: u32) -> TaskRef {
     TaskRef {
@@ -17,7 +17,7 @@ fn task(index: u32) -> TaskRef {
     }
 }
 
-fn told() -> ReportedInventory {
+fn worker_inventory() -> ReportedInventory {
     let tasks = (0..300).map(|n| (task(n), TaskPhase::Running(TimeMs(5))));
     let holdings = WorkerInventory {
         tasks: tasks.collect(),
@@ -27,71 +27,71 @@ fn told() -> ReportedInventory {
     ReportedInventory::new([7; 16], holdings)
 }
 
-/// What the leader sees instead.
-fn own() -> Vec<SyncItem> {
+/// The leader's view, which differs from the worker's inventory.
+fn leader_view() -> Vec<SyncItem> {
     let tasks = (10..310).map(|n| SyncItem::Task(task(n), SyncPhase::Running));
     tasks.chain([SyncItem::Job(JobId::new(1, 2), 4)]).collect()
 }
 
-/// The whole exchange as it is in truth; then one end after the other is lied to.
+/// Seeds from a genuine exchange. The first byte selects which side receives the mutated message.
 fn seeds() -> Vec<Vec<u8>> {
-    let told = told();
-    let SummaryMatch::Differs(comparison) = compare(told.summary(), own()) else {
+    let inventory = worker_inventory();
+    let SummaryMatch::Differs(comparison) = compare(inventory.summary(), leader_view()) else {
         return Vec::new();
     };
     let sums = comparison.sums();
-    let answer = told.answer(&sums).unwrap_or_default();
+    let diff = inventory.diff_against(&sums).unwrap_or_default();
     let all = [
-        postcard::to_stdvec(&(0_u8, told.summary(), &answer)),
+        postcard::to_stdvec(&(0_u8, inventory.summary(), &diff)),
         postcard::to_stdvec(&(1_u8, &sums)),
         postcard::to_stdvec(&(1_u8, vec![[0_u8; 16]; 2_000])),
     ];
     all.into_iter().flatten().collect()
 }
 
-fn fed() -> Feed {
-    let (told, own) = (told(), own());
+fn harness() -> Harness {
+    let (inventory, leader_items) = (worker_inventory(), leader_view());
     Box::new(move |input| match input {
         [0, rest @ ..] => match postcard::from_bytes::<(Summary, InventoryDiff)>(rest) {
-            Ok((summary, answer)) => lead(summary, &answer, &own),
-            Err(why) => why.to_string(),
+            Ok((summary, diff)) => reconcile(summary, &diff, &leader_items),
+            Err(error) => error.to_string(),
         },
         [_, rest @ ..] => match postcard::from_bytes::<Vec<HashSum>>(rest) {
-            Ok(sums) => match told.answer(&sums) {
-                Ok(answer) => {
-                    assert!(answer.holdings.items().count() <= 302, "more than is held");
-                    format!("{} buckets differ", answer.buckets.len().min(3))
+            Ok(sums) => match inventory.diff_against(&sums) {
+                Ok(diff) => {
+                    assert!(diff.holdings.items().count() <= 302, "more than is held");
+                    format!("{} buckets differ", diff.buckets.len().min(3))
                 }
-                Err(why) => why.to_string(),
+                Err(error) => error.to_string(),
             },
-            Err(why) => why.to_string(),
+            Err(error) => error.to_string(),
         },
         [] => "nothing".to_owned(),
     })
 }
 
-/// A leader that a worker says this to knows the truth as the worker summed it up, or refuses it.
-fn lead(summary: Summary, answer: &InventoryDiff, own: &[SyncItem]) -> String {
-    let comparison = match compare(summary, own.iter().copied()) {
+/// Runs the leader's side, which must either reach an inventory that matches the worker's summary or reject the diff.
+fn reconcile(summary: Summary, diff: &InventoryDiff, leader_items: &[SyncItem]) -> String {
+    let comparison = match compare(summary, leader_items.iter().copied()) {
         SummaryMatch::Known(items) => return format!("known, {}", items.len().min(2)),
         SummaryMatch::Differs(comparison) => comparison,
     };
     let sums = comparison.sums().len();
     assert!((1..=BUCKETS_MAX).contains(&sums), "{sums} buckets");
-    match comparison.settle(answer) {
+    match comparison.reconstruct(diff) {
         Ok(items) => {
             assert_eq!(items.len(), summary.count as usize);
-            let most = own.len() + answer.holdings.items().count();
-            assert!(items.len() <= most, "more than both ends have");
+            let max = leader_items.len() + diff.holdings.items().count();
+            assert!(items.len() <= max, "more than both ends have");
             "settled".to_owned()
         }
-        Err(why) => why.to_string(),
+        Err(error) => error.to_string(),
     }
 }
 
 pub(super) const RESUME: Parser = Parser {
     name: "session-resume",
     seeds,
-    make: fed,
-    quick: 2_000,
+    harness,
+    quick_inputs: 2_000,
 };

@@ -11,7 +11,7 @@ use prism_spec::{
     parse_sandbox_wire, parse_wire, parse_workload_request,
 };
 
-use super::{Feed, Parser, said, texts};
+use super::{Harness, Parser, outcome, texts};
 
 const JOB_YAML: &str = "job: a\ncommand: [sh, -c, 'echo {index}']\narray: 3\nenv: {A: b, C: 1}\nresources: {cpu: 500m, memory: 1Gi}\nretries: {max: 2, initial: 1s, factor: 2}\ntimeout: 5m\nlabels: {a/b: c}\nafter: [x]\nfiles: [a.txt, {path: b, content: \"x\"}]\n";
 const SWEEP_YAML: &str = "sweep: s\nscript: train.py\nspace:\n  lr: {log_uniform: [1e-4, 1], steps: 3}\n  n: {range: [1, 9, 2]}\n  k: {choice: [a, 1, true]}\nsearch: {random: 5, seed: 7}\nobjective: {maximize: acc}\nearly_stop: {halving: {metric: acc, rounds: 3}}\naggregate: {command: [x]}\n";
@@ -25,37 +25,37 @@ pub(super) const WORKLOAD_JSON: &str = r#"{"workload": "w", "kind": "process", "
 const DOCKER_JSON: &str = r#"{"workload": "w", "kind": "docker", "image": "a:1", "entrypoint": ["x"], "args": ["y"], "user": "1:2", "stop_signal": "SIGRTMIN+3", "publish": ["53/udp"], "replicas": "per_node", "health": "none", "constraints": {"a": ["b", 1], "c": {"not": "d"}}}"#;
 const SCALED_JSON: &str = r#"{"workload": "w", "image": "a", "spread": "zone", "revision_id": "r1", "update": {"before": "x", "max_unavailable": 1, "order": "stop-first", "deadline": "1m"}, "scale": {"min": 0, "max": 5, "cpu": 70, "queue": {"job": "j", "per_replica": 2}}}"#;
 
-fn file(name: &'static str) -> Feed {
+fn file(name: &'static str) -> Harness {
     Box::new(move |input| match parse_file(name, input) {
-        Ok(document) => resolved(document),
+        Ok(document) => resolve_files(document),
         Err(e) => e.to_string(),
     })
 }
 
-fn resolved(document: Document) -> String {
-    let wanted = document.wanted_files();
+fn resolve_files(document: Document) -> String {
+    let wanted = document.required_files();
     let contents: BTreeMap<_, _> = wanted
         .into_iter()
         .map(|w| (w.path, (0o644, b"a\nb\n".to_vec())))
         .collect();
     match document.resolve(contents) {
         Ok(submission) => {
-            again(&submission);
+            assert_round_trip(&submission);
             "ok".to_owned()
         }
         Err(e) => e.to_string(),
     }
 }
 
-/// What was accepted can be sent and run: it comes back the same, and its first and last tasks can be made.
-fn again(submission: &prism_spec::Submission) {
+/// Asserts that an accepted spec round-trips through the wire format and can produce its first, middle and last tasks.
+fn assert_round_trip(submission: &prism_spec::Submission) {
     let wire = submission.to_wire().to_string();
-    let back = parse_wire(submission.wire_kind(), &wire);
+    let reparsed = parse_wire(submission.wire_kind(), &wire);
     assert_eq!(
-        back.as_ref().ok(),
+        reparsed.as_ref().ok(),
         Some(submission),
         "{wire}: {:?}",
-        back.as_ref().err()
+        reparsed.as_ref().err()
     );
     let spec = &submission.spec;
     let count = spec.task_count();
@@ -65,10 +65,10 @@ fn again(submission: &prism_spec::Submission) {
     }
 }
 
-fn wire(kind: WireKind) -> Feed {
+fn wire(kind: WireKind) -> Harness {
     Box::new(move |input| match parse_wire(kind, input) {
         Ok(submission) => {
-            again(&submission);
+            assert_round_trip(&submission);
             "ok".to_owned()
         }
         Err(e) => e.to_string(),
@@ -78,14 +78,14 @@ fn wire(kind: WireKind) -> Feed {
 pub(super) const YAML: Parser = Parser {
     name: "yaml",
     seeds: || texts(&[JOB_YAML, SWEEP_YAML, TRICKS_YAML, JOB_JSON]),
-    make: || file("fuzz.yaml"),
-    quick: 6_000,
+    harness: || file("fuzz.yaml"),
+    quick_inputs: 6_000,
 };
 pub(super) const JSON: Parser = Parser {
     name: "json",
     seeds: || texts(&[JOB_JSON, TASKS_JSON, SWEEP_JSON, SANDBOX_JSON]),
-    make: || file("fuzz.json"),
-    quick: 8_000,
+    harness: || file("fuzz.json"),
+    quick_inputs: 8_000,
 };
 pub(super) const TOML: Parser = Parser {
     name: "toml",
@@ -95,32 +95,32 @@ pub(super) const TOML: Parser = Parser {
             "sweep = 's'\ncommand = '''\nx'''\nsearch = \"grid\"\nspace.n = {choice = [1, 2]}\n[[files]]\npath = \"a\"\n",
         ])
     },
-    make: || file("fuzz.toml"),
-    quick: 4_000,
+    harness: || file("fuzz.toml"),
+    quick_inputs: 4_000,
 };
 pub(super) const JOB: Parser = Parser {
     name: "job-request",
     seeds: || texts(&[JOB_JSON, TASKS_JSON, FILES_JSON]),
-    make: || wire(WireKind::Job),
-    quick: 8_000,
+    harness: || wire(WireKind::Job),
+    quick_inputs: 8_000,
 };
 pub(super) const SWEEP: Parser = Parser {
     name: "sweep-request",
     seeds: || texts(&[SWEEP_JSON]),
-    make: || wire(WireKind::Sweep),
-    quick: 8_000,
+    harness: || wire(WireKind::Sweep),
+    quick_inputs: 8_000,
 };
 pub(super) const SANDBOX: Parser = Parser {
     name: "sandbox-request",
     seeds: || texts(&[SANDBOX_JSON, "{}"]),
-    make: || Box::new(|input| said(parse_sandbox_wire(input))),
-    quick: 8_000,
+    harness: || Box::new(|input| outcome(parse_sandbox_wire(input))),
+    quick_inputs: 8_000,
 };
 pub(super) const WORKLOAD: Parser = Parser {
     name: "workload-request",
     seeds: || texts(&[WORKLOAD_JSON, DOCKER_JSON, SCALED_JSON]),
-    make: || Box::new(|input| said(parse_workload_request(input, &Default::default()))),
-    quick: 8_000,
+    harness: || Box::new(|input| outcome(parse_workload_request(input, &Default::default()))),
+    quick_inputs: 8_000,
 };
 pub(super) const BODIES: Parser = Parser {
     name: "other-requests",
@@ -133,19 +133,19 @@ pub(super) const BODIES: Parser = Parser {
             r#"{"timeout": "5m"}"#,
         ])
     },
-    make: || {
+    harness: || {
         Box::new(|input| {
             [
-                said(serde_json::from_slice::<prism_api::ExecBody>(input)),
-                said(serde_json::from_slice::<prism_api::TokenCreate>(input)),
-                said(serde_json::from_slice::<prism_api::ImageLoad>(input)),
-                said(serde_json::from_slice::<prism_api::SignalBody>(input)),
-                said(serde_json::from_slice::<prism_api::TimeoutBody>(input)),
+                outcome(serde_json::from_slice::<prism_api::ExecBody>(input)),
+                outcome(serde_json::from_slice::<prism_api::TokenCreate>(input)),
+                outcome(serde_json::from_slice::<prism_api::ImageLoad>(input)),
+                outcome(serde_json::from_slice::<prism_api::SignalBody>(input)),
+                outcome(serde_json::from_slice::<prism_api::TimeoutBody>(input)),
             ]
             .concat()
         })
     },
-    quick: 8_000,
+    quick_inputs: 8_000,
 };
 pub(super) const WORDS: Parser = Parser {
     name: "names-and-quantities",
@@ -166,32 +166,32 @@ pub(super) const WORDS: Parser = Parser {
             "0.0001",
         ])
     },
-    make: || {
+    harness: || {
         Box::new(|input| {
             let text = String::from_utf8_lossy(input);
             let cpu = text.parse::<prism_types::MilliCpu>();
             let bytes = text.parse::<prism_types::Bytes>();
-            // What is shown reads back as the same.
+            // Formatting and parsing must round-trip.
             if let Ok(cpu) = &cpu {
                 assert_eq!(cpu.to_string().parse().ok(), Some(*cpu));
             }
             if let Ok(bytes) = &bytes {
                 assert_eq!(bytes.to_string().parse().ok(), Some(*bytes));
             }
-            let near = prism_types::nearest(&text, ["command", "array", "retries"]);
+            let suggestion = prism_types::nearest(&text, ["command", "array", "retries"]);
             [
-                said(text.parse::<prism_types::Name>()),
-                said(text.parse::<prism_types::JobId>()),
-                said(cpu),
-                said(bytes),
-                said(prism_types::parse_duration(&text)),
-                said(prism_image::ImageName::parse(&text)),
-                near.unwrap_or_default().to_owned(),
+                outcome(text.parse::<prism_types::Name>()),
+                outcome(text.parse::<prism_types::JobId>()),
+                outcome(cpu),
+                outcome(bytes),
+                outcome(prism_types::parse_duration(&text)),
+                outcome(prism_image::ImageName::parse(&text)),
+                suggestion.unwrap_or_default().to_owned(),
             ]
             .join("|")
         })
     },
-    quick: 20_000,
+    quick_inputs: 20_000,
 };
 pub(super) const METRICS: Parser = Parser {
     name: "metric-lines",
@@ -203,20 +203,20 @@ pub(super) const METRICS: Parser = Parser {
             "{\"acc\": \"0.5\"}\n{\"acc\": null}\n",
         ])
     },
-    make: || {
+    harness: || {
         Box::new(|input| {
             let mut whole = MetricScanner::new("acc");
             let mut found = whole.feed(input);
             found.extend(whole.finish());
-            // Where the chunks end does not matter.
+            // The result must not depend on chunk boundaries.
             let mut pieces = MetricScanner::new("acc");
-            let mut again = Vec::new();
+            let mut chunked = Vec::new();
             for chunk in input.chunks(7) {
-                again.extend(pieces.feed(chunk));
+                chunked.extend(pieces.feed(chunk));
             }
-            again.extend(pieces.finish());
-            // As text: a beam that diverged reports NaN, which equals nothing.
-            assert_eq!(format!("{found:?}"), format!("{again:?}"));
+            chunked.extend(pieces.finish());
+            // Compare as text, because a diverged beam reports NaN, which is not equal to itself.
+            assert_eq!(format!("{found:?}"), format!("{chunked:?}"));
             format!(
                 "{} {}",
                 "x".repeat(found.len().min(5)),
@@ -224,7 +224,7 @@ pub(super) const METRICS: Parser = Parser {
             )
         })
     },
-    quick: 8_000,
+    quick_inputs: 8_000,
 };
 pub(super) const TABLE: Parser = Parser {
     name: "results-table",
@@ -233,9 +233,9 @@ pub(super) const TABLE: Parser = Parser {
             "{\"a\": 1, \"b\": \"x,y\"}\n{\"a\": [1, {}], \"status\": \"\\r\\n\\\"\"}\n{\"index\": null}",
         ])
     },
-    make: || {
+    harness: || {
         Box::new(|input| {
-            // The worker keeps nothing else.
+            // The worker only stores results that are JSON objects.
             let object = |line: &[u8]| {
                 let text = std::str::from_utf8(line).ok()?;
                 let value: serde_json::Value = serde_json::from_str(text).ok()?;
@@ -255,12 +255,12 @@ pub(super) const TABLE: Parser = Parser {
                 })
                 .collect();
             let mut columns = Columns::new(["n".to_owned()], None);
-            let wide = rows.iter().any(|row| columns.see(row).is_err());
+            let wide = rows.iter().any(|row| columns.scan_row(row).is_err());
             let lines: String = rows.iter().map(|row| columns.row(row)).collect();
             format!("{wide} {} {}", lines.contains('"'), columns.header().len())
         })
     },
-    quick: 4_000,
+    quick_inputs: 4_000,
 };
 pub(super) const QUERY: Parser = Parser {
     name: "query",
@@ -274,29 +274,29 @@ pub(super) const QUERY: Parser = Parser {
             "since=5&subject=x",
         ])
     },
-    make: || {
+    harness: || {
         Box::new(|input| {
             let text = String::from_utf8_lossy(input);
             ROUTES
                 .iter()
                 .filter(|r| !r.query.is_empty())
                 .step_by(3)
-                .map(|r| said(prism_gateway::check_query(r, &text)))
+                .map(|r| outcome(prism_gateway::check_query(r, &text)))
                 .collect()
         })
     },
-    quick: 4_000,
+    quick_inputs: 4_000,
 };
 pub(super) const TOKEN: Parser = Parser {
     name: "token",
     seeds: || vec![format!("pt_01k8z3v6m0000000000000000a_{}", "0".repeat(64)).into_bytes()],
-    make: || {
+    harness: || {
         Box::new(|input| {
             let text = String::from_utf8_lossy(input);
             prism_gateway::read_token(&text).is_some().to_string()
         })
     },
-    quick: 20_000,
+    quick_inputs: 20_000,
 };
 pub(super) const CONTEXTS: Parser = Parser {
     name: "contexts-file",
@@ -305,14 +305,14 @@ pub(super) const CONTEXTS: Parser = Parser {
             "current = \"dev\"\n\n[contexts.dev]\napi = \"http://127.0.0.1:1\"\ntoken = \"pt_x\"\n",
         ])
     },
-    make: || {
+    harness: || {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
         Box::new(move |input| {
             let path = directory.path().join("contexts.toml");
             fs::write(&path, input).expect("our own directory can be written");
             fs::set_permissions(&path, Permissions::from_mode(0o600)).expect("it is ours");
-            said(prism_cli::context::load(&path)).replace(&*path.to_string_lossy(), "")
+            outcome(prism_cli::context::load(&path)).replace(&*path.to_string_lossy(), "")
         })
     },
-    quick: 3_000,
+    quick_inputs: 3_000,
 };

@@ -8,34 +8,37 @@ use std::time::Duration;
 use prism_cluster::Membership;
 use prism_gossip::protocol::{BootNonce, Engine, Sealer, Setup, Timing, open};
 use prism_gossip::{GossipKey, KeyRing, MemberIdentity, Tags};
-use prism_pki::{ClusterId, JoinToken, Key, Peer, certificates_in, pins_in, requested};
+use prism_pki::{
+    ClusterId, JoinToken, Key, Peer, certificate_pins, parse_pem_certificates, request_pin,
+};
 use prism_protocol::resume::{InventoryDiff, ReportedInventory, WorkerInventory};
 use prism_protocol::{
     Hello, NodeRpc, Readings, Resume, TaskOutcome, TaskPhase, ToControl, ToWorker, pair,
 };
-use prism_transport::{SessionMessage, carry_control, carry_worker};
+use prism_transport::{SessionMessage, relay_control, relay_worker};
 use prism_types::{Id, InstanceId, JobId, NodeId, RunReport, TimeMs, named};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::runtime::{Builder, Runtime};
 
-use super::{Feed, Parser, said};
+use super::{Harness, Parser, outcome};
 
-/// More than any input and all answers to it.
-const PIPE: usize = 1 << 20;
-/// What a connection of the newest version begins with.
+/// Pipe capacity in bytes, larger than any input plus all responses to it.
+const PIPE_BYTES: usize = 1 << 20;
+/// The connection preamble of the newest protocol version.
 const GREETING: &[u8] = b"PRSM\x03\0\x0a\0";
-/// An input that begins with this goes on the stream as it is; another is parts of which frames are made.
+/// An input with this first byte is sent unchanged. Other inputs are sequences of parts, each of
+/// which becomes a frame.
 const RAW: u8 = 0xff;
 /// An input that begins with this has a protocol version in its second byte, followed by parts.
 const VERSIONED: u8 = 0xfe;
 
 fn runtime() -> Runtime {
-    let made = Builder::new_current_thread().enable_time().build();
-    made.expect("a runtime without input or output needs nothing")
+    let built = Builder::new_current_thread().enable_time().build();
+    built.expect("a runtime without input or output needs nothing")
 }
 
-/// A frame.
+/// Encodes a session frame.
 fn frame(kind: u8, last: bool, number: u64, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes();
     let mut all = length.to_vec();
@@ -45,13 +48,13 @@ fn frame(kind: u8, last: bool, number: u64, body: &[u8]) -> Vec<u8> {
     all
 }
 
-/// A part of an input, of which a frame is made: kind, whether it is the last, number, length.
+/// Encodes the compact form of a frame used in inputs: kind, last flag, number, length and body.
 fn part(kind: u8, last: bool, number: u8, body: &[u8]) -> Vec<u8> {
     let [low, high] = u16::try_from(body.len()).unwrap_or(u16::MAX).to_le_bytes();
     [&[kind, u8::from(last), number, low, high][..], body].concat()
 }
 
-/// The stream that an input stands for. Heads are right, so that what is behind them is reached.
+/// Expands an input into a byte stream. Frame headers are valid, so that the bodies get parsed.
 fn stream(input: &[u8]) -> Vec<u8> {
     if let [RAW, rest @ ..] = input {
         return [GREETING, rest].concat();
@@ -69,13 +72,13 @@ fn stream(input: &[u8]) -> Vec<u8> {
     all
 }
 
-/// Writes all to one end of a pipe, and reads what comes until there is no more.
-async fn played(mut there: DuplexStream, bytes: Vec<u8>) {
-    // Whoever has heard enough hangs up.
-    let _hung_up = there.write_all(&bytes).await;
-    let _hung_up = there.shutdown().await;
-    let mut answers = Vec::new();
-    let _broken = there.read_to_end(&mut answers).await;
+/// Writes `bytes` to the pipe and reads responses until EOF.
+async fn send_and_drain(mut remote: DuplexStream, bytes: Vec<u8>) {
+    // The other side may close the pipe at any time.
+    let _ = remote.write_all(&bytes).await;
+    let _ = remote.shutdown().await;
+    let mut responses = Vec::new();
+    let _ = remote.read_to_end(&mut responses).await;
 }
 
 /// One part for each message that `version` can express.
@@ -97,13 +100,13 @@ fn legacy_seeds<M: SessionMessage + Clone>(messages: &[M], calls: &[Vec<u8>]) ->
     seeds
 }
 
-fn of_worker() -> Vec<Vec<u8>> {
-    let beat = ToControl::Heartbeat {
+fn worker_seeds() -> Vec<Vec<u8>> {
+    let heartbeat = ToControl::Heartbeat {
         readings: Readings::default(),
         credits: 4,
     };
     let started = ToControl::Started(vec![(super::records::task(), TimeMs(5))]);
-    let told = ReportedInventory::new([7; 16], WorkerInventory::default());
+    let inventory = ReportedInventory::new([7; 16], WorkerInventory::default());
     let resume = ToControl::Resume(Box::new(Resume {
         hello: Hello {
             node: NodeId::new(1, 2),
@@ -115,9 +118,9 @@ fn of_worker() -> Vec<Vec<u8>> {
             tasks: Vec::new(),
             instances: Vec::new(),
         },
-        summary: told.summary(),
+        summary: inventory.summary(),
     }));
-    let held = ToControl::Held(Box::new(InventoryDiff {
+    let diff = ToControl::Held(Box::new(InventoryDiff {
         buckets: vec![0, 3],
         holdings: WorkerInventory {
             tasks: vec![(super::records::task(), TaskPhase::Waiting)],
@@ -132,16 +135,16 @@ fn of_worker() -> Vec<Vec<u8>> {
         tail: String::new(),
         digests: None,
     }]);
-    let messages = [beat, started, resume, held, finished];
+    let messages = [heartbeat, started, resume, diff, finished];
     let mut all = message_parts(&messages, 10);
     all.push(all.concat());
     all.push(all[..2].concat());
     all.extend(legacy_seeds(&messages, &[]));
     let messages = messages.map(|m| m.encode(10).unwrap_or_default());
-    // Cut into two, with a sign between them; an answer that nobody waits for; a call to an end that answers none.
+    // A message split around a keepalive, an unsolicited response, and a call to a side that serves none.
     let (front, back) = messages[0].split_at(messages[0].len() / 2);
-    let sign = part(5, true, 9, b"");
-    all.push([part(1, false, 0, front), sign, part(1, true, 0, back)].concat());
+    let keepalive = part(5, true, 9, b"");
+    all.push([part(1, false, 0, front), keepalive, part(1, true, 0, back)].concat());
     all.push(part(3, true, 3, b"\x01"));
     all.push(part(2, true, 3, b"\x01"));
     all.push([&[RAW][..], &frame(1, true, 0, &messages[1])].concat());
@@ -149,34 +152,34 @@ fn of_worker() -> Vec<Vec<u8>> {
     all
 }
 
-/// What the control plane reads of a worker: the session's messages arrive, or the connection ends.
-fn session() -> Feed {
+/// Fuzzes the control plane's side of a session, which must deliver the messages or close the connection.
+fn session() -> Harness {
     let runtime = runtime();
     Box::new(move |input| {
         let bytes = stream(input);
         runtime.block_on(async {
-            let (here, there) = duplex(PIPE);
+            let (local, remote) = duplex(PIPE_BYTES);
             let (mut control, worker) = pair();
-            let played = played(there, bytes);
-            let carried = async move {
-                let (_link, carried) = match carry_control(here, worker).await {
-                    Ok(carried) => carried,
-                    Err(why) => return why.to_string(),
+            let peer = send_and_drain(remote, bytes);
+            let driver = async move {
+                let (_link, driver) = match relay_control(local, worker).await {
+                    Ok(driver) => driver,
+                    Err(error) => return error.to_string(),
                 };
-                let mut got = 0_usize;
-                let mut carried = Box::pin(carried);
-                let why = loop {
+                let mut received = 0_usize;
+                let mut driver = Box::pin(driver);
+                let error = loop {
                     tokio::select! {
-                        why = &mut carried => break why,
-                        message = control.from_worker.recv() => got += usize::from(message.is_some()),
+                        error = &mut driver => break error,
+                        message = control.from_worker.recv() => received += usize::from(message.is_some()),
                     }
                 };
                 while control.from_worker.try_recv().is_ok() {
-                    got += 1;
+                    received += 1;
                 }
-                format!("{why}, {} messages", got.min(3))
+                format!("{error}, {} messages", received.min(3))
             };
-            tokio::join!(carried, played).0
+            tokio::join!(driver, peer).0
         })
     })
 }
@@ -199,8 +202,8 @@ fn named_calls() -> Vec<Vec<u8>> {
         .collect()
 }
 
-fn calls() -> Vec<Vec<u8>> {
-    // Calls by their place in the protocol, with a sandbox and a few fields behind.
+fn call_seeds() -> Vec<Vec<u8>> {
+    // Legacy calls are encoded as a variant index, a sandbox ID and the remaining fields.
     let id = postcard::to_stdvec(&InstanceId::new(1, 2)).unwrap_or_default();
     let call = |number: u8, fields: &[u8]| {
         let body = [&[number][..], &id, fields].concat();
@@ -229,71 +232,73 @@ fn calls() -> Vec<Vec<u8>> {
     all.push(all.concat());
     all.extend(legacy_seeds(&orders, &legacy_calls));
     all.push([all[0].clone(), part(4, true, 2, b"")].concat());
-    // The same number twice.
+    // Two calls with the same number.
     all.push([all[1].clone(), all[1].clone()].concat());
     all.push([&[RAW][..], &frame(2, true, 1, b"\xa6Images")].concat());
     all
 }
 
-/// A node that refuses every call, for its own connection is over.
-async fn nobody() -> Option<Arc<dyn NodeRpc>> {
-    let (here, mut there) = duplex(64);
+/// Returns a node that fails every call because its connection is closed.
+async fn disconnected_node() -> Option<Arc<dyn NodeRpc>> {
+    let (local, mut remote) = duplex(64);
     let (_control, worker) = pair();
-    there.write_all(GREETING).await.ok()?;
-    let (link, _never_carried) = carry_control(here, worker).await.ok()?;
+    remote.write_all(GREETING).await.ok()?;
+    let (link, _driver) = relay_control(local, worker).await.ok()?;
     Some(Arc::new(link.node))
 }
 
-/// What a worker reads of the control plane: messages, and calls that are answered.
-fn called() -> Feed {
+/// Fuzzes the worker's side of a session: messages and calls from the control plane.
+fn worker_harness() -> Harness {
     let runtime = runtime();
-    let nobody = runtime.block_on(nobody()).expect("a pipe within memory");
+    let node = runtime
+        .block_on(disconnected_node())
+        .expect("a pipe within memory");
     Box::new(move |input| {
         let bytes = stream(input);
-        let service = nobody.clone();
+        let service = node.clone();
         runtime.block_on(async {
-            let (here, there) = duplex(PIPE);
+            let (local, remote) = duplex(PIPE_BYTES);
             let (control, mut worker) = pair();
-            let carried = async move {
-                let mut carried = Box::pin(carry_worker(here, control, service));
+            let driver = async move {
+                let mut driver = Box::pin(relay_worker(local, control, service));
                 loop {
                     tokio::select! {
-                        why = &mut carried => return why.to_string(),
+                        error = &mut driver => return error.to_string(),
                         _ = worker.from_control.recv() => {}
                     }
                 }
             };
-            tokio::join!(carried, played(there, bytes)).0
+            tokio::join!(driver, send_and_drain(remote, bytes)).0
         })
     })
 }
 
-/// A message with its length before it.
-fn long(message: &[u8]) -> Vec<u8> {
+/// Prefixes a message with its length.
+fn length_prefixed(message: &[u8]) -> Vec<u8> {
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
     [&length.to_le_bytes()[..], message].concat()
 }
 
-/// Feeds what is asked with a length before each message, unless the input says by its first byte that it has its own.
-fn asked<'a, F: Future<Output = String> + 'a>(
+/// Passes the input to `read` with a length prefix, or unchanged if it starts with [`RAW`].
+fn feed_message<'a, F: Future<Output = String> + 'a>(
     runtime: &Runtime,
     input: &'a [u8],
     read: impl FnOnce(Vec<u8>) -> F,
 ) -> String {
     let bytes = match input {
         [RAW, rest @ ..] => rest.to_vec(),
-        _ => long(input),
+        _ => length_prefixed(input),
     };
     runtime.block_on(read(bytes))
 }
 
-fn questions() -> Vec<Vec<u8>> {
+fn member_seeds() -> Vec<Vec<u8>> {
     let Ok(key) = Key::generate() else {
         return Vec::new();
     };
     let request = key.request().unwrap_or_default();
     let node = NodeId::new(1, 2);
-    // As a node that joins, and as a server that says where it is; see `exchange`.
+    // A join request and a server's address announcement. See `exchange`.
     let join = (
         prism_types::TokenId::new(1, 1),
         [7_u8; 32],
@@ -302,49 +307,50 @@ fn questions() -> Vec<Vec<u8>> {
         request.clone(),
         None::<(Vec<u8>, String)>,
     );
-    let leads = (Some("10.0.0.1:4200"), None::<(u8, u8)>);
+    let announcement = (Some("10.0.0.1:4200"), None::<(u8, u8)>);
     let all = [
         postcard::to_stdvec(&join),
-        postcard::to_stdvec(&leads),
+        postcard::to_stdvec(&announcement),
         postcard::to_stdvec(&request),
         postcard::to_stdvec(&[9_u8; 32]),
         postcard::to_stdvec(&(0_u8, vec!["10.0.0.1:4200"])),
     ];
     let mut all: Vec<Vec<u8>> = all.into_iter().flatten().collect();
-    all.push([&[RAW][..], &long(&all[1])].concat());
+    all.push([&[RAW][..], &length_prefixed(&all[1])].concat());
     all.push(vec![RAW, 0xff, 0xff, 0xff, 0xff, 1]);
     all
 }
 
-fn members() -> Feed {
+fn members() -> Harness {
     let runtime = runtime();
     Box::new(move |input| {
-        asked(&runtime, input, |bytes| async move {
+        feed_message(&runtime, input, |bytes| async move {
             prism_cluster::check_messages(&bytes).await
         })
     })
 }
 
-fn consensus() -> Vec<Vec<u8>> {
+fn raft_seeds() -> Vec<Vec<u8>> {
     let hello = postcard::to_stdvec(&(1_u32, 2_u64, 1_u64)).unwrap_or_default();
-    // A vote is (term, server), committed; an entry's place is (term, server), index.
-    let (vote, at) = (((3_u64, 2_u64), true), Some(((3_u64, 2_u64), 40_u64)));
+    // A vote is ((term, server), committed). A log ID is ((term, server), index).
+    let (vote, log_id) = (((3_u64, 2_u64), true), Some(((3_u64, 2_u64), 40_u64)));
     let next = ((3_u64, 2_u64), 41_u64);
-    let questions = [
-        // Entries: an empty one; a grant.
-        postcard::to_stdvec(&(0_u8, vote, at, vec![(next, 0_u8)], at)),
-        postcard::to_stdvec(&(0_u8, vote, at, vec![(next, (1_u8, 1_u8))], at)),
-        postcard::to_stdvec(&(1_u8, vote, at, false)),
+    let requests = [
+        // Append requests with a blank entry and with a grant.
+        postcard::to_stdvec(&(0_u8, vote, log_id, vec![(next, 0_u8)], log_id)),
+        postcard::to_stdvec(&(0_u8, vote, log_id, vec![(next, (1_u8, 1_u8))], log_id)),
+        postcard::to_stdvec(&(1_u8, vote, log_id, false)),
         postcard::to_stdvec(&(2_u8, vote, None::<u8>, true)),
-        postcard::to_stdvec(&(3_u8, vote, 2_u64, at)),
+        postcard::to_stdvec(&(3_u8, vote, 2_u64, log_id)),
     ];
-    let one = |question: &Vec<u8>| [&long(&hello)[..], &long(question)].concat();
-    let mut all: Vec<Vec<u8>> = questions.iter().flatten().map(one).collect();
+    let with_hello =
+        |request: &Vec<u8>| [&length_prefixed(&hello)[..], &length_prefixed(request)].concat();
+    let mut all: Vec<Vec<u8>> = requests.iter().flatten().map(with_hello).collect();
     all.push(all.concat());
     all
 }
 
-fn raft() -> Feed {
+fn raft() -> Harness {
     let runtime = runtime();
     Box::new(move |input| runtime.block_on(prism_raft::check_messages(input)))
 }
@@ -359,7 +365,7 @@ fn engine(n: u8) -> Option<(SocketAddr, Engine)> {
     let address = SocketAddr::from(([10, 0, 0, n], 4200));
     let setup = Setup {
         cluster: CLUSTER,
-        who: MemberIdentity {
+        identity: MemberIdentity {
             id: NodeId::new(1, u128::from(n)),
             name: format!("s{n}").parse().ok()?,
             addresses: Vec::new(),
@@ -378,26 +384,26 @@ fn engine(n: u8) -> Option<(SocketAddr, Engine)> {
     Some((address, Engine::new(setup, Duration::ZERO).ok()?))
 }
 
-/// Bodies of all that two say to each other in their first 20 seconds.
-fn said_by_two() -> Vec<Vec<u8>> {
-    let mut two: Vec<(SocketAddr, Engine)> = (1..=2).filter_map(engine).collect();
+/// Collects the plaintext bodies that two gossip members exchange in their first 20 seconds.
+fn gossip_seeds() -> Vec<Vec<u8>> {
+    let mut engines: Vec<(SocketAddr, Engine)> = (1..=2).filter_map(engine).collect();
     let mut bodies = Vec::new();
-    if let [(first, _), (_, second)] = &mut two[..] {
+    if let [(first, _), (_, second)] = &mut engines[..] {
         second.join(Duration::ZERO, &[*first]);
     }
     for step in 0..200 {
         let now = Duration::from_millis(step * 100);
-        let mut under_way = Vec::new();
-        for (_, engine) in &mut two {
+        let mut in_flight = Vec::new();
+        for (_, engine) in &mut engines {
             engine.tick(now);
-            under_way.extend(engine.take_out());
+            in_flight.extend(engine.take_outgoing());
         }
-        for (to, datagram) in under_way {
+        for (to, datagram) in in_flight {
             if let Ok((_, _, body)) = open(CLUSTER, &ring(), &mut datagram.clone()) {
                 bodies.push(body.to_vec());
             }
-            if let Some((_, engine)) = two.iter_mut().find(|(address, _)| *address == to) {
-                // What is refused is refused.
+            if let Some((_, engine)) = engines.iter_mut().find(|(address, _)| *address == to) {
+                // Rejected datagrams do not matter when collecting seeds.
                 let _ = engine.receive(now, &mut datagram.clone());
             }
         }
@@ -407,8 +413,9 @@ fn said_by_two() -> Vec<Vec<u8>> {
     bodies
 }
 
-/// A member that reads bodies which whoever has the key may have sealed; an input that begins with [`RAW`] is a datagram as it is.
-fn gossip() -> Feed {
+/// Fuzzes a gossip member with bodies encrypted under the correct key. An input that starts with
+/// [`RAW`] is used as the whole datagram.
+fn gossip() -> Harness {
     let (_, mut victim) = engine(3).expect("a member as any other");
     let mut sealer = Sealer::new(CLUSTER, BootNonce([0xee; 16]), &ring());
     let mut now = Duration::ZERO;
@@ -421,52 +428,62 @@ fn gossip() -> Feed {
                 &body[..body.len().min(prism_gossip::protocol::MAX_BODY)],
             ),
         };
-        let got = victim.receive(now, &mut datagram);
+        let result = victim.receive(now, &mut datagram);
         victim.tick(now);
-        assert!(victim.take_out().len() < 64, "one datagram, many answers");
+        assert!(
+            victim.take_outgoing().len() < 64,
+            "one datagram, many answers"
+        );
         victim.take_events();
-        // What is kept of 16 members and of those who come with another start.
-        assert!(victim.kept() < 4_096, "{} kept", victim.kept());
+        // State must stay bounded for 16 members, including their restarts.
+        assert!(
+            victim.entry_count() < 4_096,
+            "{} kept",
+            victim.entry_count()
+        );
         assert!(!victim.ring().ids().is_empty());
-        said(got)
+        outcome(result)
     })
 }
 
 fn certificates() -> Vec<Vec<u8>> {
     let cluster = ClusterId(Id::new(1, 9));
-    let founded = Membership::found(cluster, NodeId::new(1, 1), 1_700_000_000);
-    let Ok(me) = founded else {
+    let bootstrapped = Membership::create_cluster(cluster, NodeId::new(1, 1), 1_700_000_000);
+    let Ok(membership) = bootstrapped else {
         return Vec::new();
     };
-    let request = me.key.request().unwrap_or_default();
-    let mut all = me.chain.clone();
-    all.extend(me.roots.iter().cloned());
+    let request = membership.key.request().unwrap_or_default();
+    let mut all = membership.chain.clone();
+    all.extend(membership.roots.iter().cloned());
     all.push(request);
     all
 }
 
-/// Reads a certificate and a request as they come in a handshake and with a question.
-fn certificate() -> Feed {
+/// Parses the input as a handshake certificate and as a certificate signing request.
+fn certificate() -> Harness {
     Box::new(|input| {
         let leaf = input.to_vec().into();
-        let peer = Peer::of(&leaf, std::slice::from_ref(&leaf));
-        let pins = pins_in(&[input.to_vec()]);
-        let (peer, pins, asked) = (said(peer), said(pins), said(requested(input)));
-        format!("{peer} {pins} {asked} {}", said(certificates_in(input)))
+        let peer = Peer::from_chain(&leaf, std::slice::from_ref(&leaf));
+        let pins = certificate_pins(&[input.to_vec()]);
+        let (peer, pins, csr) = (outcome(peer), outcome(pins), outcome(request_pin(input)));
+        format!(
+            "{peer} {pins} {csr} {}",
+            outcome(parse_pem_certificates(input))
+        )
     })
 }
 
-fn join_token() -> Feed {
+fn join_token() -> Harness {
     Box::new(|input| {
         let text = String::from_utf8_lossy(input);
         match text.parse::<JoinToken>() {
-            // What is taken is said the same way.
+            // An accepted token must round-trip.
             Ok(token) => {
-                let again = token.expose().parse::<JoinToken>();
-                assert!(again.is_ok_and(|again| again.id == token.id));
+                let reparsed = token.expose().parse::<JoinToken>();
+                assert!(reparsed.is_ok_and(|reparsed| reparsed.id == token.id));
                 "ok".to_owned()
             }
-            Err(why) => why,
+            Err(error) => error,
         }
     })
 }
@@ -486,21 +503,21 @@ fn tokens() -> Vec<Vec<u8>> {
 const fn parser(
     name: &'static str,
     seeds: fn() -> Vec<Vec<u8>>,
-    make: fn() -> Feed,
-    quick: u64,
+    harness: fn() -> Harness,
+    quick_inputs: u64,
 ) -> Parser {
     Parser {
         name,
         seeds,
-        make,
-        quick,
+        harness,
+        quick_inputs,
     }
 }
 
-pub(super) const SESSION: Parser = parser("worker-session", of_worker, session, 4_000);
-pub(super) const CALLS: Parser = parser("node-calls", calls, called, 4_000);
-pub(super) const MEMBERS: Parser = parser("member-questions", questions, members, 4_000);
-pub(super) const RAFT: Parser = parser("raft-messages", consensus, raft, 10_000);
-pub(super) const GOSSIP: Parser = parser("gossip-bodies", said_by_two, gossip, 10_000);
+pub(super) const SESSION: Parser = parser("worker-session", worker_seeds, session, 4_000);
+pub(super) const CALLS: Parser = parser("node-calls", call_seeds, worker_harness, 4_000);
+pub(super) const MEMBERS: Parser = parser("member-questions", member_seeds, members, 4_000);
+pub(super) const RAFT: Parser = parser("raft-messages", raft_seeds, raft, 10_000);
+pub(super) const GOSSIP: Parser = parser("gossip-bodies", gossip_seeds, gossip, 10_000);
 pub(super) const CERTIFICATE: Parser = parser("certificates", certificates, certificate, 3_000);
 pub(super) const JOIN_TOKEN: Parser = parser("join-token", tokens, join_token, 20_000);

@@ -1,17 +1,17 @@
 //! Fuzzes the API port, in plaintext on loopback and over TLS.
 
-use prism_fuzz::{Dice, mutated};
-use prism_pki::connect_unjudged;
+use prism_fuzz::{Rng, mutated};
+use prism_pki::connect_unverified;
 
-use super::net::{Tally, client_hello, exchange, play, sent, shaken};
-use super::site::Site;
+use super::net::{Tally, client_hello, connect_tls, exchange, run_cases, send_tcp};
+use super::site::TestServers;
 
-/// Streams of each kind and round.
+/// Number of mutated streams per kind and round.
 const STREAMS: usize = 250;
 
-/// Requests of one who may only look.
-fn requests(site: &Site) -> Vec<Vec<u8>> {
-    let (host, token) = (site.api, &site.viewer);
+/// Seed requests that use a read-only token.
+fn requests(servers: &TestServers) -> Vec<Vec<u8>> {
+    let (host, token) = (servers.api, &servers.viewer);
     let head = format!("host: {host}\r\nauthorization: Bearer {token}\r\n");
     let body = r#"{"job": "fuzz", "command": ["true"]}"#;
     let length = body.len();
@@ -31,11 +31,11 @@ fn requests(site: &Site) -> Vec<Vec<u8>> {
     texts.into_iter().map(String::into_bytes).collect()
 }
 
-/// Heads and bodies that say or are far too much.
-fn huge(site: &Site) -> Vec<Vec<u8>> {
+/// Requests whose head or body is, or claims to be, far too large.
+fn oversized_requests(servers: &TestServers) -> Vec<Vec<u8>> {
     let head = format!(
         "host: {}\r\nauthorization: Bearer {}\r\n",
-        site.api, site.viewer
+        servers.api, servers.viewer
     );
     let long = "x".repeat(1 << 20);
     let texts = [
@@ -48,9 +48,9 @@ fn huge(site: &Site) -> Vec<Vec<u8>> {
     texts.into_iter().map(String::into_bytes).collect()
 }
 
-/// No answer may be that of a defect, and none says that something was made.
-fn judged(answer: &[u8]) -> Result<(), String> {
-    let text = String::from_utf8_lossy(answer);
+/// Fails if any response indicates a server bug or a created resource.
+fn check_response(response: &[u8]) -> Result<(), String> {
+    let text = String::from_utf8_lossy(response);
     let statuses = text.split("HTTP/1.1 ").skip(1);
     for status in statuses.filter_map(|s| s.get(..3)) {
         if matches!(status, "500" | "501" | "502" | "201" | "202") {
@@ -60,58 +60,62 @@ fn judged(answer: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-pub async fn plain(site: &Site, round: u64) -> Tally {
-    let mut dice = Dice::new(100 + round);
-    let seeds = requests(site);
-    let mut cases: Vec<Vec<u8>> = (0..STREAMS).map(|_| mutated(&mut dice, &seeds)).collect();
-    cases.extend(seeds.iter().map(|s| s[..dice.roll(s.len())].to_vec()));
-    cases.extend(huge(site));
-    // A head that is cut off, and one in the middle of its body.
+pub async fn plain(servers: &TestServers, round: u64) -> Tally {
+    let mut rng = Rng::new(100 + round);
+    let seeds = requests(servers);
+    let mut cases: Vec<Vec<u8>> = (0..STREAMS).map(|_| mutated(&mut rng, &seeds)).collect();
+    cases.extend(seeds.iter().map(|s| s[..rng.below(s.len())].to_vec()));
+    cases.extend(oversized_requests(servers));
+    // One request truncated in its head, and one in its body.
     cases.push(seeds[0][..20].to_vec());
     cases.push(seeds[2][..seeds[2].len() - 4].to_vec());
-    let api = site.api;
-    play(cases, move |bytes| async move {
-        judged(&sent(api, bytes).await?)
+    let api = servers.api;
+    run_cases(cases, move |bytes| async move {
+        check_response(&send_tcp(api, bytes).await?)
     })
     .await
 }
 
-/// Over TLS: hands shaken badly, no hands at all, and the same requests once they are shaken.
-pub async fn tls(site: &Site, round: u64) -> Tally {
-    let mut dice = Dice::new(200 + round);
-    let config = connect_unjudged().expect("it knows TLS 1.3");
+/// Sends malformed handshakes and plaintext to the TLS port, then mutated requests after a valid handshake.
+pub async fn tls(servers: &TestServers, round: u64) -> Tally {
+    let mut rng = Rng::new(200 + round);
+    let config = connect_unverified().expect("it knows TLS 1.3");
     let hello = client_hello(&config, b"http/1.1");
-    let seeds = [vec![hello.clone()], requests(site)].concat();
+    let seeds = [vec![hello.clone()], requests(servers)].concat();
     let mut cases: Vec<Vec<u8>> = (0..STREAMS)
-        .map(|_| mutated(&mut dice, &seeds[..1 + dice_of(round)]))
+        .map(|_| mutated(&mut rng, &seeds[..1 + plaintext_seed_count(round)]))
         .collect();
-    cases.extend((0..hello.len()).step_by(16).map(|at| hello[..at].to_vec()));
-    let to = site.tls;
-    let mut all = play(cases, move |bytes| async move {
-        let answer = sent(to, bytes).await?;
-        match answer.starts_with(b"HTTP/1.1 ") {
-            // It is told that TLS is spoken here.
-            true if !answer.starts_with(b"HTTP/1.1 400 ") => Err("an answer in the clear".into()),
+    cases.extend(
+        (0..hello.len())
+            .step_by(16)
+            .map(|len| hello[..len].to_vec()),
+    );
+    let to = servers.tls;
+    let mut tally = run_cases(cases, move |bytes| async move {
+        let response = send_tcp(to, bytes).await?;
+        match response.starts_with(b"HTTP/1.1 ") {
+            // The only plaintext response allowed is the hint to use TLS.
+            true if !response.starts_with(b"HTTP/1.1 400 ") => Err("an answer in the clear".into()),
             _ => Ok(()),
         }
     })
     .await;
     let inner: Vec<Vec<u8>> = (0..STREAMS / 3)
-        .map(|_| mutated(&mut dice, &seeds[1..]))
+        .map(|_| mutated(&mut rng, &seeds[1..]))
         .collect();
-    all += play(inner, move |bytes| {
+    tally += run_cases(inner, move |bytes| {
         let config = config.clone();
         async move {
-            let stream = shaken(to, &config, b"").await;
-            let stream = stream.map_err(|why| format!("no hands are shaken: {why}"))?;
-            judged(&exchange(stream, &bytes).await?)
+            let stream = connect_tls(to, &config, b"").await;
+            let stream = stream.map_err(|error| format!("no hands are shaken: {error}"))?;
+            check_response(&exchange(stream, &bytes).await?)
         }
     })
     .await;
-    all
+    tally
 }
 
-/// In the first round hands are shaken badly; in the second requests come in the clear as well.
-fn dice_of(round: u64) -> usize {
+/// Number of plaintext request seeds to mix in. The first round mutates only the handshake.
+fn plaintext_seed_count(round: u64) -> usize {
     usize::try_from(round * 3).unwrap_or(0)
 }

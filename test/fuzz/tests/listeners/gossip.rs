@@ -3,37 +3,37 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use prism_fuzz::{Dice, mutated};
+use prism_fuzz::{Rng, mutated};
 use prism_gossip::protocol::{BootNonce, MAX_BODY, Sealer};
 use prism_gossip::{GossipKey, KeyRing};
 use prism_types::Id;
 
 use super::net::Tally;
-use super::site::Site;
+use super::site::TestServers;
 
-/// Changed datagrams of a round.
+/// Number of mutated datagrams per round.
 const DATAGRAMS: usize = 600;
-/// Where a datagram has the name of its key.
-const KEY: std::ops::Range<usize> = 5..9;
-/// Of how many datagrams the socket's buffer has room in any case.
+/// Position of the key ID in a datagram.
+const KEY_ID: std::ops::Range<usize> = 5..9;
+/// Number of datagrams that always fit in the socket buffer.
 const BURST: usize = 64;
 
-fn sealed(cluster: Id, n: u8, body: &[u8]) -> Vec<u8> {
+fn encrypted(cluster: Id, n: u8, body: &[u8]) -> Vec<u8> {
     let ring = KeyRing::new(GossipKey::from_bytes([n; 32]));
     Sealer::new(cluster, BootNonce([n; 16]), &ring).seal(&ring, body)
 }
 
-/// One of each kind that an outsider can make.
-fn seeds(site: &Site) -> Vec<Vec<u8>> {
-    let strange = sealed(site.cluster, 3, b"\x01something that nobody reads");
-    // The right name on the wrong key.
-    let mut broken = strange.clone();
-    broken[KEY].copy_from_slice(&site.key);
+/// One datagram of each kind that can be built without the cluster's key.
+fn seeds(servers: &TestServers) -> Vec<Vec<u8>> {
+    let unknown_key = encrypted(servers.cluster, 3, b"\x01something that nobody reads");
+    // A valid key ID on a datagram encrypted with another key.
+    let mut wrong_key = unknown_key.clone();
+    wrong_key[KEY_ID].copy_from_slice(&servers.key);
     vec![
-        sealed(Id(7), 3, b"of another cluster"),
-        sealed(site.cluster, 4, &[0; MAX_BODY]),
-        strange,
-        broken,
+        encrypted(Id(7), 3, b"of another cluster"),
+        encrypted(servers.cluster, 4, &[0; MAX_BODY]),
+        unknown_key,
+        wrong_key,
         b"\x02another version of it, which is long enough to be one of ours".to_vec(),
         vec![1],
         vec![1; 4_000],
@@ -41,30 +41,30 @@ fn seeds(site: &Site) -> Vec<Vec<u8>> {
     ]
 }
 
-fn answered(socket: &UdpSocket) -> bool {
+fn has_response(socket: &UdpSocket) -> bool {
     let mut bytes = [0; 2_048];
     socket.recv_from(&mut bytes).is_ok()
 }
 
-pub fn datagrams(site: &Site, round: u64) -> Tally {
+pub fn datagrams(servers: &TestServers, round: u64) -> Tally {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    let pause = Some(Duration::from_millis(2));
-    socket.set_read_timeout(pause).expect("a socket's time");
-    let to: SocketAddr = site.members;
-    let mut dice = Dice::new(300 + round);
-    let seeds = seeds(site);
-    let changed = (0..DATAGRAMS).map(|_| mutated(&mut dice, &seeds));
-    let all: Vec<Vec<u8>> = seeds.iter().cloned().chain(changed).collect();
+    let timeout = Some(Duration::from_millis(2));
+    socket.set_read_timeout(timeout).expect("a socket's time");
+    let to: SocketAddr = servers.members;
+    let mut rng = Rng::new(300 + round);
+    let seeds = seeds(servers);
+    let mutants = (0..DATAGRAMS).map(|_| mutated(&mut rng, &seeds));
+    let all: Vec<Vec<u8>> = seeds.iter().cloned().chain(mutants).collect();
     let mut tally = Tally::default();
     for (n, datagram) in all.iter().enumerate() {
-        // Longer ones the system does not take.
+        // The kernel rejects oversized datagrams.
         let datagram = &datagram[..datagram.len().min(60_000)];
         if socket.send_to(datagram, to).is_ok() {
             tally.cases += 1;
         }
-        if n % BURST == 0 && answered(&socket) {
+        if n % BURST == 0 && has_response(&socket) {
             tally
-                .wrong
+                .failures
                 .push("gossip has answered an outsider".to_owned());
         }
     }

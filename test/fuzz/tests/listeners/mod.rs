@@ -10,47 +10,47 @@ mod site;
 use std::time::{Duration, Instant};
 
 use net::Tally;
-use site::Site;
+use site::TestServers;
 
-/// By how much the server may have grown.
-const GROWN_MAX: u64 = 64 << 20;
-/// Longest time that who says nothing is borne, and a little.
-const SILENT: Duration = Duration::from_secs(11);
+/// Maximum growth of the server's resident memory, in bytes.
+const GROWTH_BYTES_MAX: u64 = 64 << 20;
+/// Slightly longer than the server's timeout for idle connections.
+const IDLE_WAIT: Duration = Duration::from_secs(11);
 
 #[test]
-fn what_comes_to_the_listeners_gets_nowhere() {
-    let site = Site::start();
-    let began = Instant::now();
+fn listeners_reject_fuzzed_input_and_stay_healthy() {
+    let servers = TestServers::start();
+    let started = Instant::now();
     let runtime = net::runtime();
-    let mut all = Tally::default();
-    // They hold their places in silence while the others come.
-    let silent = runtime.block_on(net::silent(&[site.members, site.api, site.tls]));
-    let before = site.memory();
-    let counts = site.refused();
+    let mut tally = Tally::default();
+    // Keep idle connections open while the other cases run.
+    let idle = runtime.block_on(net::open_idle(&[servers.members, servers.api, servers.tls]));
+    let before = servers.memory();
+    let counts = servers.rejection_counts();
     for round in 0..2 {
-        all += runtime.block_on(api::plain(&site, round));
-        all += runtime.block_on(api::tls(&site, round));
-        all += runtime.block_on(members::strangers(&site, round));
-        all += runtime.block_on(members::foreign(&site));
-        all += runtime.block_on(members::of_the_cluster(&site, round));
-        all += gossip::datagrams(&site, round);
+        tally += runtime.block_on(api::plain(&servers, round));
+        tally += runtime.block_on(api::tls(&servers, round));
+        tally += runtime.block_on(members::as_unauthenticated(&servers, round));
+        tally += runtime.block_on(members::as_foreign_server(&servers));
+        tally += runtime.block_on(members::as_worker(&servers, round));
+        tally += gossip::datagrams(&servers, round);
     }
-    all += runtime.block_on(members::servers(&site));
-    std::thread::sleep(SILENT.saturating_sub(began.elapsed()));
-    drop(silent);
-    assert!(all.wrong.is_empty(), "{}", all.wrong.join("\n"));
-    assert!(all.cases >= 3_000, "only {} cases", all.cases);
-    let after = site.memory();
-    let grown = after.saturating_sub(before);
+    tally += runtime.block_on(members::as_server(&servers));
+    std::thread::sleep(IDLE_WAIT.saturating_sub(started.elapsed()));
+    drop(idle);
+    assert!(tally.failures.is_empty(), "{}", tally.failures.join("\n"));
+    assert!(tally.cases >= 3_000, "only {} cases", tally.cases);
+    let after = servers.memory();
+    let growth = after.saturating_sub(before);
     println!(
         "{} cases in {:?}; memory before {} KiB, after {} KiB",
-        all.cases,
-        began.elapsed(),
+        tally.cases,
+        started.elapsed(),
         before >> 10,
         after >> 10
     );
-    assert!(grown < GROWN_MAX, "{before} bytes, then {after}");
-    site.counted(&counts);
-    site.said();
-    site.works();
+    assert!(growth < GROWTH_BYTES_MAX, "{before} bytes, then {after}");
+    servers.assert_counted(&counts);
+    servers.assert_logged();
+    servers.assert_healthy();
 }

@@ -17,112 +17,113 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Longest wait for an answer or an end: longer than any patience of the server but that for who says nothing.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Most bytes of an answer that are looked at.
-const ANSWER_MAX: u64 = 1 << 20;
-/// Streams at once.
-const AT_ONCE: usize = 24;
-/// Silent ones at each listener.
-const SILENT: usize = 20;
+/// How long to wait for a response or EOF. Exceeds every server timeout except the one for idle connections.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum number of response bytes to read.
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+/// Number of concurrent streams.
+const CONCURRENCY: usize = 24;
+/// Number of idle connections per listener.
+const IDLE_CONNECTIONS: usize = 20;
 
-/// How many cases there were, and what was not as it should be.
+/// The number of cases run, and their failure messages.
 #[derive(Debug, Default)]
 pub struct Tally {
     pub cases: usize,
-    pub wrong: Vec<String>,
+    pub failures: Vec<String>,
 }
 
 impl AddAssign for Tally {
     fn add_assign(&mut self, other: Self) {
         self.cases += other.cases;
-        self.wrong.extend(other.wrong);
+        self.failures.extend(other.failures);
     }
 }
 
 pub fn runtime() -> Runtime {
-    let made = Builder::new_multi_thread()
+    let built = Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build();
-    made.expect("threads can be had")
+    built.expect("threads can be had")
 }
 
-/// Some that connect and say nothing.
-pub async fn silent(to: &[SocketAddr]) -> Vec<TcpStream> {
+/// Opens connections that send nothing.
+pub async fn open_idle(to: &[SocketAddr]) -> Vec<TcpStream> {
     let mut all = Vec::new();
     for address in to {
-        for _ in 0..SILENT {
+        for _ in 0..IDLE_CONNECTIONS {
             all.push(TcpStream::connect(address).await.expect("it listens"));
         }
     }
     all
 }
 
-/// Plays cases, some at a time: each says what was wrong, if anything was.
-pub async fn play<C, F>(cases: Vec<C>, one: impl Fn(C) -> F) -> Tally
+/// Runs cases with bounded concurrency and collects their failures.
+pub async fn run_cases<C, F>(cases: Vec<C>, run_case: impl Fn(C) -> F) -> Tally
 where
     F: Future<Output = Result<(), String>> + Send + 'static,
 {
     let mut tally = Tally::default();
-    let mut under_way = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     for case in cases {
-        if under_way.len() >= AT_ONCE {
-            note(&mut tally, under_way.join_next().await);
+        if in_flight.len() >= CONCURRENCY {
+            record(&mut tally, in_flight.join_next().await);
         }
-        under_way.spawn(one(case));
+        in_flight.spawn(run_case(case));
     }
-    while let Some(done) = under_way.join_next().await {
-        note(&mut tally, Some(done));
+    while let Some(done) = in_flight.join_next().await {
+        record(&mut tally, Some(done));
     }
     tally
 }
 
-fn note(tally: &mut Tally, done: Option<Result<Result<(), String>, tokio::task::JoinError>>) {
+fn record(tally: &mut Tally, done: Option<Result<Result<(), String>, tokio::task::JoinError>>) {
     tally.cases += 1;
     match done {
         Some(Ok(Ok(()))) | None => {}
-        Some(Ok(Err(why))) => tally.wrong.push(why),
-        Some(Err(why)) => tally.wrong.push(format!("a case panicked: {why}")),
+        Some(Ok(Err(error))) => tally.failures.push(error),
+        Some(Err(error)) => tally.failures.push(format!("a case panicked: {error}")),
     }
 }
 
-/// Sends all, says that there is no more, and reads until the end. A broken connection is an end too; silence is not.
+/// Sends `bytes`, shuts down the write side and reads until EOF. A broken connection counts as EOF;
+/// a timeout is an error.
 pub async fn exchange<S>(mut stream: S, bytes: &[u8]) -> Result<Vec<u8>, String>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let mut answer = Vec::new();
-    let played = async {
-        // Whoever has heard enough hangs up.
+    let mut response = Vec::new();
+    let transfer = async {
+        // The server may close the connection at any time.
         let sent = stream.write_all(bytes).await;
         if sent.is_ok() {
-            let _hung_up = stream.flush().await;
-            let _hung_up = stream.shutdown().await;
+            let _ = stream.flush().await;
+            let _ = stream.shutdown().await;
         }
-        let _broken = (&mut stream)
-            .take(ANSWER_MAX)
-            .read_to_end(&mut answer)
+        let _ = (&mut stream)
+            .take(RESPONSE_BYTES_MAX)
+            .read_to_end(&mut response)
             .await;
     };
-    match timeout(PATIENCE, played).await {
-        Ok(()) => Ok(answer),
+    match timeout(EXCHANGE_TIMEOUT, transfer).await {
+        Ok(()) => Ok(response),
         Err(_) => Err(format!(
-            "no end within {PATIENCE:?}, {} bytes sent",
+            "no end within {EXCHANGE_TIMEOUT:?}, {} bytes sent",
             bytes.len()
         )),
     }
 }
 
-/// The same over a connection of its own.
-pub async fn sent(to: SocketAddr, bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+/// Runs [`exchange`] on a new TCP connection.
+pub async fn send_tcp(to: SocketAddr, bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     let stream = TcpStream::connect(to).await;
-    let stream = stream.map_err(|why| format!("it does not listen any more: {why}"))?;
+    let stream = stream.map_err(|error| format!("it does not listen any more: {error}"))?;
     exchange(stream, &bytes).await
 }
 
-/// A connection with TLS for one protocol.
-pub async fn shaken(
+/// Opens a TLS connection that offers one ALPN protocol, or none if `protocol` is empty.
+pub async fn connect_tls(
     to: SocketAddr,
     config: &ClientConfig,
     protocol: &[u8],
@@ -137,7 +138,7 @@ pub async fn shaken(
     connector.connect(ServerName::from(to.ip()), stream).await
 }
 
-/// The first bytes of a client that shakes hands.
+/// Encodes a TLS ClientHello.
 pub fn client_hello(config: &ClientConfig, protocol: &[u8]) -> Vec<u8> {
     let mut config = config.clone();
     config.alpn_protocols = vec![protocol.to_vec()];
@@ -148,8 +149,8 @@ pub fn client_hello(config: &ClientConfig, protocol: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A message with its length before it.
-pub fn long(message: &[u8]) -> Vec<u8> {
+/// Prefixes a message with its length.
+pub fn length_prefixed(message: &[u8]) -> Vec<u8> {
     let length = u32::try_from(message.len()).expect("it is short");
     [&length.to_le_bytes()[..], message].concat()
 }

@@ -6,31 +6,31 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use prism_cluster::{JoiningNode, Membership};
-use prism_e2e::{Place, Running, Server, until};
+use prism_e2e::{Running, Server, TestEnv, until};
 use prism_pki::{JoinToken, Key};
 use prism_types::{Id, NodeId};
 use serde_json::{Value, json};
 
-/// Refusals by listener and reason.
+/// Rejection counters, keyed by metric name and labels.
 pub type Counts = BTreeMap<String, u64>;
 
-pub struct Site {
-    // Ended in this order.
+pub struct TestServers {
+    // Fields are dropped in this order.
     pub server: Server,
-    _second: Running,
-    place: Place,
+    _tls_server: Running,
+    place: TestEnv,
     pub api: SocketAddr,
     pub members: SocketAddr,
     pub tls: SocketAddr,
-    /// A token that only looks.
+    /// A read-only token.
     pub viewer: String,
     pub cluster: Id,
-    /// The name of the gossip key.
+    /// ID of the gossip key.
     pub key: [u8; 4],
 }
 
-/// The value of a line of a file of contexts.
-fn context(place: &Place, key: &str) -> Option<String> {
+/// Reads a value from the contexts file.
+fn context(place: &TestEnv, key: &str) -> Option<String> {
     let path = place.path().join("config/prism/contexts.toml");
     let text = fs::read_to_string(path).ok()?;
     let line = text.lines().find_map(|l| l.strip_prefix(key))?;
@@ -41,45 +41,45 @@ fn context(place: &Place, key: &str) -> Option<String> {
     )
 }
 
-/// A server whose API speaks TLS.
-fn second() -> (Place, Running, SocketAddr) {
-    let place = Place::new();
+/// Starts a server that serves its API over TLS.
+fn start_tls_server() -> (TestEnv, Running, SocketAddr) {
+    let place = TestEnv::new();
     let mut command = place.command("prismd");
     command.args(["--bootstrap", "--name=s2", "--api=https://127.0.0.1:0"]);
     command.arg("--data-dir").arg(place.data());
     let running = place.launch(command);
     let api = until("the second server to answer", || {
         let api = context(&place, "api")?;
-        let told = api.strip_prefix("https://")?.parse().ok()?;
-        (place.ctl(&["info"]).code == Some(0)).then_some(told)
+        let address = api.strip_prefix("https://")?.parse().ok()?;
+        (place.ctl(&["info"]).code == Some(0)).then_some(address)
     });
     (place, running, api)
 }
 
-impl Site {
+impl TestServers {
     pub fn start() -> Self {
-        let how = ["--bootstrap", "--name=s1", "--serf=127.0.0.1:0"];
-        let room = "--pressure-threshold=1";
-        let mut server = Server::started_as(&[how[0], how[1], how[2], room]);
+        let args = ["--bootstrap", "--name=s1", "--serf=127.0.0.1:0"];
+        let ignore_pressure = "--pressure-threshold=1";
+        let mut server = Server::with_args(&[args[0], args[1], args[2], ignore_pressure]);
         server.restart();
-        let (place, second, tls) = second();
+        let (place, tls_server, tls) = start_tls_server();
         let api = server.api().address.parse().expect("an address");
-        let made = server.ctl(&["token", "create", "eyes", "--role", "viewer", "-o", "json"]);
-        let made: Value = serde_json::from_str(&made.expect(0).stdout).expect("JSON");
-        let viewer = made["token"].as_str().expect("a token").to_owned();
+        let created = server.ctl(&["token", "create", "eyes", "--role", "viewer", "-o", "json"]);
+        let created: Value = serde_json::from_str(&created.expect(0).stdout).expect("JSON");
+        let viewer = created["token"].as_str().expect("a token").to_owned();
         let peers = server.api().get("/api/v1/cluster/peers").expect(200).json();
         let members = peers["items"][0]["address"].as_str().expect("an address");
         let members = members.parse().expect("an address");
-        let own = Membership::load(&server.place.data()).expect("it is sound");
-        let cluster = own.expect("it listens for members").cluster.0;
+        let membership = Membership::load(&server.place.data()).expect("it is sound");
+        let cluster = membership.expect("it listens for members").cluster.0;
         let key = until("gossip to have its key", || {
-            let answer = server.api().get("/api/v1/cluster/keys");
-            let name = answer.json()["keys"][0]["id"].as_str()?.to_owned();
+            let response = server.api().get("/api/v1/cluster/keys");
+            let name = response.json()["keys"][0]["id"].as_str()?.to_owned();
             u32::from_str_radix(&name, 16).ok().map(u32::to_be_bytes)
         });
         Self {
             server,
-            _second: second,
+            _tls_server: tls_server,
             place,
             api,
             members,
@@ -90,37 +90,37 @@ impl Site {
         }
     }
 
-    /// A join token for a role.
+    /// Creates a join token for a role.
     pub fn join_token(&self, role: &str) -> JoinToken {
         let role = format!("--role={role}");
-        let made = self
+        let created = self
             .server
             .ctl(&["server", "join-token", &role, "-o", "json"]);
-        let made: Value = serde_json::from_str(&made.expect(0).stdout).expect("JSON");
-        made["token"]
+        let created: Value = serde_json::from_str(&created.expect(0).stdout).expect("JSON");
+        created["token"]
             .as_str()
             .expect("a token")
             .parse()
             .expect("a token")
     }
 
-    /// A member that has joined.
+    /// Joins the cluster in `role` and returns the new membership.
     pub async fn member(&self, n: u128, role: &str) -> Membership {
         let token = self.join_token(role);
-        let who = JoiningNode {
+        let joining = JoiningNode {
             node: NodeId::new(1_800_000_000_000, n),
             name: format!("fz{n}").parse().expect("a name"),
-            // Nobody answers there.
+            // Nothing listens on this address.
             server: (role == "server").then(|| "127.0.0.1:9".to_owned()),
             on_etcd: false,
             by_vault: false,
         };
         let key = Key::generate().expect("random numbers");
-        let joined = prism_cluster::join(self.members, &token, &who, key).await;
+        let joined = prism_cluster::join(self.members, &token, &joining, key).await;
         joined.expect("the token is good")
     }
 
-    /// Bytes of memory of the first server.
+    /// Resident memory of the first server, in bytes.
     pub fn memory(&self) -> u64 {
         let path = format!("/proc/{}/status", self.server.pid());
         let status = fs::read_to_string(path).expect("it runs");
@@ -129,8 +129,8 @@ impl Site {
         kib.expect("the kernel says") << 10
     }
 
-    /// What it has refused so far, by all of its listeners.
-    pub fn refused(&self) -> Counts {
+    /// Reads the rejection counters of all listeners.
+    pub fn rejection_counts(&self) -> Counts {
         let text = self.server.api().get("/metrics").expect(200).text();
         let counters = [
             "prism_refused_total",
@@ -146,20 +146,20 @@ impl Site {
             .collect()
     }
 
-    /// Each kind of refusal was counted.
-    pub fn counted(&self, before: &Counts) {
-        let now = self.refused();
-        let grown = |name: &str| {
+    /// Asserts that the counter for every kind of rejection has increased.
+    pub fn assert_counted(&self, before: &Counts) {
+        let now = self.rejection_counts();
+        let increase = |name: &str| {
             let of = |counts: &Counts| counts.get(name).copied().unwrap_or(0);
             of(&now) - of(before)
         };
-        let refused = |listener: &str, reason: &str| {
-            grown(&format!(
+        let rejected = |listener: &str, reason: &str| {
+            increase(&format!(
                 "prism_refused_total{{listener=\"{listener}\",reason=\"{reason}\"}}"
             ))
         };
         for reason in ["malformed", "too_large", "broken_off"] {
-            assert!(refused("api", reason) > 0, "api {reason}: {now:?}");
+            assert!(rejected("api", reason) > 0, "api {reason}: {now:?}");
         }
         for reason in [
             "protocol",
@@ -173,7 +173,7 @@ impl Site {
             "renew",
             "version",
         ] {
-            assert!(refused("members", reason) > 0, "members {reason}: {now:?}");
+            assert!(rejected("members", reason) > 0, "members {reason}: {now:?}");
         }
         for reason in [
             "too_long",
@@ -184,16 +184,16 @@ impl Site {
             "seal",
         ] {
             let name = format!("prism_gossip_refused_total{{reason=\"{reason}\"}}");
-            assert!(grown(&name) > 0, "gossip {reason}: {now:?}");
+            assert!(increase(&name) > 0, "gossip {reason}: {now:?}");
         }
         let denied = now.keys().filter(|n| n.starts_with("prism_denied_total"));
-        assert!(denied.map(|n| grown(n)).sum::<u64>() > 0, "{now:?}");
+        assert!(denied.map(|n| increase(n)).sum::<u64>() > 0, "{now:?}");
     }
 
-    /// The log of each server says why, and nothing of a panic.
-    pub fn said(&self) {
+    /// Asserts that each rejection reason was logged and that neither server panicked.
+    pub fn assert_logged(&self) {
         let log = self.server.log();
-        for words in [
+        for expected in [
             "refused a cluster connection",
             "the peer offered no Prism protocol",
             "rejected a join request",
@@ -204,22 +204,22 @@ impl Site {
             "refused a connection to the API",
             "denied",
         ] {
-            assert!(log.contains(words), "the log does not say: {words}");
+            assert!(log.contains(expected), "the log does not say: {expected}");
         }
-        for log in [log, self.log_of_second()] {
+        for log in [log, self.tls_server_log()] {
             assert!(!log.contains("panicked at"), "{log}");
         }
     }
 
-    fn log_of_second(&self) -> String {
+    fn tls_server_log(&self) -> String {
         let files = fs::read_dir(self.place.path().join("logs")).expect("it is there");
         let paths = files.flatten().map(|f| f.path());
         let logs = paths.filter(|p: &PathBuf| p.extension().is_some_and(|e| e == "err"));
         logs.filter_map(|p| fs::read_to_string(p).ok()).collect()
     }
 
-    /// Both servers answer, and work is done.
-    pub fn works(&self) {
+    /// Asserts that both servers respond and that a job completes.
+    pub fn assert_healthy(&self) {
         let health = self.server.api().get("/health").expect(200).json();
         assert_eq!(health["ready"], true, "{health}");
         self.place.ctl(&["info"]).expect(0);

@@ -12,7 +12,7 @@ use super::Operation;
 use super::script::ROOT;
 use crate::bugs::Bug;
 use crate::control::Origin;
-use crate::faults::Act;
+use crate::faults::FaultAction;
 use crate::sim::{Event, Sim};
 use crate::world::World;
 
@@ -24,9 +24,9 @@ impl World {
         let fault = match sim.instance_rng.below(150) {
             _ if self.healed => return,
             0..3 if kinds.breaks => return sim.sever(conn),
-            3..6 if kinds.server_crashes => Act::Fall(server),
-            6..9 if kinds.daemon_crashes => Act::Daemon(worker),
-            9 if kinds.machine_crashes => Act::Power(worker),
+            3..6 if kinds.server_crashes => FaultAction::Crash(server),
+            6..9 if kinds.daemon_crashes => FaultAction::DaemonCrash(worker),
+            9 if kinds.machine_crashes => FaultAction::PowerLoss(worker),
             _ => return,
         };
         sim.sometimes("a fault hit an agent's call");
@@ -83,7 +83,7 @@ fn create_root(sim: &mut Sim) -> Command {
     let spec = prism_spec::parse_agent_draft("agent.yaml", text.as_bytes())
         .expect("the spec is valid")
         .spec;
-    let id = AgentId::new(1, u128::from(sim.instance_rng.draw()));
+    let id = AgentId::new(1, u128::from(sim.instance_rng.next_u64()));
     let agent = prism_state::new_agent(&spec, id, spec.request_digest());
     Command::CreateAgent(Box::new(agent), Arc::new(spec.program))
 }
@@ -141,10 +141,10 @@ fn archive_commands(sim: &mut Sim, table: &AgentTable) -> Vec<AgentCommand> {
     }
     for (_, blob) in table.unarchive_candidates() {
         let mut archive = read_archive(sim, blob);
-        if sim.has(Bug::ArchiveLosesSteps) {
+        if sim.has_bug(Bug::ArchiveLosesSteps) {
             archive.steps.retain(|step| !step.kind.is_local());
         }
-        if !sim.has(Bug::NeverUnarchived) {
+        if !sim.has_bug(Bug::NeverUnarchived) {
             sim.sometimes("an agent's journal was unarchived");
             commands.push(AgentCommand::Unarchive(blob, Arc::new(archive)));
         }

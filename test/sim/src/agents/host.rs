@@ -67,7 +67,7 @@ impl Worker {
     pub(crate) fn defer_agent_start(&mut self, sim: &mut Sim, request: StartRequest) {
         let id = request.id;
         let step = if self.is_wanted(id) {
-            self.ask_for_time(sim);
+            self.request_renewal(sim);
             NodeStep::Perform(Effect::Start(request))
         } else {
             let result = Err("the agent was stopped before it started".to_owned());
@@ -116,7 +116,7 @@ impl Worker {
         let has_expired = self.agents.get(&id)?.lease <= self.clock.monotonic(sim.now);
         if self.instances.host.running_spec(id).is_none() {
             self.agents.remove(&id);
-        } else if has_expired && !sim.has(Bug::AgentOutlivesLease) {
+        } else if has_expired && !sim.has_bug(Bug::AgentOutlivesLease) {
             sim.sometimes("an agent's lease expired");
             self.change_host(sim, |host| host.expire_lease(id));
             self.agents.remove(&id);
@@ -132,7 +132,7 @@ impl Worker {
         let next = match timer {
             AgentTimer::Call(call) => {
                 (process.unanswered, process.sent_on) = (Some(call), None);
-                return self.tell(sim);
+                return self.send_reports(sim);
             }
             AgentTimer::Effect(step) => process.program.execute(sim, &step),
             AgentTimer::Exit(code) => return self.change_host(sim, |host| host.exit(id, code)),
@@ -157,7 +157,7 @@ impl Worker {
                     fence: identity.fence,
                     instance: Some(*id),
                 };
-                sim.stream(conn, true, Frame::AgentCall(caller, call.clone()));
+                sim.send_frame(conn, true, Frame::AgentCall(caller, call.clone()));
             }
         }
     }

@@ -180,14 +180,14 @@ impl Program {
                 };
             }
             Some(Operation::Stash) => return self.stash(sim),
-            Some(Operation::Effect(..)) if sim.has(Bug::ParkIgnored) => StepAction::Local,
+            Some(Operation::Effect(..)) if sim.has_bug(Bug::ParkIgnored) => StepAction::Local,
             Some(Operation::Effect(policy, _)) => {
                 on_crash = policy;
                 StepAction::Local
             }
             Some(Operation::Sleep(duration)) => StepAction::SleepFor(duration),
             Some(Operation::Send(message)) => {
-                if sim.has(Bug::SendNotReplayed) {
+                if sim.has_bug(Bug::SendNotReplayed) {
                     name = format!("{name}-{}", self.identity.fence);
                 }
                 StepAction::Send(message)
@@ -212,7 +212,7 @@ impl Program {
             preview: None,
             name: name.into(),
             input: Digest([self.position; 32]),
-            token: Some(sim.instance_rng.draw().to_string().into()),
+            token: Some(sim.instance_rng.next_u64().to_string().into()),
             stash: Some(self.stash_number),
             replay: ReplayOptions {
                 rule: ReplayRule::Required,
@@ -263,7 +263,7 @@ impl Program {
             usage: Default::default(),
             set: Vec::new(),
             send: Vec::from_iter(message.filter(|_| !fails)),
-            directory: (!sim.has(Bug::DirectorySavedLate))
+            directory: (!sim.has_bug(Bug::DirectorySavedLate))
                 .then(|| sim.agents.save(&self.directory)),
         }));
         (sim.instance_rng.below(WORK), finish.into())
@@ -271,7 +271,7 @@ impl Program {
 
     fn call_outside_server(&self, sim: &mut Sim, step: &StepRecord, on_crash: OnCrash) {
         let mut key = step.effect_key;
-        if sim.has(Bug::EffectKeyPerAttempt) {
+        if sim.has_bug(Bug::EffectKeyPerAttempt) {
             key.0 ^= u128::from(step.attempt - 1);
         }
         sim.note(

@@ -94,7 +94,7 @@ impl Server {
                 .map_or(0, |agent| agent.counts.steps - agent.counts.open_steps),
             stash: table.stashes(caller.agent).next().cloned(),
         };
-        sim.stream(
+        sim.send_frame(
             conn,
             false,
             Frame::AgentResponse(instance, Box::new(response)),
@@ -104,7 +104,7 @@ impl Server {
 
 /// The checks would hide these bugs from the invariants that must find them.
 fn checks_replays(sim: &Sim) -> bool {
-    !sim.has(Bug::ArchiveLosesSteps) && !sim.has(Bug::SendNotReplayed)
+    !sim.has_bug(Bug::ArchiveLosesSteps) && !sim.has_bug(Bug::SendNotReplayed)
 }
 
 fn observe_replay(sim: &mut Sim, update: &ReplayUpdate) {

@@ -8,7 +8,7 @@ use prism_types::{JobId, Reason, Rejection};
 use super::{Origin, Unconfirmed};
 use crate::bugs::Bug;
 use crate::server::Server;
-use crate::sim::{Addr, Ask, Msg, Sim, Told, short};
+use crate::sim::{Addr, ClientRequest, ClientResponse, Msg, Sim, short_id};
 use crate::work;
 
 /// Adds an idempotency key, so that a duplicate from the network changes nothing.
@@ -26,29 +26,44 @@ fn keyed(command: Command, client: u32, (op, _): (u64, u32)) -> Proposal {
 
 impl Server {
     /// Handles a client's request.
-    pub fn on_ask(&mut self, sim: &mut Sim, client: u32, op: (u64, u32), ask: Ask, passed: bool) {
+    pub fn on_request(
+        &mut self,
+        sim: &mut Sim,
+        client: u32,
+        op: (u64, u32),
+        request: ClientRequest,
+        forwarded: bool,
+    ) {
         let leading = self.control.is_some();
         if !leading {
-            // A write is passed on to the leader, once.
-            if let (Some(leader), false, true) = (self.hint(), passed, sim.rng.permille(500)) {
-                let msg = Msg::Ask {
+            // A follower may forward a request to the leader, at most once.
+            if let (Some(leader), false, true) =
+                (self.leader_hint(), forwarded, sim.rng.permille(500))
+            {
+                let msg = Msg::Request {
                     client,
                     op,
-                    ask,
-                    passed: true,
+                    request,
+                    forwarded: true,
                 };
                 sim.sometimes("a request passed on to the leader");
                 return sim.send(self.addr(), Addr::Server(leader), msg);
             }
-            return self.tell_client(sim, client, op, Told::NotLeader(self.hint()), 0);
+            return self.respond_to_client(
+                sim,
+                client,
+                op,
+                ClientResponse::NotLeader(self.leader_hint()),
+                0,
+            );
         }
-        let proposal = match ask {
-            Ask::Submit { number, keyed } => self.submission(sim, number, keyed),
-            Ask::Cancel(id) => keyed(Command::CancelJob { id }, client, op),
-            Ask::Pause(id, true) => keyed(Command::PauseJob { id }, client, op),
-            Ask::Pause(id, false) => keyed(Command::ResumeJob { id }, client, op),
-            Ask::Instances(command) => keyed(*command, client, op),
-            Ask::Read => return self.read(sim, client, op),
+        let proposal = match request {
+            ClientRequest::Submit { number, keyed } => self.submission(sim, number, keyed),
+            ClientRequest::Cancel(id) => keyed(Command::CancelJob { id }, client, op),
+            ClientRequest::Pause(id, true) => keyed(Command::PauseJob { id }, client, op),
+            ClientRequest::Pause(id, false) => keyed(Command::ResumeJob { id }, client, op),
+            ClientRequest::Instances(command) => keyed(*command, client, op),
+            ClientRequest::Read => return self.read(sim, client, op),
         };
         self.enqueue(sim, proposal, Origin::Client(client, op));
     }
@@ -56,7 +71,7 @@ impl Server {
     fn submission(&self, sim: &mut Sim, number: u64, keyed: bool) -> Proposal {
         let id = JobId::new(
             self.leader_time(sim).0,
-            u128::from(sim.rng.draw()) & 0xffff_ffff_ffff,
+            u128::from(sim.rng.next_u64()) & 0xffff_ffff_ffff,
         );
         let command = Command::SubmitJob(Submission {
             id,
@@ -77,47 +92,57 @@ impl Server {
         }
     }
 
-    /// A read waits until a majority has said that this server still leads.
+    /// A read waits until a majority confirms that this server is still the leader.
     fn read(&mut self, sim: &mut Sim, client: u32, op: (u64, u32)) {
-        if sim.has(Bug::StaleRead) {
+        if sim.has_bug(Bug::StaleRead) {
             let revision = self.control.as_ref().map_or(0, |c| c.revision);
-            return self.tell_client(sim, client, op, Told::Read, revision);
+            return self.respond_to_client(sim, client, op, ClientResponse::Read, revision);
         }
-        if !self.raft.is_settled() {
-            return self.tell_client(sim, client, op, Told::NotLeader(self.hint()), 0);
+        if !self.raft.is_ready_leader() {
+            return self.respond_to_client(
+                sim,
+                client,
+                op,
+                ClientResponse::NotLeader(self.leader_hint()),
+                0,
+            );
         }
         self.confirm(sim, Unconfirmed::Read { client, op });
     }
 
-    pub(super) fn answer_client(
+    pub(super) fn respond_with_result(
         &self,
         sim: &mut Sim,
         client: u32,
         op: (u64, u32),
-        answer: Result<Reply, Rejection>,
+        result: Result<Reply, Rejection>,
     ) {
         let revision = self.control.as_ref().map_or(0, |c| c.revision);
-        let told = match answer {
+        let response = match result {
             Ok(Reply::JobCreated { id }) => {
-                sim.note("client.accepted", [op.0, short(id), revision]);
-                Told::Job(id)
+                sim.note("client.accepted", [op.0, short_id(id), revision]);
+                ClientResponse::Job(id)
             }
-            Ok(_) => Told::Done,
-            Err(e) if e.reason == Reason::NotLeader => Told::Unknown,
-            Err(_) => Told::Refused,
+            Ok(_) => ClientResponse::Done,
+            Err(e) if e.reason == Reason::NotLeader => ClientResponse::Unknown,
+            Err(_) => ClientResponse::Rejected,
         };
-        self.tell_client(sim, client, op, told, revision);
+        self.respond_to_client(sim, client, op, response, revision);
     }
 
-    pub(crate) fn tell_client(
+    pub(crate) fn respond_to_client(
         &self,
         sim: &mut Sim,
         client: u32,
         op: (u64, u32),
-        told: Told,
+        response: ClientResponse,
         revision: u64,
     ) {
-        let msg = Msg::Tell { op, told, revision };
+        let msg = Msg::Response {
+            op,
+            response,
+            revision,
+        };
         sim.send(self.addr(), Addr::Client(client), msg);
     }
 }

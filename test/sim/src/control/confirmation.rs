@@ -4,7 +4,7 @@ use prism_protocol::ToWorker;
 use prism_types::NodeId;
 
 use crate::server::Server;
-use crate::sim::{Sim, Told};
+use crate::sim::{ClientResponse, Sim};
 
 /// A response that only the current leader may send.
 #[derive(Debug)]
@@ -15,11 +15,11 @@ pub(super) enum Unconfirmed {
 
 impl Server {
     pub(super) fn confirm(&mut self, sim: &mut Sim, response: Unconfirmed) {
-        let probe = self.ask_around(sim);
+        let probe = self.probe_leadership(sim);
         if let Some(control) = &mut self.control {
             control.unconfirmed.push((probe, response));
         }
-        self.settle(sim);
+        self.process_pending(sim);
     }
 
     /// Sends the responses whose probe a majority has answered.
@@ -28,10 +28,10 @@ impl Server {
             return;
         };
         // This server may lead Raft again after another leader's commits, with a stale state.
-        if !self.raft.is_settled() || control.fence != self.table.fence() {
+        if !self.raft.is_ready_leader() || control.fence != self.table.fence() {
             return;
         }
-        let (answered, revision) = (self.raft.heard_of(), control.revision);
+        let (answered, revision) = (self.raft.confirmed_probe(), control.revision);
         let is_locked = control.is_committing();
         let waiting = std::mem::take(&mut control.unconfirmed).into_iter();
         let (ready, later): (Vec<_>, Vec<_>) = waiting.partition(|(probe, response)| {
@@ -42,7 +42,7 @@ impl Server {
         for (_, response) in ready {
             match response {
                 Unconfirmed::Read { client, op } => {
-                    self.tell_client(sim, client, op, Told::Read, revision);
+                    self.respond_to_client(sim, client, op, ClientResponse::Read, revision);
                 }
                 Unconfirmed::Renewal { conn, node, sent } => {
                     if self.session(node).is_some_and(|s| s.link.conn == conn) {

@@ -49,7 +49,7 @@ pub(super) struct Connection {
 impl Control {
     /// Closes the connection of a session that a newer connection has replaced.
     pub(super) fn close_replaced(&mut self, sim: &mut Sim, link: SimLink) {
-        if !sim.has(Bug::OldHeartbeatRenews) {
+        if !sim.has_bug(Bug::OldHeartbeatRenews) {
             self.connections.remove(&link.conn);
             sim.close(link.conn, true);
         }
@@ -61,7 +61,7 @@ impl Server {
     pub fn on_frame(&mut self, sim: &mut Sim, conn: u64, message: ToControl) {
         let now = self.leader_time(sim);
         let Some(control) = &mut self.control else {
-            sim.stream(conn, false, Frame::Elsewhere(self.hint()));
+            sim.send_frame(conn, false, Frame::NotLeader(self.leader_hint()));
             return sim.close(conn, true);
         };
         if let Some(connection) = control.connections.get_mut(&conn) {

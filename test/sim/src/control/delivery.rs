@@ -8,7 +8,7 @@ use prism_types::{JobId, NodeId, TaskRef, TaskState};
 use crate::bugs::Bug;
 use crate::net::Frame;
 use crate::server::Server;
-use crate::sim::{Sim, short, task_note};
+use crate::sim::{Sim, short_id, task_trace_id};
 
 impl Server {
     pub(super) fn deliver(&mut self, sim: &mut Sim, deliveries: Vec<(NodeId, Delivery)>) {
@@ -29,7 +29,7 @@ impl Server {
                             index,
                             attempt,
                         };
-                        sim.note("control.assigns", [0, task_note(task), 0]);
+                        sim.note("control.assigns", [0, task_trace_id(task), 0]);
                     }
                     ToWorker::Assign { job, lanes, tasks }
                 }
@@ -45,7 +45,7 @@ impl Server {
                 let cell = job.and_then(|j| j.cell(task.index));
                 let own = cell.filter(|c| c.attempt == task.attempt);
                 if own.is_some_and(|c| c.state == TaskState::Completed) {
-                    sim.truth.recorded.completed(*task);
+                    sim.truth.recorded.record_completion(*task);
                 }
             }
         }
@@ -61,17 +61,17 @@ impl Server {
         let full = sim
             .conns
             .get(&conn)
-            .is_some_and(|c| c.at_worker.waits() >= bound);
+            .is_some_and(|c| c.at_worker.in_flight() >= bound);
         if full {
             sim.sometimes("a worker did not keep up with its messages");
-            if sim.has(Bug::FullKeepsConnection) {
+            if sim.has_bug(Bug::FullKeepsConnection) {
                 if let Some(control) = &mut self.control {
                     control.sessions.close(node);
                 }
                 return;
             }
         }
-        if full || !sim.stream(conn, false, Frame::Down(Box::new(message))) {
+        if full || !sim.send_frame(conn, false, Frame::Down(Box::new(message))) {
             self.on_hang_up(sim, conn);
         }
     }
@@ -92,7 +92,7 @@ impl Server {
     }
 
     pub(super) fn job_over(&mut self, sim: &mut Sim, job: JobId) {
-        sim.note("control.job_over", [u64::from(self.id), short(job), 0]);
+        sim.note("control.job_over", [u64::from(self.id), short_id(job), 0]);
         let Some(control) = &mut self.control else {
             return;
         };

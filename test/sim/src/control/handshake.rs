@@ -66,7 +66,7 @@ impl Server {
         let (session, held) = handshake.finish(SimLink { conn }, false, now);
         count_unwanted(sim, &control.state, node, &held);
         let opening = held.opening_message(&control.state, node);
-        sim.stream(conn, false, Frame::Down(Box::new(opening)));
+        sim.send_frame(conn, false, Frame::Down(Box::new(opening)));
         if let Some(link) = control.sessions.open(node, session) {
             sim.sometimes("two greetings of one node crossed");
             control.close_replaced(sim, link);
@@ -101,8 +101,8 @@ impl Server {
         };
         for message in messages {
             match message {
-                ToWorker::Stop { .. } if sim.has(Bug::CancelLost) => {}
-                ToWorker::Apply(_) if sim.has(Bug::OrdersNotRepeated) => {}
+                ToWorker::Stop { .. } if sim.has_bug(Bug::CancelLost) => {}
+                ToWorker::Apply(_) if sim.has_bug(Bug::OrdersNotRepeated) => {}
                 _ => self.tell(sim, node, message),
             }
         }
@@ -118,7 +118,7 @@ fn start_comparison(
     items: Vec<SyncItem>,
 ) -> Option<Comparison> {
     let result = match compare(summary, items.iter().copied()) {
-        SummaryMatch::Differs(_) if sim.has(Bug::DifferenceMissed) => {
+        SummaryMatch::Differs(_) if sim.has_bug(Bug::DifferenceMissed) => {
             SummaryMatch::Known(items.into_iter().collect())
         }
         result => result,
@@ -129,7 +129,7 @@ fn start_comparison(
         sim.sometimes("a worker came back with what it was thought to have");
     }
     let (question, comparison) = handshake.compared(result)?;
-    sim.stream(conn, false, Frame::Down(Box::new(question)));
+    sim.send_frame(conn, false, Frame::Down(Box::new(question)));
     Some(comparison)
 }
 

@@ -59,16 +59,16 @@ impl RoundHost for SimHost<'_> {
         now: TimeMs,
     ) -> Result<Changes, Rejection> {
         let sim = &mut *self.sim;
-        let altered = match sim.has(Bug::LateResultRecorded) {
+        let altered = match sim.has_bug(Bug::LateResultRecorded) {
             true => planted::with_current_attempts(state, &request.proposal.command),
-            false if sim.has(Bug::ExtensionOverwrites) => {
+            false if sim.has_bug(Bug::ExtensionOverwrites) => {
                 planted::as_overwrite(&request.proposal, now)
             }
             false => None,
         };
         let proposal = altered.as_ref().unwrap_or(&request.proposal);
         let mut decided = prism_state::propose(state, proposal, now)?;
-        if sim.has(Bug::StopEndsPause) {
+        if sim.has_bug(Bug::StopEndsPause) {
             planted::end_pauses(&mut decided.changes, now);
         }
         let key = proposal.key.as_ref();
@@ -81,7 +81,7 @@ impl RoundHost for SimHost<'_> {
             } = decided.reply
         {
             sim.sometimes("a result came again, or too late");
-            if sim.has(Bug::RecordedTwice) {
+            if sim.has_bug(Bug::RecordedTwice) {
                 let again = planted::duplicate_results(state, &proposal.command, now);
                 decided.changes.extend(again);
             }
@@ -91,7 +91,7 @@ impl RoundHost for SimHost<'_> {
 
     fn reconcile(&mut self, state: &State, parent: ParentId, now: TimeMs) -> Reconciled {
         let mut reconciled = prism_controllers::reconcile(state, parent, now);
-        if self.sim.has(Bug::OldReplicasStopAtOnce) {
+        if self.sim.has_bug(Bug::OldReplicasStopAtOnce) {
             reconciled.commands.extend(delete_outdated(state));
         }
         reconciled

@@ -12,7 +12,7 @@ use crate::instances::Feature;
 use crate::invariants::{a_retry_waits_no_longer_than_it_may, the_state_is_what_the_store_holds};
 use crate::net::Frame;
 use crate::server::Server;
-use crate::sim::{Sim, Told};
+use crate::sim::{ClientResponse, Sim};
 
 /// Lower than in production, so that some parents have to wait for their controller.
 const ROUND_PARENTS: usize = 1;
@@ -20,10 +20,11 @@ const ROUND_PARENTS: usize = 1;
 impl Server {
     /// Loads the state and starts leading under a newly granted fence.
     pub fn lead(&mut self, sim: &mut Sim, fence: Fence) {
-        let without = sim.has(Bug::KeysNotLoaded).then_some("keys/");
-        let state = match the_state_is_what_the_store_holds::load(&self.table, None, without) {
+        let skipped_prefix = sim.has_bug(Bug::KeysNotLoaded).then_some("keys/");
+        let state = match the_state_is_what_the_store_holds::load(&self.table, None, skipped_prefix)
+        {
             Ok(state) => state,
-            Err(what) => return sim.check("the_state_is_what_the_store_holds", Err(what)),
+            Err(error) => return sim.check("the_state_is_what_the_store_holds", Err(error)),
         };
         self.resign(sim);
         let now = TimeMs(self.clock.wall(sim.now));
@@ -36,7 +37,7 @@ impl Server {
         if fence.0 > 1 {
             sim.sometimes("a leader took over");
         }
-        let first = first_commands(&state, Id::new(now.0, u128::from(sim.rng.draw())));
+        let first = first_commands(&state, Id::new(now.0, u128::from(sim.rng.next_u64())));
         let config = RoundConfig {
             parents: ROUND_PARENTS,
             ..RoundConfig::default()
@@ -56,7 +57,7 @@ impl Server {
             queue: Vec::new(),
             committing: None,
             ticket: 0,
-            is_poked: false,
+            is_round_scheduled: false,
             wake_at: None,
             wall_start: now.0,
             monotonic_start: self.clock.monotonic(sim.now),
@@ -81,26 +82,26 @@ impl Server {
         let queued = control.queue.into_iter().map(|request| request.origin);
         for origin in decided.chain(queued) {
             if let Origin::Client(client, op) = origin {
-                self.tell_client(sim, client, op, Told::Unknown, 0);
+                self.respond_to_client(sim, client, op, ClientResponse::Unknown, 0);
             }
         }
         for (_, response) in control.unconfirmed {
             if let Unconfirmed::Read { client, op } = response {
-                self.tell_client(sim, client, op, Told::Unknown, 0);
+                self.respond_to_client(sim, client, op, ClientResponse::Unknown, 0);
             }
         }
         for conn in control.connections.into_keys() {
-            sim.stream(conn, false, Frame::Elsewhere(self.hint()));
+            sim.send_frame(conn, false, Frame::NotLeader(self.leader_hint()));
             sim.close(conn, true);
         }
     }
 
-    /// Whether this server's leader writes under this fence.
+    /// Whether this server is currently leading under `fence`.
     pub fn leads_under(&self, fence: Fence) -> bool {
         self.control.as_ref().is_some_and(|c| c.fence == fence)
     }
 
-    /// Time now, as the leader sees it.
+    /// The current time on the leader's clock.
     pub fn leader_time(&self, sim: &Sim) -> TimeMs {
         let monotonic = self.clock.monotonic(sim.now);
         let control = self.control.as_ref();
@@ -110,16 +111,16 @@ impl Server {
 
 fn check_takeover(sim: &mut Sim, state: &State, now: TimeMs) {
     let truth = &sim.truth;
-    let held = truth.acknowledged.holds(state);
-    let once = truth.keys.holds(state);
-    sim.check("what_was_acknowledged_is_durable", held);
+    let verdict = truth.acknowledged.check(state);
+    let once = truth.keys.check(state);
+    sim.check("what_was_acknowledged_is_durable", verdict);
     sim.check("a_key_is_answered_once", once);
-    let mut taken = state.clone();
-    if !sim.has(Bug::ClockBehind)
+    let mut after_takeover = state.clone();
+    if !sim.has_bug(Bug::ClockBehind)
         && let Ok(decided) = prism_state::decide(state, &Command::TakeOver, now)
     {
-        taken.apply(&decided.changes);
+        after_takeover.apply(&decided.changes);
     }
-    let held = a_retry_waits_no_longer_than_it_may::holds(&taken, now);
-    sim.check("a_retry_waits_no_longer_than_it_may", held);
+    let verdict = a_retry_waits_no_longer_than_it_may::check(&after_takeover, now);
+    sim.check("a_retry_waits_no_longer_than_it_may", verdict);
 }

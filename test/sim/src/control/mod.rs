@@ -25,7 +25,7 @@ use connection::Connection;
 pub use connection::SimLink;
 use round::PendingRound;
 
-/// The receiver of a proposal's answer.
+/// The recipient of a proposal's result.
 #[derive(Clone, Debug)]
 pub enum Origin {
     /// A client, with the numbers of its request and attempt.
@@ -34,7 +34,7 @@ pub enum Origin {
     Connection(u64),
     /// An agent's program, behind a connection.
     Agent(u64, Caller),
-    /// The answer is dropped.
+    /// The result is discarded.
     Nobody,
 }
 
@@ -50,10 +50,10 @@ impl AsRef<Proposal> for Request {
     }
 }
 
-/// A leader.
+/// The state that a server holds while it is the leader.
 #[derive(Debug)]
 pub struct Control {
-    /// The fence that it writes under.
+    /// The fence attached to the leader's writes.
     pub fence: Fence,
     /// Includes uncommitted changes while [`Control::is_committing`].
     pub state: State,
@@ -67,7 +67,7 @@ pub struct Control {
     /// The number of the latest commit.
     ticket: u64,
     /// Whether a round is scheduled, or will be after the current commit.
-    is_poked: bool,
+    is_round_scheduled: bool,
     /// The simulation time of the pending wake-up. Other wake-up timers are obsolete.
     wake_at: Option<u64>,
     upgrades_format: bool,

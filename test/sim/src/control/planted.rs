@@ -8,7 +8,7 @@ use crate::sim::Sim;
 
 /// A node's silence as reported to the steps. [`Bug::LeaseNotAwaited`] exaggerates it.
 pub(super) fn silence(sim: &Sim, actual: Millis) -> Millis {
-    match sim.has(Bug::LeaseNotAwaited) && actual >= Millis(7_000) {
+    match sim.has_bug(Bug::LeaseNotAwaited) && actual >= Millis(7_000) {
         true => Millis(u64::MAX),
         false => actual,
     }

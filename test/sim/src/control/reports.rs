@@ -9,7 +9,7 @@ use prism_types::{NodeId, NodeState};
 
 use super::{Origin, Unconfirmed};
 use crate::bugs::Bug;
-use crate::invariants::a_lease_is_its_sessions_own::renewed;
+use crate::invariants::a_lease_is_its_sessions_own::check_renewal;
 use crate::server::Server;
 use crate::sim::Sim;
 
@@ -52,7 +52,7 @@ impl Server {
         };
         sim.check(
             "a_lease_is_its_sessions_own",
-            renewed(session.link.conn, conn),
+            check_renewal(session.link.conn, conn),
         );
         if session.on_heartbeat(readings, credits, now) {
             self.poke(sim);
@@ -60,7 +60,7 @@ impl Server {
         let control = self.control.as_ref();
         match control.and_then(|c| heartbeat_effect(&c.state, node)) {
             None => {}
-            Some(HeartbeatEffect::EndSession) if !sim.has(Bug::OfflineKeepsSession) => {
+            Some(HeartbeatEffect::EndSession) if !sim.has_bug(Bug::OfflineKeepsSession) => {
                 sim.sometimes("an offline node was heard of in its old session");
                 self.on_hang_up(sim, conn);
             }
@@ -78,7 +78,7 @@ impl Server {
         if let Some(control) = &self.control
             && control.sessions.contains_key(&node)
             && may_renew(&control.state, node)
-            && self.raft.is_settled()
+            && self.raft.is_ready_leader()
         {
             self.confirm(sim, Unconfirmed::Renewal { conn, node, sent });
         }

@@ -12,7 +12,7 @@ use super::{Origin, Request, agents, planted};
 use crate::bugs::Bug;
 use crate::invariants::the_state_is_what_the_store_holds;
 use crate::log::Write;
-use crate::server::{Server, Waiter, Written};
+use crate::server::{Server, Waiter, WriteOutcome};
 use crate::sim::{Sim, Timer};
 
 /// The state is compared with the store after one commit in this many.
@@ -47,7 +47,7 @@ impl Server {
     /// Requests a round.
     pub(super) fn poke(&mut self, sim: &mut Sim) {
         if let Some(control) = &mut self.control
-            && !std::mem::replace(&mut control.is_poked, true)
+            && !std::mem::replace(&mut control.is_round_scheduled, true)
             && !control.is_committing()
         {
             let wait = sim.rng.below(3);
@@ -71,7 +71,7 @@ impl Server {
         let Some(control) = self.control.as_mut().filter(|c| !c.is_committing()) else {
             return;
         };
-        control.is_poked = false;
+        control.is_round_scheduled = false;
         let lease_check = control.runner.poll_leases(now);
         let mut host = SimHost {
             sim: &mut *sim,
@@ -104,7 +104,7 @@ impl Server {
             batch: Arc::new(round.outcome.batch(control.state.data_format())),
         };
         sim.note("control.commits", [u64::from(self.id), ticket, changes]);
-        let early = match sim.has(Bug::AckBeforeCommit) {
+        let early = match sim.has_bug(Bug::AckBeforeCommit) {
             true => round.take_answers(),
             false => Vec::new(),
         };
@@ -114,15 +114,15 @@ impl Server {
     }
 
     /// Handles the store's response to a commit.
-    pub fn on_written(&mut self, sim: &mut Sim, ticket: u64, written: Written) {
+    pub fn on_written(&mut self, sim: &mut Sim, ticket: u64, written: WriteOutcome) {
         let Some(control) = self.control.as_mut().filter(|c| c.ticket == ticket) else {
             return;
         };
         let Some(round) = control.committing.take() else {
             return;
         };
-        let Written::At(revision) = written else {
-            if written == Written::Fenced {
+        let WriteOutcome::Applied(revision) = written else {
+            if written == WriteOutcome::Fenced {
                 sim.sometimes("a leader learned from its fence that it is deposed");
             }
             control.committing = Some(round);
@@ -130,14 +130,14 @@ impl Server {
         };
         control.revision = revision.0;
         if ticket % COMPARE_EVERY == 1 && self.table.revision() == revision {
-            let held = the_state_is_what_the_store_holds::holds(&control.state, &self.table);
+            let held = the_state_is_what_the_store_holds::check(&control.state, &self.table);
             sim.check("the_state_is_what_the_store_holds", held);
         }
         sim.note(
             "control.committed",
             [u64::from(self.id), ticket, revision.0],
         );
-        if take(&mut control.is_poked) {
+        if take(&mut control.is_round_scheduled) {
             self.poke(sim);
         }
         self.announce(sim, round);
@@ -165,7 +165,7 @@ impl Server {
     fn send_answers(&mut self, sim: &mut Sim, answers: Vec<Answer>) {
         for (origin, answer) in answers {
             match origin {
-                Origin::Client(client, op) => self.answer_client(sim, client, op, answer),
+                Origin::Client(client, op) => self.respond_with_result(sim, client, op, answer),
                 Origin::Connection(conn) => self.answer_connection(sim, conn, answer.is_ok()),
                 Origin::Agent(conn, caller) => self.answer_agent(sim, conn, caller, answer),
                 Origin::Nobody => {}

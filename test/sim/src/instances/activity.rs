@@ -11,7 +11,7 @@ use super::operator::repairs;
 use super::specs::{WorkloadShape, container, random_replicas, random_spec};
 use super::{Feature, sandboxes, schedules};
 use crate::rng::{Rng, mix};
-use crate::sim::{Addr, Ask, Event, Msg, Sim};
+use crate::sim::{Addr, ClientRequest, Event, Msg, Sim};
 use crate::worker::Worker;
 use crate::world::World;
 
@@ -56,11 +56,11 @@ impl World {
             }
         };
         for command in commands {
-            let request = Msg::Ask {
+            let request = Msg::Request {
                 client: 0,
-                op: (FIRST_REQUEST | self.sim.instance_rng.draw(), 1),
-                ask: Ask::Instances(Box::new(command)),
-                passed: false,
+                op: (FIRST_REQUEST | self.sim.instance_rng.next_u64(), 1),
+                request: ClientRequest::Instances(Box::new(command)),
+                forwarded: false,
             };
             self.sim.send(Addr::Client(0), server.addr(), request);
         }
@@ -110,7 +110,7 @@ fn inject_drift(sim: &mut Sim, worker: &mut Worker, id: InstanceId) {
             worker.change_host(sim, |host| host.start_silently(id, spec, Some(u64::MAX)))
         }
         _ => {
-            let orphan = InstanceId::new(2, u128::from(sim.instance_rng.draw()));
+            let orphan = InstanceId::new(2, u128::from(sim.instance_rng.next_u64()));
             let spec = Arc::new(container(ImageRef::Host, None));
             worker.instances.stops.orphans.insert(orphan);
             worker.change_host(sim, |host| host.start_silently(orphan, spec, None));
@@ -130,7 +130,7 @@ fn random_commands(sim: &mut Sim, state: &State) -> Vec<Command> {
         commands.extend(schedules::command(
             state,
             &mut sim.instance_rng,
-            sim.setup.chaos,
+            sim.setup.fault_phase_ms,
         ));
     }
     let rng = &mut sim.instance_rng;
@@ -138,7 +138,7 @@ fn random_commands(sim: &mut Sim, state: &State) -> Vec<Command> {
         commands.push(Command::UpgradeFormat);
     } else {
         // The length of the fault phase is fixed for a run, and so are the shapes.
-        let choice = mix(sim.setup.chaos + rng.below(MAX_WORKLOADS)) as usize;
+        let choice = mix(sim.setup.fault_phase_ms + rng.below(MAX_WORKLOADS)) as usize;
         let shape = WorkloadShape::ALL[choice % WorkloadShape::ALL.len()];
         commands.extend(workload_command(state, shape, rng));
     }
@@ -186,7 +186,7 @@ fn workload_command(state: &State, shape: WorkloadShape, rng: &mut Rng) -> Optio
 
 pub(super) fn apply(spec: WorkloadSpec, rng: &mut Rng) -> Command {
     Command::ApplyWorkload {
-        id: WorkloadId::new(1, u128::from(rng.draw())),
+        id: WorkloadId::new(1, u128::from(rng.next_u64())),
         spec: Arc::new(spec),
         expected: None,
         stopped: None,

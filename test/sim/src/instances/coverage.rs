@@ -65,7 +65,7 @@ pub(crate) fn count_decision(sim: &mut Sim, state: &State, command: &Command, ch
         sim.sometimes(situation);
     }
     // Puts the workload's history into a replayed trace.
-    for change in changes.iter().filter(|_| sim.loud) {
+    for change in changes.iter().filter(|_| sim.verbose) {
         if let Change::Event(event) = change {
             println!("{:15}{}: {}", "", event.kind, event.message);
         }

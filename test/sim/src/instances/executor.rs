@@ -96,7 +96,7 @@ impl Worker {
         if sim.has_instances && self.up {
             sim.timer(
                 self.addr(),
-                self.life,
+                self.incarnation,
                 wait,
                 Timer::Instances(Box::new(step)),
             );
@@ -127,7 +127,7 @@ impl Worker {
         let (sender, events) = channel();
         let sink: EventSink = Arc::new(move |event| _ = sender.send(event));
         let mut runs = poll_once(node.driver.recover(sink)).expect("the fake driver recovers");
-        if sim.has(Bug::RunsNotAdopted) {
+        if sim.has_bug(Bug::RunsNotAdopted) {
             runs.clear();
         }
         let (manager, effects) =
@@ -152,7 +152,7 @@ impl Worker {
         if matches!(input, Input::SessionOpened | Input::SessionClosed) {
             node.reports.clear();
         }
-        if sim.has(Bug::StopReportedEarly)
+        if sim.has_bug(Bug::StopReportedEarly)
             && let Input::Order(order) = &input
             && order.replica.is_some()
             && order.desired == DesiredState::Deleted
@@ -206,7 +206,7 @@ impl Worker {
             }
             NodeStep::Wake(_) => {}
         }
-        self.tell(sim);
+        self.send_reports(sim);
     }
 
     fn begin_effects(&mut self, sim: &mut Sim, effects: Vec<Effect>, now: NodeTime) {

@@ -42,7 +42,7 @@ impl Feature {
     pub(crate) fn is_on(self, sim: &Sim) -> bool {
         sim.has_instances
             && sim.agents.scripts.is_empty()
-            && (mix(!sim.setup.chaos) >> self as u32) & 1 == 1
+            && (mix(!sim.setup.fault_phase_ms) >> self as u32) & 1 == 1
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) fn repairs(sim: &mut Sim, state: &State, workers: &[Worker]) -> Vec<C
             change: ScheduleChange::Pause,
         });
     }
-    let jobs_starve = sim.now > sim.setup.chaos + YIELD_AFTER
+    let jobs_starve = sim.now > sim.setup.fault_phase_ms + YIELD_AFTER
         && state.jobs().any(|job| !job.record().state.is_final());
     for shape in WorkloadShape::ALL {
         let Some(workload) = state

@@ -35,7 +35,7 @@ pub(super) fn command(sim: &mut Sim, state: &State) -> Command {
             spec.pause.retention = Some(retention(rng)).filter(|time| time.0 > 0);
         }
         return Command::CreateSandbox {
-            id: InstanceId::new(1, u128::from(rng.draw())),
+            id: InstanceId::new(1, u128::from(rng.next_u64())),
             spec: Arc::new(spec),
         };
     };

@@ -2,9 +2,9 @@
 
 use prism_protocol::resume::Mismatch;
 
-use super::Held;
+use super::CheckResult;
 
 /// Checks the leader's verdict on a worker's response.
-pub fn settled(result: Result<(), Mismatch>) -> Held {
+pub fn settled(result: Result<(), Mismatch>) -> CheckResult {
     result.map_err(|why| format!("a correct response was refused: {why}"))
 }

@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use prism_lifecycle::{Effect, Input, SavedInstance};
 use prism_types::{DesiredState, DriftKind, Health, InstanceId, InstancePhase};
 
-use super::Held;
+use super::CheckResult;
 
 /// Compares the records of a running instance before and after recovery.
 pub fn check_adoption(
     id: InstanceId,
     before: Option<&SavedInstance>,
     after: Option<&SavedInstance>,
-) -> Held {
+) -> CheckResult {
     let progress = |record: &SavedInstance| {
         (
             record.is_active(),
@@ -50,7 +50,7 @@ impl StopPermits {
     }
 
     /// Checks an effect of the manager.
-    pub fn on_effect(&mut self, effect: &Effect) -> Held {
+    pub fn on_effect(&mut self, effect: &Effect) -> CheckResult {
         match effect {
             Effect::Start(request) => _ = self.protected.insert(request.id),
             Effect::Save(record) if is_running_unhealthy(record) => {

@@ -2,15 +2,15 @@
 
 use prism_types::Fence;
 
-use super::Held;
+use super::CheckResult;
 
-/// The fences that were granted, in the order of the log.
+/// Tracks the latest fence granted through the log.
 #[derive(Debug, Default)]
 pub struct Fences(u64);
 
 impl Fences {
-    /// The next fence is granted.
-    pub fn granted(&mut self, fence: Fence) -> Held {
+    /// Records a grant, which must be the next fence in sequence.
+    pub fn record_grant(&mut self, fence: Fence) -> CheckResult {
         self.0 += 1;
         match fence.0 == self.0 {
             true => Ok(()),
@@ -22,8 +22,8 @@ impl Fences {
         }
     }
 
-    /// A write under a fence was carried out.
-    pub fn wrote(&self, fence: Fence) -> Held {
+    /// Checks that an applied write carried the latest fence.
+    pub fn check_write(&self, fence: Fence) -> CheckResult {
         match fence.0 == self.0 {
             true => Ok(()),
             false => Err(format!(

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use prism_state::State;
 use prism_types::JobId;
 
-use super::Held;
+use super::CheckResult;
 
-/// Which answers keys had. In the simulation the name of a job says which request it is of.
+/// The job returned for each request number. In the simulation, a job's name identifies its request.
 #[derive(Debug, Default)]
 pub struct Keys(BTreeMap<u64, JobId>);
 
 impl Keys {
-    /// A request was answered with this job; true the first time.
-    pub fn answered(&mut self, request: u64, job: JobId) -> Result<bool, String> {
+    /// Records that `request` returned `job`. Returns `true` for the first response.
+    pub fn record_response(&mut self, request: u64, job: JobId) -> Result<bool, String> {
         match self.0.insert(request, job) {
             None => Ok(true),
             Some(other) if other == job => Ok(false),
@@ -23,8 +23,8 @@ impl Keys {
         }
     }
 
-    /// No request made two jobs.
-    pub fn holds(&self, state: &State) -> Held {
+    /// Checks that no request created two jobs.
+    pub fn check(&self, state: &State) -> CheckResult {
         let mut seen = BTreeMap::new();
         for job in state.jobs() {
             // The jobs of a schedule share its name.

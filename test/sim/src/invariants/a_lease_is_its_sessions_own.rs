@@ -1,13 +1,13 @@
 //! A node's lease is renewed only by the session that holds it.
 
-use super::Held;
+use super::CheckResult;
 
-/// A heartbeat of one session renews the lease of a node whose session is another.
-pub fn renewed(holder: u64, by: u64) -> Held {
-    match holder == by {
+/// Checks that a lease held by session `holder` is renewed by that same session.
+pub fn check_renewal(holder: u64, renewer: u64) -> CheckResult {
+    match holder == renewer {
         true => Ok(()),
         false => Err(format!(
-            "the lease of session {holder} is renewed by a heartbeat of session {by}"
+            "the lease of session {holder} is renewed by a heartbeat of session {renewer}"
         )),
     }
 }

@@ -3,28 +3,28 @@
 use prism_state::State;
 use prism_types::TimeMs;
 
-use super::Held;
+use super::CheckResult;
 
-/// A leader begins at this time.
-pub fn holds(state: &State, now: TimeMs) -> Held {
+/// Checks all pending retries when a leader takes over at `now`.
+pub fn check(state: &State, now: TimeMs) -> CheckResult {
     for job in state.jobs() {
         let backoff = job.spec().backoff;
-        // In the simulation every job spreads its waits by a fifth at most.
-        let longest = backoff.max.0 + backoff.max.0 / 5;
-        let longest = if job.spec().single_instance {
-            longest.max(prism_types::LEASE_WAIT.0)
+        // Simulated jobs use at most 20% jitter.
+        let max_wait = backoff.max.0 + backoff.max.0 / 5;
+        let max_wait = if job.spec().single_instance {
+            max_wait.max(prism_types::LEASE_WAIT.0)
         } else {
-            longest
+            max_wait
         };
         for (index, cell) in job.cells(0) {
             if let Some(due) = cell.due()
-                && due.since(now).0 > longest
+                && due.since(now).0 > max_wait
             {
                 return Err(format!(
                     "task {index} of {} is to be tried again in {} s, and its job waits at most {} ms",
                     job.id(),
                     due.since(now).0 / 1000,
-                    longest
+                    max_wait
                 ));
             }
         }

@@ -7,7 +7,7 @@ use prism_driver_kit::FakeHost;
 use prism_lifecycle::{Input, SavedInstance};
 use prism_types::{DesiredState, InstanceId};
 
-use super::Held;
+use super::CheckResult;
 
 /// The disks that one worker must keep.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl DiskLedger {
     }
 
     /// Checks an instance after a driver call.
-    pub fn check(&self, id: InstanceId, host: &FakeHost) -> Held {
+    pub fn check(&self, id: InstanceId, host: &FakeHost) -> CheckResult {
         let found = host.disk_serial(id);
         match self.serials.get(&id) {
             Some(serial) if found != Some(*serial) && !self.deleted.contains(&id) => Err(format!(

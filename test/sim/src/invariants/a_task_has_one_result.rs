@@ -6,17 +6,17 @@ use prism_state::{State, decode_results, job_results_prefix};
 use prism_store::{KeyRange, Table};
 use prism_types::{NodeId, NodeNo, RunReport, StopCause, TaskRef, TaskState};
 
-use super::Held;
+use super::CheckResult;
 
-/// What ran: which worker ran which attempt, how it ended and what it printed.
+/// The outcome of every attempt that actually ran, by worker.
 #[derive(Debug, Default)]
 pub struct Runs {
-    ended: BTreeMap<(NodeId, TaskRef), Vec<Ended>>,
+    ended: BTreeMap<(NodeId, TaskRef), Vec<RunResult>>,
     removed_nodes: BTreeMap<NodeNo, NodeId>,
 }
 
-/// How a run ended, and what it printed.
-type Ended = (RunReport, Option<String>);
+/// A run's exit report and printed result.
+type RunResult = (RunReport, Option<String>);
 
 impl Runs {
     /// Keeps the identity of a node that is being removed from the state.
@@ -24,14 +24,14 @@ impl Runs {
         self.removed_nodes.insert(no, id);
     }
 
-    /// A run ended.
+    /// Records a finished run.
     pub fn ended(&mut self, node: NodeId, task: TaskRef, report: &RunReport, result: Option<&str>) {
         let all = self.ended.entry((node, task)).or_default();
         all.push((report.clone(), result.map(str::to_owned)));
     }
 
-    /// Every task of every job has as many results as it should, each from a run.
-    pub fn holds(&self, state: &State, table: &Table) -> Held {
+    /// Checks that every task has the right number of results, each produced by a real run.
+    pub fn check(&self, state: &State, table: &Table) -> CheckResult {
         for job in state.jobs() {
             let prefix = KeyRange::prefix(job_results_prefix(job.id()));
             let page = table.range(&prefix, None, usize::MAX);
@@ -55,17 +55,17 @@ impl Runs {
                     let node = state
                         .node_id(record.node)
                         .or(self.removed_nodes.get(&record.node).copied());
-                    self.is_real(node, task, &record.report, record.result.as_deref())?;
+                    self.check_provenance(node, task, &record.report, record.result.as_deref())?;
                 }
             }
             for (index, cell) in job.cells(0) {
                 let results = counted.get(&index).copied().unwrap_or(0);
-                let right = match cell.state {
+                let is_valid = match cell.state {
                     TaskState::Completed | TaskState::Failed => results == 1,
                     TaskState::Cancelled => results <= 1,
                     _ => results == 0,
                 };
-                if !right {
+                if !is_valid {
                     let state = cell.state;
                     let id = job.id();
                     return Err(format!(
@@ -77,25 +77,25 @@ impl Runs {
         Ok(())
     }
 
-    fn is_real(
+    fn check_provenance(
         &self,
         node: Option<NodeId>,
         task: TaskRef,
         report: &RunReport,
         result: Option<&str>,
-    ) -> Held {
-        let own = matches!(
+    ) -> CheckResult {
+        let is_synthesized = matches!(
             report.cause,
             StopCause::Lost | StopCause::Requested | StopCause::StartFailed
         );
-        if own && result.is_none() {
+        if is_synthesized && result.is_none() {
             return Ok(());
         }
         let runs = node.and_then(|node| self.ended.get(&(node, task)));
         let found = runs
             .into_iter()
             .flatten()
-            .any(|(ran, said)| ran == report && said.as_deref() == result);
+            .any(|(ran, printed)| ran == report && printed.as_deref() == result);
         match found {
             true => Ok(()),
             false => Err(format!(

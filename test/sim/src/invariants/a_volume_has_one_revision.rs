@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use prism_spec::{InstanceSpec, ReplicaIdentity};
 use prism_types::{Name, WorkloadId};
 
-use super::Held;
+use super::CheckResult;
 use crate::instances::NETWORK_VOLUME;
 use crate::worker::Worker;
 
@@ -47,7 +47,7 @@ fn volumes_of(host: u32, spec: &InstanceSpec, replica: &ReplicaIdentity) -> Vec<
 }
 
 /// Checks all running programs. Called after every start.
-pub fn holds(workers: &[Worker]) -> Held {
+pub fn holds(workers: &[Worker]) -> CheckResult {
     let mut writers = BTreeMap::new();
     for worker in workers {
         let node = &worker.instances;

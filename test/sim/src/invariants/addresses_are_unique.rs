@@ -2,10 +2,10 @@
 
 use prism_state::{Change, State};
 
-use super::Held;
+use super::CheckResult;
 
 /// Checks the changes of one command before they are applied.
-pub fn before(state: &State, changes: &[Change]) -> Held {
+pub fn before(state: &State, changes: &[Change]) -> CheckResult {
     for change in changes {
         let (id, old, new) = match change {
             Change::Workload(w) => (
@@ -30,7 +30,7 @@ pub fn before(state: &State, changes: &[Change]) -> Held {
 }
 
 /// Checks the state after the changes were applied.
-pub fn after(state: &State, changes: &[Change]) -> Held {
+pub fn after(state: &State, changes: &[Change]) -> CheckResult {
     if !changes
         .iter()
         .any(|c| matches!(c, Change::Workload(_) | Change::Instance(_)))

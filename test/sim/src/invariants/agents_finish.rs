@@ -3,10 +3,10 @@
 use prism_agents::AgentState;
 use prism_state::State;
 
-use super::Held;
+use super::CheckResult;
 use crate::sim::Sim;
 
-pub(crate) fn holds(sim: &Sim, state: &State) -> Held {
+pub(crate) fn holds(sim: &Sim, state: &State) -> CheckResult {
     let table = state.agents();
     let unfinished = table
         .agents()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_spec::AgentIdentity;
 use prism_types::{AgentId, NodeId};
 
-use super::Held;
+use super::CheckResult;
 use crate::sim::Sim;
 use crate::worker::Worker;
 
@@ -31,7 +31,7 @@ pub(crate) fn check_start(sim: &mut Sim, agent: &AgentIdentity, node: NodeId) {
 }
 
 /// Ignores a process on a frozen node whose lease has expired: it is killed when the node wakes.
-pub(crate) fn holds(sim: &Sim, workers: &[Worker]) -> Held {
+pub(crate) fn holds(sim: &Sim, workers: &[Worker]) -> CheckResult {
     let mut running = BTreeMap::new();
     for worker in workers {
         let is_frozen = sim

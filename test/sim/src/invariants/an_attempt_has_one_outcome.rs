@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use prism_protocol::TaskOutcome;
 use prism_types::{NodeId, TaskRef};
 
-use super::Held;
+use super::CheckResult;
 
-/// What workers told.
+/// The first outcome that a worker reported for each attempt.
 #[derive(Debug, Default)]
 pub struct Outcomes(BTreeMap<(NodeId, TaskRef), TaskOutcome>);
 
 impl Outcomes {
-    /// A worker tells an outcome.
-    pub fn told(&mut self, node: NodeId, outcome: &TaskOutcome) -> Held {
+    /// Records a reported outcome, which must equal any earlier report.
+    pub fn record_outcome(&mut self, node: NodeId, outcome: &TaskOutcome) -> CheckResult {
         let known = self
             .0
             .entry((node, outcome.task))

@@ -2,16 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use super::Held;
+use super::CheckResult;
 use crate::log::{Entry, ServerId};
 
-/// What was committed.
+/// The digest of the committed entry at each index.
 #[derive(Debug, Default)]
 pub struct Entries(BTreeMap<u64, u64>);
 
 impl Entries {
-    /// A server applies an entry; true the first time that any does.
-    pub fn applied(&mut self, server: ServerId, index: u64, entry: &Entry) -> Result<bool, String> {
+    /// Records that a server applied an entry. Returns `true` if it is the first server to do so.
+    pub fn record_applied(
+        &mut self,
+        server: ServerId,
+        index: u64,
+        entry: &Entry,
+    ) -> Result<bool, String> {
         match self.0.get(&index) {
             None => {
                 self.0.insert(index, entry.digest);
@@ -25,13 +30,13 @@ impl Entries {
         }
     }
 
-    /// Index of the last one.
+    /// Index of the last committed entry.
     pub fn last(&self) -> u64 {
         self.0.last_key_value().map_or(0, |(index, _)| *index)
     }
 
-    /// A restarted or replaced server may not be ahead of what was ever committed.
-    pub fn knows(&self, index: u64) -> Held {
+    /// Checks that a restarted or replaced server is not ahead of the last committed entry.
+    pub fn check_committed(&self, index: u64) -> CheckResult {
         match index <= self.last() {
             true => Ok(()),
             false => Err(format!("index {index} is applied, and never was committed")),

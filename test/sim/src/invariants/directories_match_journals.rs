@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prism_agents::{AgentId, StepRecord};
 
-use super::Held;
+use super::CheckResult;
 
 /// The script positions of each agent's recorded local steps.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ impl RecordedWrites {
         self.0.entry(step.agent).or_default().extend(position);
     }
 
-    pub(crate) fn check(&self, agent: AgentId, directory: &[u8]) -> Held {
+    pub(crate) fn check(&self, agent: AgentId, directory: &[u8]) -> CheckResult {
         let recorded = Vec::from_iter(self.0.get(&agent).into_iter().flatten().copied());
         if recorded == directory {
             return Ok(());

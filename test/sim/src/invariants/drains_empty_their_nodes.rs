@@ -3,11 +3,11 @@
 use prism_state::{Change, DrainStage, State};
 use prism_types::DesiredState;
 
-use super::Held;
+use super::CheckResult;
 use crate::sim::Sim;
 
 /// Checks the changes of one command before they are applied.
-pub fn before(sim: &mut Sim, state: &State, changes: &[Change]) -> Held {
+pub fn before(sim: &mut Sim, state: &State, changes: &[Change]) -> CheckResult {
     for change in changes {
         let Change::Instance(new) = change else {
             continue;
@@ -47,7 +47,7 @@ pub fn before(sim: &mut Sim, state: &State, changes: &[Change]) -> Held {
 }
 
 /// Checks the state after a command.
-pub fn after(state: &State) -> Held {
+pub fn after(state: &State) -> CheckResult {
     for node in state.nodes() {
         if node
             .record()

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prism_agents::AgentName;
 use prism_types::Id;
 
-use super::Held;
+use super::CheckResult;
 use crate::agents::{AgentWorld, Operation};
 
 /// The outside server's log.
@@ -30,7 +30,7 @@ impl EffectLog {
         self.recorded.insert(key);
     }
 
-    pub(crate) fn on_effect(&mut self, agent: &AgentName, position: u8, key: Id) -> Held {
+    pub(crate) fn on_effect(&mut self, agent: &AgentName, position: u8, key: Id) -> CheckResult {
         let step = (agent.clone(), position);
         let problem = if *self.seen.entry(key).or_insert_with(|| step.clone()) != step {
             "has the effect key of another step"
@@ -45,7 +45,7 @@ impl EffectLog {
     }
 
     /// Call after all agents have finished.
-    pub(crate) fn check_total(&self, agents: &AgentWorld) -> Held {
+    pub(crate) fn check_total(&self, agents: &AgentWorld) -> CheckResult {
         let operations = agents.scripts.values().flatten();
         let steps = operations
             .filter(|operation| matches!(operation, Operation::Effect(..)))

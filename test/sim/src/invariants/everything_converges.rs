@@ -1,38 +1,37 @@
 //! Invariant: after all faults heal, jobs finish, clients get responses, no unwanted task runs and the workers' tables are empty.
 
-use super::Held;
+use super::CheckResult;
 
-/// What is not at its end yet.
+/// Counts of everything that has not converged yet.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Left {
-    /// Jobs that are not over.
+pub struct Outstanding {
+    /// Unfinished jobs.
     pub jobs: usize,
-    /// Requests without an answer.
+    /// Unanswered requests.
     pub requests: usize,
-    /// Processes that run.
+    /// Running processes.
     pub running: usize,
-    /// Ended runs that are still remembered, and tasks that wait on workers.
+    /// Finished runs that workers still track, plus tasks queued on workers.
     pub remembered: usize,
-    /// Workers without a session, or whose node takes nothing.
-    pub strangers: usize,
-    /// Living servers that have not applied all that was committed.
-    pub behind: usize,
+    /// Workers that have no session or whose node accepts no work.
+    pub unavailable_workers: usize,
+    /// Live servers that have not applied all committed entries.
+    pub lagging_servers: usize,
 }
 
-impl Left {
-    /// Whether all is at its end.
-    pub fn is_nothing(&self) -> bool {
+impl Outstanding {
+    /// Whether all counts are zero.
+    pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// After the time that convergence may take.
-    /// `first` says how the first unfinished job stands.
-    pub fn holds(&self, waited: u64, first: &str) -> Held {
-        match self.is_nothing() {
+    /// Checks convergence at the deadline. `first` describes the first unfinished job, for the error message.
+    pub fn check(&self, waited_ms: u64, first: &str) -> CheckResult {
+        match self.is_empty() {
             true => Ok(()),
             false => Err(format!(
                 "{} s after everything was healed there are left {self:?}{first}",
-                waited / 1000
+                waited_ms / 1000
             )),
         }
     }

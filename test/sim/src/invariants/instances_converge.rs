@@ -8,12 +8,12 @@ use prism_spec::InstanceSpec;
 use prism_state::{InstanceRecord, Parent, State, WorkloadRecord};
 use prism_types::{InstanceRole, InstanceState, RolloutPhase};
 
-use super::Held;
+use super::CheckResult;
 use crate::instances::TestImage;
 use crate::worker::Worker;
 
 /// Returns the first difference between the desired state, the leader's records and the hosts.
-pub fn holds(state: &State, workers: &[Worker]) -> Held {
+pub fn holds(state: &State, workers: &[Worker]) -> CheckResult {
     for workload in state.workloads() {
         check_workload(state, workload, workers)?;
         check_finished(state, workload)?;
@@ -45,7 +45,7 @@ pub fn holds(state: &State, workers: &[Worker]) -> Held {
         .try_for_each(|worker| check_leftovers(state, worker))
 }
 
-fn check_workload(state: &State, workload: &WorkloadRecord, workers: &[Worker]) -> Held {
+fn check_workload(state: &State, workload: &WorkloadRecord, workers: &[Worker]) -> CheckResult {
     let mut slots = Vec::new();
     for record in state
         .instances_of(workload.id)
@@ -94,7 +94,7 @@ fn check_workload(state: &State, workload: &WorkloadRecord, workers: &[Worker]) 
 }
 
 /// A running workload keeps only its hook and the instance that failed its last rollout.
-fn check_finished(state: &State, workload: &WorkloadRecord) -> Held {
+fn check_finished(state: &State, workload: &WorkloadRecord) -> CheckResult {
     let failed = workload
         .rollout
         .failure
@@ -125,7 +125,7 @@ fn runs_as_recorded(worker: &Worker, record: &InstanceRecord) -> bool {
         && status.is_some_and(|status| status.restarts == record.restarts)
 }
 
-fn check_leftovers(state: &State, worker: &Worker) -> Held {
+fn check_leftovers(state: &State, worker: &Worker) -> CheckResult {
     let node = &worker.instances;
     for id in node
         .host

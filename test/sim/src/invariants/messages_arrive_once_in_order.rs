@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use prism_agents::{AgentId, MessageRecord, Payload};
 
-use super::Held;
+use super::CheckResult;
 
 /// Each agent's received messages, by script position.
 #[derive(Debug, Default)]
 pub struct ReceivedMessages(BTreeMap<AgentId, BTreeMap<u8, MessageRecord>>);
 
 impl ReceivedMessages {
-    pub(crate) fn on_receive(&mut self, position: u8, message: &MessageRecord) -> Held {
+    pub(crate) fn on_receive(&mut self, position: u8, message: &MessageRecord) -> CheckResult {
         let received = self.0.entry(message.agent).or_default();
         let first = received.entry(position).or_insert_with(|| message.clone());
         if first != message {

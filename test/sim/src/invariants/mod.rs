@@ -35,35 +35,35 @@ pub mod the_state_is_what_the_store_holds;
 pub mod what_is_recorded_never_runs_again;
 pub mod what_was_acknowledged_is_durable;
 
-/// Whether it holds; if not, in what way.
-pub type Held = Result<(), String>;
+/// The result of an invariant check. The error describes the violation.
+pub type CheckResult = Result<(), String>;
 
-/// Every account.
+/// The ground truth that the invariants record during a run.
 #[derive(Debug, Default)]
-pub struct Truth {
-    /// Who led which term.
+pub struct GroundTruth {
+    /// The leader of each term.
     pub leaders: a_term_has_one_leader::Leaders,
-    /// What was committed.
+    /// The committed log entries.
     pub entries: committed_entries_never_change::Entries,
-    /// What came of it.
+    /// Digests of the replicas' state at each index.
     pub replicas: replicas_agree::Replicas,
     /// The fences that were granted.
     pub fences: a_deposed_leader_writes_nothing::Fences,
-    /// What clients were told.
+    /// The submissions and cancellations acknowledged to clients.
     pub acknowledged: what_was_acknowledged_is_durable::Acknowledged,
-    /// Which answers keys had.
+    /// The response for each idempotency key.
     pub keys: a_key_is_answered_once::Keys,
-    /// What ran.
+    /// The attempts that actually ran.
     pub runs: a_task_has_one_result::Runs,
-    /// What workers may forget.
-    pub recorded: what_is_recorded_never_runs_again::Recorded,
-    /// What workers told.
+    /// The results acknowledged to workers.
+    pub recorded: what_is_recorded_never_runs_again::RecordedResults,
+    /// The outcomes that workers reported.
     pub outcomes: an_attempt_has_one_outcome::Outcomes,
-    /// What runs and should not.
-    pub ghosts: nothing_runs_unwanted::Ghosts,
-    /// What may run once only, and runs.
-    pub singles: single_runs_never_overlap::Singles,
-    /// What readers have seen.
+    /// Running tasks that the leader does not want.
+    pub unwanted_runs: nothing_runs_unwanted::UnwantedRuns,
+    /// Active runs of single-instance tasks.
+    pub single_runs: single_runs_never_overlap::SingleRuns,
+    /// The revisions that readers have observed.
     pub reads: reads_and_watches_never_go_back::Reads,
     /// The effects of agents' steps.
     pub effects: effects_happen_once::EffectLog,

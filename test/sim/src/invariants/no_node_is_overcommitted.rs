@@ -2,13 +2,13 @@
 
 use prism_types::{Resources, TaskRef};
 
-use super::Held;
+use super::CheckResult;
 
-/// A run starts beside others.
-pub fn starts<'a>(
+/// Checks, when a run starts, that all running tasks fit the node's capacity.
+pub fn check_start<'a>(
     capacity: &Resources,
     running: impl Iterator<Item = (&'a TaskRef, &'a Resources)> + Clone,
-) -> Held {
+) -> CheckResult {
     let sum = running
         .clone()
         .fold(Resources::default(), |sum, (_, r)| sum.plus(r, 1));

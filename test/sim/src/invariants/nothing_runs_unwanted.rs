@@ -4,24 +4,28 @@ use std::collections::BTreeMap;
 
 use prism_types::{NodeId, TaskRef};
 
-use super::Held;
+use super::CheckResult;
 
-/// For so long a run may be there that nobody wants, virtual milliseconds.
-const GONE_WITHIN: u64 = 20_000;
+/// How long an unwanted run may continue, in simulated milliseconds.
+const STOP_DEADLINE_MS: u64 = 20_000;
 
-/// Runs that nobody wants, and since when.
+/// The unwanted runs, each with the time it was first observed.
 #[derive(Debug, Default)]
-pub struct Ghosts(BTreeMap<(NodeId, TaskRef), u64>);
+pub struct UnwantedRuns(BTreeMap<(NodeId, TaskRef), u64>);
 
-impl Ghosts {
-    /// These run now, and nobody wants them.
-    pub fn seen(&mut self, now: u64, unwanted: impl Iterator<Item = (NodeId, TaskRef)>) -> Held {
+impl UnwantedRuns {
+    /// Records the currently unwanted runs. Fails if one has lasted too long.
+    pub fn observe(
+        &mut self,
+        now: u64,
+        unwanted: impl Iterator<Item = (NodeId, TaskRef)>,
+    ) -> CheckResult {
         let before = std::mem::take(&mut self.0);
-        for ghost in unwanted {
-            let since = before.get(&ghost).copied().unwrap_or(now);
-            self.0.insert(ghost, since);
-            if now > since + GONE_WITHIN {
-                let (node, task) = ghost;
+        for run in unwanted {
+            let since = before.get(&run).copied().unwrap_or(now);
+            self.0.insert(run, since);
+            if now > since + STOP_DEADLINE_MS {
+                let (node, task) = run;
                 return Err(format!(
                     "node {node} runs attempt {} of task {} of {}, which nobody has wanted for {} s",
                     task.attempt,

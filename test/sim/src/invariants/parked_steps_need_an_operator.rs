@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prism_agents::StepRecord;
 use prism_types::Id;
 
-use super::Held;
+use super::CheckResult;
 
 /// The effect keys and attempt numbers that an operator has allowed.
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ impl RetryPermits {
         self.0.insert((step.effect_key, step.attempt + 1));
     }
 
-    pub(crate) fn on_effect(&mut self, step: &StepRecord, is_repeat: bool) -> Held {
+    pub(crate) fn on_effect(&mut self, step: &StepRecord, is_repeat: bool) -> CheckResult {
         if self.0.remove(&(step.effect_key, step.attempt)) || !is_repeat {
             return Ok(());
         }

@@ -6,13 +6,13 @@ use std::ops::Bound;
 
 use prism_store::{Change, Commit, Revision, Table};
 
-use super::Held;
+use super::CheckResult;
 use crate::rng::fold;
 
-/// What the watches of the simulation look at.
-pub const WATCHED: &[u8] = b"jobs/";
+/// The key prefix that simulated clients watch.
+pub const WATCHED_PREFIX: &[u8] = b"jobs/";
 
-/// What readers have seen.
+/// The highest revision that any client has observed, and a digest of each watched commit.
 #[derive(Debug, Default)]
 pub struct Reads {
     floor: u64,
@@ -27,32 +27,32 @@ fn digest(changes: &[Change]) -> u64 {
 }
 
 impl Reads {
-    /// A read begins: what it must show at least.
-    pub fn begins(&self) -> u64 {
+    /// The lowest revision that a read starting now may return.
+    pub fn min_revision(&self) -> u64 {
         self.floor
     }
 
-    /// Somebody was told something of this revision.
-    pub fn seen(&mut self, revision: u64) {
+    /// Records that a client observed `revision`.
+    pub fn observe(&mut self, revision: u64) {
         self.floor = self.floor.max(revision);
     }
 
-    /// A read that began with this floor shows this revision.
-    pub fn shows(&mut self, floor: u64, revision: u64) -> Held {
+    /// Checks that a read returned at least `floor`, the minimum revision when it started.
+    pub fn check_read(&mut self, floor: u64, revision: u64) -> CheckResult {
         if revision < floor {
             return Err(format!(
                 "a read shows revision {revision}, and {floor} was seen before it began"
             ));
         }
-        self.seen(revision);
+        self.observe(revision);
         Ok(())
     }
 
-    /// A revision is committed, for the first time on any server.
-    pub fn committed(&mut self, revision: Revision, table: &Table) -> Held {
+    /// Records a revision when the first server commits it.
+    pub fn record_commit(&mut self, revision: Revision, table: &Table) -> CheckResult {
         let before = Revision(revision.0 - 1);
         let (found, _) = table
-            .commits_after(WATCHED, before, 1)
+            .commits_after(WATCHED_PREFIX, before, 1)
             .map_err(|e| e.to_string())?;
         if let Some(commit) = found.first() {
             self.commits.insert(revision.0, digest(&commit.changes));
@@ -60,15 +60,15 @@ impl Reads {
         Ok(())
     }
 
-    /// A watch that stood after one revision was given these commits, and stands after another one now.
-    pub fn watched(&self, after: u64, commits: &[Commit], seen: u64) -> Held {
-        let between = || (Bound::Excluded(after), Bound::Included(seen));
+    /// Checks that a watch advancing from `after` to `through` received exactly the commits in that range.
+    pub fn check_watch(&self, after: u64, commits: &[Commit], through: u64) -> CheckResult {
+        let between = || (Bound::Excluded(after), Bound::Included(through));
         let expected = self.commits.range(between());
-        let given = commits.iter().map(|c| (c.revision.0, digest(&c.changes)));
-        match expected.map(|(r, d)| (*r, *d)).eq(given) {
+        let received = commits.iter().map(|c| (c.revision.0, digest(&c.changes)));
+        match expected.map(|(r, d)| (*r, *d)).eq(received) {
             true => Ok(()),
             false => Err(format!(
-                "a watch from revision {after} to {seen} was not given each commit once: {} of {}",
+                "a watch from revision {after} to {through} was not given each commit once: {} of {}",
                 commits.len(),
                 self.commits.range(between()).count()
             )),

@@ -4,39 +4,45 @@ use std::collections::BTreeMap;
 
 use prism_store::{KeyRange, Table};
 
-use super::Held;
+use super::CheckResult;
 use crate::log::ServerId;
 use crate::rng::fold;
 
-/// Whole tables are compared at every so many entries.
-const WHOLE: u64 = 24;
+/// Number of entries between comparisons of the full tables.
+const FULL_CHECK_INTERVAL: u64 = 24;
 
-/// What came of the entries.
+/// Digests of entry outcomes and of full tables, by log index.
 #[derive(Debug, Default)]
 pub struct Replicas {
     outcomes: BTreeMap<u64, u64>,
-    whole: BTreeMap<u64, u64>,
+    check_table: BTreeMap<u64, u64>,
 }
 
 impl Replicas {
-    /// A server has applied all up to an index, with this digest of entries and outcomes.
-    pub fn applied(&mut self, server: ServerId, index: u64, digest: u64, table: &Table) -> Held {
+    /// Checks a server's digest of all entries and outcomes up to `index` against the other servers.
+    pub fn check_applied(
+        &mut self,
+        server: ServerId,
+        index: u64,
+        digest: u64,
+        table: &Table,
+    ) -> CheckResult {
         let known = *self.outcomes.entry(index).or_insert(digest);
         if known != digest {
             return Err(format!(
                 "server {server} has another outcome at index {index} than a server before"
             ));
         }
-        match index % WHOLE {
-            0 => self.whole(server, index, table),
+        match index % FULL_CHECK_INTERVAL {
+            0 => self.check_table(server, index, table),
             _ => Ok(()),
         }
     }
 
-    /// A server holds this table at an index.
-    pub fn whole(&mut self, server: ServerId, index: u64, table: &Table) -> Held {
+    /// Checks a server's full table at `index` against the other servers.
+    pub fn check_table(&mut self, server: ServerId, index: u64, table: &Table) -> CheckResult {
         let digest = digest_of(table)?;
-        let known = *self.whole.entry(index).or_insert(digest);
+        let known = *self.check_table.entry(index).or_insert(digest);
         match known == digest {
             true => Ok(()),
             false => Err(format!(

@@ -8,7 +8,7 @@ use prism_spec::UpdateOrder;
 use prism_state::{Change, InstanceRecord, Node, State, WorkloadRecord};
 use prism_types::{DesiredState, Health, InstanceRole, InstanceState, NodeState};
 
-use super::Held;
+use super::CheckResult;
 use crate::sim::Sim;
 
 /// Checks the changes of one controller command before they are applied.
@@ -42,7 +42,7 @@ fn check_stop(
     state: &State,
     workload: &WorkloadRecord,
     victim: &InstanceRecord,
-) -> Held {
+) -> CheckResult {
     let slots: BTreeSet<u32> = match workload.policy.per_node {
         true => state
             .nodes()

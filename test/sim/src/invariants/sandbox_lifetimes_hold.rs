@@ -3,7 +3,7 @@
 use prism_state::{Change, Command, InstanceRecord, State};
 use prism_types::{InstanceState, Millis, Reason, TimeMs};
 
-use super::Held;
+use super::CheckResult;
 use crate::sim::Sim;
 
 const NEVER: TimeMs = TimeMs(u64::MAX);
@@ -15,7 +15,7 @@ pub fn holds(
     command: &Command,
     changes: &[Change],
     now: TimeMs,
-) -> Held {
+) -> CheckResult {
     match command {
         Command::DeleteSandbox { .. }
         | Command::SetSandboxTimeout { .. }
@@ -56,7 +56,7 @@ fn check_extension(
     lifetime: Millis,
     renew: bool,
     now: TimeMs,
-) -> Held {
+) -> CheckResult {
     let new = changes.iter().find_map(|change| match change {
         Change::Instance(new) => Some(new),
         _ => None,

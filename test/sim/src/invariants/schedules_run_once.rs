@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use prism_state::{Command, ScheduleRecord, ScheduleStep, State};
 use prism_types::{OverlapPolicy, TimeMs};
 
-use super::Held;
+use super::CheckResult;
 use crate::instances::SCHEDULE_PERIOD;
 use crate::sim::Sim;
 
 /// Checks the state after a command.
-pub fn holds(sim: &mut Sim, state: &State, command: &Command, now: TimeMs) -> Held {
+pub fn holds(sim: &mut Sim, state: &State, command: &Command, now: TimeMs) -> CheckResult {
     let Some(schedule) = state.schedules().next() else {
         return Ok(());
     };
@@ -39,7 +39,7 @@ pub fn holds(sim: &mut Sim, state: &State, command: &Command, now: TimeMs) -> He
     Ok(())
 }
 
-fn check_step(schedule: &ScheduleRecord, due: TimeMs, now: TimeMs) -> Held {
+fn check_step(schedule: &ScheduleRecord, due: TimeMs, now: TimeMs) -> CheckResult {
     let runs = || schedule.runs.iter().filter(|run| !run.manual);
     let entry = runs().rfind(|run| run.due == due);
     let next = entry.map(|run| run.through.unwrap_or(due).after(SCHEDULE_PERIOD));

@@ -3,24 +3,28 @@
 use prism_state::State;
 use prism_store::{KeyRange, Revision, Table};
 
-use super::Held;
+use super::CheckResult;
 
-/// The state as a table holds it at a revision; without some prefixes only if a fault is planted.
-pub fn load(table: &Table, at: Option<Revision>, without: Option<&str>) -> Result<State, String> {
+/// Loads the state from a table at a revision. Only injected bugs pass `skipped_prefix`.
+pub fn load(
+    table: &Table,
+    revision: Option<Revision>,
+    skipped_prefix: Option<&str>,
+) -> Result<State, String> {
     let mut entries = Vec::new();
     for prefix in State::LOAD_PREFIXES {
-        if Some(*prefix) == without {
+        if Some(*prefix) == skipped_prefix {
             continue;
         }
-        let page = table.range(&KeyRange::prefix(*prefix), at, usize::MAX);
+        let page = table.range(&KeyRange::prefix(*prefix), revision, usize::MAX);
         let page = page.map_err(|e| e.to_string())?;
         entries.extend(page.items.into_iter().map(|i| (i.key, i.value)));
     }
     State::load(entries).map_err(|e| e.to_string())
 }
 
-/// After a commit of the leader, while its table is at that commit.
-pub fn holds(state: &State, table: &Table) -> Held {
+/// Compares the leader's state with the store. Call it after a commit, while the table is at that revision.
+pub fn check(state: &State, table: &Table) -> CheckResult {
     state.check_invariants()?;
     let loaded = load(table, None, None)?;
     if loaded != *state {

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use prism_types::{JobId, TaskRef};
 
-use super::Held;
+use super::CheckResult;
 
-/// What workers may forget, by task: the attempt that completed.
+/// For each task, the completed attempt that was acknowledged to its worker.
 #[derive(Debug, Default)]
-pub struct Recorded(BTreeMap<(JobId, u32), u32>);
+pub struct RecordedResults(BTreeMap<(JobId, u32), u32>);
 
-impl Recorded {
-    /// A worker is told that the result of a completed task is recorded.
-    pub fn completed(&mut self, task: TaskRef) {
+impl RecordedResults {
+    /// Records that a completed task's result was acknowledged to its worker.
+    pub fn record_completion(&mut self, task: TaskRef) {
         self.0.insert((task.job, task.index), task.attempt);
     }
 
-    /// A task is started. Older attempts may still be, by a node that does not know yet.
-    pub fn started(&self, task: TaskRef) -> Held {
+    /// Checks a task start. An older attempt may still start on a node that is out of date.
+    pub fn check_start(&self, task: TaskRef) -> CheckResult {
         match self.0.get(&(task.job, task.index)) {
             Some(done) if task.attempt >= *done => Err(format!(
                 "attempt {} of task {} of {} starts after attempt {done} was recorded as completed",

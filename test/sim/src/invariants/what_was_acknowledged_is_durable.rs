@@ -5,39 +5,42 @@ use std::collections::{BTreeMap, BTreeSet};
 use prism_state::State;
 use prism_types::JobId;
 
-use super::Held;
+use super::CheckResult;
 
-/// What clients were told.
+/// The submissions and cancellations acknowledged to clients.
 #[derive(Debug, Default)]
 pub struct Acknowledged {
     jobs: BTreeMap<JobId, u64>,
-    cancelled: BTreeSet<JobId>,
+    record_cancellation: BTreeSet<JobId>,
 }
 
 impl Acknowledged {
-    /// A client was told that its job is accepted.
-    pub fn accepted(&mut self, job: JobId, at: u64) {
+    /// Records an acknowledged submission.
+    pub fn record_submission(&mut self, job: JobId, at: u64) {
         self.jobs.insert(job, at);
     }
 
-    /// A client was told that its job is cancelled.
-    pub fn cancelled(&mut self, job: JobId) {
-        self.cancelled.insert(job);
+    /// Records an acknowledged cancellation.
+    pub fn record_cancellation(&mut self, job: JobId) {
+        self.record_cancellation.insert(job);
     }
 
-    /// The jobs that clients know.
+    /// IDs of the acknowledged jobs.
     pub fn jobs(&self) -> impl Iterator<Item = JobId> {
         self.jobs.keys().copied()
     }
 
-    /// What a new leader loads, or the end of a run shows.
-    pub fn holds(&self, state: &State) -> Held {
+    /// Checks the state loaded by a new leader, or the final state of a run.
+    pub fn check(&self, state: &State) -> CheckResult {
         for (id, at) in &self.jobs {
             let Some(job) = state.job(*id) else {
                 return Err(format!("job {id}, acknowledged at {at} ms, is not there"));
             };
-            let over = job.record().state.is_final();
-            if self.cancelled.contains(id) && !over && job.record().cancel.is_none() {
+            let is_finished = job.record().state.is_final();
+            if self.record_cancellation.contains(id)
+                && !is_finished
+                && job.record().cancel.is_none()
+            {
                 return Err(format!("job {id} was cancelled, and is not any more"));
             }
         }

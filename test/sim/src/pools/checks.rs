@@ -5,11 +5,11 @@ use prism_types::{JobId, NodeId};
 
 use super::PoolSim;
 use super::operator::POOLS;
-use crate::invariants::Held;
+use crate::invariants::CheckResult;
 
 impl PoolSim {
     /// Every machine that costs money has a committed record, and no pool exceeds its maximum.
-    pub(super) fn check_machines(&self) -> Held {
+    pub(super) fn check_machines(&self) -> CheckResult {
         let existing = || {
             self.machines
                 .iter()
@@ -38,7 +38,12 @@ impl PoolSim {
     }
 
     /// A borrowed machine runs only jobs that opted in.
-    pub(super) fn check_placement(&mut self, state: &State, node: NodeId, job: JobId) -> Held {
+    pub(super) fn check_placement(
+        &mut self,
+        state: &State,
+        node: NodeId,
+        job: JobId,
+    ) -> CheckResult {
         let machine = self.machines.iter().find(|machine| machine.node == node);
         let Some((machine, job)) = machine.zip(state.job(job)) else {
             return Ok(());
@@ -78,7 +83,7 @@ impl PoolSim {
     }
 
     /// Nothing of the machines is left, and no departure was charged to a task.
-    pub(super) fn check_end(&self) -> Held {
+    pub(super) fn check_end(&self) -> CheckResult {
         let state = self.stored_state()?;
         state.check_invariants()?;
         let left = (

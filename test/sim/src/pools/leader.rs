@@ -10,7 +10,7 @@ use prism_types::{Id, Millis, NodeId, Rejection, TimeMs, TokenId};
 
 use super::cloud::{CloudRequest, TOKEN_HASH};
 use super::{Event, FAULTS_END, PoolBug, PoolSim, SECOND};
-use crate::invariants::Held;
+use crate::invariants::CheckResult;
 
 pub(super) struct Leader {
     pub state: State,
@@ -97,7 +97,7 @@ impl PoolSim {
         Ok(state)
     }
 
-    pub(super) fn elect(&mut self) -> Held {
+    pub(super) fn elect(&mut self) -> CheckResult {
         let state = self.stored_state()?;
         state.check_invariants()?;
         self.inbox
@@ -130,7 +130,7 @@ impl PoolSim {
     }
 
     /// Runs a round if one is due, and then starts the provider calls that are due.
-    pub(super) fn lead(&mut self) -> Held {
+    pub(super) fn lead(&mut self) -> CheckResult {
         let Some(mut leader) = self.leader.take() else {
             return Ok(());
         };

@@ -15,7 +15,7 @@ use prism_controllers::ProviderCall;
 use prism_state::Command;
 use prism_types::{NodeId, TaskRef, TimeMs};
 
-use crate::invariants::Held;
+use crate::invariants::CheckResult;
 use crate::rng::Rng;
 use cloud::{CloudMachine, CloudRequest};
 use leader::Leader;
@@ -117,7 +117,7 @@ impl PoolSim {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    fn run(&mut self) -> Held {
+    fn run(&mut self) -> CheckResult {
         self.later(0, 0, Event::Elect);
         self.later(SECOND, SECOND, Event::Operate);
         self.inbox = operator::setup(&mut self.rng);

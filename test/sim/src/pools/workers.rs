@@ -11,7 +11,7 @@ use prism_types::{ExitStatus, Name, NodeId, NodeState, RunReport, StopCause, Tas
 
 use super::cloud::TOKEN_HASH;
 use super::{Event, PoolSim, SECOND};
-use crate::invariants::Held;
+use crate::invariants::CheckResult;
 
 /// A node with two CPUs.
 pub(super) fn registration(id: NodeId, name: Name) -> Command {
@@ -94,7 +94,7 @@ impl PoolSim {
     }
 
     /// Starts the tasks of a committed round.
-    pub(super) fn deliver(&mut self, state: &State, actions: &[Action]) -> Held {
+    pub(super) fn deliver(&mut self, state: &State, actions: &[Action]) -> CheckResult {
         for action in actions {
             let Action::Assign {
                 node, job, tasks, ..

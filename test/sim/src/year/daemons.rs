@@ -4,13 +4,13 @@ use prism_state::quorum::{self, QuorumChange, Replica};
 use prism_state::{Command, ServerRecord};
 
 use super::{Bug, FORGET_AFTER, Power, Year};
-use crate::invariants::Held;
+use crate::invariants::CheckResult;
 
 /// How long a beat is, milliseconds.
 const BEAT: u64 = 20_000;
 
 impl Year {
-    pub(super) fn beat(&mut self) -> Held {
+    pub(super) fn beat(&mut self) -> CheckResult {
         self.time += BEAT;
         self.meet();
         let Some(leader) = self.elect()? else {
@@ -24,7 +24,7 @@ impl Year {
         self.must(&Command::Tick)?;
         self.sessions(leader)?;
         if !self.has(Bug::NeverForgotten) {
-            self.must(&Command::ForgetGone {
+            self.must(&Command::PruneOfflineNodes {
                 after: Some(FORGET_AFTER),
             })?;
         }
@@ -83,7 +83,7 @@ impl Year {
             let met = self.machines[from].met.get(&to.id);
             let is_found = met == Some(&to.address) || replica.address == to.address;
             Replica {
-                is_there: *at == from || is_found && self.can_talk(from, *at),
+                is_reachable: *at == from || is_found && self.can_talk(from, *at),
                 ..replica.clone()
             }
         };
@@ -95,7 +95,7 @@ impl Year {
         let voters = replicas.iter().filter(|r| r.voter);
         self.machines[at].power == Power::On
             && self.configuration.get(&at).is_some_and(|r| r.voter)
-            && 2 * voters.clone().filter(|r| r.is_there).count() > voters.count()
+            && 2 * voters.clone().filter(|r| r.is_reachable).count() > voters.count()
     }
 
     /// The leader, if it can commit now.
@@ -141,7 +141,7 @@ impl Year {
             .position(|m| self.state.server(m.id).is_some_and(|s| s.number == number))
     }
 
-    fn reconfigure(&mut self, leader: usize) -> Held {
+    fn reconfigure(&mut self, leader: usize) -> CheckResult {
         for at in self.servers() {
             let (id, address) = (self.machines[at].id, self.machines[at].address.clone());
             if self.is_taken_out(at) {
@@ -168,7 +168,7 @@ impl Year {
                 number,
                 address,
                 voter: false,
-                is_there: false,
+                is_reachable: false,
                 is_caught_up: true,
             }),
             QuorumChange::Readdress(_, address) => before.map(|r| Replica { address, ..r }),

@@ -14,7 +14,7 @@ use prism_state::quorum::Replica;
 use prism_state::{Command, MemberRole, Reply, State, decide, encode_batch};
 use prism_types::{JobId, Millis, Name, NodeId, Rejection, TaskRef, TimeMs};
 
-use crate::invariants::Held;
+use crate::invariants::CheckResult;
 use crate::rng::Rng;
 use crate::runner::BUG_SEEDS;
 
@@ -134,7 +134,7 @@ impl Year {
     }
 
     /// For what is never to be refused.
-    fn must(&mut self, command: &Command) -> Held {
+    fn must(&mut self, command: &Command) -> CheckResult {
         self.commit(command)
             .map(drop)
             .map_err(|why| format!("{command:?} is refused: {why}"))
@@ -157,7 +157,7 @@ impl Year {
         self.state.rotation().map_or(1, |r| r.new.pin[0])
     }
 
-    fn live(&mut self) -> Held {
+    fn live(&mut self) -> CheckResult {
         self.found()?;
         while self.time < NEW_YEAR + 365 * DAY {
             for _ in 0..self.rng.within(1, 8) {
@@ -174,7 +174,7 @@ impl Year {
     }
 }
 
-fn run(seed: u64, bug: Option<Bug>) -> (Year, Held) {
+fn run(seed: u64, bug: Option<Bug>) -> (Year, CheckResult) {
     let mut year = Year {
         rng: Rng::new(seed),
         bug,

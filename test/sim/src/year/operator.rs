@@ -10,7 +10,7 @@ use prism_state::{
 use prism_types::{JobId, Labels, Millis, Name, NodeId, TokenId};
 
 use super::{Bug, DAY, HOUR, Machine, NEW_YEAR, Power, Year};
-use crate::invariants::Held;
+use crate::invariants::CheckResult;
 
 /// Does something with a machine; says whether it was carried out.
 type Action = fn(&mut Year, usize) -> bool;
@@ -48,7 +48,7 @@ const ACTIONS: [(&str, Action); 16] = [
 ];
 
 impl Year {
-    pub(super) fn operate(&mut self) -> Held {
+    pub(super) fn operate(&mut self) -> CheckResult {
         let at = self
             .rng
             .pick(&self.those(|_| true))
@@ -61,7 +61,7 @@ impl Year {
     }
 
     fn new_address(&mut self) -> String {
-        format!("h{}:4200", self.rng.draw())
+        format!("h{}:4200", self.rng.next_u64())
     }
 
     pub(super) fn addresses(&self) -> Vec<String> {
@@ -90,7 +90,7 @@ impl Year {
         }
     }
 
-    pub(super) fn found(&mut self) -> Held {
+    pub(super) fn found(&mut self) -> CheckResult {
         let first = self.machine(MemberRole::Server);
         let (id, name, address) = (first.id, first.name.clone(), first.address.clone());
         self.machines.push(first);
@@ -100,7 +100,7 @@ impl Year {
                 number: 1,
                 address: address.clone(),
                 voter: true,
-                is_there: true,
+                is_reachable: true,
                 is_caught_up: true,
             },
         );
@@ -115,7 +115,7 @@ impl Year {
         };
         self.must(&Command::UpgradeFormat)?;
         self.must(&Command::Init { cluster: id.0 })?;
-        self.must(&Command::Found { member, address })
+        self.must(&Command::AddFirstServer { member, address })
     }
 
     /// Through the API.
@@ -147,7 +147,7 @@ impl Year {
             (new.name, new.address) = like;
         }
         let (token, hash, now) = (
-            TokenId::new(self.time, self.rng.draw().into()),
+            TokenId::new(self.time, self.rng.next_u64().into()),
             [7; 32],
             self.now(),
         );
@@ -236,7 +236,7 @@ impl Year {
 
     /// Only a server that is alone takes the new name; the others go on as what they joined.
     fn rename(&mut self, at: usize) -> bool {
-        let name = crate::work::name(self.rng.draw());
+        let name = crate::work::name(self.rng.next_u64());
         let is_alone = self.configuration.keys().eq([&at]) && !self.is_taken_out(at);
         let member = self
             .state
@@ -244,7 +244,7 @@ impl Year {
             .filter(|_| is_alone)
             .cloned();
         let address = self.machines[at].address.clone();
-        let found = member.map(|member| Command::Found {
+        let found = member.map(|member| Command::AddFirstServer {
             member: MemberRecord {
                 name: name.clone(),
                 ..member
@@ -318,7 +318,7 @@ impl Year {
         self.ask(&Command::Rotate {
             old: root(self.root()),
             new: root(self.root() + 1),
-            again: false,
+            restart: false,
         })
     }
 }

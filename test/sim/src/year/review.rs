@@ -5,7 +5,7 @@ use prism_state::{MemberRole, State};
 use prism_types::{Millis, NodeState};
 
 use super::{FORGET_AFTER, HOUR, Power, Year};
-use crate::invariants::Held;
+use crate::invariants::CheckResult;
 
 /// Beats within which it has to: one for each change of the configuration that can be outstanding.
 const SOON: usize = 30;
@@ -13,7 +13,7 @@ const SOON: usize = 30;
 const IN_THE_END: usize = 400;
 
 impl Year {
-    pub(super) fn review(&mut self) -> Held {
+    pub(super) fn review(&mut self) -> CheckResult {
         for at in self.those(|_| true) {
             let m = &mut self.machines[at];
             // Some workers stay off for a season.
@@ -41,7 +41,7 @@ impl Year {
         self.state.check_invariants()
     }
 
-    fn until(&mut self, beats: usize, holds: fn(&Self) -> Held) -> Held {
+    fn until(&mut self, beats: usize, holds: fn(&Self) -> CheckResult) -> CheckResult {
         for _ in 0..beats {
             // A worker needs `--join` once none of the servers that it knew is where it was.
             for at in self.those(|m| m.role == MemberRole::Worker && m.power == Power::On) {
@@ -57,7 +57,7 @@ impl Year {
         holds(self)
     }
 
-    fn serves(&self) -> Held {
+    fn serves(&self) -> CheckResult {
         let leader = self.leading().ok_or("nobody leads")?;
         if self.machines[leader].is_full {
             return Err("the leader has no room".to_owned());
@@ -109,7 +109,7 @@ impl Year {
     }
 
     /// All that was accepted comes to its end, and is in the store.
-    pub(super) fn last_review(&mut self) -> Held {
+    pub(super) fn last_review(&mut self) -> CheckResult {
         self.until(IN_THE_END, |year| {
             let is_over = |id: &&_| {
                 year.state

@@ -7,10 +7,10 @@ use prism_state::{Command, MemberRole, NodeFacts, Registration, TaskResult};
 use prism_types::{ExitStatus, Labels, NodeState, RunReport, StopCause};
 
 use super::{Bug, Year};
-use crate::invariants::Held;
+use crate::invariants::CheckResult;
 
 impl Year {
-    pub(super) fn sessions(&mut self, leader: usize) -> Held {
+    pub(super) fn sessions(&mut self, leader: usize) -> CheckResult {
         let mut views = BTreeMap::new();
         for at in self.those(|_| true) {
             if self.finds(at, leader) && self.greet(at) {
@@ -99,13 +99,13 @@ impl Year {
             .is_ok()
     }
 
-    fn report(&mut self, at: usize) -> Held {
+    fn report(&mut self, at: usize) -> CheckResult {
         let (node, root) = (self.machines[at].id, self.root());
         if !self.has(Bug::PinOfTheStart) {
             self.machines[at].pin = root;
         }
-        if self.state.rotating().is_some() {
-            self.must(&Command::Moved {
+        if self.state.active_rotation().is_some() {
+            self.must(&Command::RecordRotatedMembers {
                 pin: [root; 32],
                 members: vec![node],
             })?;

@@ -54,7 +54,7 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
         })
         .collect();
     parameters.extend(route.query.iter().map(query_parameter));
-    if route.changes() {
+    if route.is_mutating() {
         parameters.push(json!({
             "name": "Idempotency-Key", "in": "header", "required": false,
             "description": "A unique string of visible ASCII characters. Repeating a request with the same key applies it only once",
@@ -138,7 +138,7 @@ fn tag(route: &Route) -> &'static str {
 fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
     let mut success = json!({"description": route.summary});
     let mut media = Map::new();
-    for payload in [Some(&route.answer), route.or_answer.as_ref()]
+    for payload in [Some(&route.response), route.alternate_response.as_ref()]
         .into_iter()
         .flatten()
     {

@@ -9,9 +9,9 @@ mod workload;
 
 use prism_spec::JobSpec;
 use prism_spec::limits::{
-    AFTER_MAX, ARGS_MAX, ATTACHED_MAX, CHOICES_MAX, ENV_MAX, FILES_MAX, LABELS_MAX, LEARNED_MAX,
-    LISTED_MAX, PARAMETERS_MAX, PATH_MAX, PIDS_MAX, POINTS_MAX, REPEAT_MAX, RUNNERS_MAX,
-    TASK_TEXT_MAX, VOLUMES_MAX,
+    ADAPTIVE_BEAMS_MAX, AFTER_MAX, ARGS_MAX, ATTACHED_MAX, CHOICES_MAX, ENV_MAX, FILES_MAX,
+    LABELS_MAX, LISTED_MAX, PARAMETERS_MAX, PATH_MAX, PIDS_MAX, POINTS_MAX, REPEAT_MAX,
+    RUNNERS_MAX, TASK_TEXT_MAX, VOLUMES_MAX,
 };
 use serde_json::{Map, Value, json};
 
@@ -335,10 +335,10 @@ fn search() -> Value {
     let hyperband = json!({
         "resource": text(),
         "min": count(1, 1_000_000_000), "max": count(1, 1_000_000_000),
-        "factor": count(2, 16), "passes": count(1, LEARNED_MAX),
+        "factor": count(2, 16), "passes": count(1, ADAPTIVE_BEAMS_MAX),
     });
     let population = json!({
-        "size": count(2, 1_000), "generations": count(1, LEARNED_MAX),
+        "size": count(2, 1_000), "generations": count(1, ADAPTIVE_BEAMS_MAX),
         "mutate": {"type": "array", "items": text()},
     });
     object(
@@ -347,7 +347,7 @@ fn search() -> Value {
             "grid": {"type": "boolean"},
             "list": {"type": "array", "items": {"type": "object", "additionalProperties": true}, "minItems": 1},
             "random": count(1, POINTS_MAX),
-            "bayes": count(1, LEARNED_MAX),
+            "bayes": count(1, ADAPTIVE_BEAMS_MAX),
             "hyperband": object(&["resource", "max"], hyperband),
             "population": object(&["size", "generations"], population),
             "seed": {},

@@ -45,17 +45,17 @@ pub(super) async fn a_fence_that_was_never_granted_is_refused(store: TestedStore
     assert_eq!(read(&store, "b", None).await, None);
 }
 
-pub(super) async fn a_leadership_hears_that_it_was_lost(store: TestedStore) {
+pub(super) async fn a_leader_is_notified_when_it_loses_leadership(store: TestedStore) {
     let mut first = store.lead().await.expect("the store grants a leadership");
     let waiting = tokio::spawn(async move { first.lost().await });
     let mut second = store.lead().await.expect("the store grants another");
     waiting.await.expect("the first leader hears of the second");
-    let still = std::time::Duration::from_millis(1);
-    let lost = tokio::time::timeout(still, second.lost()).await;
+    let short_wait = std::time::Duration::from_millis(1);
+    let lost = tokio::time::timeout(short_wait, second.lost()).await;
     assert!(lost.is_err(), "the latest leadership is not lost");
 }
 
-pub(super) async fn of_racing_leaders_only_the_last_one_writes(store: TestedStore) {
+pub(super) async fn the_last_racing_leader_fences_the_others(store: TestedStore) {
     let mut leaders = Vec::new();
     for _ in 0..8 {
         let store = store.clone();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{TestedStore, WINDOW, keys, lead, put, read, text};
 use prism_store::{Batch, KeyRange, Revision, StoreError};
 
-pub(super) async fn an_empty_store_answers(store: TestedStore) {
+pub(super) async fn an_empty_store_is_readable(store: TestedStore) {
     let status = store.status();
     assert_eq!(status.revision, Revision(0));
     assert_eq!(status.keys, 0);
@@ -18,7 +18,7 @@ pub(super) async fn an_empty_store_answers(store: TestedStore) {
     assert!(page.items.is_empty() && !page.more);
     let ahead = store.get(b"a", Some(Revision(1))).await;
     let expected = StoreError::Ahead {
-        asked: Revision(1),
+        requested: Revision(1),
         latest: Revision(0),
     };
     assert_eq!(ahead, Err(expected));
@@ -45,7 +45,7 @@ pub(super) async fn a_batch_is_one_revision(store: TestedStore) {
     assert_eq!(empty, Ok(Revision(3)), "an empty batch is a commit too");
 }
 
-pub(super) async fn the_last_put_of_a_key_counts(store: TestedStore) {
+pub(super) async fn the_last_put_of_a_key_wins(store: TestedStore) {
     let fence = lead(&store).await;
     let batch = Batch::new()
         .delete("a")
@@ -111,7 +111,7 @@ pub(super) async fn a_page_stays_at_its_revision(store: TestedStore) {
     assert!(!rest.more);
 }
 
-pub(super) async fn old_revisions_show_what_was(store: TestedStore) {
+pub(super) async fn old_revisions_return_historical_values(store: TestedStore) {
     let fence = lead(&store).await;
     put(&store, fence, "a", "1").await;
     put(&store, fence, "b", "2").await;
@@ -135,35 +135,35 @@ pub(super) async fn old_revisions_show_what_was(store: TestedStore) {
 struct TestRng(u64);
 
 impl TestRng {
-    fn roll(&mut self, sides: u64) -> u64 {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        self.0 % sides
+        self.0 % bound
     }
 }
 
 pub(super) async fn random_histories_read_back(store: TestedStore) {
     let fence = lead(&store).await;
-    let mut dice = TestRng(0x5eed_cafe);
+    let mut rng = TestRng(0x5eed_cafe);
     let mut model: Vec<BTreeMap<String, String>> = vec![BTreeMap::new()];
     for n in 1..=300_u64 {
         let mut now = model[model.len() - 1].clone();
         let mut batch = Batch::new();
-        for _ in 0..dice.roll(4) {
-            let key = format!("k{}", dice.roll(12));
+        for _ in 0..rng.below(4) {
+            let key = format!("k{}", rng.below(12));
             now.remove(&key);
             batch = batch.delete(key);
         }
-        for _ in 0..dice.roll(4) {
-            let key = format!("k{}", dice.roll(12));
+        for _ in 0..rng.below(4) {
+            let key = format!("k{}", rng.below(12));
             now.insert(key.clone(), n.to_string());
             batch = batch.put(key, n.to_string());
         }
         store.commit(fence, batch).await.expect("the batch commits");
         model.push(now);
         if n % 50 == 0 {
-            let to = Revision(n - dice.roll(30));
+            let to = Revision(n - rng.below(30));
             store.compact(to).await.expect("the store compacts");
         }
     }
@@ -200,7 +200,7 @@ pub(super) async fn compacted_revisions_are_refused(store: TestedStore) {
         .await
         .expect("the store compacts");
     let expected = StoreError::Compacted {
-        asked: Revision(5),
+        requested: Revision(5),
         oldest: Revision(6),
     };
     assert_eq!(
@@ -228,7 +228,7 @@ pub(super) async fn compacted_revisions_are_refused(store: TestedStore) {
     );
 }
 
-pub(super) async fn the_window_moves_by_itself(store: TestedStore) {
+pub(super) async fn history_is_compacted_automatically(store: TestedStore) {
     let fence = lead(&store).await;
     let revisions = WINDOW.revisions as u64;
     for n in 0..revisions + 50 {

@@ -100,7 +100,7 @@ pub(super) async fn a_watch_sees_only_its_prefix(store: TestedStore) {
     assert_eq!(commits[1].changes[0].value, None);
 }
 
-pub(super) async fn a_slow_watch_is_told(store: TestedStore) {
+pub(super) async fn a_slow_watch_gets_a_compaction_error(store: TestedStore) {
     let fence = lead(&store).await;
     let mut watch = store
         .watch("".into(), Revision(0))
@@ -141,7 +141,7 @@ pub(super) async fn a_watch_from_the_future_is_refused(store: TestedStore) {
     put(&store, fence, "a", "1").await;
     let watch = store.watch("".into(), Revision(2)).await;
     let expected = StoreError::Ahead {
-        asked: Revision(2),
+        requested: Revision(2),
         latest: Revision(1),
     };
     assert_eq!(watch.err(), Some(expected));

@@ -42,7 +42,7 @@ pub(super) fn survey(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
         .map(|pool| FutureCapacity::of(state, pool, now))
         .collect();
     let jobs = waiting_jobs(state);
-    let open = state.nodes().filter(|node| node.is_open());
+    let open = state.nodes().filter(|node| node.is_schedulable());
     let mut free: Vec<(&Node, Resources)> = match jobs.is_empty() {
         true => Vec::new(),
         false => open.map(|node| (node, node.free())).collect(),
@@ -55,8 +55,8 @@ pub(super) fn survey(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
             .or_insert_with(|| headroom(state, namespace));
         let mut tasks = waiting_tasks(job);
         if let Some(quota) = quota {
-            tasks = quota.lanes(job.each(), tasks);
-            quota.take(job.each(), tasks);
+            tasks = quota.lanes(job.task_resources(), tasks);
+            quota.take(job.task_resources(), tasks);
         }
         let left = fill_nodes(&mut free, job, tasks, now);
         if tasks > 0 {
@@ -69,7 +69,7 @@ pub(super) fn survey(state: &State, now: TimeMs) -> Vec<PoolDemand<'_>> {
 fn waiting_jobs(state: &State) -> Vec<&Job> {
     let mut keys = Vec::new();
     // Jobs of one shape have the same `pools`, so other jobs cost nothing here.
-    for alike in state.queued_alike() {
+    for alike in state.queue_by_shape() {
         let first = alike.first().and_then(|(_, id)| state.job(*id));
         if first.is_some_and(|job| {
             state
@@ -88,22 +88,22 @@ fn waiting_jobs(state: &State) -> Vec<&Job> {
 
 pub(super) fn headroom(state: &State, namespace: &Name) -> Option<QuotaHeadroom> {
     let quota = &state.namespace(namespace)?.quota;
-    (!quota.is_unlimited()).then(|| quota.room(&state.usage(namespace)))
+    (!quota.is_unlimited()).then(|| quota.headroom(&state.usage(namespace)))
 }
 
 /// The tasks that could start now, including those queued on a busy node.
 pub(super) fn waiting_tasks(job: &Job) -> u32 {
-    if !job.is_open() {
+    if !job.is_schedulable() {
         return 0;
     }
     let queued_on_nodes = job.counts().placed().saturating_sub(job.lanes_total());
-    (job.startable_len() + queued_on_nodes).min(job.lanes_left())
+    (job.startable_len() + queued_on_nodes).min(job.slots_left())
 }
 
 /// Takes up to `tasks` of the job out of `free`, and returns their number.
 fn take(free: &mut Resources, job: &Job, tasks: u32) -> u32 {
-    let count = job.each().times_in(free, tasks);
-    *free = free.minus(job.each(), count);
+    let count = job.task_resources().times_in(free, tasks);
+    *free = free.minus(job.task_resources(), count);
     count
 }
 
@@ -113,7 +113,7 @@ fn fill_nodes(nodes: &mut [(&Node, Resources)], job: &Job, tasks: u32, now: Time
     for (node, free) in nodes {
         let (record, spec) = (node.record(), job.spec());
         if left > 0
-            && job.each().fits(free)
+            && job.task_resources().fits(free)
             && infeasible_reason(record, spec).is_none()
             && !outlasts(record, spec, now)
         {
@@ -126,7 +126,7 @@ fn fill_nodes(nodes: &mut [(&Node, Resources)], job: &Job, tasks: u32, now: Time
 
 fn fill_pools<'a>(pools: &mut [FutureCapacity<'a>], job: &'a Job, tasks: u32) {
     let can_run = |pool: &PoolRecord| {
-        pool_misfit(pool, job.spec()).is_none() && job.each().fits(&pool.offered())
+        pool_misfit(pool, job.spec()).is_none() && job.task_resources().fits(&pool.offered())
     };
     let mut usable: Vec<_> = pools
         .iter_mut()

@@ -108,13 +108,13 @@ pub fn explain_pools_for_job<'a>(
 
 fn why_not_waiting(state: &State, pool: &PoolRecord, job: &Job) -> &'static str {
     let quota = demand::headroom(state, &job.spec().namespace);
-    if job.is_open() && job.lanes_left() == 0 {
+    if job.is_schedulable() && job.slots_left() == 0 {
         "the job has reached its `concurrency`"
     } else if demand::waiting_tasks(job) == 0 {
         "the job has no task that is waiting for capacity"
-    } else if quota.is_some_and(|quota| quota.lanes(job.each(), 1) == 0) {
+    } else if quota.is_some_and(|quota| quota.lanes(job.task_resources(), 1) == 0) {
         "the namespace's quota allows no more tasks"
-    } else if !job.each().fits(&pool.offered()) {
+    } else if !job.task_resources().fits(&pool.offered()) {
         "the pool's machines are too small for the aggregate"
     } else {
         "more urgent jobs come first"

@@ -190,7 +190,7 @@ impl Review<'_> {
         let why = match infeasible_reason(record, spec) {
             Some(misfit) => misfit.message,
             None if record.state != NodeState::Healthy => "went offline".to_owned(),
-            None if !job.each().fits(&record.capacity) => format!(
+            None if !job.task_resources().fits(&record.capacity) => format!(
                 "offers only {} cpu, {} of memory and {} gpu",
                 record.capacity.cpu, record.capacity.memory, record.capacity.gpu
             ),

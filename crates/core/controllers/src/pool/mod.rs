@@ -96,7 +96,7 @@ pub(crate) fn is_affected_by(change: &Change) -> bool {
             | Change::Job(_)
             | Change::Spec(..)
             | Change::Block { .. }
-            | Change::Lanes { .. }
+            | Change::Slots { .. }
             | Change::Instance(_)
             | Change::Namespace(_)
     )

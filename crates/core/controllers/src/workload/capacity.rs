@@ -73,7 +73,8 @@ impl<'a> PlacementNeed<'a> {
         let name = &self.spec.namespace;
         let usage = self.state.usage(name);
         let namespace = self.state.namespace(name);
-        namespace.is_some_and(|n| self.spec.resources.disk > n.quota.room(&usage).resources.disk)
+        namespace
+            .is_some_and(|n| self.spec.resources.disk > n.quota.headroom(&usage).resources.disk)
     }
 
     fn fits_quota(&self, without: Option<&InstanceRecord>) -> bool {
@@ -83,7 +84,11 @@ impl<'a> PlacementNeed<'a> {
             usage.resources = usage.resources.minus(&old.spec.charged(), 1);
         }
         let namespace = self.state.namespace(name);
-        namespace.is_none_or(|n| self.spec.charged().fits(&n.quota.room(&usage).resources))
+        namespace.is_none_or(|n| {
+            self.spec
+                .charged()
+                .fits(&n.quota.headroom(&usage).resources)
+        })
     }
 
     fn fits_node(&self, node: &Node, without: Option<&InstanceRecord>) -> bool {

@@ -241,7 +241,7 @@ impl PreviewBuilder<'_> {
             .iter()
             .copied()
             .filter_map(required)
-            .find(|node| !node.is_open())
+            .find(|node| !node.is_schedulable())
         {
             self.warn(&format!(
                 "The rollout would wait for node {}, which has the data but accepts no work.",

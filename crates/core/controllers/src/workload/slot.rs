@@ -185,7 +185,7 @@ impl<'a> WorkloadVisit<'a> {
             {
                 let can_resume = match slot.node {
                     Some(node) => stopped.node == Some(node),
-                    None => self.node_of(stopped).is_some_and(Node::is_open),
+                    None => self.node_of(stopped).is_some_and(Node::is_schedulable),
                 };
                 if can_resume && stopped.is_kept() {
                     self.set_desired(stopped, DesiredState::Running);

@@ -84,7 +84,7 @@ impl<'a> UpdateStrategy<'a> {
 
 /// Whether the node could start the spec now, given enough capacity.
 pub(super) fn accepts(node: &Node, spec: &InstanceSpec) -> bool {
-    node.is_open() && instance_misfit(node.record(), spec).is_none()
+    node.is_schedulable() && instance_misfit(node.record(), spec).is_none()
 }
 
 pub(super) fn meets_constraints(node: &Node, spec: &InstanceSpec) -> bool {

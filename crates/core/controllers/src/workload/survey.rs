@@ -188,7 +188,7 @@ impl<'a> WorkloadVisit<'a> {
             .get(self.spec.required_kind())
             .is_some_and(|d| d.error.is_some());
         let may_reopen =
-            (!node.is_open() || has_driver_error) && meets_constraints(node, self.spec);
+            (!node.is_schedulable() || has_driver_error) && meets_constraints(node, self.spec);
         // A revision that excludes the node removes nothing until it has worked elsewhere.
         let is_proven = self.workload.stable_revision == Some(self.workload.revision);
         (may_reopen || !is_proven) && !self.failed_rollout(instance)

@@ -129,7 +129,7 @@ impl TestCluster {
         }));
         self.now = self.now.after(Millis(hours * 3_600_000));
         self.run(Command::Expire(Expiry {
-            room: Bytes(1 << 40),
+            budget: Bytes(1 << 40),
             in_use: [].into(),
             by_age: true,
         }));

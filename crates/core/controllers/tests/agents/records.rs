@@ -1,7 +1,7 @@
 //! Programs, events, namespaces, retention and backups.
 
 use prism_agents::{AgentState, KeyWrite, Payload};
-use prism_state::{BACKUP_PREFIXES, BackupOf, Quota, restore};
+use prism_state::{BACKUP_PREFIXES, BackupSource, Quota, restore};
 
 use super::*;
 
@@ -29,7 +29,7 @@ pub(super) fn restored(old: &TestCluster) -> TestCluster {
     let mut new = TestCluster::new(&[4]);
     new.now = old.now.after(Millis::DAY);
     new.run(Command::Init { cluster: Id(7) });
-    let of = BackupOf {
+    let of = BackupSource {
         cluster: "old".to_owned(),
         revision: 1,
     };

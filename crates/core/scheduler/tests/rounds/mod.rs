@@ -19,7 +19,7 @@ pub fn views(nodes: u32, credits: u32) -> Views {
     (0..nodes).map(|n| (node_id(n), view)).collect()
 }
 
-/// Plans and carries out; every part of a fresh plan is accepted.
+/// Plans and applies one round, and asserts that the whole plan is accepted.
 #[track_caller]
 pub fn round(w: &mut World, views: &Views) -> (u32, Plan) {
     let plan = plan(&w.state, views, &Config::default());
@@ -33,7 +33,7 @@ pub fn round(w: &mut World, views: &Views) -> (u32, Plan) {
                 assert_eq!(job.lanes_on(no), p.lanes, "{p:?}");
             }
             for (job, node) in &plan.recalls {
-                call_back(w, *job, *node);
+                recall(w, *job, *node);
             }
             w.check();
             (accepted, plan)
@@ -42,12 +42,12 @@ pub fn round(w: &mut World, views: &Views) -> (u32, Plan) {
     }
 }
 
-/// The node returns what of the job has not begun there.
-pub fn call_back(w: &mut World, job: JobId, node: NodeId) {
+/// Simulates a node returning the job's unstarted tasks.
+pub fn recall(w: &mut World, job: JobId, node: NodeId) {
     let jobs = w.state.desired_for(node).jobs.into_iter();
-    let held = jobs.filter(|held| held.job == job);
-    let tasks = held.flat_map(|held| {
-        let waiting = held.tasks.into_iter().skip(held.lanes as usize);
+    let assigned = jobs.filter(|assigned| assigned.job == job);
+    let tasks = assigned.flat_map(|assigned| {
+        let waiting = assigned.tasks.into_iter().skip(assigned.lanes as usize);
         waiting.map(move |t| TaskRef {
             job,
             index: t.index,
@@ -58,14 +58,14 @@ pub fn call_back(w: &mut World, job: JobId, node: NodeId) {
     w.ok(Command::Recalled { node, tasks });
 }
 
-/// Every lane of every node ends one task.
-pub fn end_one_per_lane(w: &mut World, nodes: u32, report: &RunReport) {
+/// Finishes one task per concurrency slot on every node.
+pub fn finish_one_per_slot(w: &mut World, nodes: u32, report: &RunReport) {
     for n in 0..nodes {
-        end_one_per_lane_on(w, n, report);
+        finish_one_per_slot_on(w, n, report);
     }
 }
 
-pub fn end_one_per_lane_on(w: &mut World, n: u32, report: &RunReport) {
+pub fn finish_one_per_slot_on(w: &mut World, n: u32, report: &RunReport) {
     let mut results = Vec::new();
     for job in w.state.desired_for(node_id(n)).jobs {
         for t in job.tasks.iter().take(job.lanes as usize) {
@@ -83,7 +83,7 @@ pub fn end_one_per_lane_on(w: &mut World, n: u32, report: &RunReport) {
     });
 }
 
-pub fn lanes(w: &World, job: JobId) -> u32 {
+pub fn slot_count(w: &World, job: JobId) -> u32 {
     w.job(job).lanes_total()
 }
 
@@ -91,10 +91,10 @@ pub fn plan_is_empty(w: &World, views: &Views) -> bool {
     plan(&w.state, views, &Config::default()).is_empty()
 }
 
-/// A job of the random pool: tasks, cores in halves, priority, concurrency, retries.
-pub type Wish = (u32, u32, i32, Option<u32>, u32);
+/// A random job: task count, CPU in half cores, priority, concurrency and retries.
+pub type JobParams = (u32, u32, i32, Option<u32>, u32);
 
-pub fn wish() -> impl Strategy<Value = Wish> {
+pub fn job_params() -> impl Strategy<Value = JobParams> {
     let limit = prop::option::of(1u32..6);
     (1u32..60, 1u32..5, -1i32..2, limit, 0u32..3)
 }

@@ -17,11 +17,11 @@ const IDLE_AFTER_DEFAULT: Millis = Millis(5_000);
 
 pub(crate) fn agent(top: &Cursor<'_>) -> Result<AgentDraft, SpecError> {
     let (name, root) = name(top)?;
-    top.only(
+    top.check_fields(
         "a table of agent fields",
         &[AgentSpec::FIELDS, AgentSpec::PROCESS_FIELDS].concat(),
     )?;
-    let external = top.optional("external", |c| c.truth())? == Some(true);
+    let external = top.optional("external", |c| c.boolean())? == Some(true);
     let instance = Arc::new(instance(top, &root, external)?);
     let spec = AgentSpec {
         name,
@@ -43,7 +43,7 @@ pub(crate) fn agent(top: &Cursor<'_>) -> Result<AgentDraft, SpecError> {
         WorkloadSpec::new(root, 1, instance),
         local,
         files,
-        top.spot(),
+        top.location(),
     )
     .inputs;
     Ok(AgentDraft { spec, inputs })
@@ -68,7 +68,7 @@ fn name(top: &Cursor<'_>) -> Result<(AgentName, Name), SpecError> {
 
 fn instance(top: &Cursor<'_>, name: &Name, external: bool) -> Result<InstanceSpec, SpecError> {
     let kind = if external {
-        top.refuse(
+        top.reject_fields(
             AgentSpec::PROCESS_FIELDS,
             "Prism starts no process for an external agent; remove this field",
         )?;
@@ -162,7 +162,7 @@ fn methods(table: &Cursor<'_>) -> Result<String, SpecError> {
                 "a method name has 1 to {NAME_BYTES_MAX} bytes and no control characters"
             )));
         }
-        method.only(
+        method.check_fields(
             "a table with the schemas `input` and `output`",
             &["input", "output"],
         )?;
@@ -171,7 +171,7 @@ fn methods(table: &Cursor<'_>) -> Result<String, SpecError> {
 }
 
 fn budget(table: &Cursor<'_>) -> Result<Budget, SpecError> {
-    table.only(
+    table.check_fields(
         "a table of limits",
         &["cpu_time", "wall_time", "tokens", "cost"],
     )?;
@@ -183,7 +183,7 @@ fn budget(table: &Cursor<'_>) -> Result<Budget, SpecError> {
         cpu_time: table.optional("cpu_time", time)?,
         wall_time: table.optional("wall_time", time)?,
         tokens: table
-            .optional("tokens", |c| c.whole(1, i64::MAX))?
+            .optional("tokens", |c| c.integer(1, i64::MAX))?
             .map(i64::unsigned_abs),
         cost: table
             .optional("cost", |c| c.number(1e-6, 1e9))?

@@ -62,7 +62,7 @@ pub(super) fn attachments(
             let why = format!(
                 "two secrets set the same header for {host}: remove `host` to pass them as environment variables"
             );
-            return Err(top.need("secrets")?.error(why));
+            return Err(top.require("secrets")?.error(why));
         }
     }
     if isolation == IsolationSpec::None {
@@ -70,7 +70,7 @@ pub(super) fn attachments(
             .network
             .retain(|rule| rule.to != Destination::Internet || rule.ports.is_some());
         if !attached.services.is_empty() {
-            return Err(top.need("services")?.error(
+            return Err(top.require("services")?.error(
                 "an unsandboxed process cannot join the service network; remove `isolation: none`",
             ));
         }
@@ -78,7 +78,7 @@ pub(super) fn attachments(
             .get("network")
             .is_some_and(|c| c.as_text() == Some("none"));
         if is_closed || attached.has_network() {
-            return Err(top.need("isolation")?.error("an unsandboxed process uses the node's network directly: `network`, `publish` and a secret's `host` need a sandbox"));
+            return Err(top.require("isolation")?.error("an unsandboxed process uses the node's network directly: `network`, `publish` and a secret's `host` need a sandbox"));
         }
     }
     Ok(attached)
@@ -111,12 +111,15 @@ fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {
     if let Some(name) = c.as_text() {
         secret.name = name.to_owned();
     } else {
-        c.only(
+        c.check_fields(
             "a name, or a table of name, env, file, host and header",
             &["name", "env", "file", "host", "header"],
         )?;
         secret = SecretUse {
-            name: c.need("name")?.text("a name", limits::PATH_MAX)?.to_owned(),
+            name: c
+                .require("name")?
+                .text("a name", limits::PATH_MAX)?
+                .to_owned(),
             env: field("env", variable)?,
             file: field("file", volumes::place)?,
             host: field("host", origin)?,

@@ -24,7 +24,7 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
     }
     Ok(JobSpec {
         project: Keyed(super::project::project(top, &attached)?),
-        name: top.need(noun)?.name()?,
+        name: top.require(noun)?.name()?,
         namespace: namespace(top)?,
         group: top.get("group").map(|c| c.name()).transpose()?,
         task: task_text(top)?,
@@ -66,8 +66,8 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
 }
 
 pub(super) fn priority(top: &Cursor<'_>) -> Result<i32, SpecError> {
-    let most = i64::from(JobSpec::PRIORITY_MAX);
-    let priority = top.optional("priority", |c| c.whole(-most, most))?;
+    let limit = i64::from(JobSpec::PRIORITY_MAX);
+    let priority = top.optional("priority", |c| c.integer(-limit, limit))?;
     Ok(i32::try_from(priority.unwrap_or(0)).expect("the range was checked"))
 }
 
@@ -85,13 +85,13 @@ fn task_text(top: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("a sentence", limits::TASK_TEXT_MAX * 4)?;
     let length = text.chars().count();
     if length > limits::TASK_TEXT_MAX {
-        let most = limits::TASK_TEXT_MAX;
-        return Err(c.error(format!("{length} characters; the limit is {most}")));
+        let limit = limits::TASK_TEXT_MAX;
+        return Err(c.error(format!("{length} characters; the limit is {limit}")));
     }
     Ok(text.to_owned())
 }
 
-/// `NAME: value` pairs; numbers and truth values as they are written.
+/// Reads `NAME: value` pairs. Numbers and booleans keep their source spelling.
 pub(super) fn env(owner: &Cursor<'_>) -> Result<BTreeMap<String, String>, SpecError> {
     env_allowing(owner, &[], &[])
 }
@@ -107,8 +107,8 @@ pub(super) fn env_allowing(
     };
     let entries = table.entries("a table of variables")?;
     if entries.len() > limits::ENV_MAX {
-        let most = limits::ENV_MAX;
-        return Err(table.error(format!("{} variables; the limit is {most}", entries.len())));
+        let limit = limits::ENV_MAX;
+        return Err(table.error(format!("{} variables; the limit is {limit}", entries.len())));
     }
     let mut env = BTreeMap::new();
     let mut bytes = 0;
@@ -128,17 +128,17 @@ pub(super) fn env_allowing(
         env.insert(entry.key.to_string(), value.to_owned());
     }
     if bytes > limits::ENV_BYTES_MAX {
-        let most = limits::ENV_BYTES_MAX;
+        let limit = limits::ENV_BYTES_MAX;
         return Err(table.error(format!(
-            "{bytes} bytes of names and values; the limit is {most}"
+            "{bytes} bytes of names and values; the limit is {limit}"
         )));
     }
     Ok(env)
 }
 
-/// Whether a text is `[a-zA-Z_][a-zA-Z0-9_]*` of at most so many bytes.
-pub(crate) fn is_identifier(text: &str, most: usize) -> bool {
-    (1..=most).contains(&text.len())
+/// Whether `text` matches `[a-zA-Z_][a-zA-Z0-9_]*` and has at most `limit` bytes.
+pub(crate) fn is_identifier(text: &str, limit: usize) -> bool {
+    (1..=limit).contains(&text.len())
         && !text.starts_with(|c: char| c.is_ascii_digit())
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
 }
@@ -191,27 +191,28 @@ pub(super) fn grace(top: &Cursor<'_>) -> Result<Option<Millis>, SpecError> {
     }
 }
 
-/// Who sends files says when they were changed; in a file that people write they are looked at themselves.
+/// Reads the file modification times of a request. Ignored in spec files, where the times come from
+/// the files themselves.
 fn file_times(top: &Cursor<'_>) -> Result<Vec<TimeMs>, SpecError> {
     let mut times = Vec::new();
     let Some(list) = top.get("file_times").filter(|c| c.request) else {
         return Ok(times);
     };
-    let most = limits::FILES_MAX;
-    list.each("a list of times", "an empty list", most, |c| {
-        let ms = c.whole(0, i64::MAX)?;
+    let limit = limits::FILES_MAX;
+    list.for_each_item("a list of times", "an empty list", limit, |c| {
+        let ms = c.integer(0, i64::MAX)?;
         times.push(TimeMs(u64::try_from(ms).unwrap_or_default()));
         Ok(())
     })?;
     Ok(times)
 }
 
-/// Whether no task may run twice at once. What a plain process leaves behind may outlive it, so that cannot be promised of one.
+/// Reads `single_instance`. It requires isolation, because the children of an unsandboxed process can outlive it.
 fn single_instance(top: &Cursor<'_>, isolation: IsolationSpec) -> Result<bool, SpecError> {
     let Some(c) = top.get("single_instance") else {
         return Ok(false);
     };
-    let on = c.truth()?;
+    let on = c.boolean()?;
     match isolation {
         IsolationSpec::None if on => Err(
             c.error("cannot be used with isolation: none, because children of an unsandboxed process can outlive it")
@@ -222,19 +223,19 @@ fn single_instance(top: &Cursor<'_>, isolation: IsolationSpec) -> Result<bool, S
 
 /// Cores, memory and disk, with their defaults of 1 core and 256 MiB.
 pub(super) fn resources(top: &Cursor<'_>) -> Result<Resources, SpecError> {
-    let usual = Resources {
+    let defaults = Resources {
         cpu: MilliCpu(1_000),
-        memory: limits::MEMORY_USUAL,
+        memory: limits::MEMORY_DEFAULT,
         ..Resources::default()
     };
-    resources_or(top, usual)
+    resources_or(top, defaults)
 }
 
-/// Those of a table; what it does not say is as in `usual`.
-pub(super) fn resources_or(top: &Cursor<'_>, usual: Resources) -> Result<Resources, SpecError> {
+/// Reads the `resources` table, taking omitted fields from `defaults`.
+pub(super) fn resources_or(top: &Cursor<'_>, defaults: Resources) -> Result<Resources, SpecError> {
     match top.get("resources") {
-        Some(table) => resource_table(&table, usual),
-        None => Ok(usual),
+        Some(table) => resource_table(&table, defaults),
+        None => Ok(defaults),
     }
 }
 
@@ -243,7 +244,7 @@ pub(super) fn resource_table(
     table: &Cursor<'_>,
     mut resources: Resources,
 ) -> Result<Resources, SpecError> {
-    table.only(
+    table.check_fields(
         "a table of cpu, memory, disk and gpu",
         &["cpu", "memory", "disk", "gpu"],
     )?;
@@ -253,8 +254,8 @@ pub(super) fn resource_table(
             return Err(c.error("cpu cannot be zero: expected at least 1m"));
         }
         if resources.cpu > limits::CPU_MAX {
-            let most = limits::CPU_MAX;
-            let message = format!("cpu request is too large: expected up to {most} cores");
+            let limit = limits::CPU_MAX;
+            let message = format!("cpu request is too large: expected up to {limit} cores");
             return Err(c.error(message));
         }
     }
@@ -304,7 +305,7 @@ pub(super) fn pids(top: &Cursor<'_>) -> Result<u32, SpecError> {
 fn retries(top: &Cursor<'_>) -> Result<(u32, Backoff), SpecError> {
     let mut backoff = Backoff::default();
     if let Some(c) = top.get("backoff") {
-        c.only(
+        c.check_fields(
             "a table of initial, factor, max and jitter",
             &["initial", "factor", "max", "jitter"],
         )?;
@@ -316,33 +317,33 @@ fn retries(top: &Cursor<'_>) -> Result<(u32, Backoff), SpecError> {
     if !c.is_table() {
         return Ok((c.count(0, JobSpec::RETRIES_MAX)?, backoff));
     }
-    c.only(
+    c.check_fields(
         "a number, or a table of max, initial, factor, max_delay and jitter",
         &["max", "initial", "factor", "max_delay", "jitter"],
     )?;
     read_backoff(&c, "max_delay", &mut backoff)?;
-    Ok((c.need("max")?.count(0, JobSpec::RETRIES_MAX)?, backoff))
+    Ok((c.require("max")?.count(0, JobSpec::RETRIES_MAX)?, backoff))
 }
 
-fn read_backoff(table: &Cursor<'_>, longest: &str, to: &mut Backoff) -> Result<(), SpecError> {
+fn read_backoff(table: &Cursor<'_>, max_key: &str, backoff: &mut Backoff) -> Result<(), SpecError> {
     if let Some(c) = table.get("initial") {
-        to.initial = c.duration()?;
-        to.max = Millis(to.max.0.max(to.initial.0));
+        backoff.initial = c.duration()?;
+        backoff.max = Millis(backoff.max.0.max(backoff.initial.0));
     }
     if let Some(c) = table.get("factor") {
-        to.factor = c.number(1.0, 10.0)?;
+        backoff.factor = c.number(1.0, 10.0)?;
     }
-    if let Some(c) = table.get(longest) {
-        to.max = c.duration()?;
-        if to.max < to.initial {
+    if let Some(c) = table.get(max_key) {
+        backoff.max = c.duration()?;
+        if backoff.max < backoff.initial {
             return Err(c.error(format!(
                 "must not be shorter than the initial delay of {}",
-                to.initial
+                backoff.initial
             )));
         }
     }
     if let Some(c) = table.get("jitter") {
-        to.jitter = c.number(0.0, 1.0)?;
+        backoff.jitter = c.number(0.0, 1.0)?;
     }
     Ok(())
 }
@@ -352,17 +353,17 @@ fn after(top: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
         return Ok(Vec::new());
     };
     if c.as_text().is_some() {
-        return Ok(vec![after_one(&c)?]);
+        return Ok(vec![dependency(&c)?]);
     }
     c.items(
         "a list of job names, job ids or group names",
         limits::AFTER_MAX,
     )?
-    .map(|item| after_one(&item))
+    .map(|item| dependency(&item))
     .collect()
 }
 
-fn after_one(c: &Cursor<'_>) -> Result<String, SpecError> {
+fn dependency(c: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("a name or id", 4_096)?;
     let name = crate::after_target(text);
     if name.starts_with("after") && name.contains(':') {
@@ -384,8 +385,8 @@ pub(super) fn labels(top: &Cursor<'_>) -> Result<Labels, SpecError> {
     };
     let entries = table.entries("a table of labels")?;
     if entries.len() > limits::LABELS_MAX {
-        let most = limits::LABELS_MAX;
-        return Err(table.error(format!("{} labels; the limit is {most}", entries.len())));
+        let limit = limits::LABELS_MAX;
+        return Err(table.error(format!("{} labels; the limit is {limit}", entries.len())));
     }
     let mut labels = Labels::new();
     for entry in entries {

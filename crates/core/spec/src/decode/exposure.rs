@@ -17,7 +17,7 @@ pub(super) fn publish(top: &Cursor<'_>) -> Result<Vec<PublishedPort>, SpecError>
         let mut earlier = ports[..index].iter();
         if let Some(other) = earlier.find(|other| *other == port || other.conflicts_with(port)) {
             let message = format!("{other} and {port} use the same port of the node; change one");
-            return Err(top.need("publish")?.error(message));
+            return Err(top.require("publish")?.error(message));
         }
     }
     Ok(ports)
@@ -35,27 +35,27 @@ pub(super) fn routes(top: &Cursor<'_>) -> Result<Vec<RouteSpec>, SpecError> {
             } else {
                 continue;
             };
-            return Err(top.need("routes")?.error(message));
+            return Err(top.require("routes")?.error(message));
         }
     }
     Ok(routes)
 }
 
 fn route(c: &Cursor<'_>) -> Result<RouteSpec, SpecError> {
-    c.only(
+    c.check_fields(
         "a table with host and port",
         &["host", "path", "port", "tls"],
     )?;
     let route = RouteSpec {
         tls: c.optional("tls", tls)?.unwrap_or_default(),
-        host: host(&c.need("host")?)?,
+        host: host(&c.require("host")?)?,
         path: c.optional("path", path)?.unwrap_or_else(|| "/".to_owned()),
-        port: port(&c.need("port")?)?,
+        port: port(&c.require("port")?)?,
     };
     let is_plain_name = !route.host.starts_with('*') && route.host.parse::<IpAddr>().is_err();
     if route.tls == RouteTls::Auto && !is_plain_name {
         let message = "auto cannot get a certificate for a wildcard or an IP address; use {cert: SECRET, key: SECRET}";
-        return Err(c.need("tls")?.error(message));
+        return Err(c.require("tls")?.error(message));
     }
     Ok(route)
 }
@@ -85,10 +85,10 @@ fn path(c: &Cursor<'_>) -> Result<String, SpecError> {
 fn tls(c: &Cursor<'_>) -> Result<RouteTls, SpecError> {
     const TLS: &str = "auto, off or {cert: SECRET, key: SECRET}";
     if c.is_table() {
-        c.only(TLS, &["cert", "key"])?;
+        c.check_fields(TLS, &["cert", "key"])?;
         return Ok(RouteTls::Secret {
-            cert: secret_name(&c.need("cert")?)?,
-            key: secret_name(&c.need("key")?)?,
+            cert: secret_name(&c.require("cert")?)?,
+            key: secret_name(&c.require("key")?)?,
         });
     }
     match c.scalar(TLS, 64)? {
@@ -114,22 +114,22 @@ pub(super) fn check(top: &Cursor<'_>, spec: &WorkloadSpec) -> Result<(), SpecErr
                 "needs the service network, which a custom kind joins only if it lists `ports`"
             }
         };
-        top.refuse(&["ports", "publish", "routes", "allow_namespaces"], message)?;
+        top.reject_fields(&["ports", "publish", "routes", "allow_namespaces"], message)?;
     }
     for port in &policy.proxy_protocol {
         let mut published = policy.publish.iter();
         if !published.any(|p| p.inside == *port && p.protocol == PortProtocol::Tcp) {
             let message = format!("{port} is not the inside port of a TCP entry of `publish`");
-            return Err(top.need("proxy_protocol")?.error(message));
+            return Err(top.require("proxy_protocol")?.error(message));
         }
     }
     let takes_requests = policy.is_exposed() || service.all_ports || !service.ports.is_empty();
     if let Some(scale) = policy.scale.as_ref().filter(|_| !takes_requests) {
-        let table = top.need("scale")?;
-        table.refuse(&["requests"], "needs `ports`, `publish` or `routes`")?;
+        let table = top.require("scale")?;
+        table.reject_fields(&["requests"], "needs `ports`, `publish` or `routes`")?;
         if scale.min == 0 && scale.queue.is_none() {
             let message = "0 needs `ports`, `publish`, `routes` or `scale.queue`, or nothing could wake the workload; set min: 1";
-            return Err(table.need("min")?.error(message));
+            return Err(table.require("min")?.error(message));
         }
     }
     Ok(())

@@ -8,13 +8,13 @@ use crate::draft::{FileDraft, Program};
 use crate::error::{SpecError, quoted};
 use crate::{limits, paths};
 
-/// Reads `command`, `script` and (where the owner has its own) `files`.
+/// Reads `command`, `script` and, if `own_files` is set, `files`.
 pub(super) fn program(owner: &Cursor<'_>, own_files: bool) -> Result<Program, SpecError> {
     Ok(Program {
         command: owner.get("command").map(|c| command(&c)).transpose()?,
         script: owner.get("script").map(|c| file(&c)).transpose()?,
         files: if own_files { files(owner)? } else { Vec::new() },
-        at: owner.spot(),
+        at: owner.location(),
     })
 }
 
@@ -47,13 +47,13 @@ pub(super) fn arguments(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
         args.push(arg.to_owned());
     }
     if bytes > limits::ARGS_BYTES_MAX {
-        let most = limits::ARGS_BYTES_MAX;
-        return Err(c.error(format!("{bytes} bytes of arguments; the limit is {most}")));
+        let limit = limits::ARGS_BYTES_MAX;
+        return Err(c.error(format!("{bytes} bytes of arguments; the limit is {limit}")));
     }
     Ok(args)
 }
 
-/// The `files` of an owner.
+/// Reads the `files` list of a table.
 pub(super) fn files(owner: &Cursor<'_>) -> Result<Vec<FileDraft>, SpecError> {
     match owner.get("files") {
         None => Ok(Vec::new()),
@@ -77,10 +77,10 @@ pub(super) fn file(c: &Cursor<'_>) -> Result<FileDraft, SpecError> {
             path: path_of(c)?,
             mode: None,
             content: None,
-            at: c.spot(),
+            at: c.location(),
         });
     }
-    c.only(
+    c.check_fields(
         "a path, or a table of path, mode and content",
         &["path", "mode", "content", "content_base64"],
     )?;
@@ -91,69 +91,71 @@ pub(super) fn file(c: &Cursor<'_>) -> Result<FileDraft, SpecError> {
         ));
     }
     Ok(FileDraft {
-        path: path_of(&c.need("path")?)?,
+        path: path_of(&c.require("path")?)?,
         mode: c.get("mode").map(|m| mode(&m, 0o777)).transpose()?,
         content,
-        at: c.spot(),
+        at: c.location(),
     })
 }
 
-/// A path beneath the spec's own directory.
+/// Reads a path, which must be inside the spec's directory.
 pub(super) fn path_of(c: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("a path", usize::MAX)?;
-    let is_elsewhere = text.starts_with('/') || text.split('/').any(|part| part == "..");
-    let more = match is_elsewhere && c.spot().field.starts_with("files") {
+    let is_outside = text.starts_with('/') || text.split('/').any(|part| part == "..");
+    let hint = match is_outside && c.location().field.starts_with("files") {
         true => "; use `volumes` to mount paths outside this directory",
         false => "",
     };
     let cause = (text == "/dev/stdin").then_some(crate::SpecCause::StdinPath);
-    paths::clean(text).map_err(|m| c.error(m + more).with_cause(cause))
+    paths::clean(text).map_err(|m| c.error(m + hint).with_cause(cause))
 }
 
 fn content(c: &Cursor<'_>) -> Result<Option<Vec<u8>>, SpecError> {
     match (c.get("content"), c.get("content_base64")) {
         (None, None) => Ok(None),
         (Some(_), Some(_)) => Err(c.error("content and content_base64 cannot be combined")),
-        // A NUL is no trouble in a file, so this does not go through `text`.
-        (Some(text), None) => match fits(&text, text.text_len()).map(|()| text.long_text())? {
-            Some(content) => Ok(Some(content.into_owned().into_bytes())),
-            None => text.text("a string", 0).map(|_| None),
-        },
-        (None, Some(coded)) => {
-            fits(&coded, coded.text_len() / 4 * 3)?;
-            let text = match coded.long_text() {
+        // File contents may contain NUL, which `Cursor::text` would reject.
+        (Some(text), None) => {
+            match check_size(&text, text.text_len()).map(|()| text.long_text())? {
+                Some(content) => Ok(Some(content.into_owned().into_bytes())),
+                None => text.text("a string", 0).map(|_| None),
+            }
+        }
+        (None, Some(encoded)) => {
+            check_size(&encoded, encoded.text_len() / 4 * 3)?;
+            let text = match encoded.long_text() {
                 Some(text) => text,
-                None => coded.text("a base64 string", usize::MAX)?.into(),
+                None => encoded.text("a base64 string", usize::MAX)?.into(),
             };
             let bytes = STANDARD
                 .decode(&*text)
-                .map_err(|e| coded.error(format!("invalid base64: {e}")))?;
+                .map_err(|e| encoded.error(format!("invalid base64: {e}")))?;
             Ok(Some(bytes))
         }
     }
 }
 
-/// Refuses a content that is larger than all of a job's may be, before it is copied.
-fn fits(c: &Cursor<'_>, bytes: usize) -> Result<(), SpecError> {
-    let most = limits::CONTENTS_MAX;
-    match u64::try_from(bytes).is_ok_and(|n| n <= most + 3) {
+/// Rejects content that exceeds the total limit for a job, before it is copied.
+fn check_size(c: &Cursor<'_>, bytes: usize) -> Result<(), SpecError> {
+    let limit = limits::CONTENTS_MAX;
+    match u64::try_from(bytes).is_ok_and(|n| n <= limit + 3) {
         true => Ok(()),
         false => Err(c.error(format!(
             "{bytes} bytes; inline files are limited to {} MiB in total: upload larger ones with POST /api/v1/contents and list them in trees",
-            most >> 20
+            limit >> 20
         ))),
     }
 }
 
 /// Permission bits, always in octal: `"0755"`, `755`, `0o755`.
-pub(super) fn mode(c: &Cursor<'_>, most: u32) -> Result<u32, SpecError> {
+pub(super) fn mode(c: &Cursor<'_>, limit: u32) -> Result<u32, SpecError> {
     let text = c.scalar("permission bits in octal, such as \"0755\"", 16)?;
     let digits = text.strip_prefix("0o").unwrap_or(text);
-    let plain = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
+    let all_digits = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
     match u32::from_str_radix(digits, 8) {
-        Ok(mode) if plain && mode <= most => Ok(mode),
+        Ok(mode) if all_digits && mode <= limit => Ok(mode),
         _ => Err(c.error(format!(
-            "{} is not a mode: expected permission bits in octal, from \"0000\" to \"{most:04o}\"",
+            "{} is not a mode: expected permission bits in octal, from \"0000\" to \"{limit:04o}\"",
             quoted(text)
         ))),
     }

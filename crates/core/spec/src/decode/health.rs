@@ -36,7 +36,7 @@ pub(super) fn health(top: &Cursor<'_>) -> Result<Option<HealthCheck>, SpecError>
 }
 
 fn check(table: &Cursor<'_>) -> Result<HealthCheck, SpecError> {
-    table.only("none, or a table with http, tcp or command", FIELDS)?;
+    table.check_fields("none, or a table with http, tcp or command", FIELDS)?;
     let mut check = HealthCheck::new(probe(table)?);
     if let Some(c) = table.get("interval") {
         check.interval = period(&c)?;
@@ -59,10 +59,10 @@ fn probe(table: &Cursor<'_>) -> Result<HealthProbe, SpecError> {
     match (table.get("http"), table.get("tcp"), table.get("command")) {
         (Some(c), None, None) => Ok(HealthProbe::Http {
             path: http_path(&c)?,
-            port: port(&table.need("port")?)?,
+            port: port(&table.require("port")?)?,
         }),
         (None, Some(c), None) if c.is_true() => Ok(HealthProbe::Tcp {
-            port: port(&table.need("port")?)?,
+            port: port(&table.require("port")?)?,
         }),
         (None, Some(c), None) => match (port(&c)?, table.get("port")) {
             (_, Some(extra)) => Err(extra.error("`tcp` already sets the port; remove `port`")),

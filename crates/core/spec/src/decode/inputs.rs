@@ -4,7 +4,7 @@ use super::attachments::each;
 use super::volumes::place;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::paths::{base, is_within};
+use crate::paths::{basename, is_within};
 use crate::{Attachments, BucketInput, is_object_key, limits};
 
 pub(super) fn inputs(
@@ -20,10 +20,10 @@ pub(super) fn inputs(
             .find(|other| is_within(at, other) || is_within(other, at))
         {
             let message = format!("the mount paths {at} and {other} overlap: set a different `at`");
-            return Err(top.need("inputs")?.error(message));
+            return Err(top.require("inputs")?.error(message));
         }
         if mounts.len() >= limits::VOLUMES_MAX {
-            return Err(top.need("inputs")?.error(format!(
+            return Err(top.require("inputs")?.error(format!(
                 "more than {} inputs and volumes: select several objects with a key that ends in /",
                 limits::VOLUMES_MAX
             )));
@@ -36,8 +36,8 @@ pub(super) fn inputs(
 fn input(c: &Cursor<'_>) -> Result<BucketInput, SpecError> {
     const EXPECTED: &str = "a key, or a table of key and at";
     let key = if c.is_table() {
-        c.only(EXPECTED, &["key", "at"])?;
-        c.need("key")?.scalar("a key", limits::PATH_MAX)?
+        c.check_fields(EXPECTED, &["key", "at"])?;
+        c.require("key")?.scalar("a key", limits::PATH_MAX)?
     } else {
         c.scalar(EXPECTED, limits::PATH_MAX)?
     };
@@ -54,6 +54,6 @@ fn input(c: &Cursor<'_>) -> Result<BucketInput, SpecError> {
         .transpose()?;
     Ok(BucketInput {
         key: key.to_owned(),
-        at: place(at.unwrap_or(base(name))).map_err(|why| c.error(why))?,
+        at: place(at.unwrap_or(basename(name))).map_err(|why| c.error(why))?,
     })
 }

@@ -64,7 +64,7 @@ const FIELDS: &[&str] = &[
 ];
 
 pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
-    top.only("a table with a top-level job: key", FIELDS)?;
+    top.check_fields("a table with a top-level job: key", FIELDS)?;
     let spec = common::base(top, "job")?;
     let schedule = top.optional("schedule", super::schedule::schedule)?;
     let mut program = files::program(top, false)?;
@@ -86,43 +86,43 @@ pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     })
 }
 
-fn work(top: &Cursor<'_>, own: &Program, repeat: u32) -> Result<WorkDraft, SpecError> {
+fn work(top: &Cursor<'_>, job_program: &Program, repeat: u32) -> Result<WorkDraft, SpecError> {
     match (top.get("array"), top.get("tasks"), top.get("map")) {
 (None, None, None) => Ok(WorkDraft::Array { count: repeat.max(1) }),
-_ if repeat > 0 => Err(top.need("repeat")?.error("`repeat` applies to a single command; to run several inputs with several seeds, write a sweep with the inputs in its `space`")),
+_ if repeat > 0 => Err(top.require("repeat")?.error("`repeat` applies to a single command; to run several inputs with several seeds, write a sweep with the inputs in its `space`")),
         (Some(c), None, None) => Ok(WorkDraft::Array {
             count: c.count(1, JobSpec::TASKS_MAX)?,
         }),
-        (None, Some(c), None) => tasks(&c, own),
+        (None, Some(c), None) => tasks(&c, job_program),
         (None, None, Some(c)) => map(&c).map(WorkDraft::Map),
         _ => Err(top.error("expected only one of array, tasks and map")),
     }
 }
 
-fn tasks(list: &Cursor<'_>, own: &Program) -> Result<WorkDraft, SpecError> {
+fn tasks(list: &Cursor<'_>, job_program: &Program) -> Result<WorkDraft, SpecError> {
     let mut tasks = Vec::new();
     let mut bytes = 0usize;
-    let inherited = own.command.as_deref().map_or(256, size);
-    list.each(
+    let inherited = job_program.command.as_deref().map_or(256, command_bytes);
+    list.for_each_item(
         "a list of tasks",
         "the list is empty: expected at least one task",
         limits::LISTED_MAX,
         |c| {
-            c.only(
+            c.check_fields(
                 "a table of name, command and env",
                 &["name", "command", "env"],
             )?;
             let command = c.get("command").map(|n| files::command(&n)).transpose()?;
-            if command.is_none() && own.is_empty() {
+            if command.is_none() && job_program.is_empty() {
                 return Err(c.error("\"command\" is missing, and the job has no default command"));
             }
             let env = common::env(c)?;
             let vars = env.iter().map(|(k, v)| k.len() + v.len() + 100);
-            bytes += 80 + command.as_deref().map_or(inherited, size) + vars.sum::<usize>();
+            bytes += 80 + command.as_deref().map_or(inherited, command_bytes) + vars.sum::<usize>();
             if bytes > limits::TASKS_BYTES_MAX {
-                let most = limits::TASKS_BYTES_MAX >> 20;
+                let max_mib = limits::TASKS_BYTES_MAX >> 20;
                 return Err(c.error(format!(
-                    "the task list is larger than {most} MiB: use array or map, or split the job"
+                    "the task list is larger than {max_mib} MiB: use array or map, or split the job"
                 )));
             }
             tasks.push(ListedTask {
@@ -136,19 +136,19 @@ fn tasks(list: &Cursor<'_>, own: &Program) -> Result<WorkDraft, SpecError> {
     Ok(WorkDraft::List { tasks })
 }
 
-/// About what a command takes in memory, in bytes.
-fn size(command: &[String]) -> usize {
+/// Estimates a command's memory use in bytes.
+fn command_bytes(command: &[String]) -> usize {
     16 + command
         .iter()
         .map(|arg| 24 + 16 + arg.len().max(16))
         .sum::<usize>()
 }
 
-/// A path of a file of lines, `{file: path}`, or `{lines: [...]}`.
+/// Reads `map`: the path of a file of lines, `{file: path}`, or `{lines: [...]}`.
 fn map(c: &Cursor<'_>) -> Result<MapDraft, SpecError> {
     let what = "a path, {file: path} or {lines: [...]}";
     if c.as_text().is_none() {
-        c.only(what, &["file", "lines"])?;
+        c.check_fields(what, &["file", "lines"])?;
         if let Some(list) = c.get("lines") {
             if c.get("file").is_some() {
                 return Err(c.error("file and lines cannot be combined"));
@@ -156,12 +156,12 @@ fn map(c: &Cursor<'_>) -> Result<MapDraft, SpecError> {
             return lines(&list);
         }
     }
-    let holder = if c.is_table() {
-        Some(c.need("file")?)
+    let file_field = if c.is_table() {
+        Some(c.require("file")?)
     } else {
         None
     };
-    let file = holder.as_ref().unwrap_or(c);
+    let file = file_field.as_ref().unwrap_or(c);
     if c.request {
         return Err(file.error(
             "the server cannot read files on your machine; send the lines as {lines: [...]}",
@@ -171,13 +171,13 @@ fn map(c: &Cursor<'_>) -> Result<MapDraft, SpecError> {
         path: files::path_of(file)?,
         mode: None,
         content: None,
-        at: file.spot(),
+        at: file.location(),
     }))
 }
 
 fn lines(list: &Cursor<'_>) -> Result<MapDraft, SpecError> {
     let mut lines = Lines::default();
-    list.each(
+    list.for_each_item(
         "a list of strings",
         "no lines: expected at least one",
         limits::LISTED_MAX,
@@ -192,5 +192,5 @@ fn lines(list: &Cursor<'_>) -> Result<MapDraft, SpecError> {
             }
         },
     )?;
-    Ok(MapDraft::Lines(lines.fit()))
+    Ok(MapDraft::Lines(lines.shrunk()))
 }

@@ -48,9 +48,9 @@ pub(super) fn kind(
     const TABLE: &str = "a table of workload fields";
     match top.optional("kind", |c| kind_name(c, custom_kinds))? {
         Some(kind) if !BUILT_IN.contains(&kind.as_str()) => {
-            top.only(TABLE, &[shared_fields, CUSTOM_FIELDS].concat())?;
+            top.check_fields(TABLE, &[shared_fields, CUSTOM_FIELDS].concat())?;
             if let Some(update) = top.get("update") {
-                update.refuse(&["before"], "a custom kind cannot run a command")?;
+                update.reject_fields(&["before"], "a custom kind cannot run a command")?;
             }
             let config = config(top)?;
             Ok(KindSpec::Custom(CustomSpec { kind, config }))
@@ -65,7 +65,7 @@ pub(super) fn kind(
                 MICROVM_FIELDS,
                 vm::FIELDS,
             ];
-            top.only(TABLE, &fields.concat())?;
+            top.check_fields(TABLE, &fields.concat())?;
             built_in(
                 top,
                 name.as_deref()
@@ -87,37 +87,37 @@ fn kind_name(c: &Cursor<'_>, custom_kinds: &BTreeSet<String>) -> Result<String, 
 /// Without a `name`, the kind depends on whether there is an image.
 pub(super) fn built_in(top: &Cursor<'_>, name: Option<&str>) -> Result<KindSpec, SpecError> {
     if name != Some(DockerSpec::KIND) {
-        top.refuse(DOCKER_FIELDS, "this field needs kind: docker")?;
+        top.reject_fields(DOCKER_FIELDS, "this field needs kind: docker")?;
     }
     if name != Some(MicroVmSpec::KIND) {
-        top.refuse(MICROVM_FIELDS, "this field needs kind: microvm")?;
+        top.reject_fields(MICROVM_FIELDS, "this field needs kind: microvm")?;
     }
     if name == Some(VmSpec::KIND) {
         let mut refused = [BUILT_IN_FIELDS, IMAGE_FIELDS, options::FIELDS].concat();
         refused.retain(|field| !vm::CONTAINER_FIELDS.contains(field));
-        top.refuse(&refused, "a VM boots its own operating system; configure it with `cloud_init`, or use kind: microvm")?;
+        top.reject_fields(&refused, "a VM boots its own operating system; configure it with `cloud_init`, or use kind: microvm")?;
         return vm::vm(top).map(KindSpec::Vm);
     }
-    top.refuse(
+    top.reject_fields(
         &["networks"],
         "this field needs kind: vm; for outbound access, use `network`",
     )?;
-    top.refuse(vm::FIELDS, "this field needs kind: vm")?;
+    top.reject_fields(vm::FIELDS, "this field needs kind: vm")?;
     let pids = top
         .optional("pids", |c| c.count(1, limits::PIDS_MAX))?
         .unwrap_or(limits::WORKLOAD_PIDS_DEFAULT);
     match (name, common::image(top)?) {
         (Some(MicroVmSpec::KIND), image) => microvm(top, image, pids),
         (None | Some(ProcessSpec::KIND), ImageRef::Host) => {
-            top.refuse(IMAGE_FIELDS, "this field needs an `image`")?;
+            top.reject_fields(IMAGE_FIELDS, "this field needs an `image`")?;
             let program = program(top, false)?;
             Ok(KindSpec::Process(ProcessSpec { program, pids }))
         }
-        (Some(name), ImageRef::Host) => Err(top.need("kind")?.error(format!(
+        (Some(name), ImageRef::Host) => Err(top.require("kind")?.error(format!(
             "{name} needs an `image`; use kind: process to run on the host's /usr"
         ))),
         (Some(ProcessSpec::KIND), _) => Err(top
-            .need("image")?
+            .require("image")?
             .error("a process runs on the host's /usr; use kind: container to run an image")),
         (Some(DockerSpec::KIND), ImageRef::Named(image)) => docker(top, image, pids),
         (_, image) => Ok(KindSpec::Container(ContainerSpec {
@@ -132,10 +132,10 @@ pub(super) fn built_in(top: &Cursor<'_>, name: Option<&str>) -> Result<KindSpec,
 fn microvm(top: &Cursor<'_>, image: ImageRef, pids: u32) -> Result<KindSpec, SpecError> {
     let has_image = image != ImageRef::Host;
     if !has_image {
-        top.refuse(IMAGE_FIELDS, "this field needs an `image`")?;
+        top.reject_fields(IMAGE_FIELDS, "this field needs an `image`")?;
     }
-    if top.optional("init", |c| c.truth())? == Some(false) {
-        top.refuse(
+    if top.optional("init", |c| c.boolean())? == Some(false) {
+        top.reject_fields(
             &["init"],
             "Prism's init is always process 1 in a microVM; remove this field",
         )?;
@@ -145,7 +145,7 @@ fn microvm(top: &Cursor<'_>, image: ImageRef, pids: u32) -> Result<KindSpec, Spe
     if monitor == Some(MonitorChoice::Firecracker) {
         let volumes = super::attachments::each(top, "volumes", |_| Ok(()))?;
         if !has_image || !volumes.is_empty() {
-            top.refuse(&["monitor"], "Firecracker has no virtiofs, which `volumes` and `image: host` need; remove `monitor`")?;
+            top.reject_fields(&["monitor"], "Firecracker has no virtiofs, which `volumes` and `image: host` need; remove `monitor`")?;
         }
     }
     Ok(KindSpec::MicroVm(MicroVmSpec {
@@ -162,13 +162,17 @@ fn microvm(top: &Cursor<'_>, image: ImageRef, pids: u32) -> Result<KindSpec, Spe
 
 fn docker(top: &Cursor<'_>, image: String, pids: u32) -> Result<KindSpec, SpecError> {
     let message = "a Docker container uses the engine's bridge network, which Prism does not filter; remove this field or use kind: container";
-    top.refuse(&["network"], message)?;
-    super::attachments::each(top, "secrets", |secret| secret.refuse(&["host"], message))?;
+    top.reject_fields(&["network"], message)?;
+    super::attachments::each(top, "secrets", |secret| {
+        secret.reject_fields(&["host"], message)
+    })?;
     Ok(KindSpec::Docker(DockerSpec {
         image,
         program: program(top, true)?,
         pids,
-        privileged: top.optional("privileged", |c| c.truth())?.unwrap_or(false),
+        privileged: top
+            .optional("privileged", |c| c.boolean())?
+            .unwrap_or(false),
         // The kernel's range for `cpu.shares`.
         cpu_shares: top.optional("cpu_shares", |c| c.count(2, 262_144))?,
         host: DockerHostOptions::default(),

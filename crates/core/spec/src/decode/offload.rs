@@ -11,17 +11,17 @@ pub(super) fn rules(top: &Cursor<'_>) -> Result<OffloadRules, SpecError> {
         cluster: top.optional("cluster", |c| c.name())?,
         overflow: top.optional("overflow", overflow)?,
         rerun_after: top.optional("rerun_after", |c| c.duration())?,
-        export_secrets: top.optional("export_secrets", |c| c.truth())? == Some(true),
+        export_secrets: top.optional("export_secrets", |c| c.boolean())? == Some(true),
     };
     if rules.rerun_after.is_some() && top.get("single_instance").is_some_and(|c| c.is_true()) {
         let why = "cannot be combined with `single_instance`, because the silent cluster may still run the job";
-        return Err(top.need("rerun_after")?.error(why));
+        return Err(top.require("rerun_after")?.error(why));
     }
     Ok(rules)
 }
 
 fn overflow(c: &Cursor<'_>) -> Result<OverflowRule, SpecError> {
-    c.only("a table of clusters and after", &["clusters", "after"])?;
+    c.check_fields("a table of clusters and after", &["clusters", "after"])?;
     let clusters = names(c, "clusters")?;
     if clusters.is_empty() {
         return Err(c.error("expected `clusters`, with at least one name or \"*\""));

@@ -64,7 +64,7 @@ pub(super) fn options(top: &Cursor<'_>, kind: &KindSpec) -> Result<ContainerOpti
 }
 
 fn flag(table: &Cursor<'_>, field: &str) -> Result<bool, SpecError> {
-    Ok(table.optional(field, |c| c.truth())?.unwrap_or(false))
+    Ok(table.optional(field, |c| c.boolean())?.unwrap_or(false))
 }
 
 fn name(c: &Cursor<'_>, most: usize) -> Result<String, SpecError> {
@@ -93,8 +93,8 @@ fn extra_host(c: &Cursor<'_>) -> Result<(String, String), SpecError> {
 
 fn tmpfs(c: &Cursor<'_>, kind: &KindSpec) -> Result<TmpfsMount, SpecError> {
     let path = if c.is_table() {
-        c.only("a table", &["at", "size", "mode", "uid", "gid", "exec"])?;
-        c.need("at")?
+        c.check_fields("a table", &["at", "size", "mode", "uid", "gid", "exec"])?;
+        c.require("at")?
     } else {
         *c
     };
@@ -131,12 +131,12 @@ fn ulimits(table: &Cursor<'_>) -> Result<BTreeMap<String, UlimitRange>, SpecErro
 
 fn ulimit(c: &Cursor<'_>) -> Result<UlimitRange, SpecError> {
     let (soft, hard) = if c.is_table() {
-        c.only("a table", &["soft", "hard"])?;
-        (c.need("soft")?, c.need("hard")?)
+        c.check_fields("a table", &["soft", "hard"])?;
+        (c.require("soft")?, c.require("hard")?)
     } else {
         (*c, *c)
     };
-    let (soft, hard) = (soft.whole(-1, i64::MAX)?, hard.whole(-1, i64::MAX)?);
+    let (soft, hard) = (soft.integer(-1, i64::MAX)?, hard.integer(-1, i64::MAX)?);
     if hard != -1 && (soft == -1 || soft > hard) {
         return Err(c.error(format!("soft ({soft}) must not exceed hard ({hard})")));
     }

@@ -12,7 +12,7 @@ pub(super) fn rules(top: &Cursor<'_>) -> Result<PlacementRules, SpecError> {
         constraints: top
             .optional("constraints", constraints)?
             .unwrap_or_default(),
-        preempt: top.optional("preempt", |c| c.truth())?.unwrap_or(false),
+        preempt: top.optional("preempt", |c| c.boolean())?.unwrap_or(false),
     })
 }
 
@@ -32,8 +32,8 @@ fn constraints(table: &Cursor<'_>) -> Result<Vec<Constraint>, SpecError> {
         let key = common::label_key(&c, &entry.key)?;
         let negated = c.is_table();
         let values = if negated {
-            c.only("a table", &["not"])?;
-            values(&c.need("not")?)?
+            c.check_fields("a table", &["not"])?;
+            values(&c.require("not")?)?
         } else {
             values(&c)?
         };

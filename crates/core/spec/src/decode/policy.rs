@@ -21,13 +21,13 @@ const UPDATE_FIELDS: &[&str] = &[
 pub(super) fn policy(top: &Cursor<'_>) -> Result<WorkloadPolicy, SpecError> {
     let per_node = top.get("replicas").and_then(|c| c.as_text()) == Some("per_node");
     if per_node {
-        top.refuse(
+        top.reject_fields(
             &["spread", "scale", "colocate"],
             "cannot be combined with replicas: per_node",
         )?;
     }
     if top.get("colocate").is_some() {
-        top.refuse(
+        top.reject_fields(
             &["spread"],
             "cannot spread replicas that must share one node; remove `spread`",
         )?;
@@ -75,7 +75,7 @@ pub(super) fn replicas(
 }
 
 fn update(table: &Cursor<'_>) -> Result<UpdatePolicy, SpecError> {
-    table.only("a table of update settings", UPDATE_FIELDS)?;
+    table.check_fields("a table of update settings", UPDATE_FIELDS)?;
     let defaults = UpdatePolicy::default();
     let count = |field: &str| table.optional(field, |c| c.count(0, REPLICAS_MAX));
     let duration = |field: &str| table.optional(field, |c| c.duration());
@@ -87,18 +87,18 @@ fn update(table: &Cursor<'_>) -> Result<UpdatePolicy, SpecError> {
         min_healthy: duration("min_healthy")?.unwrap_or(defaults.min_healthy),
         deadline: duration("deadline")?.unwrap_or(defaults.deadline),
         rollback: table
-            .optional("rollback", |c| c.truth())?
+            .optional("rollback", |c| c.boolean())?
             .unwrap_or(defaults.rollback),
         drain: duration("drain")?,
     };
     if update.drain > Some(DRAIN_MAX) {
         return Err(table
-            .need("drain")?
+            .require("drain")?
             .error(format!("must not be longer than {DRAIN_MAX}")));
     }
     if update.max_surge == 0 && update.order == Some(UpdateOrder::StartFirst) {
         return Err(table
-            .need("max_surge")?
+            .require("max_surge")?
             .error("must be at least 1 with order: start-first"));
     }
     if update.deadline <= update.min_healthy {
@@ -121,7 +121,7 @@ fn order(c: &Cursor<'_>) -> Result<UpdateOrder, SpecError> {
 }
 
 fn scale(table: &Cursor<'_>) -> Result<ScalePolicy, SpecError> {
-    table.only(
+    table.check_fields(
         "a table with max, and cpu, requests or queue",
         &["min", "max", "cpu", "requests", "queue", "cooldown", "idle"],
     )?;
@@ -135,7 +135,7 @@ fn scale(table: &Cursor<'_>) -> Result<ScalePolicy, SpecError> {
         min,
         cpu: table.optional("cpu", |c| c.count(1, 100))?,
         queue: table.optional("queue", queue)?,
-        max: table.need("max")?.count(min.max(1), REPLICAS_MAX)?,
+        max: table.require("max")?.count(min.max(1), REPLICAS_MAX)?,
         cooldown,
         requests: table.optional("requests", |c| c.count(1, u32::MAX))?,
         idle: table
@@ -147,15 +147,15 @@ fn scale(table: &Cursor<'_>) -> Result<ScalePolicy, SpecError> {
         return Err(table.error("expected a target to scale by: add `cpu`, `requests` or `queue`"));
     }
     if min > 0 {
-        table.refuse(&["idle"], "applies only to scaling to zero; set min: 0")?;
+        table.reject_fields(&["idle"], "applies only to scaling to zero; set min: 0")?;
     }
     Ok(scale)
 }
 
 fn queue(table: &Cursor<'_>) -> Result<QueueTarget, SpecError> {
-    table.only("a table of job and per_replica", &["job", "per_replica"])?;
+    table.check_fields("a table of job and per_replica", &["job", "per_replica"])?;
     Ok(QueueTarget {
-        job: table.need("job")?.name()?,
+        job: table.require("job")?.name()?,
         per_replica: table
             .optional("per_replica", |c| c.count(1, u32::MAX))?
             .unwrap_or(1),

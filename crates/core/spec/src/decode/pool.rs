@@ -44,8 +44,8 @@ const DURATION_MAX: Millis = Millis(30 * 24 * HOUR);
 const SCRIPT_MAX: usize = 8 << 10;
 
 pub(crate) fn pool(top: &Cursor<'_>) -> Result<PoolSpec, SpecError> {
-    top.only("a table with a top-level pool: key", FIELDS)?;
-    let name = top.need("pool")?.name()?;
+    top.check_fields("a table with a top-level pool: key", FIELDS)?;
+    let name = top.require("pool")?.name()?;
     let provider = provider::provider(top)?;
     // A Slurm job can wait in the queue for hours, and is listed at once.
     let (join_timeout, listing_delay) = match provider {
@@ -56,9 +56,9 @@ pub(crate) fn pool(top: &Cursor<'_>) -> Result<PoolSpec, SpecError> {
     Ok(PoolSpec {
         name,
         provider,
-        machine: machine(&top.need("machine")?)?,
+        machine: machine(&top.require("machine")?)?,
         labels: common::labels(top)?,
-        max: top.need("max")?.count(0, PoolSpec::MACHINES_MAX)?,
+        max: top.require("max")?.count(0, PoolSpec::MACHINES_MAX)?,
         idle_timeout: duration(top, "idle_timeout", 5 * MINUTE)?,
         max_lifetime: duration(top, "max_lifetime", 12 * HOUR)?,
         join_timeout: duration(top, "join_timeout", join_timeout)?,
@@ -75,12 +75,12 @@ pub(crate) fn pool(top: &Cursor<'_>) -> Result<PoolSpec, SpecError> {
 }
 
 fn machine(table: &Cursor<'_>) -> Result<Resources, SpecError> {
-    table.only("a table of cpu, memory and gpu", &["cpu", "memory", "gpu"])?;
+    table.check_fields("a table of cpu, memory and gpu", &["cpu", "memory", "gpu"])?;
     let machine = common::resource_table(table, Resources::default())?;
-    table.need("cpu")?;
-    table.need("memory")?;
+    table.require("cpu")?;
+    table.require("memory")?;
     if !machine.gpu.0.is_multiple_of(prism_types::MilliGpu::ONE.0) {
-        return Err(table.need("gpu")?.error("expected whole GPUs"));
+        return Err(table.require("gpu")?.error("expected whole GPUs"));
     }
     Ok(machine)
 }
@@ -109,7 +109,7 @@ fn default_worker() -> PoolWorkerSpec {
 }
 
 fn worker(table: &Cursor<'_>) -> Result<PoolWorkerSpec, SpecError> {
-    table.only("a table of worker settings", WORKER_FIELDS)?;
+    table.check_fields("a table of worker settings", WORKER_FIELDS)?;
     let default = default_worker();
     let script = |c: &Cursor<'_>| Ok(c.scalar("shell commands", SCRIPT_MAX)?.to_owned());
     Ok(PoolWorkerSpec {

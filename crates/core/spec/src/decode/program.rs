@@ -12,26 +12,26 @@ pub(super) fn program(top: &Cursor<'_>, has_image: bool) -> Result<ProgramSpec, 
         entrypoint: top.optional("entrypoint", entrypoint)?,
         command: match has_image {
             true => top.optional("command", image_command)?,
-            false => Some(files::command(&top.need("command")?)?),
+            false => Some(files::command(&top.require("command")?)?),
         },
         args: top.optional("args", files::arguments)?,
         user: top.optional("user", user)?,
         workdir: top.optional("workdir", workdir)?,
         stop_signal: top.optional("stop_signal", signal)?,
-        init: top.optional("init", |c| c.truth())?,
+        init: top.optional("init", |c| c.boolean())?,
         ignore_image_health: has_image && health::is_disabled(top),
-        ignore_image_volumes: top.optional("image_volumes", |c| c.truth())? == Some(false),
+        ignore_image_volumes: top.optional("image_volumes", |c| c.boolean())? == Some(false),
         ..ProgramSpec::default()
     };
     if top.get("command").is_some_and(|c| !c.is_list()) {
-        top.refuse(
+        top.reject_fields(
             &["args"],
             "cannot be appended to a shell command line; write `command` as a list",
         )?;
     }
     let parts = [&program.entrypoint, &program.command, &program.args];
     if parts.into_iter().flatten().all(Vec::is_empty) {
-        top.refuse(
+        top.reject_fields(
             &["entrypoint"],
             "an empty entrypoint also drops the image's CMD; set `command`",
         )?;
@@ -48,12 +48,12 @@ pub(super) fn start_settings(
         return Ok(Box::default());
     }
     let has = |field: &str| top.get(field).is_some();
-    let stated = top.optional("image_settings", |c| c.truth())?;
+    let stated = top.optional("image_settings", |c| c.boolean())?;
     // A snapshot brings its image.
     if common::image(top)? == ImageRef::Host && !has("snapshot") {
-        top.refuse(&["entrypoint", "user", "workdir"], "needs an `image`")?;
+        top.reject_fields(&["entrypoint", "user", "workdir"], "needs an `image`")?;
         if stated == Some(true) {
-            top.refuse(&["image_settings"], "needs an `image`")?;
+            top.reject_fields(&["image_settings"], "needs an `image`")?;
         }
         return Ok(Box::default());
     }

@@ -12,14 +12,14 @@ pub(super) fn project(top: &Cursor<'_>, attached: &Attachments) -> Result<Projec
     let output = |c: &Cursor<'_>| output(c, attached);
     let outputs = match top.get("outputs").filter(Cursor::is_table) {
         Some(c) => {
-            c.only(
+            c.check_fields(
                 "a list of paths, or a table of paths and on_failure",
                 &["paths", "on_failure"],
             )?;
-            c.need("paths")?;
+            c.require("paths")?;
             Outputs {
                 paths: each(&c, "paths", output)?,
-                on_failure: c.get("on_failure").map_or(Ok(false), |c| c.truth())?,
+                on_failure: c.get("on_failure").map_or(Ok(false), |c| c.boolean())?,
             }
         }
         None => Outputs {
@@ -29,7 +29,7 @@ pub(super) fn project(top: &Cursor<'_>, attached: &Attachments) -> Result<Projec
     };
     let trees = each(top, "trees", tree)?;
     if trees.len() > limits::VOLUMES_MAX {
-        return Err(top.need("trees")?.error(format!(
+        return Err(top.require("trees")?.error(format!(
             "too many trees; the limit is {}",
             limits::VOLUMES_MAX
         )));
@@ -93,7 +93,7 @@ fn with_wildcards(mut rest: &str) -> Result<String, &'static str> {
 }
 
 fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {
-    c.only(
+    c.check_fields(
         "a table of at, sha256 and version",
         &["at", "sha256", "version", "beam_version"],
     )?;
@@ -101,7 +101,7 @@ fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {
         text if is_digest(text) => Ok(text.to_owned()),
         _ => Err(c.error("expected a SHA-256: 64 hexadecimal digits in lower case")),
     };
-    let sha256 = digest(c.need("sha256")?)?;
+    let sha256 = digest(c.require("sha256")?)?;
     let at = match c
         .get("at")
         .map(|at| at.text("a path", limits::PATH_MAX))

@@ -28,24 +28,24 @@ const EC2_FIELDS: &[&str] = &[
 ];
 
 pub(super) fn provider(top: &Cursor<'_>) -> Result<ProviderSpec, SpecError> {
-    let field = top.need("provider")?;
+    let field = top.require("provider")?;
     let name = field.text("slurm, ec2 or command", 64)?;
     let provider = match name {
         "slurm" => ProviderSpec::Slurm(top.optional("slurm", slurm)?.unwrap_or_default()),
-        "ec2" => ProviderSpec::Ec2(Box::new(ec2(&top.need("ec2")?)?)),
-        "command" => ProviderSpec::Command(command(&top.need("command")?)?),
+        "ec2" => ProviderSpec::Ec2(Box::new(ec2(&top.require("ec2")?)?)),
+        "command" => ProviderSpec::Command(command(&top.require("command")?)?),
         other => {
             let found = quoted(other);
             return Err(field.error(format!("expected slurm, ec2 or command, found {found}")));
         }
     };
     let others: Vec<&str> = PROVIDERS.into_iter().filter(|p| *p != name).collect();
-    top.refuse(&others, &format!("does not apply to the provider {name}"))?;
+    top.reject_fields(&others, &format!("does not apply to the provider {name}"))?;
     Ok(provider)
 }
 
 fn slurm(table: &Cursor<'_>) -> Result<SlurmSpec, SpecError> {
-    table.only(
+    table.check_fields(
         "a table of Slurm settings",
         &["partition", "account", "args"],
     )?;
@@ -59,13 +59,13 @@ fn slurm(table: &Cursor<'_>) -> Result<SlurmSpec, SpecError> {
 }
 
 fn ec2(table: &Cursor<'_>) -> Result<Ec2Spec, SpecError> {
-    table.only("a table of EC2 settings", EC2_FIELDS)?;
+    table.check_fields("a table of EC2 settings", EC2_FIELDS)?;
     let spec = Ec2Spec {
         // The region becomes part of a host name.
-        region: table.need("region")?.name()?.to_string(),
-        instance_type: line(&table.need("instance_type")?)?,
-        image: line(&table.need("image")?)?,
-        spot: table.optional("spot", |c| c.truth())? == Some(true),
+        region: table.require("region")?.name()?.to_string(),
+        instance_type: line(&table.require("instance_type")?)?,
+        image: line(&table.require("image")?)?,
+        spot: table.optional("spot", |c| c.boolean())? == Some(true),
         max_price: table.optional("max_price", price)?,
         subnet: table.optional("subnet", line)?,
         security_groups: each(table, "security_groups", line)?,
@@ -78,13 +78,13 @@ fn ec2(table: &Cursor<'_>) -> Result<Ec2Spec, SpecError> {
         session_token_secret: table.optional("session_token_secret", secret)?,
     };
     if !spec.spot {
-        table.refuse(&["max_price"], "needs `spot: true`")?;
+        table.reject_fields(&["max_price"], "needs `spot: true`")?;
     }
     if spec.secret_key_secret.is_some() || spec.session_token_secret.is_some() {
-        table.need("access_key_secret")?;
+        table.require("access_key_secret")?;
     }
     if spec.access_key_secret.is_some() {
-        table.need("secret_key_secret")?;
+        table.require("secret_key_secret")?;
     }
     Ok(spec)
 }
@@ -113,7 +113,7 @@ fn secret(c: &Cursor<'_>) -> Result<String, SpecError> {
 }
 
 fn command(table: &Cursor<'_>) -> Result<ProviderCommandSpec, SpecError> {
-    table.only(
+    table.check_fields(
         "a table of run, env and secrets",
         &["run", "env", "secrets"],
     )?;

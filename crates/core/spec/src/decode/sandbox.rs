@@ -43,7 +43,7 @@ pub(super) fn sandbox(
     top: &Cursor<'_>,
     unless_said: Option<Millis>,
 ) -> Result<SandboxSpec, SpecError> {
-    top.only("a table of sandbox fields", FIELDS)?;
+    top.check_fields("a table of sandbox fields", FIELDS)?;
     let name = match (top.get("sandbox"), top.get("name")) {
         (Some(_), Some(c)) => {
             return Err(c.error("the name is set twice: use either sandbox or name"));
@@ -53,14 +53,14 @@ pub(super) fn sandbox(
     };
     let isolation = common::isolation(top)?;
     if !isolation.is_isolated() {
-        top.refuse(
+        top.reject_fields(
             &["isolation"],
             "a sandbox is always isolated; use sandbox or microvm",
         )?;
     }
-    let cold_boot = top.optional("cold_boot", |c| c.truth())?.unwrap_or(false);
+    let cold_boot = top.optional("cold_boot", |c| c.boolean())?.unwrap_or(false);
     if cold_boot && top.get("snapshot").is_none() {
-        top.refuse(&["cold_boot"], "needs a `snapshot`")?;
+        top.reject_fields(&["cold_boot"], "needs a `snapshot`")?;
     }
     let spec = SandboxSpec {
         isolation,
@@ -111,13 +111,13 @@ fn annotations(top: &Cursor<'_>) -> Result<Labels, SpecError> {
 }
 
 fn pause_policy(c: &Cursor<'_>) -> Result<PausePolicy, SpecError> {
-    c.only(
+    c.check_fields(
         "a table of pause settings",
         &["on_timeout", "wake", "retention"],
     )?;
     Ok(PausePolicy {
-        on_timeout: c.optional("on_timeout", |c| c.truth())?.unwrap_or(false),
-        wake: c.optional("wake", |c| c.truth())?.unwrap_or(false),
+        on_timeout: c.optional("on_timeout", |c| c.boolean())?.unwrap_or(false),
+        wake: c.optional("wake", |c| c.boolean())?.unwrap_or(false),
         retention: c
             .optional("retention", |c| c.duration())?
             .filter(|time| time.0 > 0),

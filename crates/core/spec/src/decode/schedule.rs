@@ -11,11 +11,11 @@ use crate::error::{SpecError, quoted};
 const TEXT_MAX: usize = 256;
 
 pub(super) fn schedule(table: &Cursor<'_>) -> Result<ScheduleSpec, SpecError> {
-    table.only(
+    table.check_fields(
         "a table such as {cron: \"0 3 * * *\"}",
         &["cron", "time_zone", "overlap", "missed"],
     )?;
-    let cron = table.need("cron")?;
+    let cron = table.require("cron")?;
     let spec = ScheduleSpec {
         cron: cron.text("a cron expression", TEXT_MAX)?.to_owned(),
         time_zone: table

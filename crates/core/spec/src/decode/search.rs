@@ -3,7 +3,7 @@
 use super::space::{self, Parameters};
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::limits::{self, LEARNED_MAX};
+use crate::limits::{self, ADAPTIVE_BEAMS_MAX};
 use crate::points::Space;
 use crate::search::{Hyperband, Method, Plan, Population};
 use crate::sweep::{Dimension, Search};
@@ -19,7 +19,7 @@ fn seed(c: &Cursor<'_>) -> Result<i64, SpecError> {
         .and_then(|text| text.as_text()?.parse().ok());
     written
         .filter(|seed| *seed >= 0)
-        .map_or_else(|| c.whole(0, i64::MAX), Ok)
+        .map_or_else(|| c.integer(0, i64::MAX), Ok)
 }
 
 /// The space and the search; a grid where nothing is said.
@@ -31,7 +31,7 @@ pub(super) fn search(top: &Cursor<'_>) -> Result<(Vec<(String, Dimension)>, Sear
         if let Some(word) = c.as_text() {
             return Err(c.error(format!("expected {WHAT}, found {}", quoted(word))));
         }
-        c.only(WHAT, &[&["grid", "list", "seed"][..], &DRAWING].concat())?;
+        c.check_fields(WHAT, &[&["grid", "list", "seed"][..], &DRAWING].concat())?;
         let seed = c.get("seed").map_or(Ok(0), |c| seed(&c))?;
         plan.seed = seed.unsigned_abs();
         if let Some(list) = c.get("list") {
@@ -180,7 +180,7 @@ fn method(c: &Cursor<'_>, space: &Space) -> Result<Method, SpecError> {
         (Some(on), [None, None, None, None]) if on.is_true() => Ok(Method::Grid),
         (None, [None, None, None, None]) if c.get("list").is_some() => Ok(Method::Grid),
         (None, [Some(n), None, None, None]) => n.count(1, limits::POINTS_MAX).map(Method::Random),
-        (None, [None, Some(n), None, None]) => n.count(1, LEARNED_MAX).map(Method::Bayes),
+        (None, [None, Some(n), None, None]) => n.count(1, ADAPTIVE_BEAMS_MAX).map(Method::Bayes),
         (None, [None, None, Some(h), None]) => hyperband(&h).map(Method::Hyperband),
         (None, [None, None, None, Some(p)]) => population(&p, space).map(Method::Population),
         _ => Err(c.error(format!("expected {WHAT}"))),
@@ -188,25 +188,27 @@ fn method(c: &Cursor<'_>, space: &Space) -> Result<Method, SpecError> {
 }
 
 fn hyperband(c: &Cursor<'_>) -> Result<Hyperband, SpecError> {
-    c.only(
+    c.check_fields(
         "a table of resource, max, min, factor and passes",
         &["resource", "max", "min", "factor", "passes"],
     )?;
-    let max = c.need("max")?.count(1, 1_000_000_000)?;
+    let max = c.require("max")?.count(1, 1_000_000_000)?;
     Ok(Hyperband {
         resource: c
-            .need("resource")?
+            .require("resource")?
             .text("a name such as epochs", 128)?
             .to_owned(),
         min: c.get("min").map_or(Ok(1), |n| n.count(1, max))?,
         max,
         factor: c.get("factor").map_or(Ok(3), |n| n.count(2, 16))?,
-        passes: c.get("passes").map_or(Ok(1), |n| n.count(1, LEARNED_MAX))?,
+        passes: c
+            .get("passes")
+            .map_or(Ok(1), |n| n.count(1, ADAPTIVE_BEAMS_MAX))?,
     })
 }
 
 fn population(c: &Cursor<'_>, space: &Space) -> Result<Population, SpecError> {
-    c.only(
+    c.check_fields(
         "a table of size, generations and mutate",
         &["size", "generations", "mutate"],
     )?;
@@ -240,8 +242,8 @@ fn population(c: &Cursor<'_>, space: &Space) -> Result<Population, SpecError> {
         );
     }
     Ok(Population {
-        size: c.need("size")?.count(2, 1_000)?,
-        generations: c.need("generations")?.count(1, LEARNED_MAX)?,
+        size: c.require("size")?.count(2, 1_000)?,
+        generations: c.require("generations")?.count(1, ADAPTIVE_BEAMS_MAX)?,
         mutate,
     })
 }

@@ -60,7 +60,7 @@ fn dependencies(top: &Cursor<'_>, own: &Name) -> Result<Vec<WorkloadDependency>,
             continue;
         };
         return Err(top
-            .need("depends_on")?
+            .require("depends_on")?
             .error(format!("{workload} {problem}")));
     }
     Ok(all)
@@ -68,16 +68,16 @@ fn dependencies(top: &Cursor<'_>, own: &Name) -> Result<Vec<WorkloadDependency>,
 
 fn dependency(c: &Cursor<'_>) -> Result<WorkloadDependency, SpecError> {
     let workload = if c.is_table() {
-        c.only("a table", &["workload", "condition", "required", "restart"])?;
-        c.need("workload")?.name()?
+        c.check_fields("a table", &["workload", "condition", "required", "restart"])?;
+        c.require("workload")?.name()?
     } else {
         c.name()?
     };
     Ok(WorkloadDependency {
         workload,
         condition: c.optional("condition", condition)?.unwrap_or_default(),
-        required: c.optional("required", |c| c.truth())?.unwrap_or(true),
-        restart: c.optional("restart", |c| c.truth())?.unwrap_or(false),
+        required: c.optional("required", |c| c.boolean())?.unwrap_or(true),
+        restart: c.optional("restart", |c| c.boolean())?.unwrap_or(false),
     })
 }
 

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use super::common::is_identifier;
 use super::spaced;
-use crate::beam::variable;
+use crate::beam::env_name;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::limits;
 use crate::search::Condition;
 use crate::sweep::Dimension;
-use crate::values::plain;
+use crate::values::unquoted;
 
 /// The parameters of a sweep, as far as they were read.
 #[derive(Default)]
@@ -76,7 +76,7 @@ impl Parameters {
 
     pub fn has(&self, name: &str) -> bool {
         self.names
-            .get(&variable(name))
+            .get(&env_name(name))
             .is_some_and(|known| known == name)
     }
 
@@ -90,12 +90,12 @@ impl Parameters {
         }
         let other = self
             .names
-            .entry(variable(name))
+            .entry(env_name(name))
             .or_insert_with(|| name.to_owned());
         if other != name {
             return Err(c.error(format!(
                 "differs from {other} only by case or punctuation, so both would set the variable {}",
-                variable(name)
+                env_name(name)
             )));
         }
         match self.names.len() > limits::PARAMETERS_MAX {
@@ -135,7 +135,7 @@ impl Parameters {
                         }
                     }
                 }
-                if other.is_of_reals() {
+                if other.is_real_valued() {
                     // `1` means the `1.0` of a rule.
                     for one in &mut among {
                         if let Some(number) =
@@ -154,9 +154,10 @@ impl Parameters {
                     let spelt = spelt_otherwise(other, never).map_or(String::new(), |known| {
                         format!(": its list of values spells it {known}")
                     });
-                    return Err(
-                        c.error(format!("{name} is never {}{spelt}", quoted(&plain(never))))
-                    );
+                    return Err(c.error(format!(
+                        "{name} is never {}{spelt}",
+                        quoted(&unquoted(never))
+                    )));
                 }
             }
             when.push((name, among));
@@ -182,7 +183,7 @@ fn dimension(c: &Cursor<'_>, drawn: bool) -> Result<Dimension, SpecError> {
     if !c.is_table() {
         return Ok(Dimension::Choice(vec![c.json_value(FORMS)?]));
     }
-    c.only(
+    c.check_fields(
         &format!("{FORMS}; write nested parameters with a dot, as in model.lr"),
         &[
             "choice",
@@ -264,13 +265,13 @@ fn range(c: &Cursor<'_>) -> Result<Dimension, SpecError> {
         return Err(c.error(format!("expected {what}")));
     };
     let edge = 1 << 53;
-    let (low, high) = (from.whole(-edge, edge)?, to.whole(-edge, edge)?);
+    let (low, high) = (from.integer(-edge, edge)?, to.integer(-edge, edge)?);
     if low > high {
         return Err(c.error(format!(
             "invalid range from {low} to {high}: expected the lower bound first"
         )));
     }
-    let step = items.get(2).map_or(Ok(1), |s| s.whole(1, edge))?;
+    let step = items.get(2).map_or(Ok(1), |s| s.integer(1, edge))?;
     Ok(Dimension::Range {
         from: low,
         to: high,

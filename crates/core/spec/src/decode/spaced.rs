@@ -12,7 +12,7 @@ pub(super) fn log_range(
     form: &Cursor<'_>,
     drawn: bool,
 ) -> Result<Dimension, SpecError> {
-    table.only(
+    table.check_fields(
         "{log_range: [from, to], steps: N}",
         &["log_range", "steps", "when", "else"],
     )?;
@@ -53,11 +53,11 @@ pub(super) fn log_range(
 
 /// `{uniform: [0, 1], step: 0.25}`: both ends included.
 pub(super) fn by_step(table: &Cursor<'_>, step: &Cursor<'_>) -> Result<Dimension, SpecError> {
-    table.only(
+    table.check_fields(
         "{uniform: [low, high], step: S}",
         &["uniform", "step", "when", "else"],
     )?;
-    let form = table.need("uniform")?;
+    let form = table.require("uniform")?;
     let items: Vec<Cursor<'_>> = form.items("[low, high]", 2)?.collect();
     let [low, high] = items.as_slice() else {
         return Err(form.error("expected [low, high]"));

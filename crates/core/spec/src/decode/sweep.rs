@@ -73,8 +73,8 @@ const FIELDS: &[&str] = &[
 const VERIFY_NEEDS_JOB: &str = "applies only to jobs; verify the best trial by running it as a job";
 
 pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
-    top.refuse(&["verify"], VERIFY_NEEDS_JOB)?;
-    top.only("a table with a top-level sweep: key", FIELDS)?;
+    top.reject_fields(&["verify"], VERIFY_NEEDS_JOB)?;
+    top.check_fields("a table with a top-level sweep: key", FIELDS)?;
     let mut spec = common::base(top, "sweep")?;
     let schedule = top.optional("schedule", super::schedule::schedule)?;
     let (space, search) = search::search(top)?;
@@ -121,16 +121,16 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
             aggregate: None,
             repeat: prism_types::Detached(spec.project.repeat),
         },
-        at: top.spot(),
+        at: top.location(),
     };
-    can_learn(top, &draft, &mut spec)?;
-    can_repeat(top, &draft.work)?;
+    check_adaptive_search(top, &draft, &mut spec)?;
+    check_repeat(top, &draft.work)?;
     let points = u64::from(draft.work.point_count()) * u64::from(draft.work.seeds());
     let beams = points * draft.runners.len().max(1) as u64;
     if beams >= u64::from(JobSpec::TASKS_MAX) {
-        let most = JobSpec::TASKS_MAX;
+        let limit = JobSpec::TASKS_MAX;
         return Err(top.error(format!(
-            "{points} points for each of {} runners; a sweep can have at most {most} tasks",
+            "{points} points for each of {} runners; a sweep can have at most {limit} tasks",
             draft.runners.len()
         )));
     }
@@ -144,18 +144,18 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     })
 }
 
-/// `{name: {script | command, files}}`; empty when the sweep's own program is its one runner.
-fn runners(top: &Cursor<'_>, own: &Program) -> Result<Vec<(String, Program)>, SpecError> {
+/// Reads `{name: {script | command, files}}`. Empty if the sweep's own program is the only runner.
+fn runners(top: &Cursor<'_>, sweep_program: &Program) -> Result<Vec<(String, Program)>, SpecError> {
     let Some(table) = top.get("runners") else {
         return Ok(Vec::new());
     };
-    if own.command.is_some() || own.script.is_some() {
+    if sweep_program.command.is_some() || sweep_program.script.is_some() {
         return Err(table.error("runners cannot be combined with command or script"));
     }
     let entries = table.entries("a table of runners, by name")?;
     if entries.is_empty() || entries.len() > limits::RUNNERS_MAX {
-        let most = limits::RUNNERS_MAX;
-        return Err(table.error(format!("{} runners; expected 1 to {most}", entries.len())));
+        let limit = limits::RUNNERS_MAX;
+        return Err(table.error(format!("{} runners; expected 1 to {limit}", entries.len())));
     }
     entries
         .iter()
@@ -178,14 +178,14 @@ fn runners(top: &Cursor<'_>, own: &Program) -> Result<Vec<(String, Program)>, Sp
 }
 
 fn runner(c: &Cursor<'_>, what: &str) -> Result<Program, SpecError> {
-    c.only(what, &["script", "command", "files"])?;
+    c.check_fields(what, &["script", "command", "files"])?;
     files::program(c, true)
 }
 
-/// A command, or a table as a runner is.
+/// Reads `aggregate`: a command, or a table like a runner's.
 fn aggregate(c: &Cursor<'_>) -> Result<Program, SpecError> {
     if c.is_table() {
-        c.only(
+        c.check_fields(
             "a script or command",
             &["script", "command", "files", "resources"],
         )?;
@@ -195,16 +195,16 @@ fn aggregate(c: &Cursor<'_>) -> Result<Program, SpecError> {
         command: Some(files::command(c)?),
         script: None,
         files: Vec::new(),
-        at: c.spot(),
+        at: c.location(),
     })
 }
 
-/// A folder in one of the volumes, as beams see it.
+/// Reads `checkpoints`, which must be the mount path of a writable volume.
 fn checkpoints(c: &Cursor<'_>, spec: &JobSpec) -> Result<String, SpecError> {
     let text = c.text("the mount path of a volume in `volumes`", limits::PATH_MAX)?;
-    let place = volumes::place(text).map_err(|why| c.error(why))?;
-    match spec.writable_volumes().any(|at| at == place) {
-        true => Ok(place),
+    let mount_path = volumes::place(text).map_err(|why| c.error(why))?;
+    match spec.writable_volumes().any(|at| at == mount_path) {
+        true => Ok(mount_path),
         false => Err(c.error(format!(
             "{} is not a writable volume, so checkpoints would be lost when a beam exits: add it to `volumes`",
             quoted(text)
@@ -212,23 +212,27 @@ fn checkpoints(c: &Cursor<'_>, spec: &JobSpec) -> Result<String, SpecError> {
     }
 }
 
-/// What `repeat` needs of the rest of the file.
-fn can_repeat(top: &Cursor<'_>, work: &SweepWork) -> Result<(), SpecError> {
+/// Checks that the rest of the spec is compatible with `repeat`.
+fn check_repeat(top: &Cursor<'_>, work: &SweepWork) -> Result<(), SpecError> {
     match top.get("repeat") {
         Some(c) if work.own_parameters().iter().any(|name| name == crate::SEED) => Err(c.error("`repeat` sets `seed` for each beam, but the space also defines it: remove one of them")),
-        Some(c) if work.learns() || work.early_stop.is_some() => Err(c.error(
+        Some(c) if work.is_adaptive() || work.early_stop.is_some() => Err(c.error(
             "`repeat` cannot be combined with an adaptive search or an `early_stop` rule, which compare single beams: search first, then repeat the best points in a `list`",
         )),
         _ => Ok(()),
     }
 }
 
-/// What a search that learns needs of the rest of the file.
-fn can_learn(top: &Cursor<'_>, draft: &SweepDraft, spec: &mut JobSpec) -> Result<(), SpecError> {
+/// Checks the requirements of an adaptive search, and sets the default concurrency of a Bayesian one.
+fn check_adaptive_search(
+    top: &Cursor<'_>,
+    draft: &SweepDraft,
+    spec: &mut JobSpec,
+) -> Result<(), SpecError> {
     let (Some(c), Some(plan)) = (top.get("search"), draft.work.plan()) else {
         return Ok(());
     };
-    let lacks = match plan.method {
+    let requirement = match plan.method {
         Method::Grid | Method::Random(_) => return Ok(()),
         _ if draft.work.objective.is_none() => "an `objective` to learn from",
         _ if draft.work.space.is_empty() => "a `space`",
@@ -236,7 +240,7 @@ fn can_learn(top: &Cursor<'_>, draft: &SweepDraft, spec: &mut JobSpec) -> Result
             "a single runner: select the program with a parameter instead"
         }
         Method::Bayes(points) => {
-            // Points that begin together learn nothing from each other.
+            // Limit concurrency, because points that start together cannot use each other's results.
             spec.concurrency.get_or_insert((points / 8).clamp(4, 64));
             return Ok(());
         }
@@ -248,10 +252,10 @@ fn can_learn(top: &Cursor<'_>, draft: &SweepDraft, spec: &mut JobSpec) -> Result
         }
         Method::Hyperband(_) | Method::Population(_) => return Ok(()),
     };
-    Err(c.error(format!("this search needs {lacks}")))
+    Err(c.error(format!("this search needs {requirement}")))
 }
 
-/// A field of the results: a name without control characters.
+/// Reads the name of a result field, which must not contain control characters.
 fn metric(c: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("the name of a result field", 128)?;
     if text.is_empty() || text.chars().any(char::is_control) {
@@ -262,7 +266,7 @@ fn metric(c: &Cursor<'_>) -> Result<String, SpecError> {
 
 fn objective(c: &Cursor<'_>) -> Result<Objective, SpecError> {
     let what = "{maximize: field} or {minimize: field}";
-    c.only(what, &["maximize", "minimize"])?;
+    c.check_fields(what, &["maximize", "minimize"])?;
     let (direction, field) = match (c.get("maximize"), c.get("minimize")) {
         (Some(field), None) => (Direction::Maximize, field),
         (None, Some(field)) => (Direction::Minimize, field),
@@ -274,14 +278,14 @@ fn objective(c: &Cursor<'_>) -> Result<Objective, SpecError> {
     })
 }
 
-/// Which beams are given up, and after which time each is over.
+/// Reads the early stopping rule and the time limit per beam.
 fn early_stop(
     c: &Cursor<'_>,
     objective: Option<&Objective>,
 ) -> Result<(Option<EarlyStop>, Option<Millis>), SpecError> {
     let what =
         "{halving: {metric, rounds}} or {hyperband: {metric, rounds}}, {after: TIME}, or both";
-    c.only(what, &["halving", "hyperband", "after"])?;
+    c.check_fields(what, &["halving", "hyperband", "after"])?;
     let rule = match (c.get("halving"), c.get("hyperband")) {
         (Some(h), None) => Some(EarlyStop::Halving(halving(&h, objective)?)),
         (None, Some(h)) => Some(EarlyStop::Hyperband(halving(&h, objective)?)),
@@ -299,7 +303,7 @@ fn early_stop(
 }
 
 fn halving(h: &Cursor<'_>, objective: Option<&Objective>) -> Result<Halving, SpecError> {
-    h.only(
+    h.check_fields(
         "a table of metric, rounds, factor, first and direction",
         &["metric", "rounds", "factor", "first", "direction"],
     )?;
@@ -308,7 +312,7 @@ fn halving(h: &Cursor<'_>, objective: Option<&Objective>) -> Result<Halving, Spe
         (None, Some(o)) => o.metric.clone(),
         (None, None) => return Err(h.error("\"metric\" is missing")),
     };
-    let rounds = h.need("rounds")?.count(1, 16)?;
+    let rounds = h.require("rounds")?.count(1, 16)?;
     let factor = h.get("factor").map_or(Ok(2), |f| f.count(2, 16))?;
     let first = h.get("first").map_or(Ok(1), |f| f.count(1, 1_000_000))?;
     let direction = match h.get("direction") {

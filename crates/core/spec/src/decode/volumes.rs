@@ -75,15 +75,15 @@ fn named(c: &Cursor<'_>, at: String) -> Result<NamedVolume, SpecError> {
         .transpose()?;
     if size.is_some_and(|size| size.0 < 1 << 20) {
         return Err(c
-            .need("size")?
+            .require("size")?
             .error("expected at least 1Mi; a number without a unit is bytes"));
     }
     Ok(NamedVolume {
-        name: c.need("name")?.name()?,
+        name: c.require("name")?.name()?,
         at,
-        read_only: c.get("read_only").map(|c| c.truth()).transpose()?,
+        read_only: c.get("read_only").map(|c| c.boolean()).transpose()?,
         size,
-        keep: c.get("keep").map_or(Ok(false), |c| c.truth())?,
+        keep: c.get("keep").map_or(Ok(false), |c| c.boolean())?,
         managed: None,
         subpath: None,
         no_copy: false,
@@ -116,11 +116,11 @@ fn volume(c: &Cursor<'_>, allow_usr: bool) -> Result<VolumeSpec, SpecError> {
             true => &["name", "at", "read_only", "size", "keep"],
             false => &["path", "name", "at", "read_only"],
         };
-        c.only(TABLE, fields)?;
+        c.check_fields(TABLE, fields)?;
         let at = c.get("at");
         let at = at.as_ref().map(|at| at.text("a path", limits::PATH_MAX));
-        let read_only = c.get("read_only").map(|c| c.truth()).transpose()?;
-        let path = c.need(fields[0])?.text("a path", limits::PATH_MAX)?;
+        let read_only = c.get("read_only").map(|c| c.boolean()).transpose()?;
+        let path = c.require(fields[0])?.text("a path", limits::PATH_MAX)?;
         (path, at.transpose()?, read_only.unwrap_or(false))
     };
     if path.is_empty() || path.len() > limits::PATH_MAX || path.contains('\0') {

@@ -75,11 +75,11 @@ pub(crate) fn workload(
             .map_err(|why| c.error(why))?;
     }
     if let Err(why) = spec.check_update() {
-        let update = top.need("update")?;
-        return Err(update.need("max_unavailable")?.error(why));
+        let update = top.require("update")?;
+        return Err(update.require("max_unavailable")?.error(why));
     }
     let (local, files) = (project::local(top)?, uploaded_files(top)?);
-    Ok(WorkloadDraft::new(spec, local, files, top.spot()))
+    Ok(WorkloadDraft::new(spec, local, files, top.location()))
 }
 
 pub(super) fn instance(
@@ -133,7 +133,7 @@ pub(super) fn uploaded_files(top: &Cursor<'_>) -> Result<Vec<FileDraft>, SpecErr
     if top.request {
         let message =
             "this request cannot contain files: upload them to /contents and list them in `trees`";
-        top.refuse(&["files"], message)?;
+        top.reject_fields(&["files"], message)?;
     }
     for file in &files {
         if !matches!(file.mode, None | Some(0o644 | 0o755)) {
@@ -161,7 +161,7 @@ fn env(top: &Cursor<'_>, kind: &KindSpec) -> Result<BTreeMap<String, String>, Sp
     let env = common::env_allowing(top, &['.', '-'], reserved.as_slice())?;
     if env.get(STDERR_VARIABLE).is_some_and(|to| to != "stdout") {
         let message = format!("{STDERR_VARIABLE} can only be set to stdout");
-        return Err(top.need("env")?.error(message));
+        return Err(top.require("env")?.error(message));
     }
     Ok(env)
 }
@@ -207,7 +207,7 @@ fn restart(top: &Cursor<'_>) -> Result<RestartPolicy, SpecError> {
     if !field.is_table() {
         return restart_mode(&field).map(RestartPolicy::new);
     }
-    field.only("a table", &["policy", "max_retries"])?;
+    field.check_fields("a table", &["policy", "max_retries"])?;
     if let Some(c) = field.get("policy") {
         restart.policy = restart_mode(&c)?;
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::brackets::{OpeningBracket, opening};
 use super::object::{self, Object};
-use crate::values::{get, lifted, values};
+use crate::values::{get, hoist_metric, values};
 
 /// How often the bytes of an output may be gone over for objects on several lines.
 const WALKS: usize = 8;
@@ -36,7 +36,9 @@ pub fn last_object(output: &[u8]) -> TrailingObject {
 /// The same for a beam: no JSON comes before a later object of Python's that has the metric.
 pub fn last_object_for(output: &[u8], metric: Option<&str>) -> TrailingObject {
     let has_metric = |found: &Object| {
-        metric.is_some_and(|name| get(&values(&lifted(found.text.clone(), name)), name).is_some())
+        metric.is_some_and(|name| {
+            get(&values(&hoist_metric(found.text.clone(), name)), name).is_some()
+        })
     };
     let mut python: Option<Object> = None;
     let mut broken = None;
@@ -121,7 +123,8 @@ pub fn object_beside_text(output: &[u8]) -> Option<String> {
 /// The value of a field, as JSON, in the last object that has it.
 pub fn last_with(output: &[u8], field: &str) -> Option<String> {
     let mut objects = Objects::of(output, Some(field)).filter_map(Result::ok);
-    objects.find_map(|found| get(&values(&lifted(found.text, field)), field).map(str::to_owned))
+    objects
+        .find_map(|found| get(&values(&hoist_metric(found.text, field)), field).map(str::to_owned))
 }
 
 /// Longest value that is taken over from an earlier object.
@@ -132,7 +135,7 @@ pub fn with_metric(result: &str, output: &[u8], metric: &str) -> Option<String> 
     let mut all = values(result);
     let mut known: BTreeSet<String> = all.iter().map(|(name, _)| name.clone()).collect();
     for found in Objects::of(output, Some(metric)).filter_map(Result::ok) {
-        for (name, value) in values(&lifted(found.text, metric)) {
+        for (name, value) in values(&hoist_metric(found.text, metric)) {
             let fits = value.len() <= CARRIED_MAX && all.len() < 64;
             if (fits || name == metric) && known.insert(name.clone()) {
                 all.push((name, value));

@@ -7,27 +7,27 @@ use super::{LINE_MAX, METRIC_LINE_MAX, Object, number, object};
 /// One report of a metric.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetricPoint {
-    /// Its number among the lines that have the metric, from 1.
+    /// The 1-based position among the lines that report the metric.
     pub step: u32,
-    /// Its value; NaN where the program printed that, or an infinity.
+    /// The value, or NaN if the program printed NaN or an infinity.
     pub value: f64,
     /// The line, as JSON.
     pub line: String,
 }
 
-/// Finds a metric in standard output as it comes, in chunks of any size. Holds at most one line, or one object on several.
+/// Scans standard output for a metric, in chunks of any size. Buffers at most one line or one multi-line object.
 #[derive(Debug)]
 pub struct MetricScanner {
     metric: String,
     line: Vec<u8>,
-    /// The lines so far of an object that has several, and how many of its braces are open.
-    begun: Option<(String, isize)>,
-    /// Inside of a line that is too long.
+    /// The text of an unfinished multi-line object, and its number of unclosed braces.
+    partial_object: Option<(String, isize)>,
+    /// Whether the current line is too long and is being skipped.
     skipping: bool,
     steps: u32,
     /// Whether the last line with the metric had `null` for it.
     is_in_gap: bool,
-    /// Whether a number has ever followed such a line.
+    /// Whether a number has ever followed a `null` value.
     has_gaps: bool,
 }
 
@@ -37,7 +37,7 @@ impl MetricScanner {
         Self {
             metric: metric.into(),
             line: Vec::new(),
-            begun: None,
+            partial_object: None,
             skipping: false,
             steps: 0,
             is_in_gap: false,
@@ -45,7 +45,7 @@ impl MetricScanner {
         }
     }
 
-    /// Takes a chunk, and gives what the lines that it completes report.
+    /// Consumes a chunk and returns the metrics of the lines that it completes.
     pub fn feed(&mut self, chunk: &[u8]) -> Vec<MetricPoint> {
         let mut found = Vec::new();
         let mut parts = chunk.split(|b| *b == b'\n').peekable();
@@ -58,7 +58,7 @@ impl MetricScanner {
         found
     }
 
-    /// Takes the last line, if the output ended without its end.
+    /// Processes a final line that has no trailing newline.
     pub fn finish(&mut self) -> Option<MetricPoint> {
         self.end_line()
     }
@@ -78,44 +78,45 @@ impl MetricScanner {
     fn end_line(&mut self) -> Option<MetricPoint> {
         let line = std::mem::take(&mut self.line);
         if std::mem::take(&mut self.skipping) {
-            self.begun = None;
+            self.partial_object = None;
             return None;
         }
         let text = String::from_utf8_lossy(super::find::without_reset(&line));
         let text = text.rsplit('\r').find(|part| !part.trim().is_empty())?;
-        let (text, read) = self.object_that_ends_with(text)?;
-        self.point_of(&text, read)
+        let (text, parsed) = self.complete_object(text)?;
+        self.point_of(&text, parsed)
     }
 
-    /// The further lines of an object are indented, but for one that closes it.
-    fn object_that_ends_with(&mut self, line: &str) -> Option<(String, Object)> {
+    /// Returns the object that this line completes, if any. Continuation lines must be indented or
+    /// start with a closing bracket.
+    fn complete_object(&mut self, line: &str) -> Option<(String, Object)> {
         let count = |brace| line.matches(brace).count().cast_signed();
         let opens = count('{') - count('}');
-        let goes_on = |(text, _): &(String, isize)| {
+        let continues = |(text, _): &(String, isize)| {
             line.starts_with([' ', '\t', '}', ']']) && text.len() + line.len() <= LINE_MAX
         };
-        let (text, open) = match self.begun.take().filter(goes_on) {
+        let (text, open) = match self.partial_object.take().filter(continues) {
             Some((text, open)) => (text + "\n" + line.trim_end(), open + opens),
             None => {
                 let line = line.trim();
                 let line = &line[super::find::begins_object(line.as_bytes())?..];
-                if let Ok(read) = object::read(line) {
-                    return Some((line.to_owned(), read));
+                if let Ok(parsed) = object::read(line) {
+                    return Some((line.to_owned(), parsed));
                 }
                 (line.to_owned(), opens)
             }
         };
         if open > 0 {
-            self.begun = Some((text, open));
+            self.partial_object = Some((text, open));
             return None;
         }
-        let read = object::read(&text).ok()?;
-        Some((text, read))
+        let parsed = object::read(&text).ok()?;
+        Some((text, parsed))
     }
 
-    fn point_of(&mut self, text: &str, mut read: Object) -> Option<MetricPoint> {
-        read.text = crate::values::lifted(read.text, &self.metric);
-        let object: Value = serde_json::from_str(&read.text).ok()?;
+    fn point_of(&mut self, text: &str, mut parsed: Object) -> Option<MetricPoint> {
+        parsed.text = crate::values::hoist_metric(parsed.text, &self.metric);
+        let object: Value = serde_json::from_str(&parsed.text).ok()?;
         let is_null = object.get(&self.metric)?.is_null();
         let value = number(&object, &self.metric);
         let value = value.or_else(|| has_diverged(text, &self.metric).then_some(f64::NAN));
@@ -123,9 +124,9 @@ impl MetricScanner {
         self.is_in_gap = is_null && value.is_none();
         let value = value?;
         self.steps = self.steps.saturating_add(1);
-        let line = match read.text.len() > METRIC_LINE_MAX {
+        let line = match parsed.text.len() > METRIC_LINE_MAX {
             true => serde_json::json!({ &*self.metric: value }).to_string(),
-            false => read.text,
+            false => parsed.text,
         };
         Some(MetricPoint {
             step: self.steps,
@@ -135,8 +136,9 @@ impl MetricScanner {
     }
 }
 
-/// A result with the last number of a metric, where the output ends with `null` for it and has shown before that this means "not measured".
-/// Without that sign it may be a NaN, which JavaScript and Rust write so.
+/// Replaces a final `null` metric in `result` with its last measured value, if earlier output shows
+/// that `null` means "not measured". Otherwise it may stand for NaN, which JavaScript and Rust
+/// serialise as `null`.
 pub fn with_last_measured(result: &str, output: &[u8], metric: &str) -> Option<String> {
     let mut scanner = MetricScanner::new(metric);
     let last = output
@@ -150,13 +152,13 @@ pub fn with_last_measured(result: &str, output: &[u8], metric: &str) -> Option<S
     Some(crate::values::object(&all))
 }
 
-/// Whether a metric is no number because it has left the numbers, and not because the line has none for it.
+/// Whether the line reports the metric as NaN or infinite, as opposed to missing.
 fn has_diverged<'a>(line: &'a str, metric: &str) -> bool {
-    let behind = |text: &'a str, name: &str| {
+    let after_key = |text: &'a str, name: &str| {
         let names = ['"', '\''].map(|quote| format!("{quote}{name}{quote}"));
         names.iter().find_map(|name| Some(text.split_once(name)?.1))
     };
-    let after = behind(line, metric).or_else(|| metric.split('.').try_fold(line, behind));
+    let after = after_key(line, metric).or_else(|| metric.split('.').try_fold(line, after_key));
     let value = after.and_then(|rest| rest.split([',', '}']).next());
     let value = value.unwrap_or_default().to_ascii_lowercase();
     value.contains("nan") || value.contains("inf")

@@ -71,7 +71,7 @@ impl JobSpec {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         self.same_work(file)?;
         let mut plan = plan_of(new);
-        if old.learns() || new.learns() {
+        if old.is_adaptive() || new.is_adaptive() {
             goes_on(old, new, keep)?;
             plan.added = old.point_count().saturating_sub(new.point_count());
             if plan.added > 0 {
@@ -197,7 +197,7 @@ impl JobSpec {
         let own: BTreeSet<String> = own.iter().map(|point| identity(point)).collect();
         let has = |index: &u32| {
             work.beam(*index).is_some_and(|(point, _)| {
-                work.learns()
+                work.is_adaptive()
                     || work
                         .point_text(point)
                         .is_some_and(|point| own.contains(&identity(&point)))

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Method, Plan};
-use crate::limits::{LEARNED_MAX, PLANNED_BYTES_MAX, PLANNED_MAX};
+use crate::limits::{ADAPTIVE_BEAMS_MAX, PLANNED_BYTES_MAX, PLANNED_MAX};
 use crate::points::{Space, random_point};
 use crate::values::{Values, identity_with, object, values};
 
@@ -23,7 +23,7 @@ pub(super) struct PointList {
 
 /// The parameters whose numbers a rule writes, so that nobody chose their spelling.
 pub(super) fn of_reals(space: &Space) -> Vec<String> {
-    let reals = space.iter().filter(|(_, values)| values.is_of_reals());
+    let reals = space.iter().filter(|(_, values)| values.is_real_valued());
     reals.map(|(name, _)| name.clone()).collect()
 }
 
@@ -88,10 +88,10 @@ impl Plan {
         let names = names.chain(self.method.own_parameter().map(str::to_owned));
         let mut seen = BTreeSet::new();
         self.parameters = names.filter(|name| seen.insert(name.clone())).collect();
-        if self.method.learns() && self.point_count() > LEARNED_MAX {
+        if self.method.learns() && self.point_count() > ADAPTIVE_BEAMS_MAX {
             let beams = self.point_count();
             return Err(format!(
-                "{beams} beams; an adaptive search can have at most {LEARNED_MAX}"
+                "{beams} beams; an adaptive search can have at most {ADAPTIVE_BEAMS_MAX}"
             ));
         }
         let mut listing = PointList::default();

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::PointChooser;
-use crate::limits::LEARNED_MAX;
+use crate::limits::ADAPTIVE_BEAMS_MAX;
 use crate::random::{Random, exp, ln};
 use crate::sweep::Dimension;
 use crate::values::{Values, get, identity, object, values};
@@ -50,7 +50,7 @@ pub(super) fn choose(c: &PointChooser<'_>, number: u32, random: &mut Random) -> 
         return point;
     }
     let learnt = candidates(c, random).into_iter().find(is_new);
-    let mut drawn = (number..number + 3 * LEARNED_MAX).map(|n| c.plan.drawn(c.space, n));
+    let mut drawn = (number..number + 3 * ADAPTIVE_BEAMS_MAX).map(|n| c.plan.drawn(c.space, n));
     let found = learnt.or_else(|| drawn.find(is_new));
     found.unwrap_or_else(|| c.plan.drawn(c.space, number))
 }

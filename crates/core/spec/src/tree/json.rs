@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use super::{Budget, Entry, Node, SyntaxError, TextPosition, Value, too_deep};
 use crate::error::quoted;
-use crate::limits::{DEPTH_MAX, KEPT_LIST_MAX};
+use crate::limits::{BUFFERED_LIST_MAX, DEPTH_MAX};
 
 pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, SyntaxError> {
     let mut reader = Reader {
@@ -15,23 +15,23 @@ pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, S
         line_start: 0,
         budget,
     };
-    reader.space();
+    reader.skip_whitespace();
     if reader.at == text.len() {
         return reader.fail("empty: expected a JSON object");
     }
     let node = reader.value(0)?;
-    reader.space();
+    reader.skip_whitespace();
     if reader.at < text.len() {
         return reader.fail("unexpected text after the end of the JSON value");
     }
     Ok(node)
 }
 
-/// A text with escapes that decodes to more than this many bytes is decoded only when it is wanted. Longer than any text
-/// but the content of a file may be.
-const LONG: usize = 256 << 10;
+/// Strings with escapes that decode to more than this many bytes are decoded lazily. Only file
+/// contents may be this long.
+const LAZY_STRING_BYTES: usize = 256 << 10;
 
-/// A long text with escapes, checked but not decoded.
+/// A long string with escapes, validated but not decoded.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LongString<'a> {
     raw: &'a str,
@@ -39,18 +39,18 @@ pub(crate) struct LongString<'a> {
 }
 
 impl<'a> LongString<'a> {
-    /// Bytes once decoded.
+    /// Decoded length in bytes.
     pub(crate) fn len(self) -> usize {
         self.length
     }
 
-    /// The text itself.
+    /// Decodes the string.
     pub(crate) fn decoded(self) -> Cow<'a, str> {
         decoded(self.raw, self.length)
     }
 }
 
-/// A place in a text to go on from.
+/// A position from which parsing can resume.
 #[derive(Clone, Copy, Debug)]
 struct JsonPosition {
     at: usize,
@@ -58,7 +58,7 @@ struct JsonPosition {
     line_start: usize,
 }
 
-/// A long list that was checked once and is read again value by value.
+/// A long list that was validated once and is parsed again one item at a time.
 #[derive(Clone, Debug)]
 pub(crate) struct LazyList<'a> {
     text: &'a str,
@@ -68,15 +68,15 @@ pub(crate) struct LazyList<'a> {
 }
 
 impl<'a> LazyList<'a> {
-    /// How many values it has.
+    /// Number of items.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// Gives each value to `take`, until one is refused.
-    pub(crate) fn each<E>(
+    /// Calls `visit` for each item, stopping at the first error.
+    pub(crate) fn try_for_each<E>(
         &self,
-        mut take: impl FnMut(usize, &Node<'a>) -> Result<(), E>,
+        mut visit: impl FnMut(usize, &Node<'a>) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut budget = Budget::new(usize::MAX);
         let mut reader = Reader {
@@ -87,15 +87,15 @@ impl<'a> LazyList<'a> {
             budget: &mut budget,
         };
         for index in 0..self.len {
-            reader.space();
-            reader.budget.kept = 0;
-            // It was read once without trouble.
+            reader.skip_whitespace();
+            reader.budget.buffered = 0;
+            // Cannot fail: the list was already validated.
             let Ok(node) = reader.value(self.depth) else {
                 break;
             };
-            take(index, &node)?;
-            reader.space();
-            // The comma.
+            visit(index, &node)?;
+            reader.skip_whitespace();
+            // Skip the comma.
             reader.at += 1;
         }
         Ok(())
@@ -111,9 +111,9 @@ struct Reader<'a, 'b> {
 }
 
 impl<'a> Reader<'a, '_> {
-    fn place(&self) -> TextPosition {
-        // Bytes, not characters, within a line: requests are one long line, and counting it again for each value would
-        // take quadratic time.
+    fn position(&self) -> TextPosition {
+        // Columns count bytes. A request is one long line, so counting characters for each value
+        // would take quadratic time.
         TextPosition::new(self.line, self.at - self.line_start + 1)
     }
 
@@ -126,14 +126,14 @@ impl<'a> Reader<'a, '_> {
     }
 
     fn fail<T>(&self, message: impl Into<String>) -> Result<T, SyntaxError> {
-        Err((self.place(), message.into()))
+        Err((self.position(), message.into()))
     }
 
     fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
 
-    fn space(&mut self) {
+    fn skip_whitespace(&mut self) {
         while let Some(b) = self.peek() {
             match b {
                 b' ' | b'\t' | b'\r' => self.at += 1,
@@ -155,28 +155,28 @@ impl<'a> Reader<'a, '_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Node<'a>, SyntaxError> {
-        let at = self.place();
+        let at = self.position();
         if depth > DEPTH_MAX {
             return Err((at, too_deep()));
         }
-        self.budget.take(1, 0).map_err(|m| (at, m))?;
-        self.budget.keep(1).map_err(|m| (at, m))?;
+        self.budget.charge(1, 0).map_err(|m| (at, m))?;
+        self.budget.charge_buffered(1).map_err(|m| (at, m))?;
         let value = match self.peek() {
             Some(b'{') => self.table(depth)?,
             Some(b'[') => self.list(depth)?,
             Some(b'"') => self.text()?,
             Some(b'-' | b'0'..=b'9') => Value::Number(Cow::Borrowed(self.number()?)),
-            Some(b't') => self.word("true", Value::Bool(true, "true"))?,
-            Some(b'f') => self.word("false", Value::Bool(false, "false"))?,
-            Some(b'n') => self.word("null", Value::Null)?,
+            Some(b't') => self.literal("true", Value::Bool(true, "true"))?,
+            Some(b'f') => self.literal("false", Value::Bool(false, "false"))?,
+            Some(b'n') => self.literal("null", Value::Null)?,
             _ => return self.fail(format!("expected a JSON value, {}", self.found())),
         };
         Ok(Node { value, at })
     }
 
-    fn word(&mut self, word: &str, value: Value<'a>) -> Result<Value<'a>, SyntaxError> {
-        if self.text[self.at..].starts_with(word) {
-            self.at += word.len();
+    fn literal(&mut self, literal: &str, value: Value<'a>) -> Result<Value<'a>, SyntaxError> {
+        if self.text[self.at..].starts_with(literal) {
+            self.at += literal.len();
             Ok(value)
         } else {
             self.fail(format!("expected a JSON value, {}", self.found()))
@@ -186,30 +186,30 @@ impl<'a> Reader<'a, '_> {
     fn list(&mut self, depth: usize) -> Result<Value<'a>, SyntaxError> {
         self.at += 1;
         let mut items = Vec::new();
-        let (kept, mut len) = (self.budget.kept, 0);
+        let (buffered, mut len) = (self.budget.buffered, 0);
         let start = self.mark();
-        self.space();
+        self.skip_whitespace();
         if self.peek() == Some(b']') {
             self.at += 1;
             return Ok(Value::List(items));
         }
         loop {
-            self.space();
+            self.skip_whitespace();
             let item = self.value(depth + 1)?;
             len += 1;
-            if len <= KEPT_LIST_MAX {
+            if len <= BUFFERED_LIST_MAX {
                 items.push(item);
             } else {
                 items = Vec::new();
-                self.budget.kept = kept;
+                self.budget.buffered = buffered;
             }
-            self.space();
+            self.skip_whitespace();
             match self.peek() {
                 Some(b',') => self.at += 1,
                 Some(b']') => {
                     self.at += 1;
-                    return Ok(match len > KEPT_LIST_MAX {
-                        true => Value::Rows(LazyList {
+                    return Ok(match len > BUFFERED_LIST_MAX {
+                        true => Value::LazyList(LazyList {
                             text: self.text,
                             start,
                             len,
@@ -227,35 +227,35 @@ impl<'a> Reader<'a, '_> {
 
     fn table(&mut self, depth: usize) -> Result<Value<'a>, SyntaxError> {
         self.at += 1;
-        // Most have one entry or a few; four at once would be most of what a small table takes.
+        // Most objects are tiny, so `Vec`'s default minimum capacity of four would waste memory.
         let mut entries: Vec<Entry<'a>> = Vec::with_capacity(1);
-        self.space();
+        self.skip_whitespace();
         if self.peek() == Some(b'}') {
             self.at += 1;
             return Ok(Value::Table(entries));
         }
         loop {
-            self.space();
-            let key_at = self.place();
+            self.skip_whitespace();
+            let key_at = self.position();
             if self.peek() != Some(b'"') {
                 return self.fail(format!("expected a key in quotes, {}", self.found()));
             }
             let (raw, length) = self.string()?;
             let key = decoded(raw, length);
-            self.space();
+            self.skip_whitespace();
             if self.peek() != Some(b':') {
                 return self.fail(format!("expected : after a key, {}", self.found()));
             }
             self.at += 1;
-            self.space();
+            self.skip_whitespace();
             let node = self.value(depth + 1)?;
             entries.push(Entry { key, key_at, node });
-            self.space();
+            self.skip_whitespace();
             match self.peek() {
                 Some(b',') => self.at += 1,
                 Some(b'}') => {
                     self.at += 1;
-                    super::no_repeats(&entries)?;
+                    super::check_unique_keys(&entries)?;
                     return Ok(Value::Table(entries));
                 }
                 _ => {
@@ -282,17 +282,18 @@ impl<'a> Reader<'a, '_> {
         Ok(text)
     }
 
-    /// A text: as it stands, decoded, or left for later when that would take much.
+    /// Parses a string value, and defers decoding if it is long and has escapes.
     fn text(&mut self) -> Result<Value<'a>, SyntaxError> {
         let (raw, length) = self.string()?;
-        Ok(if raw.len() > length && length > LONG {
+        Ok(if raw.len() > length && length > LAZY_STRING_BYTES {
             Value::Long(LongString { raw, length })
         } else {
             Value::Text(decoded(raw, length))
         })
     }
 
-    /// Checks a string; gives what is between its quotes, and how long it is once decoded (shorter, if it has escapes).
+    /// Validates a string. Returns the raw text between its quotes and the decoded length, which is
+    /// shorter if it has escapes.
     fn string(&mut self) -> Result<(&'a str, usize), SyntaxError> {
         self.at += 1;
         let start = self.at;
@@ -373,7 +374,7 @@ impl<'a> Reader<'a, '_> {
     }
 }
 
-/// The text of a string that was checked, from what is between its quotes.
+/// Decodes the raw text of a validated string.
 fn decoded(raw: &str, length: usize) -> Cow<'_, str> {
     if raw.len() == length {
         return Cow::Borrowed(raw);
@@ -390,7 +391,7 @@ fn decoded(raw: &str, length: usize) -> Cow<'_, str> {
     while let Some(escape) = raw[reader.at..].find('\\') {
         text.push_str(&raw[reader.at..reader.at + escape]);
         reader.at += escape;
-        // It was read once without trouble.
+        // Cannot fail: the string was already validated.
         let Ok(c) = reader.escape() else { break };
         text.push(c);
     }
@@ -398,7 +399,7 @@ fn decoded(raw: &str, length: usize) -> Cow<'_, str> {
     Cow::Owned(text)
 }
 
-/// Whether a text is a number of JSON's grammar.
+/// Whether the text is a valid JSON number.
 fn is_number(text: &str) -> bool {
     let digits = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_digit());
     let text = text.strip_prefix('-').unwrap_or(text);
@@ -406,12 +407,12 @@ fn is_number(text: &str) -> bool {
         Some((m, e)) => (m, Some(e.strip_prefix(['+', '-']).unwrap_or(e))),
         None => (text, None),
     };
-    let (whole, part) = match mantissa.split_once('.') {
+    let (integer, fraction) = match mantissa.split_once('.') {
         Some((w, p)) => (w, Some(p)),
         None => (mantissa, None),
     };
-    digits(whole)
-        && (whole == "0" || !whole.starts_with('0'))
-        && part.is_none_or(digits)
+    digits(integer)
+        && (integer == "0" || !integer.starts_with('0'))
+        && fraction.is_none_or(digits)
         && exponent.is_none_or(digits)
 }

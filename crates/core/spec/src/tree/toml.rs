@@ -16,10 +16,10 @@ pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, S
     let lines = LineIndex::new(text);
     let table = DeTable::parse(text).map_err(|e| match e.span() {
         Some(span) => (
-            lines.place(span.start),
+            lines.position(span.start),
             format!("invalid TOML: {}", e.message()),
         ),
-        // The one error without a place is that of the depth; the line with the most to nest is a good guess.
+        // Only the depth error has no position. Report the first line that nests too deeply as a best guess.
         None => (deepest_line(text), too_deep()),
     })?;
     let mut reader = Reader { lines, budget };
@@ -39,7 +39,7 @@ impl<'a> Reader<'a, '_> {
         fields.sort_by_key(|(key, _)| key.span().start);
         let mut entries = Vec::with_capacity(fields.len());
         for (key, value) in fields {
-            let key_at = self.lines.place(key.span().start);
+            let key_at = self.lines.position(key.span().start);
             let node = self.node(value, depth + 1)?;
             let key = key.into_inner();
             entries.push(Entry { key, key_at, node });
@@ -48,11 +48,11 @@ impl<'a> Reader<'a, '_> {
     }
 
     fn node(&mut self, value: Spanned<DeValue<'a>>, depth: usize) -> Result<Node<'a>, SyntaxError> {
-        let at = self.lines.place(value.span().start);
+        let at = self.lines.position(value.span().start);
         if depth > DEPTH_MAX {
             return Err((at, too_deep()));
         }
-        self.budget.take(1, 0).map_err(|m| (at, m))?;
+        self.budget.charge(1, 0).map_err(|m| (at, m))?;
         let value = match value.into_inner() {
             DeValue::String(text) => Value::Text(text),
             DeValue::Integer(n) => Value::Number(Cow::Owned(n.to_string())),
@@ -72,7 +72,7 @@ impl<'a> Reader<'a, '_> {
     }
 }
 
-/// Where each line starts.
+/// The start offset of each line.
 struct LineIndex<'a> {
     text: &'a str,
     starts: Vec<usize>,
@@ -85,7 +85,7 @@ impl<'a> LineIndex<'a> {
         Self { text, starts }
     }
 
-    fn place(&self, byte: usize) -> TextPosition {
+    fn position(&self, byte: usize) -> TextPosition {
         let byte = byte.min(self.text.len());
         let line = self.starts.partition_point(|start| *start <= byte);
         TextPosition::new(line, byte - self.starts[line - 1] + 1)
@@ -93,7 +93,7 @@ impl<'a> LineIndex<'a> {
 }
 
 fn deepest_line(text: &str) -> TextPosition {
-    let nests = |line: &str| line.bytes().filter(|b| b"[{.".contains(b)).count();
-    let line = text.lines().position(|line| nests(line) > DEPTH_MAX);
+    let nesting = |line: &str| line.bytes().filter(|b| b"[{.".contains(b)).count();
+    let line = text.lines().position(|line| nesting(line) > DEPTH_MAX);
     line.map_or(TextPosition::default(), |i| TextPosition::new(i + 1, 1))
 }

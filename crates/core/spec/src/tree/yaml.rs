@@ -22,9 +22,9 @@ pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, S
     for event in Parser::new_from_str_with_options(text, options) {
         let (event, span) = event.map_err(|e| {
             let at = TextPosition::new(e.marker().line(), e.marker().col() + 1);
-            tab(text, at).unwrap_or_else(|| (at, format!("invalid YAML: {}", e.info())))
+            tab_error(text, at).unwrap_or_else(|| (at, format!("invalid YAML: {}", e.info())))
         })?;
-        builder.on(event, place(&span))?;
+        builder.handle_event(event, position(&span))?;
     }
     match builder.root {
         Some(node) => Ok(node),
@@ -35,8 +35,8 @@ pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, S
     }
 }
 
-/// The tab in an indentation that may be what a parser's error at `at` is about.
-fn tab(text: &str, at: TextPosition) -> Option<SyntaxError> {
+/// Looks for a tab in the indentation near `at`, which is a likely cause of a parse error there.
+fn tab_error(text: &str, at: TextPosition) -> Option<SyntaxError> {
     let first = usize::try_from(at.line).ok()?.saturating_sub(1);
     let near = text.lines().enumerate().skip(first).take(2);
     let indent = |line: &str| {
@@ -48,7 +48,7 @@ fn tab(text: &str, at: TextPosition) -> Option<SyntaxError> {
     Some((TextPosition::new(line + 1, column + 1), message.to_owned()))
 }
 
-fn place(span: &Span) -> TextPosition {
+fn position(span: &Span) -> TextPosition {
     TextPosition::new(span.start.line(), span.start.col() + 1)
 }
 
@@ -77,7 +77,7 @@ struct Builder<'a, 'b> {
 }
 
 impl<'a> Builder<'a, '_> {
-    fn on(&mut self, event: Event<'a>, at: TextPosition) -> Result<(), SyntaxError> {
+    fn handle_event(&mut self, event: Event<'a>, at: TextPosition) -> Result<(), SyntaxError> {
         match event {
             Event::DocumentStart(..) => {
                 self.documents += 1;
@@ -89,11 +89,11 @@ impl<'a> Builder<'a, '_> {
             }
             Event::Scalar(text, style, anchor, tag) => {
                 let value = scalar(text, style, tag.as_deref()).map_err(|m| (at, m))?;
-                self.budget.take(1, 0).map_err(|m| (at, m))?;
+                self.budget.charge(1, 0).map_err(|m| (at, m))?;
                 self.add(Node { value, at }, anchor)
             }
             Event::SequenceStart(_, anchor, tag) => {
-                self.begin(CollectionKind::List(Vec::new()), at, anchor, tag.as_deref())
+                self.start_collection(CollectionKind::List(Vec::new()), at, anchor, tag.as_deref())
             }
             Event::MappingStart(_, anchor, tag) => {
                 let kind = CollectionKind::Table {
@@ -101,15 +101,15 @@ impl<'a> Builder<'a, '_> {
                     merged: Vec::new(),
                     key: None,
                 };
-                self.begin(kind, at, anchor, tag.as_deref())
+                self.start_collection(kind, at, anchor, tag.as_deref())
             }
-            Event::SequenceEnd | Event::MappingEnd => self.end(at),
+            Event::SequenceEnd | Event::MappingEnd => self.end_collection(at),
             Event::Alias(anchor) => self.alias(anchor, at),
             _ => Ok(()),
         }
     }
 
-    fn begin(
+    fn start_collection(
         &mut self,
         kind: CollectionKind<'a>,
         at: TextPosition,
@@ -122,12 +122,12 @@ impl<'a> Builder<'a, '_> {
         if tag.is_some_and(|t| !matches!(t.core_suffix(), Some("map" | "seq"))) {
             return Err((at, "tags (!…) are not supported".to_owned()));
         }
-        self.budget.take(1, 0).map_err(|m| (at, m))?;
+        self.budget.charge(1, 0).map_err(|m| (at, m))?;
         self.open.push(OpenCollection { kind, at, anchor });
         Ok(())
     }
 
-    fn end(&mut self, at: TextPosition) -> Result<(), SyntaxError> {
+    fn end_collection(&mut self, at: TextPosition) -> Result<(), SyntaxError> {
         let Some(open) = self.open.pop() else {
             return Err((
                 at,
@@ -141,7 +141,7 @@ impl<'a> Builder<'a, '_> {
                 merged,
                 ..
             } => {
-                super::no_repeats(&entries)?;
+                super::check_unique_keys(&entries)?;
                 if !merged.is_empty() {
                     merge(&mut entries, merged)?;
                 }
@@ -159,23 +159,23 @@ impl<'a> Builder<'a, '_> {
                 "an alias cannot appear inside its own anchor".to_owned(),
             ));
         };
-        let size = weigh(node);
+        let size = measure(node);
         if self.open.len() + size.depth > DEPTH_MAX {
             return Err((at, too_deep()));
         }
         self.budget
-            .take(size.values, size.bytes)
+            .charge(size.values, size.bytes)
             .map_err(|m| (at, format!("aliases expand to {m}")))?;
         let node = node.clone();
         self.add(node, 0)
     }
 
-    /// Puts a finished value where it belongs.
+    /// Adds a completed value to the enclosing collection, or makes it the root.
     fn add(&mut self, node: Node<'a>, anchor: usize) -> Result<(), SyntaxError> {
         if anchor != 0 {
-            let size = weigh(&node);
+            let size = measure(&node);
             self.budget
-                .take(size.values, size.bytes)
+                .charge(size.values, size.bytes)
                 .map_err(|m| (node.at, format!("anchors contain {m}")))?;
             self.anchors.insert(anchor, node.clone());
         }
@@ -204,14 +204,14 @@ fn key_of<'a>(node: &Node<'a>) -> Result<Cow<'a, str>, SyntaxError> {
         Value::Text(text) | Value::Number(text) => Ok(text.clone()),
         Value::Bool(_, written) => Ok(Cow::Borrowed(written)),
         Value::Null => Ok(Cow::Borrowed("null")),
-        Value::List(_) | Value::Rows(_) | Value::Long(_) | Value::Table(_) => Err((
+        Value::List(_) | Value::LazyList(_) | Value::Long(_) | Value::Table(_) => Err((
             node.at,
             "expected a string, found a list or table as a key".to_owned(),
         )),
     }
 }
 
-/// Adds the fields that `<<` brings, where the table has none of that name.
+/// Applies `<<` merge keys. The table's own fields take precedence.
 fn merge<'a>(entries: &mut Vec<Entry<'a>>, merged: Vec<Node<'a>>) -> Result<(), SyntaxError> {
     let mut known: BTreeSet<Cow<'a, str>> = entries.iter().map(|e| e.key.clone()).collect();
     let mut sources = Vec::with_capacity(merged.len());
@@ -237,29 +237,29 @@ struct Size {
     depth: usize,
 }
 
-fn weigh(node: &Node<'_>) -> Size {
+fn measure(node: &Node<'_>) -> Size {
     let mut size = Size {
         values: 1,
         bytes: 0,
         depth: 0,
     };
-    let mut inside = |child: &Node<'_>, key: usize| {
-        let child = weigh(child);
+    let mut add_child = |child: &Node<'_>, key: usize| {
+        let child = measure(child);
         size.values += child.values;
         size.bytes += child.bytes + key;
         size.depth = size.depth.max(child.depth + 1);
     };
     match &node.value {
-        // YAML has neither rows nor long texts.
-        Value::Null | Value::Bool(..) | Value::Rows(_) | Value::Long(_) => {}
+        // The YAML parser never produces lazy lists or strings.
+        Value::Null | Value::Bool(..) | Value::LazyList(_) | Value::Long(_) => {}
         Value::Number(text) | Value::Text(text) => size.bytes = text.len(),
-        Value::List(items) => items.iter().for_each(|item| inside(item, 0)),
-        Value::Table(entries) => entries.iter().for_each(|e| inside(&e.node, e.key.len())),
+        Value::List(items) => items.iter().for_each(|item| add_child(item, 0)),
+        Value::Table(entries) => entries.iter().for_each(|e| add_child(&e.node, e.key.len())),
     }
     size
 }
 
-/// A scalar by the core schema.
+/// Resolves a scalar's type according to the YAML core schema.
 fn scalar<'a>(
     text: Cow<'a, str>,
     style: ScalarStyle,
@@ -305,10 +305,10 @@ fn is_number(word: &str) -> bool {
         Some((m, e)) => (m, Some(e.strip_prefix(['-', '+']).unwrap_or(e))),
         None => (word, None),
     };
-    let (whole, part) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let (integer, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let digits = |s: &str| s.bytes().all(|b| b.is_ascii_digit());
-    digits(whole)
-        && digits(part)
-        && !(whole.is_empty() && part.is_empty())
+    digits(integer)
+        && digits(fraction)
+        && !(integer.is_empty() && fraction.is_empty())
         && exponent.is_none_or(|e| !e.is_empty() && digits(e))
 }

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::instance::{duration, fields, without_nulls};
-use super::said;
+use super::non_default;
 use crate::{AgentProgram, AgentSpec};
 
 impl AgentSpec {
@@ -18,7 +18,7 @@ impl AgentSpec {
             "cost": self.budget.cost.map(|millionths| millionths as f64 / 1e6),
         }));
         fields.extend(without_nulls(
-            json!({"agent": self.name, "budget": said(&budget)}),
+            json!({"agent": self.name, "budget": non_default(&budget)}),
         ));
         let mut body = Value::Object(fields).to_string();
         for (name, json) in [("input", &self.input), ("methods", &self.methods)] {
@@ -35,9 +35,9 @@ impl AgentProgram {
     pub fn request_fields(&self) -> Map<String, Value> {
         let mut body = fields(&self.instance);
         body.extend(without_nulls(json!({
-            "external": said(&self.external),
-            "priority": said(&self.priority),
-            "ignore": said(&self.ignore),
+            "external": non_default(&self.external),
+            "priority": non_default(&self.priority),
+            "ignore": non_default(&self.ignore),
             "idle_after": self.idle_after.map_or(json!("never"), duration),
         })));
         body.retain(|name, _| {

@@ -3,7 +3,7 @@
 use prism_types::Millis;
 use serde_json::{Map, Value, json};
 
-use super::{said, service};
+use super::{non_default, service};
 use crate::{
     HealthCheck, HealthProbe, InstanceSpec, KindSpec, ScalePolicy, UpdatePolicy, WorkloadPolicy,
     WorkloadSpec,
@@ -32,13 +32,13 @@ pub(crate) fn policy_fields(policy: &WorkloadPolicy) -> Map<String, Value> {
     without_nulls(json!({
         "spread": policy.spread,
         "colocate": policy.colocate,
-        "priority": said(&policy.priority),
-        "update": said(&policy.update).map(update),
+        "priority": non_default(&policy.priority),
+        "update": non_default(&policy.update).map(update),
         "scale": policy.scale.as_ref().map(scale),
-        "publish": said(&policy.publish),
-        "proxy_protocol": said(&policy.proxy_protocol),
+        "publish": non_default(&policy.publish),
+        "proxy_protocol": non_default(&policy.proxy_protocol),
         "routes": service::list(&policy.routes, service::route),
-        "allow_namespaces": said(&policy.allow_namespaces),
+        "allow_namespaces": non_default(&policy.allow_namespaces),
     }))
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn fields(spec: &InstanceSpec) -> Map<String, Value> {
         KindSpec::Container(container) => json!({"pids": container.pids}),
         KindSpec::Docker(docker) => json!({
             "pids": docker.pids,
-            "privileged": said(&docker.privileged),
+            "privileged": non_default(&docker.privileged),
             "cpu_shares": docker.cpu_shares,
         }),
         KindSpec::Custom(custom) => json!({"config": custom.config}),
@@ -95,7 +95,7 @@ pub(crate) fn fields(spec: &InstanceSpec) -> Map<String, Value> {
             "max_retries": spec.restart.max_retries,
         })),
         "health": spec.health.as_ref().map(health),
-        "trees": said(&spec.project.trees),
+        "trees": non_default(&spec.project.trees),
     })));
     super::attachments(&spec.attached, &spec.attached.paths, &mut body);
     body.extend(service::service_fields(&spec.service));

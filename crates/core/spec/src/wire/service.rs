@@ -4,7 +4,7 @@ use prism_types::PortProtocol;
 use serde_json::{Map, Value, json};
 
 use super::instance::without_nulls;
-use super::said;
+use super::non_default;
 use crate::contents::digest;
 use crate::{
     ContainerOptions, ContentMount, ContentSource, InstanceSpec, KindSpec, RouteSpec, RouteTls,
@@ -35,7 +35,7 @@ pub(super) fn service_fields(service: &ServiceSpec) -> Map<String, Value> {
     without_nulls(json!({
         "ports": ports,
         "services": service.isolated.then_some("none"),
-        "depends_on": said(&service.depends_on),
+        "depends_on": non_default(&service.depends_on),
     }))
 }
 
@@ -63,12 +63,12 @@ pub(crate) fn stack_fields(spec: &InstanceSpec) -> Map<String, Value> {
         "stack": service.stack,
         "networks": service.networks,
         "links": service.links,
-        "expose": said(&service.ports).filter(|_| service.all_ports),
+        "expose": non_default(&service.ports).filter(|_| service.all_ports),
         "unlimited": spec.options.unlimited,
         "requests": service.stack.as_ref().map(|_| spec.requests),
         "image_health": spec.program().map(|program| &program.image_health),
-        "anonymous_volumes": spec.program().and_then(|program| said(&program.anonymous_volumes)),
-        "restart.on_unhealthy": said(&spec.restart.on_unhealthy),
+        "anonymous_volumes": spec.program().and_then(|program| non_default(&program.anonymous_volumes)),
+        "restart.on_unhealthy": non_default(&spec.restart.on_unhealthy),
     }));
     if let KindSpec::Docker(docker) = &spec.kind {
         fields.insert("docker".to_owned(), json!(docker.host));
@@ -86,7 +86,7 @@ pub(crate) fn stack_fields(spec: &InstanceSpec) -> Map<String, Value> {
     for volume in &spec.attached.volumes {
         let settings = without_nulls(json!({
             "subpath": volume.subpath,
-            "no_copy": said(&volume.no_copy),
+            "no_copy": non_default(&volume.no_copy),
             "content": volume.sync,
         }));
         fields.insert(format!("volumes.{}", volume.at), Value::Object(settings));
@@ -97,7 +97,7 @@ pub(crate) fn stack_fields(spec: &InstanceSpec) -> Map<String, Value> {
 /// Text appears as its digest, because it can be long and can contain interpolated passwords.
 fn content_mount(mount: &ContentMount) -> Value {
     let (content, path) = match &mount.source {
-        ContentSource::Tree { digest, path } => (digest.clone(), said(path)),
+        ContentSource::Tree { digest, path } => (digest.clone(), non_default(path)),
         ContentSource::Text(text) => (digest(text.as_bytes()), None),
     };
     Value::Object(without_nulls(json!({

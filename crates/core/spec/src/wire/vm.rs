@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::instance::{duration, without_nulls};
-use super::said;
+use super::non_default;
 use super::service::list;
 use crate::contents::digest;
 use crate::{VmDisk, VmImage, VmLogin, VmNetwork, VmSpec};
@@ -45,7 +45,7 @@ fn disk(disk: &VmDisk) -> Value {
         "path": disk.path(),
         "size": disk.size,
         "format": disk.format,
-        "read_only": said(&disk.read_only),
+        "read_only": non_default(&disk.read_only),
     })))
 }
 
@@ -60,7 +60,7 @@ fn network(network: &VmNetwork) -> Value {
 fn login(login: &VmLogin) -> Value {
     Value::Object(without_nulls(json!({
         "user": login.user,
-        "ssh_keys": said(&login.ssh_keys),
+        "ssh_keys": non_default(&login.ssh_keys),
         "password": login.password_secret.as_ref().map(|name| json!({"secret": name})),
     })))
 }

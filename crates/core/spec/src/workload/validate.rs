@@ -56,7 +56,7 @@ impl WorkloadSpec {
     /// As [`Self::validate`]. The spec is then unchanged.
     pub fn apply_fields(&mut self, fields: &Value) -> Result<(), SpecError> {
         wire::with_body(fields.to_string().as_bytes(), |top| {
-            top.only("a table of workload fields", Self::EXTENSION_FIELDS)
+            top.check_fields("a table of workload fields", Self::EXTENSION_FIELDS)
         })
         .map_err(|error| self.error(&error.field, error.message))?;
         let mut body = self.to_request();

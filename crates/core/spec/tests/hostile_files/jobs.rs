@@ -1,12 +1,12 @@
 //! Tests invalid job fields.
 
-use super::{Y, check};
+use super::{YAML_FILE, check};
 
 #[test]
 fn fields_of_jobs() {
     let job = |line: &str| format!("job: a\ncommand: [x]\n{line}\n");
     for (line, expected) in JOB_FIELDS {
-        check(&[(Y, &job(line), expected)]);
+        check(&[(YAML_FILE, &job(line), expected)]);
     }
     check(JOBS);
 }
@@ -201,42 +201,50 @@ const JOB_FIELDS: &[(&str, &[&str])] = &[
 ];
 
 const JOBS: &[(&str, &str, &[&str])] = &[
-    (Y, "job: a\n", &["expected a command or a script"]),
+    (YAML_FILE, "job: a\n", &["expected a command or a script"]),
     (
-        Y,
+        YAML_FILE,
         "job: A B\ncommand: [x]\n",
         &["s.yaml:1:6:", "job", "is not a name"],
     ),
-    (Y, "job:\ncommand: [x]\n", &["\"job\" is missing"]),
-    (Y, "job: [a]\ncommand: [x]\n", &["job", "found a list"]),
+    (YAML_FILE, "job:\ncommand: [x]\n", &["\"job\" is missing"]),
     (
-        Y,
+        YAML_FILE,
+        "job: [a]\ncommand: [x]\n",
+        &["job", "found a list"],
+    ),
+    (
+        YAML_FILE,
         "job: a\ncommand: []\n",
         &["s.yaml:2:10:", "command", "command is empty"],
     ),
-    (Y, "job: a\ncommand: \"  \"\n", &["command is empty"]),
     (
-        Y,
+        YAML_FILE,
+        "job: a\ncommand: \"  \"\n",
+        &["command is empty"],
+    ),
+    (
+        YAML_FILE,
         "job: a\ncommand: [x, [y]]\n",
         &["s.yaml:2:14:", "command[1]", "found a list"],
     ),
     (
-        Y,
+        YAML_FILE,
         "job: a\ncommand: {a: b}\n",
         &["command", "found a table"],
     ),
     (
-        Y,
+        YAML_FILE,
         "job: a\nscript: {path: run, content: hello}\n",
         &["script", "how to run \"run\""],
     ),
     (
-        Y,
+        YAML_FILE,
         "job: a\nscript: run.sh\n",
         &["script", "\"run.sh\" was not read"],
     ),
     (
-        Y,
+        YAML_FILE,
         "job: a\ntasks: [{name: b}]\n",
         &["tasks[0]", "\"command\" is missing"],
     ),

@@ -5,8 +5,8 @@ mod sweeps;
 
 use prism_spec::parse_file;
 
-/// Parses and resolves without any file; the message of what went wrong.
-fn refusal(name: &str, text: &[u8]) -> String {
+/// Parses and resolves a spec without any files, and returns the error message.
+fn error_message(name: &str, text: &[u8]) -> String {
     match parse_file(name, text) {
         Err(e) => e.to_string(),
         Ok(document) => match document.resolve(std::collections::BTreeMap::new()) {
@@ -18,7 +18,7 @@ fn refusal(name: &str, text: &[u8]) -> String {
 
 fn check(cases: &[(&str, &str, &[&str])]) {
     for (name, text, expected) in cases {
-        let message = refusal(name, text.as_bytes());
+        let message = error_message(name, text.as_bytes());
         for part in *expected {
             assert!(
                 message.contains(part),
@@ -28,70 +28,90 @@ fn check(cases: &[(&str, &str, &[&str])]) {
     }
 }
 
-const Y: &str = "s.yaml";
+const YAML_FILE: &str = "s.yaml";
 
 #[test]
-fn what_is_no_document() {
-    check(NO_DOCUMENTS);
+fn malformed_documents_are_rejected() {
+    check(MALFORMED_DOCUMENTS);
 }
 
-const NO_DOCUMENTS: &[(&str, &str, &[&str])] = &[
-    (Y, "", &["s.yaml:1:1:", "empty"]),
-    (Y, "# only a comment\n", &["s.yaml:1:1:", "empty"]),
-    (Y, "\n\n", &["empty"]),
+const MALFORMED_DOCUMENTS: &[(&str, &str, &[&str])] = &[
+    (YAML_FILE, "", &["s.yaml:1:1:", "empty"]),
+    (YAML_FILE, "# only a comment\n", &["s.yaml:1:1:", "empty"]),
+    (YAML_FILE, "\n\n", &["empty"]),
     (
-        Y,
+        YAML_FILE,
         "- a\n- b\n",
         &["s.yaml:1:1:", "expected a table", "found a list"],
     ),
     (
-        Y,
+        YAML_FILE,
         "just words",
         &["s.yaml:1:1:", "found the text \"just words\""],
     ),
-    (Y, "42", &["found the number 42"]),
-    (Y, "~", &["found nothing"]),
+    (YAML_FILE, "42", &["found the number 42"]),
+    (YAML_FILE, "~", &["found nothing"]),
     (
-        Y,
+        YAML_FILE,
         "job: a\n---\njob: b\n",
         &["s.yaml:2:", "second document"],
     ),
-    (Y, "job: [a\n", &["s.yaml:", "invalid YAML"]),
+    (YAML_FILE, "job: [a\n", &["s.yaml:", "invalid YAML"]),
     (
-        Y,
+        YAML_FILE,
         "job: a\n\tarray: 2\n",
         &["s.yaml:2:1:", "a tab in the indentation"],
     ),
-    (Y, "job: \"a\ncommand: [x]\n", &["s.yaml:", "invalid YAML"]),
     (
-        Y,
+        YAML_FILE,
+        "job: \"a\ncommand: [x]\n",
+        &["s.yaml:", "invalid YAML"],
+    ),
+    (
+        YAML_FILE,
         "%YAML 1.1\n---\njob: a\n",
         &["s.yaml:1:", "invalid YAML"],
     ),
-    (Y, "job: !ruby/object:Gem a\n", &["s.yaml:1:", "tags"]),
-    (Y, "job: a\nlabels: !!set {a, b}\n", &["s.yaml:2:", "tags"]),
-    (Y, "job: *nothing\n", &["s.yaml:1:", "invalid YAML"]),
     (
-        Y,
+        YAML_FILE,
+        "job: !ruby/object:Gem a\n",
+        &["s.yaml:1:", "tags"],
+    ),
+    (
+        YAML_FILE,
+        "job: a\nlabels: !!set {a, b}\n",
+        &["s.yaml:2:", "tags"],
+    ),
+    (YAML_FILE, "job: *nothing\n", &["s.yaml:1:", "invalid YAML"]),
+    (
+        YAML_FILE,
         "job: a\njob: b\n",
         &["s.yaml:2:1:", "\"job\" is given twice (first on line 1)"],
     ),
     (
-        Y,
+        YAML_FILE,
         "job: a\nenv: {A: 1, A: 2}\n",
         &["s.yaml:2:13:", "given twice"],
     ),
-    (Y, "job: a\n? [x, y]\n: z\n", &["s.yaml:2:", "as a key"]),
-    (Y, "job: a\n<<: 3\n", &["s.yaml:2:", "<< takes a table"]),
-    (Y, "workload: web\n", &["prismctl workload apply"]),
-    (Y, "agent: a\n", &["prismctl agent run"]),
     (
-        Y,
+        YAML_FILE,
+        "job: a\n? [x, y]\n: z\n",
+        &["s.yaml:2:", "as a key"],
+    ),
+    (
+        YAML_FILE,
+        "job: a\n<<: 3\n",
+        &["s.yaml:2:", "<< takes a table"],
+    ),
+    (YAML_FILE, "workload: web\n", &["prismctl workload apply"]),
+    (YAML_FILE, "agent: a\n", &["prismctl agent run"]),
+    (
+        YAML_FILE,
         "jbo: a\ncommand: [x]\n",
         &["expected job:", "should \"jbo\" be \"job\"?"],
     ),
     (
-        Y,
+        YAML_FILE,
         "job: a\nsweep: b\n",
         &["only one of job:, sweep: and sandbox:"],
     ),
@@ -150,10 +170,10 @@ const NO_DOCUMENTS: &[(&str, &str, &[&str])] = &[
 ];
 
 #[test]
-fn bytes_that_are_no_text() {
-    let not_utf8 = refusal(Y, b"job: a\nenv: \xff\xfe\n");
+fn binary_input_is_rejected() {
+    let not_utf8 = error_message(YAML_FILE, b"job: a\nenv: \xff\xfe\n");
     assert!(not_utf8.starts_with("s.yaml:2:6: not UTF-8"), "{not_utf8}");
-    let nul = refusal(Y, b"job: a\narray: 2\0\n");
+    let nul = error_message(YAML_FILE, b"job: a\narray: 2\0\n");
     assert!(
         nul.starts_with("s.yaml:2:9: expected text, found a NUL byte"),
         "{nul}"
@@ -162,19 +182,22 @@ fn bytes_that_are_no_text() {
         "job: a\ncommand: [\"a\\0b\"]\n",
         "job: a\nenv: {A: \"x\\0\"}\n",
     ] {
-        assert!(refusal(Y, text.as_bytes()).contains("a NUL byte"), "{text}");
+        assert!(
+            error_message(YAML_FILE, text.as_bytes()).contains("a NUL byte"),
+            "{text}"
+        );
     }
-    assert!(refusal("x", b"\x7fELF\x02\x01\x01").contains("x:1:"));
+    assert!(error_message("x", b"\x7fELF\x02\x01\x01").contains("x:1:"));
 }
 
 #[test]
-fn documents_that_grow() {
+fn alias_bombs_and_oversized_documents_are_rejected() {
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for i in 1..12 {
         let before = format!("*a{}", i - 1);
         bomb += &format!("a{i}: &a{i} [{}]\n", [before.as_str(); 10].join(", "));
     }
-    let message = refusal(Y, bomb.as_bytes());
+    let message = error_message(YAML_FILE, bomb.as_bytes());
     assert!(
         message.starts_with("s.yaml:") && message.contains("more than"),
         "{message}"
@@ -185,20 +208,23 @@ fn documents_that_grow() {
         "x".repeat(1 << 20),
         "*a, ".repeat(100)
     );
-    let message = refusal(Y, long.as_bytes());
+    let message = error_message(YAML_FILE, long.as_bytes());
     assert!(
         message.starts_with("s.yaml:2:") && message.contains("64 MiB of text"),
         "{message}"
     );
 
-    let itself = refusal(Y, b"job: &a [*a]\n");
-    assert!(itself.contains("s.yaml:1:"), "{itself}");
+    let recursive = error_message(YAML_FILE, b"job: &a [*a]\n");
+    assert!(recursive.contains("s.yaml:1:"), "{recursive}");
 
     for (name, text) in [
-        (Y, format!("job: {}{}", "[".repeat(100), "]".repeat(100))),
-        (Y, "[".repeat(200_000)),
-        (Y, "- ".repeat(50_000)),
-        (Y, "a: {".repeat(10_000)),
+        (
+            YAML_FILE,
+            format!("job: {}{}", "[".repeat(100), "]".repeat(100)),
+        ),
+        (YAML_FILE, "[".repeat(200_000)),
+        (YAML_FILE, "- ".repeat(50_000)),
+        (YAML_FILE, "a: {".repeat(10_000)),
         (
             "s.json",
             format!("{{\"job\": {}{}}}", "[".repeat(100), "]".repeat(100)),
@@ -208,10 +234,10 @@ fn documents_that_grow() {
         ("s.toml", format!("job = {}", "[".repeat(200_000))),
         ("s.toml", format!("{}a = 1", "a.".repeat(100_000))),
     ] {
-        let message = refusal(name, text.as_bytes());
-        let named = ["deeper", "recursion", "nesting", "simple key"];
+        let message = error_message(name, text.as_bytes());
+        let keywords = ["deeper", "recursion", "nesting", "simple key"];
         assert!(
-            named.iter().any(|n| message.contains(n)),
+            keywords.iter().any(|n| message.contains(n)),
             "{name}: {message}"
         );
         assert!(message.starts_with(&format!("{name}:1:")), "{message}");
@@ -219,19 +245,19 @@ fn documents_that_grow() {
     let chain: String = (1..70)
         .map(|i| format!("a{i}: &a{i} [*a{}]\n", i - 1))
         .collect();
-    let message = refusal(Y, format!("a0: &a0 [1]\n{chain}").as_bytes());
+    let message = error_message(YAML_FILE, format!("a0: &a0 [1]\n{chain}").as_bytes());
     assert!(message.contains("deeper than 64"), "{message}");
 
     let large = vec![b' '; (16 << 20) + 1];
-    assert!(refusal(Y, &large).contains("at most 16 MiB"));
+    assert!(error_message(YAML_FILE, &large).contains("at most 16 MiB"));
     let large = vec![b'\n'; (4 << 20) + 1];
-    assert!(refusal("s.toml", &large).contains("4 MiB"));
+    assert!(error_message("s.toml", &large).contains("4 MiB"));
     let many = format!("job: a\nenv: [{}]\n", "1,".repeat(2_100_000));
-    assert!(refusal(Y, many.as_bytes()).contains("more than 2000000 values"));
+    assert!(error_message(YAML_FILE, many.as_bytes()).contains("more than 2000000 values"));
 }
 
 #[test]
-fn amounts_beyond_the_limits() {
+fn oversized_fields_are_rejected() {
     for (field, text) in [
         (
             "command",
@@ -271,7 +297,7 @@ fn amounts_beyond_the_limits() {
             ),
         ),
     ] {
-        let message = refusal(Y, text.as_bytes());
+        let message = error_message(YAML_FILE, text.as_bytes());
         assert!(message.contains(&format!(": {field}: ")), "{message}");
         assert!(
             message.contains("the limit is") || message.contains("too long"),
@@ -279,12 +305,15 @@ fn amounts_beyond_the_limits() {
         );
     }
     let env: String = (0..300).map(|i| format!("  A{i}: x\n")).collect();
-    let message = refusal(Y, format!("job: a\ncommand: [x]\nenv:\n{env}").as_bytes());
+    let message = error_message(
+        YAML_FILE,
+        format!("job: a\ncommand: [x]\nenv:\n{env}").as_bytes(),
+    );
     assert!(
         message.contains("300 variables; the limit is 256"),
         "{message}"
     );
     let file = "x".repeat(9 << 20);
     let text = format!("job: a\ncommand: [x]\nfiles: [{{path: a, content: {file}}}]\n");
-    assert!(parse_file(Y, text.as_bytes()).is_ok());
+    assert!(parse_file(YAML_FILE, text.as_bytes()).is_ok());
 }

@@ -1,12 +1,12 @@
 //! Tests invalid sweep and sandbox fields.
 
-use super::{Y, check};
+use super::{YAML_FILE, check};
 
 #[test]
 fn fields_of_sweeps() {
     let sweep = |line: &str| format!("sweep: a\ncommand: [x]\n{line}\n");
     for (line, expected) in SWEEP_FIELDS {
-        check(&[(Y, &sweep(line), expected)]);
+        check(&[(YAML_FILE, &sweep(line), expected)]);
     }
     check(SWEEPS);
 }
@@ -201,24 +201,24 @@ const SWEEP_FIELDS: &[(&str, &[&str])] = &[
 ];
 
 const SWEEPS: &[(&str, &str, &[&str])] = &[
-    (Y, "sweep: a\n", &["expected a command or a script"]),
+    (YAML_FILE, "sweep: a\n", &["expected a command or a script"]),
     (
-        Y,
+        YAML_FILE,
         "sweep: a\nrunners: {}\n",
         &["runners", "0 runners; expected 1"],
     ),
     (
-        Y,
+        YAML_FILE,
         "sweep: a\nrunners: [a]\n",
         &["runners", "a table of runners"],
     ),
     (
-        Y,
+        YAML_FILE,
         "sweep: a\nrunners: {\"a b\": {command: [x]}}\n",
         &["not a valid runner"],
     ),
     (
-        Y,
+        YAML_FILE,
         "sweep: a\nrunners: {b: {}}\n",
         &[
             "s.yaml:2:14:",
@@ -227,22 +227,22 @@ const SWEEPS: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
-        Y,
+        YAML_FILE,
         "sweep: a\nrunners: {b: {comand: [x]}}\n",
         &["runners.b", "did you mean \"command\"?"],
     ),
     (
-        Y,
+        YAML_FILE,
         "sweep: a\ncommand: [x, \"{rl}\"]\nspace: {lr: [1]}\n",
         &["{rl}", "did you mean {lr}?"],
     ),
     (
-        Y,
+        YAML_FILE,
         "sweep: a\ncommand: [x]\nspace: {p: {range: [1, 1000000]}}\nrunners: {}\n",
         &["combined with command"],
     ),
     (
-        Y,
+        YAML_FILE,
         "sweep: a\nspace: {p: {range: [1, 1000000]}}\nrunners: {a: {command: [x]}, b: {command: [x]}, c: {command: [x]}, d: {command: [x]}, e: {command: [x]}, f: {command: [x]}, g: {command: [x]}, h: {command: [x]}, i: {command: [x]}, j: {command: [x]}}\n",
         &["1000000 points for each of 10 runners; a sweep can have at most 10000000"],
     ),
@@ -251,25 +251,25 @@ const SWEEPS: &[(&str, &str, &[&str])] = &[
 #[test]
 fn fields_of_sandboxes() {
     check(&[
-        (Y, "sandbox: Box\n", &["sandbox", "is not a name"]),
-        (Y, "sandbox: a\nname: b\n", &["set twice"]),
+        (YAML_FILE, "sandbox: Box\n", &["sandbox", "is not a name"]),
+        (YAML_FILE, "sandbox: a\nname: b\n", &["set twice"]),
         (
-            Y,
+            YAML_FILE,
             "sandbox: a\nsnapshot: ../x\n",
             &["snapshot", "is not a snapshot"],
         ),
         (
-            Y,
+            YAML_FILE,
             "sandbox: a\ntimeout: soon\n",
             &["timeout", "is not a duration"],
         ),
         (
-            Y,
+            YAML_FILE,
             "sandbox: a\ncommand: [x]\n",
             &["s.yaml:2:1:", "unknown field \"command\""],
         ),
         (
-            Y,
+            YAML_FILE,
             "sandbox: a\nresources: {cpu: 5000}\n",
             &["resources.cpu", "up to 4096 cores"],
         ),

@@ -3,7 +3,7 @@
 use prism_spec::internals::clean;
 
 #[test]
-fn one_spelling_beneath_the_directory() {
+fn paths_are_normalised_and_confined_to_the_directory() {
     assert_eq!(clean("./a//b/./c.py").unwrap(), "a/b/c.py");
     for bad in [
         "",

@@ -26,7 +26,7 @@ fn only_known_names_in_braces_are_replaced() {
 }
 
 #[test]
-fn an_unknown_placeholder_names_the_nearest() {
+fn an_unknown_placeholder_gets_a_suggestion() {
     let message = check("--lr={rl}", &["lr", "hidden"]).unwrap_err();
     assert!(message.contains("did you mean {lr}?"), "{message}");
     assert!(check("{lr} {{HOME}} ${HOME} {index}", &["lr"]).is_ok());

@@ -3,7 +3,7 @@
 use prism_spec::internals::{Random, exp, ln, shuffled};
 
 #[test]
-fn the_stream_of_a_seed_is_what_it_always_was() {
+fn a_seeded_stream_is_stable_across_versions() {
     let mut random = Random::new(7, 0);
     let first: Vec<u64> = (0..3).map(|_| random.next_u64()).collect();
     assert_eq!(first, GOLDEN_STREAM);
@@ -18,7 +18,7 @@ const GOLDEN_STREAM: [u64; 3] = [
 ];
 
 #[test]
-fn a_shuffle_takes_each_place_once() {
+fn a_shuffle_is_a_permutation() {
     for n in [1, 2, 3, 9, 100, 1000] {
         let mut seen: Vec<u64> = (0..n).map(|i| shuffled(i, n, 5)).collect();
         seen.sort_unstable();

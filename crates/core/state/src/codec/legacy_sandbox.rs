@@ -10,7 +10,7 @@ use prism_types::{
 use serde::{Deserialize, Serialize};
 
 use super::instance::StoredInstance;
-use super::{CorruptRecord, SECOND, pack, pack_as, read, unpack};
+use super::{CorruptRecord, VERSION_2, pack, pack_as, read, unpack};
 use crate::{InstanceRecord, Parent};
 
 /// The message by which this layout marks a deleted sandbox.
@@ -50,13 +50,13 @@ pub(super) fn encode(record: &InstanceRecord) -> Option<Vec<u8>> {
     };
     Some(match is_default(&record.spec.attached) {
         true => pack(&legacy),
-        false => pack_as(SECOND, &(legacy, Keyed(record.spec.attached.clone()))),
+        false => pack_as(VERSION_2, &(legacy, Keyed(record.spec.attached.clone()))),
     })
 }
 
 pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, CorruptRecord> {
     let (mut legacy, attached): (LegacySandbox, Keyed<Attachments>) = match value.split_first() {
-        Some((&SECOND, body)) => read(key, body)?,
+        Some((&VERSION_2, body)) => read(key, body)?,
         _ => (unpack(key, value)?, Keyed::default()),
     };
     legacy.spec.attached.0 = attached.0;

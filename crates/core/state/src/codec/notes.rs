@@ -4,7 +4,7 @@
 use prism_types::{JobNotes, RunNotes};
 use serde::Deserialize;
 
-use super::{CorruptRecord, SECOND, VERSION, body_of, corrupt, pack_as, read, unpack};
+use super::{CorruptRecord, VERSION, VERSION_2, body_of, corrupt, pack_as, read, unpack};
 use crate::{JobRecord, ResultRecord};
 
 /// Encodes a batch. Set `with_notes` only if every server reads version 2.
@@ -15,7 +15,7 @@ pub fn pack_results(records: &[ResultRecord], with_notes: bool) -> Vec<u8> {
         return pack_as(VERSION, &records);
     }
     let notes: Vec<RunNotes> = records.iter().map(|r| r.report.notes).collect();
-    pack_as(SECOND, &(records, notes))
+    pack_as(VERSION_2, &(records, notes))
 }
 
 /// Decodes the records of the `wanted` tasks. `bytes_of` gives the content of a text.
@@ -26,7 +26,7 @@ pub(super) fn unpack_results<'a, Text: Deserialize<'a>>(
     bytes_of: fn(&Text) -> &[u8],
 ) -> Result<Vec<ResultRecord<Text>>, CorruptRecord> {
     let (body, has_notes) = match value.split_first() {
-        Some((&SECOND, body)) => (body, true),
+        Some((&VERSION_2, body)) => (body, true),
         _ => (body_of(key, value)?, false),
     };
     let (mut records, rest): (Vec<ResultRecord<Text>>, _) =

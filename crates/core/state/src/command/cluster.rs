@@ -6,37 +6,38 @@ use prism_types::{Labels, Name, NodeId, NodeOffers, Resources, TokenId};
 
 use crate::{MemberRole, NodeFacts};
 
-/// A server as the other servers see it.
+/// A server's state according to gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ServerSeen {
-    /// It did not answer, and may yet.
+pub enum ServerLiveness {
+    /// The server missed a probe but may still respond.
     Suspect,
-    /// It is not heard of any more.
+    /// The server is unreachable.
     Failed,
-    /// It said that it goes.
+    /// The server announced that it was leaving.
     Left,
-    /// It is heard of again.
-    Back,
+    /// The server is reachable again.
+    Recovered,
 }
 
-/// A node that asks to be let in.
+/// A node's request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
-    /// Public half of the token that it shows.
+    /// ID of the presented join token.
     pub token: TokenId,
-    /// SHA-256 of the secret that it shows.
+    /// SHA-256 of the presented secret.
     pub hash: [u8; 32],
     /// The node.
     pub node: NodeId,
     /// The requested role.
     pub role: MemberRole,
-    /// Its name.
+    /// Node name.
     pub name: Name,
-    /// SHA-256 of its public key (`SubjectPublicKeyInfo`, DER), of which it has shown to have the private half.
+    /// SHA-256 of the node's public key (`SubjectPublicKeyInfo`, DER). The node has proved that it
+    /// holds the private key.
     pub key: [u8; 32],
-    /// Where its connection comes from.
+    /// Source address of the connection.
     pub address: IpAddr,
-    /// Where the others reach it, if it wants to be a server.
+    /// The advertised address, if the node joins as a server.
     pub server: Option<String>,
     /// The newest data format that the node reads.
     pub data_format: crate::DataFormat,
@@ -47,15 +48,15 @@ pub struct Join {
 pub struct Registration {
     /// The node.
     pub id: NodeId,
-    /// Its name, unique.
+    /// Unique node name.
     pub name: Name,
-    /// Its labels.
+    /// The node's own labels.
     pub labels: Labels,
     /// GPUs, volumes, devices and instance kinds.
     pub offers: NodeOffers,
     /// The total capacity.
     pub capacity: Resources,
-    /// Whether it runs tasks that ask for no isolation.
+    /// Whether the node allows unsandboxed tasks.
     pub allow_plain: bool,
     /// The facts that the node reports.
     pub facts: NodeFacts,

@@ -7,34 +7,34 @@ use prism_types::{JobId, RunReport, TaskRef};
 
 use crate::OutputRef;
 
-/// Longest result of a task in bytes; longer ones are refused as a whole and the task has none.
+/// Maximum size of a task's result in bytes. A larger result is discarded, not truncated.
 pub const RESULT_MAX: usize = 64 << 10;
-/// Longest kept end of standard error in bytes.
+/// Maximum retained tail of standard error, in bytes.
 pub const STDERR_TAIL_MAX: usize = 2 << 10;
-/// Longest kept metric line in bytes.
+/// Maximum size of a stored metric line, in bytes.
 pub const METRIC_LINE_MAX: usize = prism_spec::METRIC_LINE_MAX;
 
 /// Inputs to [`crate::Command::Expire`] that only the leader knows.
 #[derive(Clone, Debug)]
 pub struct Expiry {
     /// The budget for finished jobs across all namespaces.
-    pub room: prism_types::Bytes,
-    /// Jobs that somebody reads or follows.
+    pub budget: prism_types::Bytes,
+    /// Jobs that a client is reading or following.
     pub in_use: std::collections::BTreeSet<JobId>,
-    /// Whether the clock is trusted.
+    /// Whether the clock is trusted enough to expire data by age.
     pub by_age: bool,
 }
 
 /// A job or sweep to accept. The caller has validated the spec and checked each content against its digest.
 #[derive(Clone, Debug)]
 pub struct Submission {
-    /// Its id.
+    /// Job ID.
     pub id: JobId,
     /// The requested spec.
     pub spec: Arc<JobSpec>,
-    /// Contents of its files by SHA-256 (64 hexadecimal digits). Those that the cluster has may be left out.
+    /// File contents by SHA-256 (64 hexadecimal digits). Contents that the cluster already has may be omitted.
     pub blobs: Vec<(String, Arc<[u8]>)>,
-    /// Seed of its jitter.
+    /// Seed for the retry jitter.
     pub seed: u64,
 }
 
@@ -54,20 +54,20 @@ pub struct JobStep {
 /// How an extension treats the beams that did not complete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IncompleteBeams {
-    /// Whether those that failed run again.
+    /// Whether to retry failed beams.
     pub retry: bool,
-    /// Beams that run if they were cancelled, in order.
+    /// Sorted list of the beams to run again if they were cancelled.
     pub wanted: Vec<u32>,
-    /// Beams that the file before had and this one has not: left out if they failed.
+    /// Beams that are in the previous spec file but not the new one. They are skipped if they failed.
     pub dropped: Vec<u32>,
 }
 
-/// How a task went.
+/// The outcome of a task attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskResult {
-    /// Which attempt of which task.
+    /// The task attempt.
     pub task: TaskRef,
-    /// How the run went.
+    /// Exit status and resource usage.
     pub report: RunReport,
     /// The last JSON line of its standard output, at most [`RESULT_MAX`] bytes.
     pub result: Option<Arc<str>>,
@@ -75,7 +75,7 @@ pub struct TaskResult {
     pub stderr_tail: Arc<str>,
     /// The error found in `stderr_tail`, quoted in the failure event. Empty if there is none.
     pub error_summary: String,
-    /// Its whole output, if that is kept on the node.
+    /// Reference to the full output, if the node retains it.
     pub output: Option<OutputRef>,
     /// Digests of a successful run, for a job with `verify: 2`.
     pub digests: Option<prism_types::OutputDigests>,
@@ -84,11 +84,11 @@ pub struct TaskResult {
 /// A metric that a beam printed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metric {
-    /// Which attempt of which beam.
+    /// The beam's task attempt.
     pub task: TaskRef,
-    /// How many lines with the metric this attempt has printed, this one included; from 1.
+    /// Number of metric lines that this attempt has printed, including this one.
     pub step: u32,
-    /// The metric.
+    /// The metric's value.
     pub value: f64,
     /// The whole line, JSON text, at most [`METRIC_LINE_MAX`] bytes.
     pub line: Arc<str>,

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use prism_types::{InstanceId, JobId, NodeId};
 
-/// Where things shall run.
+/// The placements, recalls and preemptions of one scheduling round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Tasks.
+    /// Task placements.
     pub placements: Vec<Placement>,
-    /// Instances.
+    /// The node chosen for each instance.
     pub instances: Vec<(InstanceId, NodeId)>,
-    /// Jobs whose tasks that wait on a node are called back from it: the place is another's.
+    /// Jobs whose queued tasks are recalled from a node, so that other work can use its capacity.
     pub recalls: Vec<(JobId, NodeId)>,
     /// Why each of `instances` goes to its node.
     pub instance_notes: BTreeMap<InstanceId, String>,
@@ -33,13 +33,13 @@ pub struct Preemption {
 }
 
 impl Plan {
-    /// Whether it changes nothing.
+    /// Whether the plan changes nothing.
     pub fn is_empty(&self) -> bool {
-        !self.places() && self.recalls.is_empty() && self.preemptions.is_empty()
+        !self.has_placements() && self.recalls.is_empty() && self.preemptions.is_empty()
     }
 
-    /// Whether it places anything.
-    pub fn places(&self) -> bool {
+    /// Whether the plan places any task or instance.
+    pub fn has_placements(&self) -> bool {
         !self.placements.is_empty() || !self.instances.is_empty()
     }
 }
@@ -51,8 +51,8 @@ pub struct Placement {
     pub job: JobId,
     /// The node.
     pub node: NodeId,
-    /// How many tasks of the job the node shall run at once in all; never lowers what it has.
+    /// The job's total concurrency slots on the node. Never lowers the current number.
     pub lanes: u32,
-    /// Numbers of the tasks to give it; may be empty, to widen the lanes only.
+    /// Indices of the tasks to assign. May be empty if only the slots increase.
     pub tasks: Vec<u32>,
 }

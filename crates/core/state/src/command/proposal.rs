@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use crate::{Command, Origin};
 
-/// Makes a mutating request repeatable: the same key and digest get the same answer, and nothing happens twice.
+/// Makes a mutating request safe to retry: the same key and digest return the stored reply without
+/// repeating the change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdempotencyKey {
-    /// The caller's key, set apart from those of others by the gateway; 1 to 200 bytes.
+    /// The caller's key, which the gateway scopes to that caller; 1 to 200 bytes.
     pub key: Arc<str>,
     /// SHA-256 of the request.
     pub request_digest: [u8; 32],
@@ -20,7 +21,7 @@ pub struct Proposal {
     pub command: Command,
     /// The key, if the caller gave one.
     pub key: Option<IdempotencyKey>,
-    /// Who asks, if somebody did through the API: kept as an audit event with what changes.
+    /// The API caller, if any. Committed as an audit event together with the changes.
     pub origin: Option<Origin>,
 }
 

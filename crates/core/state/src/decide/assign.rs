@@ -14,7 +14,7 @@ use crate::{
     infeasible_reason, instance_misfit,
 };
 
-/// Most tasks that one node holds.
+/// Maximum number of tasks assigned to one node.
 const NODE_TASKS_MAX: u32 = 1_000_000;
 
 pub(super) fn assign(d: &mut ChangeBuilder<'_>, plan: &Plan) -> Reply {
@@ -22,9 +22,9 @@ pub(super) fn assign(d: &mut ChangeBuilder<'_>, plan: &Plan) -> Reply {
     // Tasks added to each node by this plan.
     let mut added: BTreeMap<NodeId, u32> = BTreeMap::new();
     for placement in &plan.placements {
-        let taken = place(d, placement, &mut added);
-        accepted += taken;
-        dropped += u32::try_from(placement.tasks.len()).unwrap_or(u32::MAX) - taken;
+        let assigned = place(d, placement, &mut added);
+        accepted += assigned;
+        dropped += u32::try_from(placement.tasks.len()).unwrap_or(u32::MAX) - assigned;
     }
     let mut started = BTreeSet::new();
     for (id, node) in &plan.instances {
@@ -46,28 +46,28 @@ pub(super) fn assign(d: &mut ChangeBuilder<'_>, plan: &Plan) -> Reply {
     Reply::Assigned { accepted, dropped }
 }
 
-fn open_node<'a>(d: &ChangeBuilder<'a>, id: NodeId) -> Option<&'a Node> {
-    d.state.nodes.get(&id).filter(|n| n.is_open())
+fn schedulable_node<'a>(d: &ChangeBuilder<'a>, id: NodeId) -> Option<&'a Node> {
+    d.state.nodes.get(&id).filter(|n| n.is_schedulable())
 }
 
-/// How many tasks were placed.
+/// Applies one placement, and returns the number of tasks assigned.
 fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, u32>) -> u32 {
-    let Some(node) = open_node(d, p.node) else {
+    let Some(node) = schedulable_node(d, p.node) else {
         return 0;
     };
     let no = node.record.no;
     let free = node.record.capacity.minus(&d.reserved(node), 1);
     let on_node = added.entry(p.node).or_default();
-    let Some(job) = d.job(p.job).filter(|j| j.is_open()) else {
+    let Some(job) = d.job(p.job).filter(|j| j.is_schedulable()) else {
         return 0;
     };
-    let (spec, each) = (&job.job.spec, job.each());
+    let (spec, per_task) = (&job.job.spec, job.task_resources());
     if infeasible_reason(&node.record, spec).is_some() {
         return 0;
     }
-    let before = job.lanes_on(no);
-    let more = p.lanes.saturating_sub(before).min(job.lanes_left());
-    let more = each.times_in(&free, more);
+    let before = job.slots_on(no);
+    let extra_slots = p.lanes.saturating_sub(before).min(job.slots_left());
+    let extra_slots = per_task.times_in(&free, extra_slots);
     let spec = Arc::clone(spec);
     if d.state
         .workload_port(p.node, &spec.attached.publish)
@@ -75,10 +75,10 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
     {
         return 0;
     }
-    let more = d.quota_lanes(&spec.namespace, &each, more);
+    let extra_slots = d.quota_slots(&spec.namespace, &per_task, extra_slots);
     let Some(job) = d.job(p.job) else { return 0 };
-    let most = before + more;
-    if most == 0 {
+    let slots_max = before + extra_slots;
+    if slots_max == 0 {
         return 0;
     }
     let mut tasks = Vec::with_capacity(p.tasks.len());
@@ -86,8 +86,8 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
         let Some(cell) = job.cell(*index) else {
             continue;
         };
-        let room = node.tasks + *on_node < NODE_TASKS_MAX;
-        let is_ready = cell.state == TaskState::Queued && job.in_turn(*index) && room;
+        let below_limit = node.tasks + *on_node < NODE_TASKS_MAX;
+        let is_ready = cell.state == TaskState::Queued && job.in_turn(*index) && below_limit;
         if is_ready && !job.job.first_ran_on(*index, &node.record) {
             let cell = cell.assigned(no);
             job.set(*index, cell);
@@ -96,29 +96,29 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
         }
     }
     choose_points(job, &tasks);
-    let lanes = most.min(job.placed_on(no)).max(before);
-    d.set_lanes(p.job, no, lanes);
-    let taken = u32::try_from(tasks.len()).unwrap_or(u32::MAX);
-    if taken > 0 {
+    let slots = slots_max.min(job.placed_on(no)).max(before);
+    d.set_slots(p.job, no, slots);
+    let assigned = u32::try_from(tasks.len()).unwrap_or(u32::MAX);
+    if assigned > 0 {
         d.take_ports(node, p.job.0, &spec.attached.publish);
         mark_running(d, p);
         d.actions.push(Action::Assign {
             node: p.node,
             job: p.job,
-            lanes,
+            slots,
             tasks,
         });
-    } else if lanes != before {
-        d.actions.push(Action::SetLanes {
+    } else if slots != before {
+        d.actions.push(Action::SetSlots {
             node: p.node,
             job: p.job,
-            lanes,
+            slots,
         });
     }
-    taken
+    assigned
 }
 
-/// A search that learns chooses a point as late as it can; later attempts have the same.
+/// An adaptive search chooses each point as late as possible, at assignment. Retries reuse the point.
 fn choose_points(job: &mut JobDraft<'_>, tasks: &[(u32, u32)]) {
     let (Some(work), Some(stored)) = (job.job.spec.sweep(), job.job.sweep()) else {
         return;
@@ -159,7 +159,7 @@ fn place_instance(d: &mut ChangeBuilder<'_>, id: InstanceId, node: NodeId, note:
     !needs_other && start_instance(d, instance, node, note).is_ok()
 }
 
-/// Starts an instance on a node, or says what is wrong with the node.
+/// Starts an instance on a node, or returns why the node cannot run it.
 pub(super) fn start_instance(
     d: &mut ChangeBuilder<'_>,
     instance: &InstanceRecord,
@@ -167,33 +167,33 @@ pub(super) fn start_instance(
     note: &str,
 ) -> Result<(), String> {
     let (id, spec) = (instance.id, &instance.spec);
-    let node = open_node(d, node_id).ok_or("is unavailable, cordoned or drained")?;
+    let node = schedulable_node(d, node_id).ok_or("is unavailable, cordoned or drained")?;
     if let Some(why) = instance_misfit(&node.record, spec) {
         return Err(why.message);
     }
-    let of_workload = d.state.workload_port(node_id, &spec.attached.publish);
-    if let Some(port) = d.taken_port(node, &spec.attached.publish).or(of_workload) {
+    let workload_port = d.state.workload_port(node_id, &spec.attached.publish);
+    if let Some(port) = d.taken_port(node, &spec.attached.publish).or(workload_port) {
         return Err(format!("already publishes port {}", port.outside.port()));
     }
     let reserved = d.reserved(node).plus(&spec.reserves(), 1);
     if !reserved.fits(&node.record.capacity) || !spec.resources.fits(&node.record.capacity) {
-        let what = if reserved.gpu > node.record.capacity.gpu {
+        let lacking = if reserved.gpu > node.record.capacity.gpu {
             "free gpu"
         } else {
             "capacity"
         };
-        return Err(format!("has no {what} for it"));
+        return Err(format!("has no {lacking} for it"));
     }
-    // The files of one that is started again are counted already.
-    let mut more = spec.charged();
-    more.disk.0 -= d.state.instance(id).map_or(0, |known| known.kept_disk().0);
-    if !d.quota_holds(&spec.namespace, &more) {
+    // A restarted instance's retained files already count against the quota.
+    let mut charge = spec.charged();
+    charge.disk.0 -= d.state.instance(id).map_or(0, |known| known.kept_disk().0);
+    if !d.quota_allows(&spec.namespace, &charge) {
         return Err(format!(
             "cannot run it because the quota of namespace {} is exhausted",
             spec.namespace
         ));
     }
-    d.use_resources(&spec.namespace, &more);
+    d.use_resources(&spec.namespace, &charge);
     d.set_reserved(node, reserved);
     d.take_ports(node, id.0, &spec.attached.publish);
     let record = InstanceRecord {

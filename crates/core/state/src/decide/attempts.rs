@@ -3,7 +3,7 @@
 use prism_types::{AttemptCause, ExitStatus, NodeNo, RunReport, StopCause, TaskRef, TaskState};
 
 use super::draft::ChangeBuilder;
-use super::finish::drains;
+use super::finish::is_draining;
 use crate::{AttemptRecord, Cell, DataFormat, TaskResult};
 
 /// Records an attempt whose result was just applied. `before` is its cell from before that.
@@ -23,7 +23,7 @@ pub(super) fn record_result(
             AttemptCause::Cancelled
         }
         StopCause::Requested if before.is_preempted() => AttemptCause::Preempted,
-        StopCause::Requested if drains(d, no) => AttemptCause::Drained,
+        StopCause::Requested if is_draining(d, no) => AttemptCause::Drained,
         StopCause::Requested => AttemptCause::StoppedByNode,
         StopCause::Lost => AttemptCause::SupervisorLost,
         StopCause::LeaseExpired => AttemptCause::LeaseExpired,

@@ -166,11 +166,11 @@ pub(super) fn bound_waits(d: &mut ChangeBuilder<'_>) {
 /// `to` is given the due time, and the longest wait of the task's job.
 fn move_retries(d: &mut ChangeBuilder<'_>, to: impl Fn(TimeMs, Millis) -> TimeMs) {
     let state = d.state;
-    for (at, id, index) in &state.index.due {
+    for (at, id, index) in &state.index.retry_timers {
         let Some(known) = state.jobs.get(id) else {
             continue;
         };
-        let due = to(*at, crate::backoff::longest(&known.spec.backoff));
+        let due = to(*at, crate::backoff::max_delay(&known.spec.backoff));
         if due != *at
             && let Some(job) = d.job(*id)
             && let Some(cell) = job.cell(*index)

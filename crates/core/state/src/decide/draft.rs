@@ -24,22 +24,22 @@ pub(crate) struct ChangeBuilder<'a> {
     pub actions: Vec<Action>,
     pub meta: crate::MetaRecord,
     events: Vec<EventRecord>,
-    /// Goes after the other events, if this decision changes anything.
+    /// The audit event. Appended after the other events if this decision changes anything.
     audit: Option<EventRecord>,
-    noted: bool,
-    /// Who asks, if somebody does through the API.
-    pub asked_by: Option<String>,
-    /// Their token.
+    audit_only: bool,
+    /// Name of the API caller, if any.
+    pub caller_name: Option<String>,
+    /// The API caller's token.
     pub actor: Option<crate::OwnerRecord>,
-    /// Whether events go by their age too.
-    pub ages_events: bool,
+    /// Whether events are also trimmed by age.
+    pub trims_events_by_age: bool,
     jobs: BTreeMap<JobId, JobDraft<'a>>,
-    /// What is granted on the nodes that this decision touches.
+    /// Reserved resources of the nodes that this decision touches.
     reserved: BTreeMap<NodeNo, Resources>,
     /// The ports that this decision grants.
     ports: BTreeMap<NodeNo, PortTable>,
-    /// What is in use in the namespaces that this decision touches.
-    used: BTreeMap<Name, Usage>,
+    /// Usage of the namespaces that this decision touches.
+    usage: BTreeMap<Name, Usage>,
 }
 
 impl<'a> ChangeBuilder<'a> {
@@ -52,18 +52,18 @@ impl<'a> ChangeBuilder<'a> {
             meta: state.meta.clone(),
             events: Vec::new(),
             audit: None,
-            noted: false,
-            asked_by: None,
+            audit_only: false,
+            caller_name: None,
             actor: None,
-            ages_events: false,
+            trims_events_by_age: false,
             jobs: BTreeMap::new(),
             reserved: BTreeMap::new(),
             ports: BTreeMap::new(),
-            used: BTreeMap::new(),
+            usage: BTreeMap::new(),
         }
     }
 
-    /// The job as this decision has left it so far.
+    /// Returns the job's draft, creating it on first access.
     pub fn job(&mut self, id: JobId) -> Option<&mut JobDraft<'a>> {
         let state = self.state;
         match self.jobs.entry(id) {
@@ -74,20 +74,20 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// Its record, without touching the job.
+    /// Returns the job's current record without creating a draft.
     pub fn record(&self, id: JobId) -> Option<&crate::JobRecord> {
         let drafted = self.jobs.get(&id).map(JobDraft::record);
         drafted.or_else(|| self.state.jobs.get(&id).map(Job::record))
     }
 
-    /// The job in the state.
-    pub fn known_job(&self, id: JobId) -> Result<&'a Job, Rejection> {
+    /// Looks up a job in the committed state, or rejects with `not_found`.
+    pub fn require_job(&self, id: JobId) -> Result<&'a Job, Rejection> {
         let job = self.state.jobs.get(&id);
         job.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no job {id}")))
     }
 
-    /// The node in the state.
-    pub fn known_node(&self, id: NodeId) -> Result<&'a Node, Rejection> {
+    /// Looks up a node in the committed state, or rejects with `not_found`.
+    pub fn require_node(&self, id: NodeId) -> Result<&'a Node, Rejection> {
         let node = self.state.nodes.get(&id);
         node.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no node {id}")))
     }
@@ -113,7 +113,7 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// An event of a namespace whose subject may be forgotten already.
+    /// Emits an event with an explicit namespace, for a subject that may already have been removed.
     pub fn event_in(&mut self, namespace: &Name, kind: &str, subject: Subject, message: String) {
         self.event(kind, subject, None, message);
         if let Some(event) = self.events.last_mut() {
@@ -121,27 +121,27 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// Who asks, as it follows "was removed".
-    pub fn by_whom(&self) -> String {
-        format!("by {}", self.asked_by.as_deref().unwrap_or("request"))
+    /// Returns "by CALLER" or "by request", for use in messages.
+    pub fn by_caller(&self) -> String {
+        format!("by {}", self.caller_name.as_deref().unwrap_or("request"))
     }
 
-    /// Keeps who did it.
+    /// Prepares the command's audit event.
     pub fn audit(&mut self, origin: &Origin, command: &Command) {
-        let (subject, namespace) = crate::audit::about(self.state, command);
+        let (subject, namespace) = crate::audit::subject_of(self.state, command);
         let outcome = match command {
-            Command::Note { outcome, .. } => *outcome,
+            Command::RecordAudit { outcome, .. } => *outcome,
             _ => Outcome::Applied,
         };
-        let who = origin.who();
-        self.noted = matches!(command, Command::Note { .. });
+        let caller = origin.actor_name();
+        self.audit_only = matches!(command, Command::RecordAudit { .. });
         self.audit = Some(EventRecord {
             seq: 0,
             at: self.now,
             kind: format!("{AUDIT_PREFIX}{}", origin.op).into(),
             subject,
             reason: None,
-            message: format!("by {who:?} from {}", origin.from),
+            message: format!("by {caller:?} from {}", origin.from),
             attempt: None,
             namespace,
             audit: Some(Box::new(Audit {
@@ -152,37 +152,44 @@ impl<'a> ChangeBuilder<'a> {
         });
     }
 
-    /// What is in use in a namespace so far.
-    pub fn used(&self, namespace: &Name) -> Usage {
-        let drafted = self.used.get(namespace).copied();
+    /// A namespace's usage, including pending changes.
+    pub fn usage(&self, namespace: &Name) -> Usage {
+        let drafted = self.usage.get(namespace).copied();
         drafted.unwrap_or_else(|| self.state.usage(namespace))
     }
 
-    /// How many more lanes of `each` the quota of a namespace allows.
-    pub fn quota_lanes(&self, namespace: &Name, each: &Resources, most: u32) -> u32 {
+    /// Number of additional concurrency slots of size `each` that a namespace's quota allows, up to `limit`.
+    pub fn quota_slots(&self, namespace: &Name, each: &Resources, limit: u32) -> u32 {
         let Some(record) = self.state.namespace(namespace) else {
-            return most;
+            return limit;
         };
         if record.quota.is_unlimited() {
-            return most;
+            return limit;
         }
-        record.quota.room(&self.used(namespace)).lanes(each, most)
+        record
+            .quota
+            .headroom(&self.usage(namespace))
+            .lanes(each, limit)
     }
 
-    /// Whether the quota of a namespace has room for one more instance's resources.
-    pub fn quota_holds(&self, namespace: &Name, need: &Resources) -> bool {
+    /// Whether a namespace's quota allows another instance with these resources.
+    pub fn quota_allows(&self, namespace: &Name, need: &Resources) -> bool {
         let record = self.state.namespace(namespace);
-        record.is_none_or(|r| r.quota.used_up(&self.used(namespace), need, 0).is_none())
+        record.is_none_or(|r| {
+            r.quota
+                .exhausted_reason(&self.usage(namespace), need, 0)
+                .is_none()
+        })
     }
 
-    /// Notes an instance's resources as in use.
+    /// Adds an instance's resources to a namespace's usage.
     pub fn use_resources(&mut self, namespace: &Name, more: &Resources) {
-        let mut used = self.used(namespace);
-        used.resources = used.resources.plus(more, 1);
-        self.used.insert(namespace.clone(), used);
+        let mut usage = self.usage(namespace);
+        usage.resources = usage.resources.plus(more, 1);
+        self.usage.insert(namespace.clone(), usage);
     }
 
-    /// What is granted on a node so far.
+    /// A node's reserved resources, including pending changes.
     pub fn reserved(&self, node: &Node) -> Resources {
         let drafted = self.reserved.get(&node.record.no);
         drafted.copied().unwrap_or(node.reserved)
@@ -194,9 +201,9 @@ impl<'a> ChangeBuilder<'a> {
 
     /// The first of `ports` that is in use on a node so far.
     pub fn taken_port(&self, node: &Node, ports: &[PublishedPort]) -> Option<PublishedPort> {
-        let granted = self.ports.get(&node.record.no);
+        let old_grant = self.ports.get(&node.record.no);
         ports.iter().copied().find(|port| {
-            node.port_in_use(port) || granted.is_some_and(|table| table.conflicts(port, |_| true))
+            node.port_in_use(port) || old_grant.is_some_and(|table| table.conflicts(port, |_| true))
         })
     }
 
@@ -209,26 +216,26 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// Sets the lanes of a job on a node, and what they reserve there.
-    pub fn set_lanes(&mut self, job: JobId, no: NodeNo, lanes: u32) {
+    /// Sets a job's concurrency slots on a node, and updates the node's reservations and the namespace's usage.
+    pub fn set_slots(&mut self, job: JobId, no: NodeNo, slots: u32) {
         let Some(draft) = self.job(job) else {
             return;
         };
-        let before = draft.lanes_on(no);
-        if before == lanes {
+        let before = draft.slots_on(no);
+        if before == slots {
             return;
         }
-        let granted = draft.granted_on(no);
-        draft.set_lanes(no, lanes);
-        let grants = draft.granted_on(no);
+        let old_grant = draft.granted_on(no);
+        draft.set_slots(no, slots);
+        let new_grant = draft.granted_on(no);
         let spec = &draft.job.spec;
-        let mut used = self.used(&spec.namespace);
-        used.instances = used.instances.saturating_sub(before).saturating_add(lanes);
-        used.resources = used.resources.minus(&granted, 1).plus(&grants, 1);
-        self.used.insert(spec.namespace.clone(), used);
+        let mut usage = self.usage(&spec.namespace);
+        usage.instances = usage.instances.saturating_sub(before).saturating_add(slots);
+        usage.resources = usage.resources.minus(&old_grant, 1).plus(&new_grant, 1);
+        self.usage.insert(spec.namespace.clone(), usage);
         if let Some(node) = self.state.node_by_no(no) {
             let reserved = self.reserved(node);
-            let reserved = reserved.minus(&granted, 1).plus(&grants, 1);
+            let reserved = reserved.minus(&old_grant, 1).plus(&new_grant, 1);
             self.set_reserved(node, reserved);
         }
     }
@@ -237,7 +244,7 @@ impl<'a> ChangeBuilder<'a> {
         self.jobs.keys().copied().collect()
     }
 
-    /// Settles what was touched and lists the changes.
+    /// Updates the state of the affected jobs, and returns all changes.
     pub fn finish(mut self, reply: Reply) -> Changes {
         settle::settle(&mut self);
         let mut changes = std::mem::take(&mut self.changes);
@@ -250,7 +257,7 @@ impl<'a> ChangeBuilder<'a> {
         changes.extend(super::agent::programs::unused(self.state, &changes));
         changes.extend(super::volume::of_removed_owners(self.state, &changes));
         changes.extend(self.state.obsolete_mounts(&changes));
-        self.number_events(&mut changes);
+        self.append_events(&mut changes);
         if self.meta != self.state.meta {
             changes.push(Change::Meta(self.meta));
         }
@@ -261,8 +268,8 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// Adds the audit event, chained to the one before, if anything changes or nothing else is wanted.
-    fn number_audit(&mut self, changes: &mut Vec<Change>, wanted: bool) {
+    /// Appends the audit event to the hash chain. `wanted` is set if the decision changes anything or is audit-only.
+    fn append_audit(&mut self, changes: &mut Vec<Change>, wanted: bool) {
         let Some(mut event) = self.audit.take().filter(|_| wanted) else {
             return;
         };
@@ -272,8 +279,8 @@ impl<'a> ChangeBuilder<'a> {
         changes.push(Change::Event(event));
     }
 
-    fn number_events(&mut self, changes: &mut Vec<Change>) {
-        let something = self.noted || !changes.is_empty() || !self.events.is_empty();
+    fn append_events(&mut self, changes: &mut Vec<Change>) {
+        let needs_audit = self.audit_only || !changes.is_empty() || !self.events.is_empty();
         for event in std::mem::take(&mut self.events) {
             let seq = self.meta.events_next;
             self.meta.events_next += 1;
@@ -285,13 +292,14 @@ impl<'a> ChangeBuilder<'a> {
                 ..event
             }));
         }
-        self.number_audit(changes, something);
-        // A decision that writes this record itself leaves the trimming to the next.
+        self.append_audit(changes, needs_audit);
+        // If this decision already writes the history record, leave trimming to the next one.
         if !changes.iter().any(|c| matches!(c, Change::History(_))) {
-            changes.extend(
-                self.state
-                    .trim_events(&mut self.meta, self.now, self.ages_events),
-            );
+            changes.extend(self.state.trim_events(
+                &mut self.meta,
+                self.now,
+                self.trims_events_by_age,
+            ));
         }
     }
 
@@ -301,7 +309,7 @@ impl<'a> ChangeBuilder<'a> {
     }
 }
 
-/// The namespace of what an event is about: in the state, or made by this very decision.
+/// The namespace of an event's subject, which is either in the state or created by this decision.
 fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<Name> {
     let added = |id: &JobId| {
         changes.iter().find_map(|c| match c {

@@ -8,16 +8,16 @@ use super::draft::ChangeBuilder;
 use super::instance;
 use crate::{Action, Drain, DrainStage, InstanceRecord, Node, NodeRecord, Reply, State, Subject};
 
-pub(super) fn begin(
+pub(super) fn start(
     d: &mut ChangeBuilder<'_>,
     id: NodeId,
     limit: Option<Millis>,
 ) -> Result<Reply, Rejection> {
-    let node = d.known_node(id)?;
+    let node = d.require_node(id)?;
     let deadline = limit.map(|limit| d.now.after(limit));
     let before = node.record.drain;
     if before.is_some_and(|drain| drain.phase != DrainStage::Waiting) {
-        // It is being emptied by force, or is empty: there is nothing to wait for.
+        // The drain is past its deadline or done, so a new deadline has no effect.
         return Ok(Reply::Ok);
     }
     d.put_node(NodeRecord {
@@ -47,8 +47,8 @@ pub(super) fn begin(
     Ok(Reply::Ok)
 }
 
-/// The next moment at which a draining node has to be looked at.
-pub(crate) fn next<'a>(state: &State, nodes: impl Iterator<Item = &'a Node>) -> Option<TimeMs> {
+/// The earliest time at which any of these draining nodes needs a tick.
+pub(crate) fn next_due<'a>(state: &State, nodes: impl Iterator<Item = &'a Node>) -> Option<TimeMs> {
     nodes.filter_map(|node| due(state, node)).min()
 }
 
@@ -96,7 +96,7 @@ pub(super) fn after_registration(node: &Node) -> Option<Drain> {
     Some(drain)
 }
 
-/// Moves every draining node on whose time has come.
+/// Advances every drain that is due.
 pub(super) fn tick(d: &mut ChangeBuilder<'_>) {
     let (state, now) = (d.state, d.now);
     let draining = state.index.draining.iter();
@@ -116,7 +116,7 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) {
                 ),
                 None => format!("node {name} is drained and can be removed"),
             };
-            go_on(d, node, DrainStage::Done, "node.drained", message);
+            enter_phase(d, node, DrainStage::Done, "node.drained", message);
         } else if node
             .record
             .drain
@@ -125,13 +125,13 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) {
         {
             stop_instances(d, node);
         } else {
-            stop(d, node);
+            stop_remaining(d, node);
         }
     }
 }
 
-/// The deadline has passed: what still runs is stopped; the node says when.
-fn stop(d: &mut ChangeBuilder<'_>, node: &Node) {
+/// Stops the remaining work once the deadline has passed. The node reports when it has stopped.
+fn stop_remaining(d: &mut ChangeBuilder<'_>, node: &Node) {
     let id = node.record.id;
     let mut tasks = Vec::new();
     for job in node.jobs.iter().filter_map(|id| d.state.jobs.get(id)) {
@@ -150,7 +150,7 @@ fn stop(d: &mut ChangeBuilder<'_>, node: &Node) {
         tasks.len(),
         d.state.describe_instances(node)
     );
-    go_on(
+    enter_phase(
         d,
         node,
         DrainStage::Stopping,
@@ -170,12 +170,18 @@ fn stop(d: &mut ChangeBuilder<'_>, node: &Node) {
 
 fn stop_instances(d: &mut ChangeBuilder<'_>, node: &Node) {
     let why = format!("its node {} was drained", node.record.name);
-    for next in next_to_stop(d.state, node) {
-        instance::stop(d, next, Some(Reason::Cancelled), &why);
+    for record in next_to_stop(d.state, node) {
+        instance::stop(d, record, Some(Reason::Cancelled), &why);
     }
 }
 
-fn go_on(d: &mut ChangeBuilder<'_>, node: &Node, phase: DrainStage, kind: &str, message: String) {
+fn enter_phase(
+    d: &mut ChangeBuilder<'_>,
+    node: &Node,
+    phase: DrainStage,
+    kind: &str,
+    message: String,
+) {
     let drain = node.record.drain.map(|drain| Drain { phase, ..drain });
     d.event(kind, Subject::Node(node.record.id), None, message);
     d.put_node(NodeRecord {

@@ -10,7 +10,7 @@ use prism_types::{
 
 use super::draft::ChangeBuilder;
 use super::{remove, token};
-use crate::history::ADMINISTRATION_AGE;
+use crate::history::ADMINISTRATION_AGE_MIN;
 use crate::retention::{Footprint, Footprints};
 use crate::{Change, Expiry, Job, NamespaceRecord, Reply, Retention, RetentionRecord};
 use crate::{RemovedRecord, State, Subject, Visibility};
@@ -67,7 +67,7 @@ fn words(rule: Retention) -> String {
     let parts = [
         rule.age.map(|age| match age {
             Retention::FOREVER => "forever".to_owned(),
-            age => age.in_days(),
+            age => age.to_exact_string(),
         }),
         rule.jobs.map(|jobs| match jobs {
             u32::MAX => "any number of jobs".to_owned(),
@@ -112,7 +112,7 @@ pub(super) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     let shares = |name: &Name| state.limits(Some(name), now).age.is_some();
     let sharing = footprints.iter().filter(|(name, _)| shares(name));
     let sizes = sharing.map(|(_, footprint)| RemainingJobs::of(state, footprint).size());
-    let share = fair_limit(sizes.collect(), expiry.room.0);
+    let share = fair_limit(sizes.collect(), expiry.budget.0);
     let needed = LazyCell::new(|| remove::needed(state));
     let mut keys = 0;
     for (name, footprint) in footprints {
@@ -127,7 +127,7 @@ pub(super) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
                 break;
             }
             let keeps = if let Some(age) = age.filter(|age| state.is_older(*ended, *age, now)) {
-                format!("finished work for {}", age.in_days())
+                format!("finished work for {}", age.to_exact_string())
             } else if let Some(most) = limits.jobs.filter(|most| left.jobs() > *most as usize) {
                 format!("{most} finished jobs")
             } else if let Some(most) = limits.size.filter(|most| left.size() > most.0) {
@@ -161,15 +161,15 @@ pub(super) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     for removed in state.index.removed.values() {
         let surplus = removed.len().saturating_sub(REMEMBERED);
         let gone = removed.iter().enumerate().take_while(|(n, (at, _))| {
-            *n < surplus || expiry.by_age && at.after(ADMINISTRATION_AGE) <= now
+            *n < surplus || expiry.by_age && at.after(ADMINISTRATION_AGE_MIN) <= now
         });
         let gone = gone.map(|(_, (_, id))| Change::RemovedForgotten(*id));
         d.changes.extend(gone);
     }
     if expiry.by_age {
         super::agent::removal::expire(d, LEAST);
-        token::forget_expired(d);
-        d.ages_events = true;
+        token::remove_expired(d);
+        d.trims_events_by_age = true;
     }
     Reply::Ok
 }
@@ -215,7 +215,7 @@ impl<'a> GroupFailures<'a> {
         });
         let stays = has_others
             && self.spared < Self::MOST
-            && job.record.created.after(ADMINISTRATION_AGE) > now;
+            && job.record.created.after(ADMINISTRATION_AGE_MIN) > now;
         self.spared += usize::from(stays);
         stays
     }

@@ -17,8 +17,8 @@ pub(super) fn extend(
     incomplete: &IncompleteBeams,
 ) -> Result<Reply, Rejection> {
     let id = to.id;
-    let known = d.known_job(id)?;
-    super::token::may_run(d, &known.spec)?;
+    let known = d.require_job(id)?;
+    super::token::check_job_host_access(d, &known.spec)?;
     super::federation::check_extension(known)?;
     check(known, &to.spec)?;
     submit::check_spec(d.state, to)?;
@@ -26,8 +26,8 @@ pub(super) fn extend(
         let why = format!("{id} has not run yet; retry it first");
         return Err(Rejection::new(Reason::DependencyFailed, why));
     }
-    let waiting_for = job::still_waiting(d, known)?;
-    submit::keep_blobs(d, to);
+    let waiting_for = job::pending_dependencies(d, known)?;
+    submit::store_blobs(d, to);
     // The rest is decided on the job as the new spec leaves it.
     let mut grown = known.clone();
     grown.revise(Arc::clone(&to.spec));
@@ -85,8 +85,8 @@ pub(super) fn retry_with(
     spec: &Arc<JobSpec>,
     only: Option<&[u32]>,
 ) -> Result<Reply, Rejection> {
-    let known = d.known_job(id)?;
-    super::token::may_run(d, &known.spec)?;
+    let known = d.require_job(id)?;
+    super::token::check_job_host_access(d, &known.spec)?;
     if !known.record.state.is_final() {
         let why = format!(
             "job {id} is still active, so its limits cannot change; wait for it, or cancel it first"
@@ -105,8 +105,8 @@ fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {
             format!("{id} was extended by another request at the same time; nothing was changed");
         return Err(Rejection::new(Reason::WrongState, why));
     }
-    job::can_retry(known, aggregate_of(old))?;
-    let fewer_at_once = new.concurrency.is_some_and(|most| most < known.lanes_total);
+    job::check_retryable(known, aggregate_of(old))?;
+    let fewer_at_once = new.concurrency.is_some_and(|most| most < known.slots_total);
     if known.counts.placed() > 0 && new.resources != old.resources || fewer_at_once {
         let why = format!(
             "running beams of {id} use different `resources` or exceed the new `concurrency`; extend the sweep after it finishes, or cancel it first"
@@ -145,7 +145,7 @@ fn again(
         }
     });
     if again.is_empty() && !has_more && !sums_anew && draft.record().state.is_final() {
-        let why = match old.sweep().filter(|sweep| sweep.learns()) {
+        let why = match old.sweep().filter(|sweep| sweep.is_adaptive()) {
             Some(sweep) => format!(
                 "the search size includes the {} beams that {} already has: ask for more than that",
                 sweep.beam_count(),
@@ -157,7 +157,15 @@ fn again(
             ),
         };
         // Who has added a point to its list wants that, and not all of them anew.
-        let given = |spec: &JobSpec| Some(spec.sweep().filter(|s| s.learns())?.plan()?.given.len());
+        let given = |spec: &JobSpec| {
+            Some(
+                spec.sweep()
+                    .filter(|s| s.is_adaptive())?
+                    .plan()?
+                    .given
+                    .len(),
+            )
+        };
         let reason = match given(new) > given(old) {
             true => Reason::WrongState,
             false => Reason::Conflict,

@@ -9,15 +9,15 @@ use prism_types::{
 use super::draft::ChangeBuilder;
 use super::objective;
 use super::single::LossEvidence;
-use super::task::{self, counted, held, node_no};
+use super::task::{self, current_attempt, node_no, recorded_reply};
 use crate::job::aggregate_of;
 use crate::{Cell, RESULT_MAX, Reply, ResultRecord, STDERR_TAIL_MAX, TaskResult};
 
 pub(super) fn finished(d: &mut ChangeBuilder<'_>, node: NodeId, results: &[TaskResult]) -> Reply {
     let no = node_no(d, node);
     let mut meter = super::agent::jobs::JobMeter::default();
-    let each = results.iter().map(|result| {
-        let held = no.and_then(|no| Some((no, held(d, result.task, no)?)));
+    let accepted = results.iter().map(|result| {
+        let held = no.and_then(|no| Some((no, current_attempt(d, result.task, no)?)));
         if let Some((no, cell)) = held {
             record(d, no, cell, result);
             super::attempts::record_result(d, no, cell, result);
@@ -25,7 +25,7 @@ pub(super) fn finished(d: &mut ChangeBuilder<'_>, node: NodeId, results: &[TaskR
         }
         held.is_some()
     });
-    let reply = counted(each);
+    let reply = recorded_reply(accepted);
     d.changes.extend(meter.into_changes());
     reply
 }
@@ -34,32 +34,32 @@ fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
     let id = r.task.job;
     let index = r.task.index;
     let stop = d.job(id).and_then(|job| job.stop_reason(index));
-    let kept = to_record(d, no, r);
+    let stored = to_record(d, no, r);
     match (r.report.failure(), stop) {
         (None, _) if d.job(id).is_some_and(|job| job.job.spec.attached.verify) => {
-            if super::verify::succeeded(d, cell, r, kept) {
-                note_doubt(d, r);
+            if super::verify::succeeded(d, cell, r, stored) {
+                warn_on_job(d, r);
             }
         }
         (None, _) => {
-            task::end(d, id, cell, kept, TaskState::Completed, None);
-            note_doubt(d, r);
+            task::end(d, id, cell, stored, TaskState::Completed, None);
+            warn_on_job(d, r);
         }
-        (Some(_), Some(Reason::EarlyStopped)) => task::stopped_early(d, id, cell, kept),
+        (Some(_), Some(Reason::EarlyStopped)) => task::stopped_early(d, id, cell, stored),
         (Some(_), Some(reason)) => {
-            task::end(d, id, cell, kept, TaskState::Cancelled, Some(reason));
+            task::end(d, id, cell, stored, TaskState::Cancelled, Some(reason));
         }
-        // Its time was all that it had, and what it has reached counts.
-        (Some(Reason::Timeout), None) if time_counts(d, r) => {
+        // The timeout is an early stopping limit, so the result so far counts.
+        (Some(Reason::Timeout), None) if timeout_stops_early(d, r) => {
             let reason = Some(Reason::EarlyStopped);
-            task::end(d, id, cell, kept, TaskState::Completed, reason);
+            task::end(d, id, cell, stored, TaskState::Completed, reason);
             if let Some(job) = d.job(id) {
-                objective::note_more_time(job, index);
+                objective::warn_time_limit_restarted(job, index);
             }
         }
-        // Stopped by a drain or a preemption: no fault of the task, nor of the node.
-        (Some(Reason::Cancelled), None) if cell.is_preempted() || drains(d, no) => {
-            keep_reached(d, r, &kept);
+        // A drain or preemption stopped the task, which counts against neither the task nor the node.
+        (Some(Reason::Cancelled), None) if cell.is_preempted() || is_draining(d, no) => {
+            save_partial_result(d, r, &stored);
             if let Some(job) = d.job(id) {
                 job.set(index, cell.queued());
                 if r.report.notes.has(RunNote::GraceExceeded) && job.record().message.is_empty() {
@@ -76,11 +76,11 @@ fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
                 }
             }
         }
-        // Ended by request although nobody here asked: its node let go of it.
+        // The task was lost, or cancelled by its node without a request from the leader.
         (Some(Reason::Lost | Reason::Cancelled), None) => {
-            keep_reached(d, r, &kept);
-            let known = LossEvidence::by(r.report.cause);
-            task::lost(d, id, cell, kept, known);
+            save_partial_result(d, r, &stored);
+            let evidence = LossEvidence::from_cause(r.report.cause);
+            task::lost(d, id, cell, stored, evidence);
         }
         (Some(why), None) => {
             if let Some(job) = d.job(id) {
@@ -90,31 +90,32 @@ fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
                     job.beam_mut(index).line = "".into();
                 }
                 if why == Reason::Timeout {
-                    objective::note_time(job);
+                    objective::suggest_early_stop(job);
                 }
             }
-            task::failed(d, id, cell, kept, why, &r.error_summary);
+            task::failed(d, id, cell, stored, why, &r.error_summary);
         }
     }
 }
 
-/// The sweep of an interrupted beam may finish before it runs again. Its last line counts then, which is newer than its progress.
-fn keep_reached(d: &mut ChangeBuilder<'_>, r: &TaskResult, kept: &ResultRecord) {
-    let (Some(job), Some(result)) = (d.job(r.task.job), &kept.result) else {
+/// Saves an interrupted beam's last result line, which is newer than its progress reports. It
+/// becomes the result if the sweep finishes before the beam runs again.
+fn save_partial_result(d: &mut ChangeBuilder<'_>, r: &TaskResult, stored: &ResultRecord) {
+    let (Some(job), Some(result)) = (d.job(r.task.job), &stored.result) else {
         return;
     };
     let spec = &job.job.spec;
-    let counts = spec.sweep().is_some_and(|sweep| {
+    let is_usable = spec.sweep().is_some_and(|sweep| {
         sweep.objective.as_ref().is_none_or(|objective| {
             prism_spec::last_with(result.as_bytes(), &objective.metric).is_some()
         })
     });
-    if counts && aggregate_of(spec) != Some(kept.index) {
-        job.beam_mut(kept.index).line = Arc::clone(result);
+    if is_usable && aggregate_of(spec) != Some(stored.index) {
+        job.beam_mut(stored.index).line = Arc::clone(result);
     }
 }
 
-fn time_counts(d: &mut ChangeBuilder<'_>, r: &TaskResult) -> bool {
+fn timeout_stops_early(d: &mut ChangeBuilder<'_>, r: &TaskResult) -> bool {
     let job = d.job(r.task.job);
     job.is_some_and(|job| {
         let spec = &job.job.spec;
@@ -122,7 +123,7 @@ fn time_counts(d: &mut ChangeBuilder<'_>, r: &TaskResult) -> bool {
     })
 }
 
-pub(super) fn drains(d: &ChangeBuilder<'_>, no: NodeNo) -> bool {
+pub(super) fn is_draining(d: &ChangeBuilder<'_>, no: NodeNo) -> bool {
     let node = d.state.node_by_no(no);
     node.is_some_and(|node| node.record.drain.is_some())
 }
@@ -153,17 +154,17 @@ fn to_record(d: &ChangeBuilder<'_>, no: NodeNo, r: &TaskResult) -> ResultRecord 
     }
 }
 
-/// The end of a text, at most `max` bytes, cut between characters.
+/// The last `max` bytes of a text or fewer, cut at a character boundary.
 fn tail(text: &str, max: usize) -> &str {
     let from = text.len().saturating_sub(max);
     let from = (from..=text.len()).find(|i| text.is_char_boundary(*i));
     from.map_or("", |from| &text[from..])
 }
 
-/// Says so where people look first, which is not always the task itself.
-fn note_doubt(d: &mut ChangeBuilder<'_>, r: &TaskResult) {
+/// Copies a warning about a successful task to its job, where users look first.
+fn warn_on_job(d: &mut ChangeBuilder<'_>, r: &TaskResult) {
     let (index, notes) = (r.task.index, r.report.notes);
-    let lacks = [
+    let warning_notes = [
         RunNote::NoResult,
         RunNote::EarlierResult,
         RunNote::ResultTooLarge,
@@ -171,7 +172,7 @@ fn note_doubt(d: &mut ChangeBuilder<'_>, r: &TaskResult) {
         RunNote::IgnoredError,
         RunNote::InputChanged,
     ];
-    if !notes.may_lack_work() && !notes.has_any(&lacks) {
+    if !notes.may_lack_work() && !notes.has_any(&warning_notes) {
         return;
     }
     let Some(job) = d.job(r.task.job) else { return };

@@ -8,7 +8,7 @@ use crate::job::aggregate_of;
 use crate::{EarlyFinish, Reply, Subject};
 
 pub(super) fn finish(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
-    let known = d.known_job(id)?;
+    let known = d.require_job(id)?;
     super::federation::require_local(known, "finish")?;
     let refuse = |why: &str| Err(Rejection::new(Reason::WrongState, format!("{id} {why}")));
     if known.spec.sweep().is_none() {
@@ -17,7 +17,7 @@ pub(super) fn finish(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Reje
     if known.record.state.is_final() || known.record.cancel.is_some() {
         return refuse("has finished or is being cancelled; nothing was changed");
     }
-    if known.finish() != EarlyFinish::Now && !known.beams_over() {
+    if known.early_finish() != EarlyFinish::Now && !known.beams_finished() {
         end_beams(d, id, "finished on request");
     }
     Ok(Reply::Ok)

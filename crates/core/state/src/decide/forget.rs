@@ -23,7 +23,7 @@ impl State {
                 .all(|id| self.sandbox(id).is_none())
         });
         let workers = workers.filter_map(move |m| Some((m.id, after?)));
-        let servers = self.gone_servers().map(|s| (s.id, OF_REMOVED_SERVER));
+        let servers = self.removed_servers().map(|s| (s.id, OF_REMOVED_SERVER));
         workers.chain(servers).filter_map(move |(id, limit)| {
             let is_due = self.away_since(id)?.after(limit) <= now;
             (is_due && !self.has_parked(id) && !self.has_workload_data(id)).then_some(id)

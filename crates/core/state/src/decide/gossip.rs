@@ -5,16 +5,16 @@ use prism_types::{NodeId, Reason, Rejection};
 
 use super::draft::ChangeBuilder;
 use super::join;
-use crate::{Change, GossipRecord, Reply, ServerSeen, Subject};
+use crate::{Change, GossipRecord, Reply, ServerLiveness, Subject};
 
-/// Most keys at once, as in a ring.
+/// Maximum number of keys, matching the gossip keyring.
 const KEYS_MAX: usize = 8;
-/// Most bytes of the sealed keys.
-const SEALED_MAX: usize = 1024;
-/// Longest reason for which a server is taken out, in bytes.
-const WHY_MAX: usize = 400;
+/// Maximum size of the encrypted keys, in bytes.
+const ENCRYPTED_BYTES_MAX: usize = 1024;
+/// Maximum length of the reason for removing a server, in bytes.
+const REASON_BYTES_MAX: usize = 400;
 
-/// Takes the keys over, if they were made from those that are there.
+/// Replaces the gossip keys, provided that the new record follows the current revision.
 pub(super) fn set_keys(d: &mut ChangeBuilder<'_>, new: &GossipRecord) -> Result<Reply, Rejection> {
     let invalid = |message: &str| Rejection::new(Reason::Invalid, message.to_owned());
     let mut ids = new.keys.clone();
@@ -23,13 +23,13 @@ pub(super) fn set_keys(d: &mut ChangeBuilder<'_>, new: &GossipRecord) -> Result<
     if ids.is_empty() || ids.len() != new.keys.len() || ids.len() > KEYS_MAX {
         return Err(invalid("expected 1 to 8 distinct gossip keys"));
     }
-    if new.sealed.is_empty() || new.sealed.len() > SEALED_MAX {
+    if new.sealed.is_empty() || new.sealed.len() > ENCRYPTED_BYTES_MAX {
         return Err(invalid(
             "encrypted gossip keys must be 1 to 1024 bytes long",
         ));
     }
-    let now = d.state.gossip.as_ref().map_or(0, |g| g.revision);
-    if new.revision != now + 1 {
+    let current = d.state.gossip.as_ref().map_or(0, |g| g.revision);
+    if new.revision != current + 1 {
         return Err(Rejection::retryable(
             Reason::Conflict,
             "another request changed the gossip keys at the same time; nothing was changed: check the keys, then try again",
@@ -49,30 +49,30 @@ fn key_text(id: &[u8; 4]) -> String {
     id.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Notes what is seen of a server.
-pub(super) fn note(
+/// Emits an event for a server's gossip state.
+pub(super) fn record_server_state(
     d: &mut ChangeBuilder<'_>,
     id: NodeId,
-    seen: ServerSeen,
+    liveness: ServerLiveness,
 ) -> Result<Reply, Rejection> {
-    known(d, id)?;
+    require_server(d, id)?;
     let name = d.state.members.get(&id).map(|m| m.name.to_string());
     let name = name.unwrap_or_else(|| id.to_string());
-    let (kind, what) = match seen {
-        ServerSeen::Suspect => (
+    let (kind, description) = match liveness {
+        ServerLiveness::Suspect => (
             "server.suspect",
             "is not responding to probes from other servers",
         ),
-        ServerSeen::Failed => ("server.failed", "is unreachable"),
-        ServerSeen::Left => ("server.left", "was stopped"),
-        ServerSeen::Back => ("server.back", "is reachable again"),
+        ServerLiveness::Failed => ("server.failed", "is unreachable"),
+        ServerLiveness::Left => ("server.left", "was stopped"),
+        ServerLiveness::Recovered => ("server.back", "is reachable again"),
     };
-    let message = format!("server {name} {what}");
+    let message = format!("server {name} {description}");
     d.event(kind, Subject::Node(id), None, message);
     Ok(Reply::Ok)
 }
 
-fn known(d: &ChangeBuilder<'_>, id: NodeId) -> Result<(), Rejection> {
+fn require_server(d: &ChangeBuilder<'_>, id: NodeId) -> Result<(), Rejection> {
     if d.state.servers.get(&id).is_none_or(|s| s.gone) {
         let message = format!("there is no server {id}");
         return Err(Rejection::new(Reason::NotFound, message));
@@ -80,14 +80,19 @@ fn known(d: &ChangeBuilder<'_>, id: NodeId) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Takes a server out that is long gone, by rule.
-pub(super) fn retire(d: &mut ChangeBuilder<'_>, id: NodeId, why: &str) -> Result<Reply, Rejection> {
-    known(d, id)?;
-    if why.is_empty() || why.len() > WHY_MAX {
-        let message = format!("the reason for removing a server must be 1 to {WHY_MAX} bytes long");
+/// Removes a server that has been unreachable for too long.
+pub(super) fn retire(
+    d: &mut ChangeBuilder<'_>,
+    id: NodeId,
+    reason: &str,
+) -> Result<Reply, Rejection> {
+    require_server(d, id)?;
+    if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
+        let message =
+            format!("the reason for removing a server must be 1 to {REASON_BYTES_MAX} bytes long");
         return Err(Rejection::new(Reason::Invalid, message));
     }
-    let reply = join::leave(d, id)?;
-    d.event("server.retired", Subject::Node(id), None, why.to_owned());
+    let reply = join::remove_member(d, id)?;
+    d.event("server.retired", Subject::Node(id), None, reason.to_owned());
     Ok(reply)
 }

@@ -100,7 +100,7 @@ pub(super) fn with_desired(
 
 /// Stores a record whose state has changed, and emits the event for that state.
 pub(super) fn enter_state(d: &mut ChangeBuilder<'_>, record: InstanceRecord, message: String) {
-    let (of_sandbox, of_workload) = match record.state {
+    let (sandbox_kind, workload_kind) = match record.state {
         InstanceState::Pending => ("sandbox.created", "instance.created"),
         InstanceState::Starting => ("sandbox.placed", "instance.placed"),
         InstanceState::Running => ("sandbox.running", "instance.running"),
@@ -109,8 +109,8 @@ pub(super) fn enter_state(d: &mut ChangeBuilder<'_>, record: InstanceRecord, mes
         InstanceState::Failed => ("sandbox.failed", "instance.failed"),
     };
     let kind = match record.is_sandbox() {
-        true => of_sandbox,
-        false => of_workload,
+        true => sandbox_kind,
+        false => workload_kind,
     };
     emit(d, &record, kind, message);
     store(d, record);

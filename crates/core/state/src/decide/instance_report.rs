@@ -47,7 +47,7 @@ pub(super) fn drift(
     node: NodeId,
     report: &DriftReport,
 ) -> Result<Reply, Rejection> {
-    let name = &d.known_node(node)?.record.name;
+    let name = &d.require_node(node)?.record.name;
     let message = with_detail(
         format!("drift on node {name} ({})", report.kind),
         &report.detail,

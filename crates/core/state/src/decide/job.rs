@@ -11,7 +11,7 @@ use super::{settle, single, some_tasks, submit};
 use crate::job::aggregate_of;
 use crate::{Action, Change, EarlyFinish, Job, RemovedKind, Reply, State, Subject};
 
-fn over(job: &Job, verb: &str) -> Rejection {
+fn already_finished(job: &Job, verb: &str) -> Rejection {
     Rejection::new(
         Reason::WrongState,
         format!(
@@ -23,15 +23,15 @@ fn over(job: &Job, verb: &str) -> Rejection {
 }
 
 pub(super) fn cancel(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
-    let job = d.known_job(id)?;
+    let job = d.require_job(id)?;
     if job.record.state == JobState::Cancelled || job.record.cancel.is_some() {
         return Ok(Reply::Ok);
     }
     if job.record.state.is_final() {
-        return Err(over(job, "cancelled"));
+        return Err(already_finished(job, "cancelled"));
     }
-    let message = match &d.asked_by {
-        Some(who) => format!("cancelled by {who}"),
+    let message = match &d.caller_name {
+        Some(caller) => format!("cancelled by {caller}"),
         None => "cancelled by request".to_owned(),
     };
     settle::cancel(d, id, Reason::Cancelled, message);
@@ -45,14 +45,14 @@ pub(super) fn cancel(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Reje
 }
 
 /// The name of the job's first managed volume whose key matches.
-fn managed_volume(job: &Job, is_it: impl Fn(&str) -> bool) -> Option<&prism_types::Name> {
+fn managed_volume(job: &Job, matches_key: impl Fn(&str) -> bool) -> Option<&prism_types::Name> {
     let mut all = job.spec.attached.volumes.iter();
-    all.find(|volume| volume.managed.as_deref().is_some_and(&is_it))
+    all.find(|volume| volume.managed.as_deref().is_some_and(&matches_key))
         .map(|volume| &volume.name)
 }
 
-/// Cancels the jobs that need a volume of a node that is removed.
-pub(super) fn leave_with(d: &mut ChangeBuilder<'_>, node: &crate::NodeRecord) {
+/// Cancels the jobs that need a volume on a removed node.
+pub(super) fn cancel_for_lost_volumes(d: &mut ChangeBuilder<'_>, node: &crate::NodeRecord) {
     for job in d
         .state
         .jobs()
@@ -71,16 +71,16 @@ pub(super) fn leave_with(d: &mut ChangeBuilder<'_>, node: &crate::NodeRecord) {
 }
 
 pub(super) fn pause(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
-    let job = d.known_job(id)?;
+    let job = d.require_job(id)?;
     if job.record.state.is_final() {
-        return Err(over(job, "paused"));
+        return Err(already_finished(job, "paused"));
     }
     if job.record.paused {
         return Ok(Reply::Ok);
     }
     super::agent::jobs::check_unlinked(d.state, id, "pause")?;
     set_paused(d, id, true);
-    for no in job.on.keys() {
+    for no in job.tasks_by_node.keys() {
         if let Some(node) = d.state.node_id(*no) {
             d.actions.push(Action::Recall { node, job: id });
         }
@@ -91,9 +91,9 @@ pub(super) fn pause(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejec
 }
 
 pub(super) fn resume(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
-    let job = d.known_job(id)?;
+    let job = d.require_job(id)?;
     if job.record.state.is_final() {
-        let mut why = over(job, "resumed");
+        let mut why = already_finished(job, "resumed");
         if job.record.state != JobState::Completed {
             why.message
                 .push_str("; use `prismctl job retry` to rerun the tasks that did not complete");
@@ -121,11 +121,11 @@ pub(super) fn retry(
     only: Option<&[u32]>,
     new_spec: Option<&JobSpec>,
 ) -> Result<Reply, Rejection> {
-    let known = d.known_job(id)?;
-    super::token::may_run(d, &known.spec)?;
-    super::federation::retry(d, known, only.is_some())?;
+    let stored = d.require_job(id)?;
+    super::token::check_job_host_access(d, &stored.spec)?;
+    super::federation::retry(d, stored, only.is_some())?;
     let is_lost = |key: &str| d.state.volume(key).is_none_or(crate::VolumeRecord::is_lost);
-    if let Some(name) = managed_volume(known, is_lost) {
+    if let Some(name) = managed_volume(stored, is_lost) {
         return Err(Rejection::new(
             Reason::WrongState,
             format!(
@@ -133,55 +133,66 @@ pub(super) fn retry(
             ),
         ));
     }
-    some_tasks::known(known, only.unwrap_or_default())?;
-    let mut waiting_for = still_waiting(d, known)?;
-    let later = waiting_for_it(d.state, id);
-    waiting_for
-        .extend(submit::earlier(d.state, &known.spec).filter(|other| !later.contains(other)));
-    let anyhow =
-        submit::named_by_any(d.state, known).filter(|other| !other.record.state.is_final());
-    waiting_for.extend(anyhow.map(Job::id).filter(|other| !later.contains(other)));
-    super::namespace::admit_job(d.state, new_spec.unwrap_or(&known.spec))?;
-    let aggregate = aggregate_of(&known.spec);
-    can_retry(known, aggregate)?;
-    none_is_stopping(known, only)?;
+    some_tasks::known(stored, only.unwrap_or_default())?;
+    let mut waiting_for = pending_dependencies(d, stored)?;
+    let dependents = transitive_dependents(d.state, id);
+    waiting_for.extend(
+        submit::active_predecessors(d.state, &stored.spec)
+            .filter(|other| !dependents.contains(other)),
+    );
+    let any_dependencies =
+        submit::named_by_any(d.state, stored).filter(|other| !other.record.state.is_final());
+    waiting_for.extend(
+        any_dependencies
+            .map(Job::id)
+            .filter(|other| !dependents.contains(other)),
+    );
+    super::namespace::admit_job(d.state, new_spec.unwrap_or(&stored.spec))?;
+    let aggregate = aggregate_of(&stored.spec);
+    check_retryable(stored, aggregate)?;
+    check_none_stopping(stored, only)?;
     let (state, now) = (d.state, d.now);
     let Some(job) = d.job(id) else {
         return Ok(Reply::Retried { tasks: 0 });
     };
-    let has_failures = known.counts.of(TaskState::Failed) > 0;
-    let mut again = incomplete(job, only.is_some() || !has_failures);
-    let which = match only {
+    let has_failures = stored.counts.of(TaskState::Failed) > 0;
+    let mut retried = incomplete(job, only.is_some() || !has_failures);
+    let problem = match only {
         None => "has no failed or cancelled task to retry",
         Some(only) => {
-            again.retain(|index| only.contains(index));
+            retried.retain(|index| only.contains(index));
             "has no failed or cancelled task with these indexes; cancel a running task before retrying it"
         }
     };
-    if again.is_empty() {
+    if retried.is_empty() {
         return Err(Rejection::new(
             Reason::WrongState,
-            format!("job {id} {which}"),
+            format!("job {id} {problem}"),
         ));
     }
-    reopen(state, job, &again, now);
+    reopen(state, job, &retried, now);
     job.record_mut().waiting_for.clone_from(&waiting_for);
-    hold_followers(d, id, &waiting_for);
-    let tasks = u32::try_from(again.len()).unwrap_or(u32::MAX);
+    block_dependents(d, id, &waiting_for);
+    let tasks = u32::try_from(retried.len()).unwrap_or(u32::MAX);
     let message = format!("{tasks} tasks requeued");
     d.event("job.retried", Subject::Job(id), None, message);
     Ok(Reply::Retried { tasks })
 }
 
-/// A job goes on again: those that are to run after its end and have not begun wait for it anew, unless it waits for them.
-pub(super) fn hold_followers(d: &mut ChangeBuilder<'_>, id: JobId, it_waits_for: &BTreeSet<JobId>) {
+/// When a job is reopened, makes its unstarted `some:` and `any:` dependents wait for it again,
+/// unless that would create a cycle.
+pub(super) fn block_dependents(
+    d: &mut ChangeBuilder<'_>,
+    id: JobId,
+    dependencies: &BTreeSet<JobId>,
+) {
     let state = d.state;
     let later = state.jobs.range(id..).map(|(_, job)| job);
     for job in later.filter(|job| !job.record.state.is_final() && job.record.started.is_none()) {
         let follows = job.record.condition_on(id) == AfterCondition::SomeCompleted
             || submit::named_by_any(state, job).any(|other| other.id() == id);
         if follows
-            && waiting_for_it(state, job.id()).is_disjoint(it_waits_for)
+            && transitive_dependents(state, job.id()).is_disjoint(dependencies)
             && let Some(follower) = d.job(job.id())
         {
             follower.record_mut().waiting_for.insert(id);
@@ -189,25 +200,26 @@ pub(super) fn hold_followers(d: &mut ChangeBuilder<'_>, id: JobId, it_waits_for:
     }
 }
 
-/// Its failed and cancelled tasks; those that were left out when a sweep finished early only if these are `wanted`.
-pub(super) fn incomplete(job: &JobDraft<'_>, wanted: bool) -> Vec<u32> {
-    let was_meant = job.job.finish() != EarlyFinish::No && job.record().cancel.is_none();
-    match was_meant && !wanted {
+/// The job's failed and cancelled tasks. Tasks skipped by a sweep's early finish are included only
+/// with `include_skipped`.
+pub(super) fn incomplete(job: &JobDraft<'_>, include_skipped: bool) -> Vec<u32> {
+    let finished_early = job.job.early_finish() != EarlyFinish::No && job.record().cancel.is_none();
+    match finished_early && !include_skipped {
         true => job.tasks_in(&[TaskState::Failed]),
         false => job.tasks_in(&[TaskState::Failed, TaskState::Cancelled]),
     }
 }
 
-/// Lets a job go on, with these tasks once more.
-pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, again: &[u32], now: TimeMs) {
+/// Reopens a job and requeues the given tasks.
+pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, retried: &[u32], now: TimeMs) {
     let spec = &job.job.spec;
-    // The aggregate saw results that are going to change.
+    // The aggregate must rerun, because its input results will change.
     let stale =
         aggregate_of(spec).filter(|a| job.cell(*a).is_some_and(|c| c.state != TaskState::Queued));
-    for index in again.iter().copied().chain(stale) {
+    for index in retried.iter().copied().chain(stale) {
         if let Some(cell) = job.cell(index) {
             let renewed = cell.renewed();
-            let cell = match spec.single_instance && single::may_live(cell) {
+            let cell = match spec.single_instance && single::may_be_running(cell) {
                 true => {
                     renewed.retrying(cell.reason.unwrap_or(Reason::Lost), now.after(LEASE_WAIT))
                 }
@@ -223,10 +235,10 @@ pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, again: &[u32], now: 
     if spec.sweep().is_some() && named.is_some_and(|named| named.id() != job.job.id()) {
         job.sweep_mut().reopened = now.max(state.latest_id_time());
     }
-    let message = choose_anew(job, again).unwrap_or_default();
-    if job.job.finish() != EarlyFinish::No {
-        let left_out = job.counts.of(TaskState::Cancelled) > 0;
-        job.sweep_mut().finish = if left_out {
+    let message = reset_later_points(job, retried).unwrap_or_default();
+    if job.job.early_finish() != EarlyFinish::No {
+        let has_skipped = job.counts.of(TaskState::Cancelled) > 0;
+        job.sweep_mut().finish = if has_skipped {
             EarlyFinish::Earlier
         } else {
             EarlyFinish::No
@@ -236,7 +248,7 @@ pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, again: &[u32], now: 
     if record.state.is_final() {
         record.state = JobState::Queued;
         record.finished = None;
-        // It has its budget once more.
+        // Restart the time budget.
         record.started = record.started.filter(|_| spec.budget.is_none());
     }
     record.cancel = None;
@@ -244,27 +256,28 @@ pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, again: &[u32], now: 
     record.failure_events = 0;
 }
 
-/// Beams whose points were chosen without a stage that runs again now get others, unless they came far enough to have saved something.
-/// Answers what is to be said where some of those have completed.
-fn choose_anew(job: &mut JobDraft<'_>, again: &[u32]) -> Option<String> {
+/// When a stage is retried, clears the points of retried beams in later stages, unless they ran
+/// long enough to have saved a checkpoint. Returns a warning if beams of later stages have already
+/// completed.
+fn reset_later_points(job: &mut JobDraft<'_>, retried: &[u32]) -> Option<String> {
     let sweep = job.job.spec.sweep()?;
     let plan = sweep.plan()?;
-    let (first, _) = again
+    let (first, _) = retried
         .iter()
         .filter_map(|index| sweep.beam(*index))
         .find(|(beam, _)| !plan.is_at_top(*beam))?;
-    let later = sweep.task_of(plan.open_beams(first)?);
-    for index in again.iter().filter(|index| **index >= later) {
+    let next_stage = sweep.task_of(plan.open_beams(first)?);
+    for index in retried.iter().filter(|index| **index >= next_stage) {
         if job.beam(*index).is_some_and(|beam| beam.step == 0) {
             job.beam_mut(*index).chosen = None;
         }
     }
-    let stays = job.tasks_in(&[TaskState::Completed]).last() >= Some(&later);
-    stays.then(|| "the retried beams could not advance because later stages were already chosen; restart with --new to include them".to_owned())
+    let later_completed = job.tasks_in(&[TaskState::Completed]).last() >= Some(&next_stage);
+    later_completed.then(|| "the retried beams could not advance because later stages were already chosen; restart with --new to include them".to_owned())
 }
 
-/// Whether tasks of it may begin anew now.
-pub(super) fn can_retry(job: &Job, aggregate: Option<u32>) -> Result<(), Rejection> {
+/// Rejects a retry while the job is being cancelled or its aggregate is running.
+pub(super) fn check_retryable(job: &Job, aggregate: Option<u32>) -> Result<(), Rejection> {
     let id = job.id();
     let not_now = |why: String| Err(Rejection::retryable(Reason::WrongState, why));
     if job.record.cancel.is_some() && !job.record.state.is_final() {
@@ -281,8 +294,8 @@ pub(super) fn can_retry(job: &Job, aggregate: Option<u32>) -> Result<(), Rejecti
     Ok(())
 }
 
-/// Refuses a retry that would pass over a task which was cancelled and still has its grace.
-fn none_is_stopping(job: &Job, only: Option<&[u32]>) -> Result<(), Rejection> {
+/// Rejects a retry that would skip a cancelled task which is still in its grace period.
+fn check_none_stopping(job: &Job, only: Option<&[u32]>) -> Result<(), Rejection> {
     let is_stopping = |index: &u32| {
         job.cell(*index)
             .is_some_and(|cell| cell.stop_reason().is_some())
@@ -290,7 +303,7 @@ fn none_is_stopping(job: &Job, only: Option<&[u32]>) -> Result<(), Rejection> {
     let found = match only {
         Some(only) => only.iter().copied().find(is_stopping),
         None => job
-            .on
+            .tasks_by_node
             .values()
             .flat_map(|placed| placed.iter())
             .find(is_stopping),
@@ -304,8 +317,8 @@ fn none_is_stopping(job: &Job, only: Option<&[u32]>) -> Result<(), Rejection> {
     })
 }
 
-/// The job itself, and all that wait for it or for one that does: if it waited for one of them, none would ever begin.
-fn waiting_for_it(state: &State, id: JobId) -> BTreeSet<JobId> {
+/// The job and its transitive dependents. Waiting for any of them would deadlock.
+fn transitive_dependents(state: &State, id: JobId) -> BTreeSet<JobId> {
     let (mut found, mut todo) = (BTreeSet::from([id]), vec![id]);
     while let Some(id) = todo.pop() {
         let dependents = state.index.dependents.get(&id).into_iter().flatten();
@@ -314,7 +327,8 @@ fn waiting_for_it(state: &State, id: JobId) -> BTreeSet<JobId> {
     found
 }
 
-/// Whether a removed job that `job` runs after may not have completed. One that began did so after all of them had.
+/// Whether a removed dependency of `job` may not have completed. If `job` has started, all its
+/// dependencies were satisfied.
 fn may_have_failed(state: &State, job: &Job, removed: JobId) -> bool {
     match state.removed.get(&removed.0) {
         Some(record) => {
@@ -325,7 +339,7 @@ fn may_have_failed(state: &State, job: &Job, removed: JobId) -> bool {
 }
 
 /// The jobs that this one still has to wait for.
-pub(super) fn still_waiting(
+pub(super) fn pending_dependencies(
     d: &ChangeBuilder<'_>,
     job: &Job,
 ) -> Result<BTreeSet<JobId>, Rejection> {
@@ -359,8 +373,8 @@ pub(super) fn still_waiting(
     Ok(waiting)
 }
 
-/// The changes of a job that is cancelled the moment it is accepted.
-pub(super) fn born_cancelled(job: &Job, reason: Reason) -> Vec<Change> {
+/// The changes for a job that is cancelled on submission.
+pub(super) fn cancelled_on_submit(job: &Job, reason: Reason) -> Vec<Change> {
     let cancelled = crate::Cell::UNTOUCHED.ended(TaskState::Cancelled, Some(reason));
     let blocks = 0..job.record.tasks.div_ceil(crate::BLOCK);
     blocks

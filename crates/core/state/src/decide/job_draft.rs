@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use prism_types::{JobId, NodeNo, Reason, Resources, TaskState};
 
-use crate::job::{beams_over, in_turn, locate};
+use crate::job::{beams_finished, locate, unblocked_tasks};
 use crate::sweep::rung_at;
 use crate::{
     ATTEMPT_HISTORIES_MAX, ATTEMPTS_KEPT, AttemptRecord, BLOCK, BeamRecord, Block, Cell, Change,
@@ -30,9 +30,9 @@ pub(crate) struct JobDraft<'a> {
     pub counts: Counts,
     /// Placed tasks on the nodes that this decision touches.
     placed: BTreeMap<NodeNo, u32>,
-    /// Lanes that differ from the state.
-    lanes: BTreeMap<NodeNo, u32>,
-    pub lanes_total: u32,
+    /// Concurrency slot counts that this decision changes, by node.
+    slots: BTreeMap<NodeNo, u32>,
+    pub slots_total: u32,
     sweep: Option<SweepRecord>,
     pub beams: BTreeMap<u32, BeamRecord>,
     /// Copies of the rungs that this decision writes.
@@ -50,8 +50,8 @@ impl<'a> JobDraft<'a> {
             first_runs: BTreeMap::new(),
             counts: job.counts,
             placed: BTreeMap::new(),
-            lanes: BTreeMap::new(),
-            lanes_total: job.lanes_total,
+            slots: BTreeMap::new(),
+            slots_total: job.slots_total,
             sweep: None,
             beams: BTreeMap::new(),
             rungs: BTreeMap::new(),
@@ -92,7 +92,7 @@ impl<'a> JobDraft<'a> {
             return;
         };
         let old = std::mem::replace(cell, new);
-        self.counts.moved(old.state, new.state);
+        self.counts.transition(old.state, new.state);
         // However a task finishes, `job retry` then repeats both runs, and no record outlives its job.
         if new.state.is_final()
             && (self.job.first_run(index).is_some() || self.first_runs.contains_key(&index))
@@ -115,7 +115,7 @@ impl<'a> JobDraft<'a> {
         self.placed.entry(no).or_insert_with(|| job.placed_on(no))
     }
 
-    /// Keeps a result, to be stored with the task's block.
+    /// Adds a result, to be stored with the task's block.
     pub fn push_result(&mut self, record: ResultRecord) {
         let (number, _) = locate(record.index);
         self.block(number).records.push(record);
@@ -155,39 +155,39 @@ impl<'a> JobDraft<'a> {
         self.placed.keys().copied().collect()
     }
 
-    pub fn lanes_on(&self, no: NodeNo) -> u32 {
-        let drafted = self.lanes.get(&no).copied();
+    pub fn slots_on(&self, no: NodeNo) -> u32 {
+        let drafted = self.slots.get(&no).copied();
         drafted.unwrap_or_else(|| self.job.lanes_on(no))
     }
 
-    pub fn set_lanes(&mut self, no: NodeNo, lanes: u32) {
-        self.lanes_total = self.lanes_total - self.lanes_on(no) + lanes;
-        self.lanes.insert(no, lanes);
+    pub fn set_slots(&mut self, no: NodeNo, slots: u32) {
+        self.slots_total = self.slots_total - self.slots_on(no) + slots;
+        self.slots.insert(no, slots);
     }
 
-    /// How many more lanes its `concurrency` allows.
-    pub fn lanes_left(&self) -> u32 {
-        let all = self.job.spec.concurrency.unwrap_or(u32::MAX);
-        all.saturating_sub(self.lanes_total)
+    /// Number of additional slots that the job's `concurrency` allows.
+    pub fn slots_left(&self) -> u32 {
+        let concurrency = self.job.spec.concurrency.unwrap_or(u32::MAX);
+        concurrency.saturating_sub(self.slots_total)
     }
 
-    /// What each of the tasks is given that may begin now.
-    pub fn each(&self) -> Resources {
+    /// The resources reserved by each task that can start now.
+    pub fn task_resources(&self) -> Resources {
         let spec = &self.job.spec;
-        let over = beams_over(spec, &self.counts);
-        let own = spec.aggregate_resources.filter(|_| over);
-        spec.isolation.reserves(own.unwrap_or(spec.resources))
+        let over = beams_finished(spec, &self.counts);
+        let aggregate = spec.aggregate_resources.filter(|_| over);
+        spec.isolation.reserves(aggregate.unwrap_or(spec.resources))
     }
 
-    /// What it holds on a node.
+    /// The resources that the job reserves on a node.
     pub fn granted_on(&self, no: NodeNo) -> Resources {
-        match self.lanes.get(&no) {
-            Some(lanes) => Resources::default().plus(&self.each(), *lanes),
+        match self.slots.get(&no) {
+            Some(slots) => Resources::default().plus(&self.task_resources(), *slots),
             None => self.job.granted_on(no),
         }
     }
 
-    /// What a rung has, with what this decision changed of it.
+    /// A rung's metric values and beams, including pending changes.
     pub fn rung(&mut self, rung: u32) -> &mut Vec<(f64, u32)> {
         let stored = self.job.sweep.as_deref().map(|s| s.rungs());
         self.rungs.entry(rung).or_insert_with(|| {
@@ -196,7 +196,7 @@ impl<'a> JobDraft<'a> {
         })
     }
 
-    /// Takes a beam off its rungs: what failed decides about nobody, and begins anew if it is tried again.
+    /// Removes a failed beam from its rungs, so that it does not affect other beams and starts afresh on a retry.
     pub fn leave_rungs(&mut self, index: u32) {
         let Some(beam) = self.beam(index).filter(|b| !b.rungs.is_empty()).cloned() else {
             return;
@@ -245,20 +245,20 @@ impl<'a> JobDraft<'a> {
             .or_else(|| self.cell(index)?.stop_reason())
     }
 
-    /// Whether a task may be placed as far as the order within the job goes.
+    /// Whether the job's task ordering allows this task to be scheduled now.
     pub fn in_turn(&self, index: u32) -> bool {
-        in_turn(&self.job.spec, &self.counts)
+        unblocked_tasks(&self.job.spec, &self.counts)
             .iter()
             .any(|open| open.contains(&index))
     }
 
     /// Whether tasks may be placed at all.
-    pub fn is_open(&self) -> bool {
+    pub fn is_schedulable(&self) -> bool {
         let r = self.record();
         r.is_runnable() && r.remote.is_none()
     }
 
-    /// The numbers of all tasks in one of these states.
+    /// The indices of all tasks in one of these states.
     pub fn tasks_in(&self, states: &[TaskState]) -> Vec<u32> {
         let mut found = Vec::new();
         for number in 0..self.job.record.tasks.div_ceil(BLOCK) {
@@ -287,8 +287,8 @@ impl<'a> JobDraft<'a> {
             out.push(Change::Job(*record));
         }
         for (number, draft) in self.blocks {
-            let more = u32::from(!draft.records.is_empty());
-            let block = Block::new(&draft.cells, draft.results + more);
+            let new_batches = u32::from(!draft.records.is_empty());
+            let block = Block::new(&draft.cells, draft.results + new_batches);
             if self.job.blocks.get(&number) != Some(&block) {
                 out.push(Change::Block {
                     job: id,
@@ -296,7 +296,7 @@ impl<'a> JobDraft<'a> {
                     block,
                 });
             }
-            if more > 0 {
+            if new_batches > 0 {
                 out.push(Change::Results {
                     job: id,
                     block: number,
@@ -311,12 +311,12 @@ impl<'a> JobDraft<'a> {
         for (index, run) in self.first_runs {
             out.push(Change::Verification(id, index, run));
         }
-        for (node, lanes) in self.lanes {
-            if self.job.lanes_on(node) != lanes {
-                out.push(Change::Lanes {
+        for (node, slots) in self.slots {
+            if self.job.lanes_on(node) != slots {
+                out.push(Change::Slots {
                     job: id,
                     node,
-                    lanes,
+                    slots,
                 });
             }
         }

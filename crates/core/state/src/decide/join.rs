@@ -9,21 +9,21 @@ use crate::{
     ServerRecord, Subject,
 };
 
-/// Most join tokens at once.
+/// Maximum number of join tokens.
 const JOIN_TOKENS_MAX: usize = 1_000;
-/// Most nodes that one lets in.
+/// Maximum number of uses of a join token.
 const USES_MAX: u32 = 10_000;
-/// Longest life of one.
-const LIFE_MAX: Millis = Millis(30 * 24 * 3_600_000);
-/// Most ranges of addresses, and most labels, of one.
+/// Maximum lifetime of a join token.
+const LIFETIME_MAX: Millis = Millis(30 * 24 * 3_600_000);
+/// Maximum number of address ranges per join token.
 const RANGES_MAX: usize = 64;
 pub(super) const LABELS_MAX: usize = 64;
-/// Most that are kept out.
+/// Maximum number of deny list entries.
 const DENIED_MAX: usize = 100_000;
 /// Longest address of a server, in bytes.
 const ADDRESS_MAX: usize = 300;
-/// Longest reason for that, in bytes.
-const WHY_MAX: usize = 400;
+/// Maximum length of the reason for a block, in bytes.
+const REASON_BYTES_MAX: usize = 400;
 
 fn invalid(message: impl Into<String>) -> Rejection {
     Rejection::new(Reason::Invalid, message.into())
@@ -48,7 +48,7 @@ pub(super) fn create_token(
             "a join token bound to a node name can be used only once",
         ));
     }
-    if new.expires <= d.now || new.expires > d.now.after(LIFE_MAX) {
+    if new.expires <= d.now || new.expires > d.now.after(LIFETIME_MAX) {
         return Err(invalid("a join token must expire within the next 30 days"));
     }
     if new.from.len() > RANGES_MAX || new.labels.len() > LABELS_MAX {
@@ -90,24 +90,24 @@ pub(super) fn revoke_token(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Rep
     Ok(Reply::Ok)
 }
 
-/// The founder of a cluster, which nobody lets in.
-pub(super) fn found(
+/// Adds the cluster's first server, which needs no join token.
+pub(super) fn add_first_server(
     d: &mut ChangeBuilder<'_>,
     founder: &MemberRecord,
     address: &str,
 ) -> Result<Reply, Rejection> {
-    if let Some(known) = d.state.members.get(&founder.id)
-        && known.key == founder.key
+    if let Some(existing) = d.state.members.get(&founder.id)
+        && existing.key == founder.key
     {
         let is_taken = d.state.index.member_by_name.contains_key(&founder.name);
         if !is_taken {
             let name = founder.name.clone();
             d.changes.push(Change::Member(MemberRecord {
                 name,
-                ..known.clone()
+                ..existing.clone()
             }));
         }
-        place(d, founder.id, address)?;
+        set_server_address(d, founder.id, address)?;
         return Ok(Reply::Ok);
     }
     if !d.state.members.is_empty() {
@@ -121,24 +121,28 @@ pub(super) fn found(
         joined: d.now,
         ..founder.clone()
     }));
-    place(d, founder.id, address)?;
+    set_server_address(d, founder.id, address)?;
     Ok(Reply::Ok)
 }
 
-/// Notes where a server is; a new one gets the next number.
-fn place(d: &mut ChangeBuilder<'_>, id: NodeId, address: &str) -> Result<(), Rejection> {
+/// Records a server's address. A new server gets the next peer number.
+fn set_server_address(
+    d: &mut ChangeBuilder<'_>,
+    id: NodeId,
+    address: &str,
+) -> Result<(), Rejection> {
     if address.is_empty() || address.len() > ADDRESS_MAX || !address.contains(':') {
         return Err(invalid(format!(
             "a server address must be HOST:PORT and at most {ADDRESS_MAX} bytes long"
         )));
     }
-    let known = d.state.servers.get(&id);
-    if known.is_some_and(|s| s.address == address && !s.gone) {
+    let existing = d.state.servers.get(&id);
+    if existing.is_some_and(|s| s.address == address && !s.gone) {
         return Ok(());
     }
     let taken = |s: &&ServerRecord| s.id != id && !s.gone && s.address == address;
-    // Servers that move may swap their addresses, and say so one after the other.
-    if let (None, Some(other)) = (known, d.state.servers.values().find(taken)) {
+    // Check only new servers: existing ones may swap addresses and report the change one at a time.
+    if let (None, Some(other)) = (existing, d.state.servers.values().find(taken)) {
         let other = d
             .state
             .members
@@ -152,7 +156,7 @@ fn place(d: &mut ChangeBuilder<'_>, id: NodeId, address: &str) -> Result<(), Rej
         ));
     }
     let last = d.state.servers.values().map(|s| s.number).max();
-    let number = known.map_or(last.unwrap_or_default() + 1, |s| s.number);
+    let number = existing.map_or(last.unwrap_or_default() + 1, |s| s.number);
     d.changes.push(Change::Server(ServerRecord {
         id,
         number,
@@ -171,7 +175,7 @@ pub(super) fn move_server(
         let message = format!("there is no server {id}");
         return Err(Rejection::new(Reason::NotFound, message));
     }
-    place(d, id, address)?;
+    set_server_address(d, id, address)?;
     if !d.changes.is_empty() {
         let message = format!("server address changed to {address}");
         d.event("server.moved", Subject::Node(id), None, message);
@@ -180,12 +184,12 @@ pub(super) fn move_server(
 }
 
 pub(super) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Rejection> {
-    let token = allowed(d, join)?;
+    let token = validate_token(d, join)?;
     super::data_format::check_join(d.state, join)?;
-    if let Some(why) = d.state.denied.get(&DenyTarget::Node(join.node)) {
+    if let Some(denial) = d.state.denied.get(&DenyTarget::Node(join.node)) {
         return Err(forbidden(format!(
             "node {} is blocked: {}; unblock it with prismctl ca allow",
-            join.node, why.why
+            join.node, denial.why
         )));
     }
     if d.state.servers.get(&join.node).is_some_and(|s| s.gone) {
@@ -194,13 +198,13 @@ pub(super) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Reje
             join.node
         )));
     }
-    let known = d.state.members.get(&join.node);
-    if let Some(known) = known {
-        same_node(known, join)?;
-        if known.token == Some(token.id) && known.name == join.name {
-            // It has not heard the answer, and asks again.
+    let existing = d.state.members.get(&join.node);
+    if let Some(existing) = existing {
+        check_same_node(existing, join)?;
+        if existing.token == Some(token.id) && existing.name == join.name {
+            // The node is retrying because it missed the response.
             if let Some(address) = &join.server {
-                place(d, join.node, address)?;
+                set_server_address(d, join.node, address)?;
             }
             return Ok(Reply::Ok);
         }
@@ -220,7 +224,7 @@ pub(super) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Reje
         ));
     }
     match (&join.server, join.role) {
-        (Some(address), MemberRole::Server) => place(d, join.node, address)?,
+        (Some(address), MemberRole::Server) => set_server_address(d, join.node, address)?,
         (None, MemberRole::Worker) => {}
         _ => {
             return Err(invalid(
@@ -232,7 +236,9 @@ pub(super) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Reje
         uses: token.uses - 1,
         ..token.clone()
     }));
-    let mut labels = known.map(|known| known.labels.clone()).unwrap_or_default();
+    let mut labels = existing
+        .map(|existing| existing.labels.clone())
+        .unwrap_or_default();
     labels.extend(token.labels.clone());
     d.changes.push(Change::Member(MemberRecord {
         id: join.node,
@@ -248,9 +254,13 @@ pub(super) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Reje
     Ok(Reply::Ok)
 }
 
-/// The token, if it is good for this join but for its uses. What is said of one whose secret was not shown does not tell whether
-/// there is such a one.
-fn allowed<'a>(d: &ChangeBuilder<'a>, join: &Join) -> Result<&'a JoinTokenRecord, Rejection> {
+/// Returns the join token if it is valid for this request, without checking its remaining uses. A
+/// wrong secret gives the same error as an unknown token, so errors do not reveal which tokens
+/// exist.
+fn validate_token<'a>(
+    d: &ChangeBuilder<'a>,
+    join: &Join,
+) -> Result<&'a JoinTokenRecord, Rejection> {
     let token = d.state.join_tokens.get(&join.token);
     let Some(token) = token.filter(|token| token.hash == join.hash) else {
         return Err(Rejection::new(
@@ -282,8 +292,8 @@ fn allowed<'a>(d: &ChangeBuilder<'a>, join: &Join) -> Result<&'a JoinTokenRecord
             join.name
         )));
     }
-    let near = token.from.iter().any(|range| range.contains(join.address));
-    if !token.from.is_empty() && !near {
+    let in_range = token.from.iter().any(|range| range.contains(join.address));
+    if !token.from.is_empty() && !in_range {
         return Err(forbidden(format!(
             "this join token cannot be used from address {}",
             join.address
@@ -292,9 +302,9 @@ fn allowed<'a>(d: &ChangeBuilder<'a>, join: &Join) -> Result<&'a JoinTokenRecord
     Ok(token)
 }
 
-/// Whether a member that joins again is what it was.
-fn same_node(known: &MemberRecord, join: &Join) -> Result<(), Rejection> {
-    if known.key != join.key {
+/// Checks that a rejoining member has the same key and role.
+fn check_same_node(existing: &MemberRecord, join: &Join) -> Result<(), Rejection> {
+    if existing.key != join.key {
         return Err(Rejection::new(
             Reason::Conflict,
             format!(
@@ -303,20 +313,20 @@ fn same_node(known: &MemberRecord, join: &Join) -> Result<(), Rejection> {
             ),
         ));
     }
-    if known.role != join.role {
+    if existing.role != join.role {
         return Err(Rejection::new(
             Reason::Conflict,
             format!(
                 "node {} is a {}; remove it with prismctl node rm before it rejoins as a {}",
-                join.node, known.role, join.role
+                join.node, existing.role, join.role
             ),
         ));
     }
     Ok(())
 }
 
-/// A member goes for good: nobody lets it in any more.
-pub(super) fn leave(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
+/// Removes a member permanently, so that it cannot rejoin.
+pub(super) fn remove_member(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
     let Some(member) = d.state.members.get(&id) else {
         let message = format!("there is no member {id}");
         return Err(Rejection::new(Reason::NotFound, message));
@@ -340,11 +350,12 @@ pub(super) fn leave(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Reje
     d.event("member.removed", Subject::Node(id), None, message);
     d.changes.push(Change::MemberRemoved(id));
     if member.role == MemberRole::Server {
-        // One with work is forgotten when its lease is over and that was given to others.
+        // A node that still has work is removed after its lease expires and the work is rescheduled.
         if d.state.nodes.get(&id).is_some_and(crate::Node::is_idle) {
             super::node::remove(d, id)?;
         }
-        // What it has signed stays good: others hold that. Itself it is known to have gone.
+        // Do not deny the server, because other members still use certificates that it signed. Its
+        // `gone` flag blocks the server itself.
         return Ok(Reply::Ok);
     }
     deny(d, DenyTarget::Node(id), "it was removed from the cluster")
@@ -352,16 +363,16 @@ pub(super) fn leave(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Reje
 
 pub(super) fn deny(
     d: &mut ChangeBuilder<'_>,
-    whom: DenyTarget,
-    why: &str,
+    target: DenyTarget,
+    reason: &str,
 ) -> Result<Reply, Rejection> {
-    if why.is_empty() || why.len() > WHY_MAX {
+    if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
         return Err(invalid(format!(
-            "the reason for blocking must be 1 to {WHY_MAX} bytes long"
+            "the reason for blocking must be 1 to {REASON_BYTES_MAX} bytes long"
         )));
     }
-    let known = d.state.denied.contains_key(&whom);
-    if !known && d.state.denied.len() >= DENIED_MAX {
+    let already_denied = d.state.denied.contains_key(&target);
+    if !already_denied && d.state.denied.len() >= DENIED_MAX {
         return Err(Rejection::new(
             Reason::Overloaded,
             format!(
@@ -369,8 +380,8 @@ pub(super) fn deny(
             ),
         ));
     }
-    if !known {
-        let subject = match whom {
+    if !already_denied {
+        let subject = match target {
             DenyTarget::Node(id) => Subject::Node(id),
             DenyTarget::Certificate(_) => Subject::Cluster,
         };
@@ -378,23 +389,23 @@ pub(super) fn deny(
             "member.denied",
             subject,
             None,
-            format!("{whom} is blocked: {why}"),
+            format!("{target} is blocked: {reason}"),
         );
         d.changes.push(Change::Denied(DeniedRecord {
-            whom,
-            why: why.to_owned(),
+            whom: target,
+            why: reason.to_owned(),
             since: d.now,
         }));
     }
     Ok(Reply::Ok)
 }
 
-pub(super) fn allow(d: &mut ChangeBuilder<'_>, whom: DenyTarget) -> Result<Reply, Rejection> {
-    if !d.state.denied.contains_key(&whom) {
-        let message = format!("{whom} is not blocked");
+pub(super) fn allow(d: &mut ChangeBuilder<'_>, target: DenyTarget) -> Result<Reply, Rejection> {
+    if !d.state.denied.contains_key(&target) {
+        let message = format!("{target} is not blocked");
         return Err(Rejection::new(Reason::NotFound, message));
     }
-    let subject = match whom {
+    let subject = match target {
         DenyTarget::Node(id) => Subject::Node(id),
         DenyTarget::Certificate(_) => Subject::Cluster,
     };
@@ -402,8 +413,8 @@ pub(super) fn allow(d: &mut ChangeBuilder<'_>, whom: DenyTarget) -> Result<Reply
         "member.allowed",
         subject,
         None,
-        format!("{whom} is no longer blocked"),
+        format!("{target} is no longer blocked"),
     );
-    d.changes.push(Change::DeniedRemoved(whom));
+    d.changes.push(Change::DeniedRemoved(target));
     Ok(Reply::Ok)
 }

@@ -15,7 +15,7 @@ pub(super) fn change(
     set: &Labels,
     remove: &[String],
 ) -> Result<Reply, Rejection> {
-    let mut node = (*d.known_node(id)?.record).clone();
+    let mut node = (*d.require_node(id)?.record).clone();
     let name = node.name.clone();
     let invalid = |why: String| Err(Rejection::new(Reason::Invalid, why));
     if set.is_empty() && remove.is_empty() {

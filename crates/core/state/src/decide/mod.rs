@@ -68,29 +68,30 @@ use crate::{
 };
 use draft::ChangeBuilder;
 pub use restore::{
-    BACKUP_PREFIXES, BackupOf, RESTORED_FIRST, RestoredRecords, is_empty as is_restorable, restore,
+    BACKUP_PREFIXES, BackupSource, RESTORED_FIRST, RestoredRecords, check_empty as is_restorable,
+    restore,
 };
 pub use stack::check_stack;
 pub use token::{instance_reaches_node, reaches_node, workload_reaches_node};
 
-pub(crate) use drain::next as next_drain;
+pub(crate) use drain::next_due as next_drain;
 
-/// How long an idempotency key is remembered.
-pub const KEY_MEMORY: Millis = Millis(24 * 3_600_000);
-/// Most idempotency keys remembered; beyond it the oldest of whoever has most is forgotten early.
+/// How long an idempotency key is retained.
+pub const IDEMPOTENCY_KEY_TTL: Millis = Millis(24 * 3_600_000);
+/// Maximum number of idempotency keys. Beyond it, the caller with the most keys loses its oldest.
 pub const KEYS_MAX: usize = 100_000;
 /// Longest idempotency key in bytes.
 pub const KEY_LEN_MAX: usize = 200;
 
-/// Decides a command.
+/// Evaluates a command against the state.
 ///
 /// # Errors
-/// When it is refused; nothing changes then.
+/// Returns the rejection, in which case nothing changes.
 pub fn decide(state: &State, command: &Command, now: TimeMs) -> Result<Changes, Rejection> {
     decide_for(state, command, None, now)
 }
 
-/// Decides a command that may come from somebody, whose audit event then goes with what changes.
+/// Like [`decide`], and adds an audit event to the changes if the command has an `origin`.
 fn decide_for(
     state: &State,
     command: &Command,
@@ -98,12 +99,12 @@ fn decide_for(
     now: TimeMs,
 ) -> Result<Changes, Rejection> {
     let mut draft = ChangeBuilder::new(state, now);
-    draft.asked_by = origin.map(Origin::who);
+    draft.caller_name = origin.map(Origin::actor_name);
     if let Some(crate::Actor::Token { id, name }) = origin.map(|origin| &origin.actor) {
         let (token, name) = (*id, Arc::clone(name));
         draft.actor = Some(crate::OwnerRecord { token, name });
     }
-    let reply = carry_out(&mut draft, command)?;
+    let reply = dispatch(&mut draft, command)?;
     if let Some(origin) = origin {
         draft.audit(origin, command);
     }
@@ -114,8 +115,8 @@ fn decide_for(
     clippy::too_many_lines,
     reason = "a table, with a line for each and no catch-all"
 )]
-fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Rejection> {
-    use task::GiveBack::{Recalled, Returned};
+fn dispatch(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Rejection> {
+    use task::UnassignReason::{Recalled, Returned};
     match command {
         Command::Pool(command) => pool::decide(d, command),
         Command::Federation(command) => federation::decide(d, command),
@@ -133,9 +134,9 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::UpgradeFormat => Ok(data_format::upgrade(d)),
         Command::StepClock { by } => Ok(clock::step(d, *by)),
         Command::LabelNode { id, set, remove } => labels::change(d, *id, set, remove),
-        Command::ForgetGone { after } => forget::long_gone(d, *after),
+        Command::PruneOfflineNodes { after } => forget::long_gone(d, *after),
         Command::Cordon { id, on } => node::cordon(d, *id, *on),
-        Command::Drain { id, limit } => drain::begin(d, *id, *limit),
+        Command::Drain { id, limit } => drain::start(d, *id, *limit),
         Command::RemoveNode { id } => node::remove(d, *id),
         Command::SubmitJob(submission) => submit::submit(d, submission),
         Command::CancelJob { id } => job::cancel(d, *id),
@@ -143,12 +144,12 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::Expire(expiry) => Ok(expire::expire(d, expiry)),
         Command::SetDefaultRetention(rule) => Ok(expire::set_default(d, *rule)),
         Command::SetRetention { name, rule } => expire::set(d, name, *rule),
-        Command::NoteRemoved(sandbox, record) => Ok(expire::note(d, *sandbox, record)),
+        Command::RecordSnapshotRemoval(sandbox, record) => Ok(expire::note(d, *sandbox, record)),
         Command::SetSnapshotBytes { name, bytes } => {
-            Ok(namespace::count_snapshots(d, name, *bytes))
+            Ok(namespace::set_snapshot_bytes(d, name, *bytes))
         }
         Command::EmptyNamespace { name } => namespace::empty(d, name),
-        Command::RevokeWithMade { id } => token::revoke_with_made(d, *id),
+        Command::RevokeTokenTree { id } => token::revoke_tree(d, *id),
         Command::CancelTasks { id, tasks } => some_tasks::cancel(d, *id, tasks),
         Command::FinishSweep { id } => finish_sweep::finish(d, *id),
         Command::ExtendSweep { to, incomplete } => extend::extend(d, to, incomplete),
@@ -294,36 +295,38 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
             require_microvm,
         } => namespace::put(d, name, quota, *new, *require_microvm),
         Command::RemoveNamespace { name } => namespace::remove(d, name),
-        // All that is wanted of it is its audit event.
-        Command::Note { .. } => Ok(Reply::Ok),
+        // The command's only effect is its audit event.
+        Command::RecordAudit { .. } => Ok(Reply::Ok),
         Command::CreateJoinToken(new) => join::create_token(d, new),
         Command::RevokeJoinToken { id } => join::revoke_token(d, *id),
-        Command::Found { member, address } => join::found(d, member, address),
+        Command::AddFirstServer { member, address } => join::add_first_server(d, member, address),
         Command::MoveServer { id, address } => join::move_server(d, *id, address),
         Command::Join(join) => join::join(d, join),
-        Command::RemoveMember { id } => join::leave(d, *id),
-        Command::RecoverAlone { id } => recover::alone(d, *id),
-        Command::Deny { whom, why } => join::deny(d, *whom, why),
-        Command::Allow { whom } => join::allow(d, *whom),
-        Command::Rotate { old, new, again } => rotation::begin(d, old, new, *again),
-        Command::Moved { pin, members } => Ok(rotation::moved(d, pin, members)),
-        Command::EndRotation { force } => rotation::end(d, *force),
+        Command::RemoveMember { id } => join::remove_member(d, *id),
+        Command::RecoverAlone { id } => recover::as_sole_server(d, *id),
+        Command::Deny { target, why } => join::deny(d, *target, why),
+        Command::Allow { target } => join::allow(d, *target),
+        Command::Rotate { old, new, restart } => rotation::start(d, old, new, *restart),
+        Command::RecordRotatedMembers { pin, members } => {
+            Ok(rotation::record_rotated_members(d, pin, members))
+        }
+        Command::EndRotation { force } => rotation::finish(d, *force),
         Command::SetGossipKeys(keys) => gossip::set_keys(d, keys),
-        Command::NoteServer { id, seen } => gossip::note(d, *id, *seen),
+        Command::RecordServerState { id, seen } => gossip::record_server_state(d, *id, *seen),
         Command::RetireServer { id, why } => gossip::retire(d, *id, why),
     }
 }
 
-/// Decides a command that may carry an idempotency key: a key seen before with the same request gets the same answer and
-/// changes nothing.
+/// Evaluates a command with an optional idempotency key. A repeated request returns the stored
+/// reply and changes nothing.
 ///
 /// # Errors
-/// When the command is refused, or its key came with another request.
+/// Fails if the command is rejected or the key was used for a different request.
 pub fn propose(state: &State, proposal: &Proposal, now: TimeMs) -> Result<Changes, Rejection> {
     let Some(key) = &proposal.key else {
         return decide_for(state, &proposal.command, proposal.origin.as_ref(), now);
     };
-    if let Some(reply) = answered(state, key, now)? {
+    if let Some(reply) = stored_reply(state, key, now)? {
         return Ok(Changes {
             changes: Vec::new(),
             actions: Vec::new(),
@@ -333,19 +336,19 @@ pub fn propose(state: &State, proposal: &Proposal, now: TimeMs) -> Result<Change
     let origin = proposal.origin.as_ref();
     let mut decided = decide_for(state, &proposal.command, origin, now)?;
     if state.keys.len() >= KEYS_MAX
-        && let Some(most) = state
+        && let Some(largest) = state
             .index
             .keys_by_caller
             .values()
             .max_by_key(|keys| keys.len())
-        && let Some((_, oldest)) = most.first()
+        && let Some((_, oldest)) = largest.first()
     {
         decided.changes.push(Change::KeyRemoved(Arc::clone(oldest)));
     }
     let record = KeyRecord {
         digest: key.request_digest,
         reply: decided.reply.clone(),
-        expires: now.after(KEY_MEMORY),
+        expires: now.after(IDEMPOTENCY_KEY_TTL),
     };
     decided
         .changes
@@ -353,11 +356,11 @@ pub fn propose(state: &State, proposal: &Proposal, now: TimeMs) -> Result<Change
     Ok(decided)
 }
 
-/// What a request with this key was answered, if it was carried out before.
+/// Returns the stored reply if a request with this key was already applied.
 ///
 /// # Errors
-/// When the key came with another request, or is none.
-pub fn answered(
+/// Fails if the key has an invalid length or was used for a different request.
+pub fn stored_reply(
     state: &State,
     key: &IdempotencyKey,
     now: TimeMs,

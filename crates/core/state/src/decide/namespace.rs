@@ -7,7 +7,7 @@ use super::draft::ChangeBuilder;
 use super::{agent, isolation, remove};
 use crate::{Change, NamespaceRecord, Quota, Reply, State, Subject, TokenRecord, Visibility};
 
-/// Most namespaces.
+/// Maximum number of namespaces.
 const NAMESPACES_MAX: usize = 1_000;
 
 pub(super) fn put(
@@ -17,8 +17,8 @@ pub(super) fn put(
     new: Option<bool>,
     require_microvm: Option<bool>,
 ) -> Result<Reply, Rejection> {
-    let known = d.state.namespace(name);
-    match (known, new) {
+    let existing = d.state.namespace(name);
+    match (existing, new) {
         (Some(_), Some(true)) => {
             return Err(Rejection::new(
                 Reason::Conflict,
@@ -31,7 +31,7 @@ pub(super) fn put(
         }
         _ => {}
     }
-    let was_required = known.is_some_and(|known| known.require_microvm);
+    let was_required = existing.is_some_and(|existing| existing.require_microvm);
     let require_microvm = require_microvm.unwrap_or(was_required);
     let requirement = match (was_required, require_microvm) {
         (false, true) => {
@@ -41,41 +41,42 @@ pub(super) fn put(
         (true, false) => "; microVMs are no longer required",
         _ => "",
     };
-    if require_microvm == was_required && known.is_some_and(|known| known.quota == *quota) {
+    if require_microvm == was_required && existing.is_some_and(|existing| existing.quota == *quota)
+    {
         return Ok(Reply::Ok);
     }
-    if known.is_none() && d.state.namespaces.0.len() >= NAMESPACES_MAX {
+    if existing.is_none() && d.state.namespaces.0.len() >= NAMESPACES_MAX {
         return Err(Rejection::new(
             Reason::Conflict,
             format!("the limit of {NAMESPACES_MAX} namespaces has been reached; remove one first"),
         ));
     }
-    let (kind, what) = match known {
+    let (kind, description) = match existing {
         None => ("namespace.created", format!("created: {quota}")),
-        Some(known) if known.quota == *quota => ("namespace.changed", "changed".to_owned()),
-        Some(known) => (
+        Some(existing) if existing.quota == *quota => ("namespace.changed", "changed".to_owned()),
+        Some(existing) => (
             "namespace.changed",
-            format!("has a new quota: {quota}; previously: {}", known.quota),
+            format!("has a new quota: {quota}; previously: {}", existing.quota),
         ),
     };
     let fresh = || NamespaceRecord {
         created: d.now,
         events_from: d.meta.events_next,
-        ..NamespaceRecord::untouched(name.clone())
+        ..NamespaceRecord::unconfigured(name.clone())
     };
-    let record = known.cloned().unwrap_or_else(fresh);
+    let record = existing.cloned().unwrap_or_else(fresh);
     d.changes.push(Change::Namespace(NamespaceRecord {
         quota: *quota,
         require_microvm,
         snapshots: quota.disk.map_or(0, |_| record.snapshots),
         ..record
     }));
-    let message = format!("namespace {name} {what}{requirement}");
+    let message = format!("namespace {name} {description}{requirement}");
     d.event(kind, Subject::Namespace(name.clone()), None, message);
     Ok(Reply::Ok)
 }
 
-pub(super) fn count_snapshots(d: &mut ChangeBuilder<'_>, name: &Name, bytes: u64) -> Reply {
+pub(super) fn set_snapshot_bytes(d: &mut ChangeBuilder<'_>, name: &Name, bytes: u64) -> Reply {
     let limited = d.state.namespace(name).filter(|n| n.quota.disk.is_some());
     if let Some(record) = limited.filter(|record| record.snapshots != bytes) {
         d.changes.push(Change::Namespace(NamespaceRecord {
@@ -86,13 +87,13 @@ pub(super) fn count_snapshots(d: &mut ChangeBuilder<'_>, name: &Name, bytes: u64
     Reply::Ok
 }
 
-fn is_named_by(token: &TokenRecord, name: &Name) -> bool {
-    let some = token.scope.namespaces.as_ref();
-    some.is_some_and(|some| some.contains(name))
+fn is_scoped_to(token: &TokenRecord, name: &Name) -> bool {
+    let namespaces = token.scope.namespaces.as_ref();
+    namespaces.is_some_and(|namespaces| namespaces.contains(name))
 }
 
-/// Whether nothing lives there, and nobody is let in by its name.
-fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
+/// Checks that the namespace has no active work, retained sandbox files or valid tokens.
+fn check_removable(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
     d.state
         .find_namespace(name.as_str(), &Visibility::everything())?;
     if *name == crate::namespace::default_name() {
@@ -113,12 +114,12 @@ fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
             ),
         ));
     }
-    let named = d.state.tokens().filter(|t| is_named_by(t, name));
-    let tokens = named
+    let scoped = d.state.tokens().filter(|t| is_scoped_to(t, name));
+    let tokens = scoped
         .filter(|t| t.expires.is_none_or(|at| at > d.now))
         .count();
     if tokens > 0 {
-        // They would be good for whoever makes a namespace of that name next.
+        // The tokens would grant access to a future namespace with the same name.
         return Err(Rejection::new(
             Reason::WrongState,
             format!(
@@ -131,7 +132,7 @@ fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
         .sandboxes()
         .find(|s| s.is_kept() && s.spec.namespace == *name)
     {
-        // So would these files.
+        // A future namespace with the same name would inherit these files.
         return Err(Rejection::new(
             Reason::WrongState,
             format!(
@@ -176,13 +177,13 @@ fn check_no_definitions(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Reject
     Ok(())
 }
 
-/// Removes as many of its jobs as one decision takes; answers how many are left.
+/// Removes as many of the namespace's jobs as fit in one decision, and returns the number remaining.
 fn remove_jobs(d: &mut ChangeBuilder<'_>, name: &Name) -> usize {
     let state = d.state;
     let Some(footprint) = state.index.footprints.of.get(name) else {
         return 0;
     };
-    let (mut left, mut keys) = (footprint.finished.len(), 0);
+    let (mut remaining, mut keys) = (footprint.finished.len(), 0);
     for job in footprint
         .finished
         .iter()
@@ -192,14 +193,14 @@ fn remove_jobs(d: &mut ChangeBuilder<'_>, name: &Name) -> usize {
             break;
         }
         keys += remove::untold(d, job);
-        left -= 1;
+        remaining -= 1;
     }
-    left
+    remaining
 }
 
 pub(super) fn empty(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rejection> {
-    may_remove(d, name)?;
-    has_no_volumes(d, name)?;
+    check_removable(d, name)?;
+    check_no_volumes(d, name)?;
     // Agents go first, because their steps may still refer to jobs.
     match d.state.agents.namespace_bytes(name) {
         0 => _ = remove_jobs(d, name),
@@ -208,18 +209,19 @@ pub(super) fn empty(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rej
     Ok(Reply::Ok)
 }
 
-/// What it has kept goes with it, so that one of the same name begins with nothing. Its events stay, for those who see all.
+/// Removes a namespace with its retained data, so that a new one with the same name starts empty.
+/// Its events stay visible to tokens for all namespaces.
 pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rejection> {
-    may_remove(d, name)?;
-    has_no_volumes(d, name)?;
+    check_removable(d, name)?;
+    check_no_volumes(d, name)?;
     if d.state.agents.namespace_bytes(name) > 0 {
         let why = format!(
             "namespace {name} has finished agents or shared keys that must be removed first"
         );
         return Err(Rejection::retryable(Reason::Overloaded, why));
     }
-    if let left @ 1.. = remove_jobs(d, name) {
-        let why = format!("namespace {name} has {left} more jobs than can be removed at once");
+    if let remaining @ 1.. = remove_jobs(d, name) {
+        let why = format!("namespace {name} has {remaining} more jobs than can be removed at once");
         return Err(Rejection::retryable(Reason::Overloaded, why));
     }
     let state = d.state;
@@ -237,7 +239,7 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Re
     let secrets = state.secrets().filter(|secret| secret.namespace == *name);
     d.changes
         .extend(secrets.map(|secret| Change::SecretRemoved(name.clone(), secret.name.clone())));
-    let expired = state.tokens().filter(|t| is_named_by(t, name));
+    let expired = state.tokens().filter(|t| is_scoped_to(t, name));
     d.changes
         .extend(expired.map(|t| Change::TokenRemoved(t.id)));
     let removed = state.index.removed.get(name).into_iter().flatten();
@@ -262,7 +264,7 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Re
     Ok(Reply::Ok)
 }
 
-/// The namespace that work goes to, if there is one and its quota could ever hold so much at once.
+/// Returns the namespace, if it exists and its total quota could accommodate the request.
 fn admit<'a>(
     state: &'a State,
     name: &Name,
@@ -270,7 +272,7 @@ fn admit<'a>(
     tasks: u32,
 ) -> Result<&'a NamespaceRecord, Rejection> {
     let namespace = state.find_namespace(name.as_str(), &Visibility::everything())?;
-    match namespace.quota.never(need, tasks) {
+    match namespace.quota.infeasible_reason(need, tasks) {
         None => Ok(namespace),
         Some(why) => Err(Rejection::new(
             Reason::Invalid,
@@ -290,7 +292,8 @@ pub(super) fn admit_instance<'a>(
     admit(state, &spec.namespace, &spec.charged(), 0)
 }
 
-/// The same for each task of a job; a sweep's aggregate may need more than its beams.
+/// Checks a job's tasks against the namespace's quota and required isolation. A sweep's aggregate
+/// may need more than its beams.
 pub(super) fn admit_job(state: &State, spec: &JobSpec) -> Result<(), Rejection> {
     isolation::admit_job(state, spec)?;
     admit(state, &spec.namespace, &spec.reserves(), 1)?;
@@ -304,8 +307,9 @@ pub(super) fn admit_job(state: &State, spec: &JobSpec) -> Result<(), Rejection> 
     Ok(())
 }
 
-/// A later namespace of its name would have their files.
-fn has_no_volumes(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
+/// Rejects removal while persistent volumes exist, because a future namespace with the same name
+/// would inherit their files.
+fn check_no_volumes(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
     let persistent = d.state.volumes_in(name).find(|it| it.owner().is_none());
     match persistent.map(crate::VolumeRecord::name) {
         Some(volume) => Err(Rejection::new(

@@ -6,7 +6,7 @@ use prism_types::{
 
 use super::draft::ChangeBuilder;
 use super::single::LossEvidence;
-use super::task::{GiveBack, give_back};
+use super::task::{UnassignReason, unassign};
 use crate::{Action, Node, NodeRecord, Registration, Reply, Subject};
 
 pub(super) fn init(d: &mut ChangeBuilder<'_>, cluster: Id) -> Result<Reply, Rejection> {
@@ -30,7 +30,7 @@ pub(super) fn init(d: &mut ChangeBuilder<'_>, cluster: Id) -> Result<Reply, Reje
     }
 }
 
-/// The node of a server that was taken out gives its name up.
+/// Checks that the node's name is available. The node of a removed server is deleted to free its name.
 fn claim_name(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<(), Rejection> {
     let taken = d.state.index.node_by_name.get(&r.name);
     let taken = taken.filter(|other| **other != r.id);
@@ -77,7 +77,7 @@ pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
     let old = d.state.nodes.get(&r.id);
     let no = old.map_or_else(|| number_for(d, r), |node| node.record.no);
     let was_healthy = old.is_some_and(|n| n.record.state == NodeState::Healthy);
-    let mut capacity = old.map_or(r.capacity, |node| with_promised_disk(d, node, r.capacity));
+    let mut capacity = old.map_or(r.capacity, |node| with_allocated_disk(d, node, r.capacity));
     capacity.gpu = offers.gpus;
     let mut record = NodeRecord {
         id: r.id,
@@ -104,7 +104,7 @@ pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
     super::volume::node_registered(d, &mut record);
     if let Some(node) = old {
         super::disconnect::node_registered(d, node);
-        make_room(d, node, capacity);
+        evict_to_fit(d, node, capacity);
     }
     if !was_healthy {
         let kind = match old {
@@ -120,20 +120,21 @@ pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
     Ok(Reply::NodeRegistered { no })
 }
 
-/// A node offers the free space of its disk, of which the files of its own work have taken some. So what was promised there stays, for
-/// stopped sandboxes too, and nothing is ended for the disk: that would free none.
-fn with_promised_disk(d: &ChangeBuilder<'_>, node: &Node, offered: Resources) -> Resources {
+/// Adds already allocated disk, including that of stopped sandboxes, to the free space that a node
+/// reports, because the work's own files reduce that figure. This avoids evictions for disk, which
+/// would free nothing.
+fn with_allocated_disk(d: &ChangeBuilder<'_>, node: &Node, offered: Resources) -> Resources {
     let stopped = d
         .state
         .instances_kept(node.record.id)
         .filter_map(|id| d.state.instance(id));
-    let promised = stopped.fold(d.reserved(node).disk.0, |sum, instance| {
+    let allocated = stopped.fold(d.reserved(node).disk.0, |sum, instance| {
         sum.saturating_add(instance.spec.resources.disk.0)
     });
     let at_most = offered
         .disk
         .0
-        .saturating_add(promised)
+        .saturating_add(allocated)
         .min(node.record.capacity.disk.0);
     Resources {
         disk: prism_types::Bytes(at_most.max(offered.disk.0)),
@@ -141,21 +142,21 @@ fn with_promised_disk(d: &ChangeBuilder<'_>, node: &Node, offered: Resources) ->
     }
 }
 
-/// A node that comes back with less than is granted on it loses grants, the newest jobs' first, until the rest fits.
-fn make_room(d: &mut ChangeBuilder<'_>, node: &Node, capacity: Resources) {
+/// Evicts work, newest jobs first, until it fits a node that has re-registered with less capacity.
+fn evict_to_fit(d: &mut ChangeBuilder<'_>, node: &Node, capacity: Resources) {
     let no = node.record.no;
-    for (job, lanes) in node.lanes.iter().rev() {
-        let mut left = *lanes;
+    for (job, slots) in node.slots.iter().rev() {
+        let mut left = *slots;
         while left > 0 && !d.reserved(node).fits(&capacity) {
             left -= 1;
-            d.set_lanes(*job, no, left);
+            d.set_slots(*job, no, left);
         }
         if left == 0 {
             let Some(job) = d.state.jobs.get(job) else {
                 continue;
             };
             for index in job.tasks_on(no) {
-                give_back(d, job.id(), index, GiveBack::Evicted);
+                unassign(d, job.id(), index, UnassignReason::Evicted);
             }
         }
     }
@@ -169,7 +170,7 @@ fn make_room(d: &mut ChangeBuilder<'_>, node: &Node, capacity: Resources) {
         }
         d.set_reserved(node, reserved.minus(&instance.spec.reserves(), 1));
         let why = "its node's capacity was reduced".to_owned();
-        let evicted = super::agent::runs::with_lease_wait(d, instance, LossEvidence::Nothing);
+        let evicted = super::agent::runs::with_lease_wait(d, instance, LossEvidence::Unconfirmed);
         super::instance::end(
             d,
             &evicted,
@@ -185,13 +186,14 @@ pub(super) fn set_state(
     id: NodeId,
     state: NodeState,
 ) -> Result<Reply, Rejection> {
-    let node = d.known_node(id)?;
+    let node = d.require_node(id)?;
     if node.record.state == state {
         return Ok(Reply::Ok);
     }
     let name = &node.record.name;
     if node.record.state == NodeState::Offline {
-        // A heartbeat and the check of the leases may cross: only a greeting says what the node runs, and is told what to stop.
+        // A heartbeat can race with lease expiry. Only a new registration reports the node's work
+        // and tells it what to stop.
         return Err(Rejection::new(
             Reason::WrongState,
             format!(
@@ -219,7 +221,7 @@ pub(super) fn set_state(
         ..(*node.record).clone()
     });
     if state == NodeState::Offline {
-        lose(d, node, AttemptCause::NodeOffline);
+        abandon_work(d, node, AttemptCause::NodeOffline);
     }
     Ok(Reply::Ok)
 }
@@ -241,27 +243,27 @@ fn offline_message(state: &crate::State, node: &Node) -> String {
 }
 
 /// Reschedules a node's tasks, loses its sandboxes and disconnects its workload instances.
-pub(super) fn lose(d: &mut ChangeBuilder<'_>, node: &Node, cause: AttemptCause) {
+pub(super) fn abandon_work(d: &mut ChangeBuilder<'_>, node: &Node, cause: AttemptCause) {
     let no = node.record.no;
     for id in &node.jobs {
         let Some(job) = d.state.jobs.get(id) else {
             continue;
         };
         for index in job.tasks_on(no) {
-            give_back(d, *id, index, GiveBack::Lost(cause));
+            unassign(d, *id, index, UnassignReason::Lost(cause));
         }
     }
     super::disconnect::node_offline(d, node);
 }
 
 pub(super) fn cordon(d: &mut ChangeBuilder<'_>, id: NodeId, on: bool) -> Result<Reply, Rejection> {
-    let node = d.known_node(id)?;
+    let node = d.require_node(id)?;
     if node.record.cordoned != on {
-        let (kind, what) = match on {
+        let (kind, description) = match on {
             true => ("node.cordoned", "is cordoned and accepts no new work"),
             false => ("node.uncordoned", "accepts new work again"),
         };
-        let message = format!("node {} {what}", node.record.name);
+        let message = format!("node {} {description}", node.record.name);
         d.event(kind, Subject::Node(id), None, message);
         if on {
             let recall = |job: &_| Action::Recall {
@@ -272,7 +274,7 @@ pub(super) fn cordon(d: &mut ChangeBuilder<'_>, id: NodeId, on: bool) -> Result<
         }
         d.put_node(NodeRecord {
             cordoned: on,
-            // Whoever lets work come again does not want the node emptied.
+            // Uncordoning also cancels a drain.
             drain: None,
             ..(*node.record).clone()
         });
@@ -281,7 +283,7 @@ pub(super) fn cordon(d: &mut ChangeBuilder<'_>, id: NodeId, on: bool) -> Result<
 }
 
 pub(super) fn remove(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
-    let node = d.known_node(id)?;
+    let node = d.require_node(id)?;
     if !node.is_idle() {
         return Err(Rejection::retryable(
             Reason::WrongState,
@@ -295,7 +297,7 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rej
     }
     super::sandbox::leave_with(d, &node.record)?;
     super::disconnect::node_removed(d, node);
-    super::job::leave_with(d, &node.record);
+    super::job::cancel_for_lost_volumes(d, &node.record);
     let message = format!("node {} removed", node.record.name);
     d.event("node.removed", Subject::Node(id), None, message);
     d.changes.push(crate::Change::NodeRemoved(id));

@@ -12,14 +12,14 @@ use super::job_draft::JobDraft;
 use crate::sweep::compare;
 use crate::{BestTrial, ResultRecord, Subject};
 
-/// How it tells of a beam that has no such field.
+/// Prefix of the message that describes a beam's output when the metric is missing.
 const PRINTED: &str = "it printed";
-/// Fields of a result that are named where the metric is not among them.
-const NAMED_MAX: usize = 8;
+/// Maximum number of result fields listed when the metric is missing.
+const LISTED_FIELDS_MAX: usize = 8;
 
-/// A task is over.
-pub(super) fn ended(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
-    count(d, id, record);
+/// Updates a sweep after one of its tasks has finished.
+pub(super) fn task_finished(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
+    record_value(d, id, record);
     if let Some(job) = d.job(id)
         && let Some(sweep) = job.job.spec.sweep().filter(|s| s.has_stages())
         && let Some(objective) = &sweep.objective
@@ -28,8 +28,8 @@ pub(super) fn ended(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord)
     }
 }
 
-/// Takes a beam's value, or says why it has none.
-fn count(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
+/// Records a beam's objective value, or reports why it has none.
+fn record_value(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
     let Some(job) = d.job(id) else { return };
     let index = record.index;
     let Some(sweep) = job.job.spec.sweep().filter(|s| !s.is_aggregate(index)) else {
@@ -50,7 +50,7 @@ fn count(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
         prism_spec::number(&object, &objective.metric),
         &record.result,
     ) {
-        if sweep.learns()
+        if sweep.is_adaptive()
             && let Some(chosen) = &mut job.beam_mut(index).chosen
         {
             chosen.value = Some(value);
@@ -61,13 +61,13 @@ fn count(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
         if sweep.seeds() > 1 {
             diverged::keep(job, record);
             job.beam_mut(index).rungs = vec![value];
-            if let Some(best) = of_all_seeds(job, sweep, objective, index) {
-                note_best(job, objective, best);
+            if let Some(best) = best_across_seeds(job, sweep, objective, index) {
+                update_best(job, objective, best);
             }
             return;
         }
         let result = Arc::clone(result);
-        return note_best(
+        return update_best(
             job,
             objective,
             BestTrial {
@@ -80,13 +80,14 @@ fn count(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
     if object.get(&objective.metric).is_some() {
         job.leave_rungs(index);
     }
-    if let Some(message) = note_no_value(job, sweep, record, &object) {
+    if let Some(message) = report_missing_value(job, sweep, record, &object) {
         d.event("sweep.no_metric", Subject::Job(id), None, message);
     }
 }
 
-/// The best seed of a beam's point with the mean of all as its value, once each has one: a point must not win by the seeds that went well.
-fn of_all_seeds(
+/// Once every seed of the beam's point has a value, returns the best seed with the mean as its
+/// value. A point must not win on its luckiest seeds alone.
+fn best_across_seeds(
     job: &JobDraft<'_>,
     sweep: &SweepWork,
     objective: &Objective,
@@ -97,7 +98,7 @@ fn of_all_seeds(
         .clone()
         .map(|index| job.beam(index)?.rungs.first().copied())
         .collect::<Option<_>>()?;
-    let (index, own) = seeds
+    let (index, seed_value) = seeds
         .zip(&values)
         .min_by(|a, b| compare(objective.direction, *a.1, *b.1))?;
     let line = Some(job.beam(index)?.line.clone()).filter(|line| !line.is_empty());
@@ -105,55 +106,58 @@ fn of_all_seeds(
         index,
         value: prism_spec::mean_and_spread(&values).0,
         result: line.unwrap_or_else(|| {
-            serde_json::json!({ &objective.metric: own })
+            serde_json::json!({ &objective.metric: seed_value })
                 .to_string()
                 .into()
         }),
     })
 }
 
-/// Sets and returns the job's message for a beam that completed without a value, if that is news.
-fn note_no_value(
+/// Sets and returns the job's message for a beam that completed without a value, if it is worth reporting.
+fn report_missing_value(
     job: &mut JobDraft<'_>,
     sweep: &SweepWork,
     record: &ResultRecord,
     object: &Value,
 ) -> Option<String> {
     let (objective, index) = (sweep.objective.as_ref()?, record.index);
-    // NaN arrives as null. Anything else that is no number may be the true best, written in another way.
+    // NaN arrives as null. Any other non-numeric value could be the real best in an unexpected format.
     let has_diverged = object.get(&objective.metric).is_some_and(Value::is_null);
-    // One that was stopped before it came to print the objective has done nothing wrong.
+    // A beam that was stopped early may legitimately not have printed the objective yet.
     let was_stopped = job.beam(index).is_some_and(|beam| beam.stopped);
-    let is_for_later = was_stopped && sweep.watched().is_some_and(|(m, _)| m != objective.metric);
+    let stopped_before_objective = was_stopped
+        && sweep
+            .tracked_metric()
+            .is_some_and(|(m, _)| m != objective.metric);
     let has_best = job.sweep().is_some_and(|s| s.best.is_some());
     let is_replaceable = job.record().message.is_empty() || job.record().notes.repeats_points;
-    // Beside a best, one that has no such field at all may be the true best under another name.
-    let is_news = !has_best || !(has_diverged || was_stopped);
-    if !is_news || is_for_later || !is_replaceable {
+    // Warn even if there is a best beam: a better result may have been printed under another field name.
+    let should_report = !has_best || !(has_diverged || was_stopped);
+    if !should_report || stopped_before_objective || !is_replaceable {
         return None;
     }
     let quoted = Some(record.report.notes).filter(|notes| notes.has(RunNote::MaybeMissing));
-    let printed = match (object, record.reason == Some(Reason::EarlyStopped)) {
+    let output = match (object, record.reason == Some(Reason::EarlyStopped)) {
         _ if quoted.is_some() => record.report.detail.clone(),
         _ if record.attempt > 1 && object.get(&objective.metric).is_none() => format!(
             "{} in attempt {}, and only the last attempt counts: print the metric again after resuming",
-            printed(object, &objective.metric),
+            describe_output(object, &objective.metric),
             record.attempt
         ),
         (Value::Null, true) => format!(
             "{PRINTED} no JSON line with {} before it was stopped: flush after each line, because C, Perl, R and others buffer their output",
             objective.metric
         ),
-        (Value::Object(_), _) => printed(object, &objective.metric),
+        (Value::Object(_), _) => describe_output(object, &objective.metric),
         _ => format!(
             "{}: print a JSON object on its own line to standard output",
-            printed(object, &objective.metric)
+            describe_output(object, &objective.metric)
         ),
     };
     let runner = sweep.row(index, None).filter(|_| sweep.runners.len() > 1);
     let runner = runner.map_or(String::new(), |row| format!(" ({})", row.runner));
     let why = format!(
-        "beam {index}{runner} {} {printed}",
+        "beam {index}{runner} {} {output}",
         MessageMarker::BeamWithoutValue
     );
     let job = job.record_mut();
@@ -165,8 +169,8 @@ fn note_no_value(
     Some(job.message.clone())
 }
 
-fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: BestTrial) {
-    // Of equal ones the lowest number is best, whichever ended first.
+fn update_best(job: &mut JobDraft<'_>, objective: &Objective, new: BestTrial) {
+    // The lowest index wins a tie, regardless of completion order.
     let better = job
         .sweep()
         .and_then(|s| s.best.as_ref())
@@ -182,8 +186,8 @@ fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: BestTrial) {
     }
 }
 
-/// What a beam printed in the place of its metric.
-fn printed(result: &Value, metric: &str) -> String {
+/// Describes what a beam printed instead of a numeric metric.
+fn describe_output(result: &Value, metric: &str) -> String {
     let Value::Object(fields) = result else {
         return format!("{PRINTED} no JSON line with {metric}");
     };
@@ -198,17 +202,17 @@ fn printed(result: &Value, metric: &str) -> String {
     let names = || fields.keys().map(String::as_str);
     let near = prism_spec::nearest_metric(metric, result);
     let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
-    let named: Vec<&str> = names().take(NAMED_MAX).collect();
-    let named = if named.is_empty() {
+    let listed: Vec<&str> = names().take(LISTED_FIELDS_MAX).collect();
+    let listed = if listed.is_empty() {
         "an empty object".to_owned()
     } else {
-        named.join(", ")
+        listed.join(", ")
     };
-    format!("it did not print \"{metric}\" ({PRINTED} {named}){near}")
+    format!("it did not print \"{metric}\" ({PRINTED} {listed}){near}")
 }
 
-/// Says how the time of a sweep's beams can be what they have, and not a limit that fails them.
-pub(super) fn note_time(job: &mut JobDraft<'_>) {
+/// Suggests `early_stop: {after}` instead of `timeout`, so that beams keep their results when time runs out.
+pub(super) fn suggest_early_stop(job: &mut JobDraft<'_>) {
     let spec = &job.job.spec;
     let time = spec
         .timeout
@@ -224,8 +228,8 @@ pub(super) fn note_time(job: &mut JobDraft<'_>) {
     }
 }
 
-/// Says so where a beam had its time again after it may have saved what it had reached.
-pub(super) fn note_more_time(job: &mut JobDraft<'_>, index: u32) {
+/// Warns that a beam's time limit restarted although it may have resumed from a checkpoint.
+pub(super) fn warn_time_limit_restarted(job: &mut JobDraft<'_>, index: u32) {
     if job.beam(index).is_some_and(|beam| beam.resumed) && job.record().message.is_empty() {
         let message = format!(
             "the time limit of beam {index} restarted with a later attempt: if it resumed from a checkpoint, it ran longer than the other beams"

@@ -7,7 +7,11 @@ use super::draft::ChangeBuilder;
 use crate::{Action, Preemption, Subject};
 
 pub(super) fn preempt(d: &mut ChangeBuilder<'_>, preemption: &Preemption) {
-    let Some(node) = d.state.node(preemption.node).filter(|node| node.is_open()) else {
+    let Some(node) = d
+        .state
+        .node(preemption.node)
+        .filter(|node| node.is_schedulable())
+    else {
         return;
     };
     let Some(job) = d.job(preemption.job) else {
@@ -29,7 +33,7 @@ pub(super) fn preempt(d: &mut ChangeBuilder<'_>, preemption: &Preemption) {
     }
     let count = preemption
         .tasks
-        .min(job.lanes_on(no).saturating_sub(stopping));
+        .min(job.slots_on(no).saturating_sub(stopping));
     // Tasks start in order, so the last ones lose the least work. The first assigned tasks may
     // have started without a report.
     let mut victims = Vec::new();

@@ -8,26 +8,28 @@ use prism_types::{JobId, NodeId, Reason, TaskRef};
 
 use super::draft::ChangeBuilder;
 use super::job_draft::JobDraft;
-use super::task::{counted, held, node_no};
+use super::task::{current_attempt, node_no, recorded_reply};
 use crate::job::aggregate_of;
-use crate::sweep::{compare, gives_up, place, rung_at, rung_step};
+use crate::sweep::{compare, rung_at, rung_step, search_rung, should_stop};
 use crate::{Action, BeamRecord, METRIC_LINE_MAX, Metric, Reply};
 
 pub(super) fn progress(d: &mut ChangeBuilder<'_>, node: NodeId, metrics: &[Metric]) -> Reply {
     let no = node_no(d, node);
     let mut stop: BTreeMap<JobId, Vec<TaskRef>> = BTreeMap::new();
-    let each = metrics.iter().map(|metric| {
-        let here = no.and_then(|no| held(d, metric.task, no)).is_some();
-        let Some(job) = d.job(metric.task.job).filter(|_| here) else {
+    let accepted = metrics.iter().map(|metric| {
+        let is_current = no
+            .and_then(|no| current_attempt(d, metric.task, no))
+            .is_some();
+        let Some(job) = d.job(metric.task.job).filter(|_| is_current) else {
             return false;
         };
-        let took = take(job, metric);
-        if took && judge(job, metric.task.index) {
+        let recorded = record_metric(job, metric);
+        if recorded && apply_early_stop(job, metric.task.index) {
             stop.entry(metric.task.job).or_default().push(metric.task);
         }
-        took
+        recorded
     });
-    let reply = counted(each);
+    let reply = recorded_reply(accepted);
     for tasks in stop.into_values() {
         d.actions.push(Action::StopTasks {
             node,
@@ -38,31 +40,36 @@ pub(super) fn progress(d: &mut ChangeBuilder<'_>, node: NodeId, metrics: &[Metri
     reply
 }
 
-/// Takes a metric into the beam's record; false if it is none or was known.
-fn take(job: &mut JobDraft<'_>, m: &Metric) -> bool {
+/// Stores a metric in the beam's record. Returns false if it is invalid or a duplicate.
+fn record_metric(job: &mut JobDraft<'_>, m: &Metric) -> bool {
     let index = m.task.index;
-    let beam = job.job.sweep.is_some() && aggregate_of(&job.job.spec) != Some(index);
-    if !beam || m.step == 0 || m.line.len() > METRIC_LINE_MAX {
+    let is_beam = job.job.sweep.is_some() && aggregate_of(&job.job.spec) != Some(index);
+    if !is_beam || m.step == 0 || m.line.len() > METRIC_LINE_MAX {
         return false;
     }
     let mut old = job.beam(index).cloned().unwrap_or_default();
-    let known = old.attempt == m.task.attempt && m.step <= old.step;
-    if known {
+    let is_duplicate = old.attempt == m.task.attempt && m.step <= old.step;
+    if is_duplicate {
         return false;
     }
-    let value = match job.job.spec.sweep().and_then(|sweep| sweep.watched()) {
+    let value = match job
+        .job
+        .spec
+        .sweep()
+        .and_then(|sweep| sweep.tracked_metric())
+    {
         _ if m.value.is_finite() => m.value,
         Some((_, Direction::Minimize)) => f64::INFINITY,
         _ => f64::NEG_INFINITY,
     };
     if value.is_infinite() {
-        // What has diverged is the worst, and decides about nobody.
+        // A diverged beam ranks last and must not affect decisions about other beams.
         job.leave_rungs(index);
         old.rungs.fill(value);
     }
     let new = BeamRecord {
         resumed: old.resumed
-            || old.step > 0 && old.attempt != m.task.attempt && can_save(&job.job.spec),
+            || old.step > 0 && old.attempt != m.task.attempt && can_checkpoint(&job.job.spec),
         attempt: m.task.attempt,
         step: m.step,
         value,
@@ -73,13 +80,13 @@ fn take(job: &mut JobDraft<'_>, m: &Metric) -> bool {
     true
 }
 
-/// Whether an attempt can leave anything for the next.
-fn can_save(spec: &JobSpec) -> bool {
+/// Whether an attempt can persist files for the next attempt.
+fn can_checkpoint(spec: &JobSpec) -> bool {
     spec.isolation == IsolationSpec::None || spec.writable_volumes().next().is_some()
 }
 
-/// Moves a beam onto the rungs that its last metric reaches; true if the rule now gives it up.
-fn judge(job: &mut JobDraft<'_>, index: u32) -> bool {
+/// Adds a beam to the rungs that its latest metric reaches. Returns true if the rule now stops it.
+fn apply_early_stop(job: &mut JobDraft<'_>, index: u32) -> bool {
     let spec = Arc::clone(&job.job.spec);
     let Some(rule) = spec.sweep().and_then(|s| s.early_stop.as_ref()) else {
         return false;
@@ -93,11 +100,11 @@ fn judge(job: &mut JobDraft<'_>, index: u32) -> bool {
         if u64::from(beam.step) < rung_step(halving, rung) {
             break;
         }
-        let standing = job.rung(rung_at(rule, index, rung));
+        let ranking = job.rung(rung_at(rule, index, rung));
         let is_better =
             |(other, _): &(f64, u32)| compare(halving.direction, *other, beam.value).is_lt();
-        let (rank, all) = (standing.partition_point(is_better), standing.len() + 1);
-        // One that is further than it says would have better ones stopped.
+        let (rank, total) = (ranking.partition_point(is_better), ranking.len() + 1);
+        // A resumed beam has trained longer than its step count shows, so its value would unfairly stop better beams.
         let value = if beam.resumed {
             f64::INFINITY
         } else {
@@ -105,12 +112,12 @@ fn judge(job: &mut JobDraft<'_>, index: u32) -> bool {
         };
         if let (true, Err(at)) = (
             value.is_finite(),
-            place(standing, halving.direction, value, index),
+            search_rung(ranking, halving.direction, value, index),
         ) {
-            standing.insert(at, (value, index));
+            ranking.insert(at, (value, index));
         }
         beam.rungs.push(value);
-        if rung >= rule.bracket(index) && gives_up(halving, rank, all) {
+        if rung >= rule.bracket(index) && should_stop(halving, rank, total) {
             beam.stopped = true;
             break;
         }

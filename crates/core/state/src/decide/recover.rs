@@ -5,17 +5,17 @@ use prism_types::{NodeId, Reason, Rejection};
 use super::draft::ChangeBuilder;
 use crate::{Change, MemberRole, Reply, ServerRecord, Subject};
 
-/// All servers but one are none any more. What they have signed stays good, since workers hold it; they themselves are let in no more,
-/// and their numbers are never given again.
-pub(super) fn alone(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
-    let left = d.state.servers.get(&id).filter(|s| !s.gone);
-    let Some(left) = left else {
+/// Removes all servers except `id`. Certificates that they signed stay valid, because workers use
+/// them. The servers cannot rejoin, and their peer numbers are never reused.
+pub(super) fn as_sole_server(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
+    let survivor = d.state.servers.get(&id).filter(|s| !s.gone);
+    let Some(survivor) = survivor else {
         return Err(Rejection::new(
             Reason::NotFound,
             format!("there is no server {id} in this state"),
         ));
     };
-    let number = left.number;
+    let number = survivor.number;
     let state = d.state;
     for server in state.servers.values().filter(|s| s.id != id && !s.gone) {
         d.changes.push(Change::Server(ServerRecord {

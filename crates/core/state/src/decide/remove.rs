@@ -13,7 +13,7 @@ use crate::{Action, Change, Job, RemovedKind, RemovedRecord, Reply, State, Store
 pub(super) const KEYS_AT_ONCE: u64 = 20_000;
 
 pub(super) fn by_hand(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
-    let job = d.known_job(id)?;
+    let job = d.require_job(id)?;
     let name = &job.spec.name;
     let refuse = |why: String| Err(Rejection::new(Reason::WrongState, why));
     if !job.record.state.is_final() {
@@ -30,7 +30,7 @@ pub(super) fn by_hand(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rej
         ));
     }
     super::agent::jobs::check_unlinked(d.state, id, "rm")?;
-    let why = d.by_whom();
+    let why = d.by_caller();
     told(d, job, why);
     Ok(Reply::Ok)
 }
@@ -85,7 +85,7 @@ pub(super) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
             .into_iter()
             .map(|node| Action::RemoveLogs { node, id }),
     );
-    let keys = stored.keys();
+    let keys = stored.key_count();
     d.changes.push(Change::JobRemoved(stored));
     keys
 }

@@ -7,13 +7,13 @@ use prism_agents::AgentCommand;
 use prism_types::{AttemptCause, NodeNo, Outcome, Reason, Rejection, TimeMs};
 
 use super::draft::ChangeBuilder;
-use super::node::lose;
+use super::node::abandon_work;
 use crate::{
     Change, Command, DataFormat, KeyValue, MetaRecord, Node, NodeRecord, Origin, Reply,
     RetentionRecord, State, Subject, event_key,
 };
 
-/// What the keys of a backup begin with; there is nothing else in one.
+/// The complete list of key prefixes in a backup.
 pub const BACKUP_PREFIXES: &[&str] = &[
     "agent-jobs/",
     "agent-programs/",
@@ -52,7 +52,7 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "workloads/",
 ];
 
-/// Those of them that are unknown in a cluster that has nothing in it: what a restore that broke off leaves begins so.
+/// The prefixes that an empty cluster does not use. An interrupted restore leaves keys only under these.
 pub const RESTORED_FIRST: &[&str] = &[
     "agent-jobs/",
     "agent-programs/",
@@ -77,45 +77,45 @@ pub const RESTORED_FIRST: &[&str] = &[
     "workloads/",
 ];
 
-/// Where a backup comes from.
+/// Identifies the source of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackupOf {
-    /// The cluster, for people.
+pub struct BackupSource {
+    /// The source cluster, for messages.
     pub cluster: String,
-    /// The revision of its store.
+    /// Store revision of the backup.
     pub revision: u64,
 }
 
-/// What is to be written, results and files aside, which are taken as they are.
+/// The records that a restore writes, apart from the backup's results and files, which are copied unchanged.
 #[derive(Debug)]
 pub struct RestoredRecords {
-    /// What may be written piece by piece before; begins with one of [`RESTORED_FIRST`].
+    /// Records under [`RESTORED_FIRST`], which may be written in advance in several batches.
     pub first: Vec<KeyValue>,
-    /// What makes the cluster the restored one, all at once.
+    /// Records that must be committed atomically to complete the restore.
     pub last: Vec<KeyValue>,
-    /// Jobs.
+    /// Number of restored jobs.
     pub jobs: u32,
-    /// Tasks that ran, and are tried again.
+    /// Number of tasks that were on nodes and will be retried.
     pub retried: u32,
-    /// Sandboxes that ran, and are over.
+    /// Number of sandboxes that were running and are now finished.
     pub ended: u32,
-    /// Events.
+    /// Number of restored events.
     pub events: u32,
 }
 
-/// Whether a cluster has nothing in it that a restore would mix with.
+/// Checks that the cluster has no data that would mix with a restore.
 ///
 /// # Errors
-/// What it has, by name.
-pub fn is_empty(state: &State) -> Result<(), Rejection> {
-    let mut has: Vec<String> = Vec::new();
-    let mut name = |count: usize, what: &str, first: Option<String>| {
+/// Returns a conflict that names the existing resources.
+pub fn check_empty(state: &State) -> Result<(), Rejection> {
+    let mut existing: Vec<String> = Vec::new();
+    let mut name = |count: usize, kind: &str, first: Option<String>| {
         if let Some(first) = first {
             let others = match count {
                 1 => String::new(),
                 n => format!(" and {} more", n - 1),
             };
-            has.push(format!("{what} {first}{others}"));
+            existing.push(format!("{kind} {first}{others}"));
         }
     };
     let job = state.jobs.values().next();
@@ -150,48 +150,50 @@ pub fn is_empty(state: &State) -> Result<(), Rejection> {
     );
     let pool = state.pools().next().map(|p| p.spec.name.to_string());
     name(state.pools().len(), "pool", pool);
-    let made = state.namespaces.0.values();
-    let made = made.filter(|n| **n != crate::NamespaceRecord::untouched(n.name.clone()));
-    let made: Vec<_> = made.collect();
-    let first = made.first().map(|n| n.name.to_string());
-    name(made.len(), "namespace", first);
-    // The one that is asked is a member, once it listens for others.
+    let namespaces = state.namespaces.0.values();
+    let namespaces =
+        namespaces.filter(|n| **n != crate::NamespaceRecord::unconfigured(n.name.clone()));
+    let namespaces: Vec<_> = namespaces.collect();
+    let first = namespaces.first().map(|n| n.name.to_string());
+    name(namespaces.len(), "namespace", first);
+    // This server is itself a member once it accepts cluster connections.
     let members = state.members.len();
     if members > 1 {
         let last = state.members.values().max_by_key(|m| m.joined);
         name(members - 1, "member", last.map(|m| m.name.to_string()));
     }
-    if has.is_empty() {
+    if existing.is_empty() {
         return Ok(());
     }
     Err(Rejection::new(
         Reason::Conflict,
         format!(
             "this cluster is not empty: it has {}; restore into a new single-server cluster before adding work or members",
-            has.join(", ")
+            existing.join(", ")
         ),
     ))
 }
 
-/// Makes a backup's state that of the cluster `own`, which is empty. `events` are the backup's, by key.
+/// Computes the records that restore a backup into the empty cluster `target`. `events` holds the
+/// backup's events by key.
 ///
 /// # Errors
-/// When `own` is not empty, or the backup's state does not hold together.
+/// Fails if `target` is not empty or the backup's state is inconsistent.
 pub fn restore(
     backup: State,
     events: BTreeMap<Vec<u8>, Vec<u8>>,
-    own: &State,
-    of: &BackupOf,
+    target: &State,
+    source: &BackupSource,
     origin: Option<&Origin>,
     now: TimeMs,
 ) -> Result<RestoredRecords, Rejection> {
-    is_empty(own)?;
-    let wrong = |why: String| {
+    check_empty(target)?;
+    let inconsistent = |why: String| {
         let message = format!("the state in the backup is inconsistent: {why}");
         Rejection::new(Reason::Invalid, message)
     };
-    backup.check_invariants().map_err(wrong)?;
-    let mut work = RestoreBuilder {
+    backup.check_invariants().map_err(inconsistent)?;
+    let mut builder = RestoreBuilder {
         state: backup,
         written: BTreeMap::new(),
         now,
@@ -199,23 +201,23 @@ pub fn restore(
         ended: 0,
     };
     // An older backup must not undo this cluster's upgrade.
-    work.state.meta.data_format = work.state.data_format().max(own.data_format());
-    work.events(events, own);
-    work.take(work.state.skip_event_numbers());
-    work.leave_nodes(of);
-    work.take(super::pool::after_restore(&work.state, now));
-    work.end_agent_runs()?;
-    work.hold_agents()?;
-    work.take(super::agent::runs::skip_fences(&work.state, own));
-    work.become_of(own)?;
-    work.tell(of, origin);
-    work.state.check_invariants().map_err(wrong)?;
-    Ok(work.done(own))
+    builder.state.meta.data_format = builder.state.data_format().max(target.data_format());
+    builder.events(events, target);
+    builder.apply(builder.state.skip_event_numbers());
+    builder.remove_nodes(source);
+    builder.apply(super::pool::after_restore(&builder.state, now));
+    builder.end_agent_runs()?;
+    builder.hold_agents()?;
+    builder.apply(super::agent::runs::skip_fences(&builder.state, target));
+    builder.adopt_target(target)?;
+    builder.emit_restored_event(source, origin);
+    builder.state.check_invariants().map_err(inconsistent)?;
+    Ok(builder.finish(target))
 }
 
 struct RestoreBuilder {
     state: State,
-    /// What is not in a state: results and events; `None` is to be removed.
+    /// Results and events, which are not part of `State`. `None` deletes the key.
     written: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     now: TimeMs,
     retried: u32,
@@ -223,14 +225,16 @@ struct RestoreBuilder {
 }
 
 impl RestoreBuilder {
-    /// The backup's events take the place of those that the new cluster has had.
-    fn events(&mut self, events: BTreeMap<Vec<u8>, Vec<u8>>, own: &State) {
-        let own_keys = own.index.events.seqs().map(event_key);
-        let own_keys = own_keys.chain((own.meta.events_first..own.meta.events_next).map(event_key));
-        let own_keys = own_keys.chain(own.removed.keys().map(|id| crate::key::removed(*id)));
+    /// Replaces the target cluster's events with the backup's.
+    fn events(&mut self, events: BTreeMap<Vec<u8>, Vec<u8>>, target: &State) {
+        let target_keys = target.index.events.seqs().map(event_key);
+        let target_keys =
+            target_keys.chain((target.meta.events_first..target.meta.events_next).map(event_key));
+        let target_keys =
+            target_keys.chain(target.removed.keys().map(|id| crate::key::removed(*id)));
         let single = [crate::key::HISTORY.to_owned()];
         self.written
-            .extend(own_keys.chain(single).map(|key| (key.into(), None)));
+            .extend(target_keys.chain(single).map(|key| (key.into(), None)));
         let next = event_key(self.state.meta.events_next).into_bytes();
         for (key, value) in events.into_iter().filter(|(key, _)| *key < next) {
             self.state.account(&key, &value);
@@ -238,18 +242,19 @@ impl RestoreBuilder {
         }
     }
 
-    fn take(&mut self, changes: Vec<Change>) {
+    fn apply(&mut self, changes: Vec<Change>) {
         self.state.apply(&changes);
-        let beside = changes.iter().filter(|change| {
+        let store_only = changes.iter().filter(|change| {
             let events = matches!(change, Change::Event(_) | Change::EventsRemoved(..));
             events || matches!(change, Change::Results { .. })
         });
         let format = self.state.data_format();
-        self.written.extend(beside.flat_map(|c| c.encode(format)));
+        self.written
+            .extend(store_only.flat_map(|c| c.encode(format)));
     }
 
-    /// Whatever ran is given up, and the nodes are none any more.
-    fn leave_nodes(&mut self, of: &BackupOf) {
+    /// Abandons all running work and removes the backup's nodes.
+    fn remove_nodes(&mut self, source: &BackupSource) {
         let nodes: Vec<Node> = self.state.nodes.values().cloned().collect();
         for node in nodes {
             let mut draft = ChangeBuilder::new(&self.state, self.now);
@@ -261,22 +266,22 @@ impl RestoreBuilder {
                 self.ended += u32::from(instance.is_sandbox());
                 let why = format!(
                     "it was running on node {} of cluster {} when the restored backup was taken",
-                    node.record.name, of.cluster
+                    node.record.name, source.cluster
                 );
                 super::instance::abandon(&mut draft, instance, why);
             }
-            let without = Node {
+            let without_instances = Node {
                 instances: std::collections::BTreeSet::new(),
                 ..node.clone()
             };
-            lose(&mut draft, &without, AttemptCause::Restored);
+            abandon_work(&mut draft, &without_instances, AttemptCause::Restored);
             let changes = draft.finish(Reply::Ok).changes;
-            self.take(changes);
+            self.apply(changes);
             let mut draft = ChangeBuilder::new(&self.state, self.now);
-            super::disconnect::node_removed(&mut draft, &without);
+            super::disconnect::node_removed(&mut draft, &without_instances);
             let changes = draft.finish(Reply::Ok).changes;
-            self.take(changes);
-            self.take(vec![Change::NodeRemoved(node.record.id)]);
+            self.apply(changes);
+            self.apply(vec![Change::NodeRemoved(node.record.id)]);
         }
     }
 
@@ -288,13 +293,13 @@ impl RestoreBuilder {
             .filter_map(|run| Some((run.parent.agent()?, run.clone())));
         for (agent, mut run) in runs.collect::<Vec<_>>() {
             run.expires = None;
-            self.take(vec![Change::Instance(run)]);
-            self.take(Vec::from_iter(super::agent::runs::stop_meter(
+            self.apply(vec![Change::Instance(run)]);
+            self.apply(Vec::from_iter(super::agent::runs::stop_meter(
                 &self.state,
                 agent,
             )));
             for command in [Command::StopAgentRun(agent), Command::EndAgentRun(agent)] {
-                self.take(super::decide(&self.state, &command, self.now)?.changes);
+                self.apply(super::decide(&self.state, &command, self.now)?.changes);
             }
         }
         Ok(())
@@ -313,14 +318,14 @@ impl RestoreBuilder {
             self.state.meta.data_format = self.state.data_format().max(DataFormat::Volumes);
         }
         for command in commands {
-            self.take(super::decide(&self.state, &command, self.now)?.changes);
+            self.apply(super::decide(&self.state, &command, self.now)?.changes);
         }
         Ok(())
     }
 
-    /// Takes over what is the new cluster's own.
-    fn become_of(&mut self, own: &State) -> Result<(), Rejection> {
-        let answers_stay = |reply: &Reply| {
+    /// Carries over the target cluster's ID, nodes, members, credentials and settings.
+    fn adopt_target(&mut self, target: &State) -> Result<(), Rejection> {
+        let is_still_valid = |reply: &Reply| {
             matches!(reply, Reply::Ok | Reply::Retried { .. })
                 || matches!(
                     reply,
@@ -332,55 +337,59 @@ impl RestoreBuilder {
                         | Reply::Agent(_)
                 )
         };
-        let forgotten = self.state.keys.iter();
-        let forgotten = forgotten.filter(|(_, record)| !answers_stay(&record.reply));
-        let forgotten: Vec<Change> = forgotten
+        let stale_keys = self.state.keys.iter();
+        let stale_keys = stale_keys.filter(|(_, record)| !is_still_valid(&record.reply));
+        let stale_keys: Vec<Change> = stale_keys
             .map(|(key, _)| Change::KeyRemoved(key.clone()))
             .collect();
-        self.take(forgotten);
-        let cluster = own.meta.cluster.ok_or_else(|| {
+        self.apply(stale_keys);
+        let cluster = target.meta.cluster.ok_or_else(|| {
             let why = "this cluster has no id yet: try again";
             Rejection::retryable(Reason::Internal, why)
         })?;
         let meta = MetaRecord {
             cluster: Some(cluster),
-            created: own.meta.created,
+            created: target.meta.created,
             ..self.state.meta.clone()
         };
-        self.take(vec![Change::Meta(meta)]);
-        for node in own.nodes.values() {
+        self.apply(vec![Change::Meta(meta)]);
+        for node in target.nodes.values() {
             self.add_node(&node.record);
         }
-        let tokens = own.tokens.values().cloned().map(Change::Token);
-        let joins = own.join_tokens.values().cloned().map(Change::JoinToken);
-        let members = own.members.values().cloned().map(Change::Member);
-        let servers = own.servers.values().cloned().map(Change::Server);
-        let denied = own.denied.values().cloned().map(Change::Denied);
+        let tokens = target.tokens.values().cloned().map(Change::Token);
+        let joins = target.join_tokens.values().cloned().map(Change::JoinToken);
+        let members = target.members.values().cloned().map(Change::Member);
+        let servers = target.servers.values().cloned().map(Change::Server);
+        let denied = target.denied.values().cloned().map(Change::Denied);
         let all = tokens.chain(joins).chain(members).chain(servers);
-        let owners = own
+        let owners = target
             .owners
             .iter()
             .map(|(id, by)| Change::Owner(*id, by.clone()));
-        self.take(all.chain(denied).chain(owners).collect());
+        self.apply(all.chain(denied).chain(owners).collect());
         let progress = crate::WebhookProgress {
             next: self.state.meta.events_next,
             ..Default::default()
         };
-        let renumbered = own.webhooks().cloned().map(|hook| crate::WebhookRecord {
+        let renumbered = target.webhooks().cloned().map(|hook| crate::WebhookRecord {
             progress: progress.clone(),
             ..hook
         });
-        self.take(renumbered.map(Box::new).map(Change::Webhook).collect());
-        self.take(own.secrets().cloned().map(Change::Secret).collect());
-        self.take(self.state.stray_owners().collect());
-        let of_backup = self
+        self.apply(renumbered.map(Box::new).map(Change::Webhook).collect());
+        self.apply(target.secrets().cloned().map(Change::Secret).collect());
+        self.apply(self.state.stray_owners().collect());
+        let backup_retention = self
             .state
             .retention
             .unwrap_or_else(|| RetentionRecord::first(true, self.now));
-        self.take(vec![Change::Retention(RetentionRecord {
-            rule: own.retention.unwrap_or_default().rule.or(of_backup.rule),
+        self.apply(vec![Change::Retention(RetentionRecord {
+            rule: target
+                .retention
+                .unwrap_or_default()
+                .rule
+                .or(backup_retention.rule),
             restored: self.now,
-            ..of_backup
+            ..backup_retention
         })]);
         Ok(())
     }
@@ -388,7 +397,7 @@ impl RestoreBuilder {
     /// Adds a node of the new cluster, which may have volumes of the backup.
     fn add_node(&mut self, node: &NodeRecord) {
         let mut draft = ChangeBuilder::new(&self.state, self.now);
-        // Results name their node by number, so the backup's numbers are taken.
+        // Assign a new number, because restored results refer to the backup's node numbers.
         let mut record = NodeRecord {
             no: NodeNo(draft.meta.next_node),
             ..node.clone()
@@ -397,43 +406,43 @@ impl RestoreBuilder {
         super::volume::node_registered(&mut draft, &mut record);
         draft.put_node(record);
         let changes = draft.finish(Reply::Ok).changes;
-        self.take(changes);
+        self.apply(changes);
     }
 
-    fn tell(&mut self, of: &BackupOf, origin: Option<&Origin>) {
+    fn emit_restored_event(&mut self, source: &BackupSource, origin: Option<&Origin>) {
         let (retried, ended) = (self.retried, self.ended);
         let mut draft = ChangeBuilder::new(&self.state, self.now);
         let message = format!(
             "restored from a backup of cluster {} at revision {}: {retried} tasks that were on nodes will be retried, and {ended} sandboxes are no longer running",
-            of.cluster, of.revision
+            source.cluster, source.revision
         );
         draft.event("cluster.restored", Subject::Cluster, None, message);
         if let Some(origin) = origin {
-            let note = Command::Note {
+            let note = Command::RecordAudit {
                 subject: Subject::Cluster,
                 outcome: Outcome::Applied,
             };
             draft.audit(origin, &note);
         }
         let changes = draft.finish(Reply::Ok).changes;
-        self.take(changes);
+        self.apply(changes);
     }
 
-    fn done(self, own: &State) -> RestoredRecords {
+    fn finish(self, target: &State) -> RestoredRecords {
         let mut all = self.written;
-        for key in own.keys.keys() {
+        for key in target.keys.keys() {
             all.insert(format!("keys/{key}").into_bytes(), None);
         }
-        for volume in own.volumes.all() {
+        for volume in target.volumes.all() {
             all.insert(
                 crate::key::volume(&volume.key, volume.node).into_bytes(),
                 None,
             );
         }
-        let held = self.state.entries().into_iter();
-        all.extend(held.map(|(key, value)| (key, Some(value))));
-        let early = |key: &[u8]| RESTORED_FIRST.iter().any(|p| key.starts_with(p.as_bytes()));
-        let (first, last) = all.into_iter().partition(|(key, _)| early(key));
+        let entries = self.state.entries().into_iter();
+        all.extend(entries.map(|(key, value)| (key, Some(value))));
+        let is_staged = |key: &[u8]| RESTORED_FIRST.iter().any(|p| key.starts_with(p.as_bytes()));
+        let (first, last) = all.into_iter().partition(|(key, _)| is_staged(key));
         let events = self.state.index.events.seqs().count();
         RestoredRecords {
             first,

@@ -5,35 +5,35 @@ use prism_types::{NodeId, Reason, Rejection};
 use super::draft::ChangeBuilder;
 use crate::{Change, MemberRole, Reply, RootRecord, RotationRecord, Subject};
 
-/// Most bytes of a root's certificate.
-const ROOT_MAX: usize = 8 << 10;
-/// Most earlier roots that are kept for clients: enough for a change every week. A handshake may try each.
-const EARLIER_MAX: usize = 16;
+/// Maximum size of a root certificate, in bytes.
+const ROOT_BYTES_MAX: usize = 8 << 10;
+/// Maximum number of retired roots retained for clients: enough for weekly rotations. A handshake may try each one.
+const RETIRED_ROOTS_MAX: usize = 16;
 
 fn conflict(message: impl Into<String>) -> Rejection {
     Rejection::new(Reason::Conflict, message.into())
 }
 
-pub(super) fn begin(
+pub(super) fn start(
     d: &mut ChangeBuilder<'_>,
     old: &RootRecord,
     new: &RootRecord,
-    again: bool,
+    restart: bool,
 ) -> Result<Reply, Rejection> {
     if [old, new]
         .iter()
-        .any(|r| r.certificate.is_empty() || r.certificate.len() > ROOT_MAX)
+        .any(|r| r.certificate.is_empty() || r.certificate.len() > ROOT_BYTES_MAX)
     {
-        let message = format!("a root certificate must be 1 to {ROOT_MAX} bytes long");
+        let message = format!("a root certificate must be 1 to {ROOT_BYTES_MAX} bytes long");
         return Err(Rejection::new(Reason::Invalid, message));
     }
     let old = match d.state.rotation() {
-        Some(r) if r.ended.is_none() && !again => {
+        Some(r) if r.ended.is_none() && !restart => {
             return Err(conflict(
                 "a root certificate rotation is already in progress; check it with prismctl ca status",
             ));
         }
-        // Everybody trusts the root from before that until it ends.
+        // All members still trust the old root of the unfinished rotation.
         Some(r) if r.ended.is_none() => r.old.clone(),
         Some(r) if r.new.pin != old.pin => {
             return Err(conflict(
@@ -50,7 +50,7 @@ pub(super) fn begin(
     let retired = d.state.rotation().into_iter();
     let retired = retired.flat_map(|last| last.retired(d.now));
     let mut earlier: Vec<_> = retired.map(|(root, at)| (root.clone(), at)).collect();
-    earlier.drain(..earlier.len().saturating_sub(EARLIER_MAX));
+    earlier.drain(..earlier.len().saturating_sub(RETIRED_ROOTS_MAX));
     let rotation = RotationRecord {
         old,
         new: new.clone(),
@@ -65,9 +65,14 @@ pub(super) fn begin(
     Ok(Reply::Ok)
 }
 
-/// Members have shown certificates of the root with this pin. One that is gone, or another rotation, changes nothing.
-pub(super) fn moved(d: &mut ChangeBuilder<'_>, pin: &[u8; 32], members: &[NodeId]) -> Reply {
-    let Some(rotation) = d.state.rotating().filter(|r| r.new.pin == *pin) else {
+/// Records the members that have presented a certificate from the root with this pin. Ignores
+/// removed members and other rotations.
+pub(super) fn record_rotated_members(
+    d: &mut ChangeBuilder<'_>,
+    pin: &[u8; 32],
+    members: &[NodeId],
+) -> Reply {
+    let Some(rotation) = d.state.active_rotation().filter(|r| r.new.pin == *pin) else {
         return Reply::Ok;
     };
     let new = members
@@ -81,20 +86,20 @@ pub(super) fn moved(d: &mut ChangeBuilder<'_>, pin: &[u8; 32], members: &[NodeId
     Reply::Ok
 }
 
-pub(super) fn end(d: &mut ChangeBuilder<'_>, force: bool) -> Result<Reply, Rejection> {
-    let Some(rotation) = d.state.rotating() else {
+pub(super) fn finish(d: &mut ChangeBuilder<'_>, force: bool) -> Result<Reply, Rejection> {
+    let Some(rotation) = d.state.active_rotation() else {
         return Err(Rejection::new(
             Reason::WrongState,
             "no root certificate rotation is in progress",
         ));
     };
-    let late = d.now >= rotation.latest();
+    let past_deadline = d.now >= rotation.deadline();
     let waiting: Vec<_> = d.state.waiting_for_root(rotation).collect();
     let names = |all: &[&crate::MemberRecord]| {
-        let some: Vec<&str> = all.iter().take(10).map(|m| m.name.as_str()).collect();
-        some.join(", ")
+        let listed: Vec<&str> = all.iter().take(10).map(|m| m.name.as_str()).collect();
+        listed.join(", ")
     };
-    if !waiting.is_empty() && !force && !late {
+    if !waiting.is_empty() && !force && !past_deadline {
         return Err(conflict(format!(
             "{} members have no certificate from the new root yet: {}",
             waiting.len(),
@@ -103,7 +108,7 @@ pub(super) fn end(d: &mut ChangeBuilder<'_>, force: bool) -> Result<Reply, Rejec
     }
     let servers = waiting.iter().filter(|m| m.role == MemberRole::Server);
     let servers: Vec<_> = servers.copied().collect();
-    if !servers.is_empty() && !late {
+    if !servers.is_empty() && !past_deadline {
         return Err(conflict(format!(
             "these servers have no certificate from the new root yet: {}; nothing was changed: start them, or remove them with prismctl peer rm",
             names(&servers)

@@ -32,7 +32,7 @@ pub(super) fn create(
         d.state.require_named_format("`pause` settings")?;
     }
     let spec = Arc::new(InstanceSpec::from(spec));
-    super::token::may_start(d, &spec)?;
+    super::token::check_instance_host_access(d, &spec)?;
     admit(d, &spec)?;
     check_record_limit(d, 1)?;
     let record = instance::pending(d, id, Parent::Sandbox, spec);
@@ -304,9 +304,9 @@ pub(super) fn update(
     let spec = Arc::make_mut(&mut record.spec);
     if let Some(rules) = network {
         // The old rules count too: they decide who may run commands in the sandbox.
-        super::token::may_start(d, spec)?;
+        super::token::check_instance_host_access(d, spec)?;
         spec.attached.network = rules.to_vec();
-        super::token::may_start(d, spec)?;
+        super::token::check_instance_host_access(d, spec)?;
     }
     if let Some(time) = pause_retention {
         spec.pause.retention = (time.0 > 0).then_some(time);

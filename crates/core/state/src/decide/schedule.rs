@@ -29,7 +29,7 @@ pub(super) fn apply(d: &mut ChangeBuilder<'_>, new: &NewSchedule) -> Result<Repl
     }
     let id = record.id;
     if state.scheduled_spec(id) != Some(spec) {
-        submit::keep_blobs(d, &new.job);
+        submit::store_blobs(d, &new.job);
         d.changes.push(Change::ScheduledSpec(id, Arc::clone(spec)));
     } else if old == Some(&record) {
         return Ok(Reply::ScheduleApplied { id });
@@ -84,7 +84,7 @@ pub(super) fn change(
     change: ScheduleChange,
 ) -> Result<Reply, Rejection> {
     let (old, spec) = known(d.state, id)?;
-    let (mut record, by) = (old.clone(), d.by_whom());
+    let (mut record, by) = (old.clone(), d.by_caller());
     let (kind, verb) = match change {
         ScheduleChange::Run => {
             check_caller(d, spec)?;
@@ -126,7 +126,7 @@ pub(super) fn change(
 /// A schedule must not let a caller start a job that they could not submit.
 fn check_caller(d: &ChangeBuilder<'_>, spec: &JobSpec) -> Result<(), Rejection> {
     d.state.check_submitter(d.actor.as_ref(), spec, d.now)?;
-    token::may_run(d, spec)
+    token::check_job_host_access(d, spec)
 }
 
 pub(super) fn known(

@@ -7,18 +7,18 @@ use prism_types::{JobId, JobState, Name, NodeNo, Reason, TaskRef, TaskState};
 
 use super::best_of;
 use super::draft::ChangeBuilder;
-use crate::job::{aggregate_of, beams_over};
+use crate::job::{aggregate_of, beams_finished};
 use crate::{Action, EarlyFinish, JobRecord, Subject};
 
-/// Settles every touched job, and the jobs touched by that.
+/// Updates every job that the decision touched, and transitively their dependents.
 pub(super) fn settle(d: &mut ChangeBuilder<'_>) {
     let mut todo = d.touched_jobs();
     while let Some(id) = todo.pop() {
         best_of::when_released(d, id);
         limit_failures(d, id);
         drop_aggregate(d, id);
-        shrink_lanes(d, id);
-        todo.extend(end(d, id));
+        release_idle_slots(d, id);
+        todo.extend(finish_if_done(d, id));
     }
 }
 
@@ -27,25 +27,25 @@ fn limit_failures(d: &mut ChangeBuilder<'_>, id: JobId) {
     let failed = job.counts.of(TaskState::Failed);
     let too_many = job.job.spec.max_failures.is_some_and(|max| failed > max);
     let open = !job.record().state.is_final() && job.record().cancel.is_none();
-    // Those of before do not stop what is run again.
-    let one_more = failed > job.job.counts.of(TaskState::Failed);
-    if too_many && one_more && open {
+    // Only a new failure triggers the limit, so that earlier failures do not cancel a retry.
+    let has_new_failure = failed > job.job.counts.of(TaskState::Failed);
+    if too_many && has_new_failure && open {
         let tasks = if failed == 1 { "task" } else { "tasks" };
         let message = format!("{failed} {tasks} failed, which is more than max_failures allows");
         cancel(d, id, Reason::TooManyFailures, message);
     }
 }
 
-/// An aggregate over no result at all has nothing to do.
+/// Cancels the aggregate if no beam completed, since it would have no input.
 fn drop_aggregate(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };
     let Some(index) = aggregate_of(&job.job.spec) else {
         return;
     };
-    let nothing =
-        beams_over(&job.job.spec, &job.counts) && job.counts.of(TaskState::Completed) == 0;
+    let no_results =
+        beams_finished(&job.job.spec, &job.counts) && job.counts.of(TaskState::Completed) == 0;
     if let Some(cell) = job.cell(index)
-        && nothing
+        && no_results
         && cell.state == TaskState::Queued
     {
         job.set(
@@ -55,19 +55,19 @@ fn drop_aggregate(d: &mut ChangeBuilder<'_>, id: JobId) {
     }
 }
 
-fn shrink_lanes(d: &mut ChangeBuilder<'_>, id: JobId) {
+fn release_idle_slots(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };
     for no in job.touched_nodes() {
         let Some(job) = d.job(id) else { return };
         let placed = job.placed_on(no);
-        if job.lanes_on(no) > placed {
-            d.set_lanes(id, no, placed);
+        if job.slots_on(no) > placed {
+            d.set_slots(id, no, placed);
         }
     }
 }
 
-/// Ends the job if all its tasks are over; gives the jobs that this touches.
-fn end(d: &mut ChangeBuilder<'_>, id: JobId) -> Vec<JobId> {
+/// Finishes the job if all its tasks have finished. Returns the affected dependents.
+fn finish_if_done(d: &mut ChangeBuilder<'_>, id: JobId) -> Vec<JobId> {
     let now = d.now;
     let Some(job) = d.job(id) else {
         return Vec::new();
@@ -81,7 +81,7 @@ fn end(d: &mut ChangeBuilder<'_>, id: JobId) -> Vec<JobId> {
     let cancel = job.record().cancel;
     let state = match cancel {
         _ if completed == tasks => JobState::Completed,
-        // What was not begun was not wanted any more.
+        // The remaining beams were skipped deliberately by an early finish.
         None if completed > 0
             && failed == 0
             && job
@@ -107,8 +107,8 @@ fn end(d: &mut ChangeBuilder<'_>, id: JobId) -> Vec<JobId> {
             tasks - completed
         ));
     }
-    let is_told = !record.message.is_empty() && !record.notes.is_warning;
-    if !is_told && state != JobState::Completed {
+    let has_explanation = !record.message.is_empty() && !record.notes.is_warning;
+    if !has_explanation && state != JobState::Completed {
         record.set_message(format!(
             "{completed} of {tasks} tasks completed, {failed} failed"
         ));
@@ -127,11 +127,11 @@ fn end(d: &mut ChangeBuilder<'_>, id: JobId) -> Vec<JobId> {
         _ => "job.failed",
     };
     d.event(kind, Subject::Job(id), cancel, message);
-    release(d, id, state)
+    release_dependents(d, id, state)
 }
 
-/// Why a job cannot run that was to run after this one. Of a chain, the first that did not complete is named in all that follow.
-pub(super) fn cut_off_by(record: &JobRecord, name: &Name) -> String {
+/// The message for a job whose dependency did not complete. Every job in a chain names the original cause.
+pub(super) fn dependency_failure_message(record: &JobRecord, name: &Name) -> String {
     if record.cancel == Some(Reason::DependencyFailed) {
         return record.message.clone();
     }
@@ -142,14 +142,14 @@ pub(super) fn cut_off_by(record: &JobRecord, name: &Name) -> String {
     }
 }
 
-/// Lets the jobs that waited for this one go on, or cancels them.
-fn release(d: &mut ChangeBuilder<'_>, id: JobId, state: JobState) -> Vec<JobId> {
+/// Unblocks or cancels the jobs that waited for this one.
+fn release_dependents(d: &mut ChangeBuilder<'_>, id: JobId, state: JobState) -> Vec<JobId> {
     let waiting = d.state.index.dependents.get(&id);
     let waiting: Vec<JobId> = waiting.into_iter().flatten().copied().collect();
     let Some(ended) = d.job(id) else {
         return waiting;
     };
-    let message = cut_off_by(ended.record(), &ended.job.spec.name);
+    let message = dependency_failure_message(ended.record(), &ended.job.spec.name);
     for dependent in &waiting {
         let Some(job) = d.job(*dependent) else {
             continue;
@@ -166,24 +166,25 @@ fn release(d: &mut ChangeBuilder<'_>, id: JobId, state: JobState) -> Vec<JobId> 
     waiting
 }
 
-/// A job that waits for more than so many is written anew only when the last of them is over: its record names them all.
-const TOLD_OF_EACH: usize = 256;
+/// A job waiting for more dependencies than this is rewritten only when the last one finishes,
+/// because its record lists them all.
+const INCREMENTAL_DEPENDENCIES_MAX: usize = 256;
 
-fn stop_waiting(d: &mut ChangeBuilder<'_>, id: JobId, over: JobId) {
+fn stop_waiting(d: &mut ChangeBuilder<'_>, id: JobId, finished: JobId) {
     let Some(record) = d.record(id) else { return };
-    let is_one_of_many = record.waiting_for.len() > TOLD_OF_EACH;
-    let lives = |other: &JobId| d.record(*other).is_some_and(|r| !r.state.is_final());
-    if is_one_of_many && record.waiting_for.iter().rev().any(lives) {
+    let has_many = record.waiting_for.len() > INCREMENTAL_DEPENDENCIES_MAX;
+    let is_active = |other: &JobId| d.record(*other).is_some_and(|r| !r.state.is_final());
+    if has_many && record.waiting_for.iter().rev().any(is_active) {
         return;
     }
     if let Some(job) = d.job(id) {
         job.record_mut()
             .waiting_for
-            .retain(|other| !is_one_of_many && *other != over);
+            .retain(|other| !has_many && *other != finished);
     }
 }
 
-/// Cancels a job: what waits is over at once, what is placed is stopped and over when its node says so.
+/// Cancels a job. Waiting tasks finish immediately; assigned tasks finish when their node confirms the stop.
 pub(super) fn cancel(d: &mut ChangeBuilder<'_>, id: JobId, reason: Reason, message: String) {
     let Some(job) = d.job(id) else { return };
     let record = job.record_mut();
@@ -205,7 +206,7 @@ pub(super) fn cancel(d: &mut ChangeBuilder<'_>, id: JobId, reason: Reason, messa
     stop(d, id, placed, reason);
 }
 
-/// Has nodes stop tasks that are placed on them.
+/// Orders nodes to stop the given assigned tasks.
 pub(super) fn stop(d: &mut ChangeBuilder<'_>, id: JobId, placed: Vec<u32>, reason: Reason) {
     let Some(job) = d.job(id) else { return };
     let mut stop: BTreeMap<NodeNo, Vec<TaskRef>> = BTreeMap::new();

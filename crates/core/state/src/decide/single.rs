@@ -27,47 +27,47 @@ impl State {
     }
 }
 
-/// What is known of a run that was lost.
+/// How certain it is that a lost run has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LossEvidence {
-    /// Its node says that it is over.
-    Over,
-    /// Its node was not heard of for as long as its lease could last.
+    /// The node confirmed that the run stopped.
+    Confirmed,
+    /// The node has been silent for a full lease period.
     Silent,
-    /// Nothing: its node's lease may have been renewed just now.
-    Nothing,
+    /// The run may still be active, and its lease may have just been renewed.
+    Unconfirmed,
 }
 
 impl LossEvidence {
-    /// What a node's report of a lost run tells.
-    pub(super) fn by(cause: StopCause) -> Self {
+    /// Derives the evidence from the cause in a node's report.
+    pub(super) fn from_cause(cause: StopCause) -> Self {
         match cause {
-            StopCause::Lost => Self::Nothing,
-            _ => Self::Over,
+            StopCause::Lost => Self::Unconfirmed,
+            _ => Self::Confirmed,
         }
     }
 
     /// How long the next run has to wait.
     pub(super) fn wait(self) -> Millis {
         match self {
-            Self::Over => Millis(0),
+            Self::Confirmed => Millis(0),
             Self::Silent => LEASE_GRACE,
-            Self::Nothing => LEASE_WAIT,
+            Self::Unconfirmed => LEASE_WAIT,
         }
     }
 }
 
-/// How long the next run of a lost task has to wait, whatever else it waits for.
-pub(super) fn hold(job: &JobDraft<'_>, known: LossEvidence) -> Millis {
+/// The minimum delay before a lost task runs again. Zero unless the job is single-instance.
+pub(super) fn lease_delay(job: &JobDraft<'_>, evidence: LossEvidence) -> Millis {
     match job.job.spec.single_instance {
-        true => known.wait(),
+        true => evidence.wait(),
         false => Millis(0),
     }
 }
 
-/// Whether a run of a task that is over may still be there: its end is not its node's word.
-pub(super) fn may_live(cell: Cell) -> bool {
-    let told = matches!(
+/// Whether a task's last attempt may still be running, because its node has not confirmed the exit.
+pub(super) fn may_be_running(cell: Cell) -> bool {
+    let exit_confirmed = matches!(
         cell.reason,
         Some(
             Reason::ExitCode
@@ -78,10 +78,10 @@ pub(super) fn may_live(cell: Cell) -> bool {
                 | Reason::StartFailed
         )
     );
-    cell.attempt > 0 && !told
+    cell.attempt > 0 && !exit_confirmed
 }
 
-/// A new leader begins the waits anew.
+/// Restarts the lease waits when a new leader takes over.
 pub(super) fn take_over(d: &mut ChangeBuilder<'_>) -> Reply {
     let due = d.now.after(LEASE_WAIT);
     let jobs = d.state.jobs.values();
@@ -90,7 +90,7 @@ pub(super) fn take_over(d: &mut ChangeBuilder<'_>) -> Reply {
     for id in ids {
         let Some(job) = d.job(id) else { continue };
         for index in job.tasks_in(&[TaskState::Queued, TaskState::Retrying]) {
-            let Some(cell) = job.cell(index).filter(|c| may_live(*c)) else {
+            let Some(cell) = job.cell(index).filter(|c| may_be_running(*c)) else {
                 continue;
             };
             let later = cell.due().map_or(due, |at| at.max(due));

@@ -27,7 +27,7 @@ pub(super) fn cancel(
     id: JobId,
     tasks: &[u32],
 ) -> Result<Reply, Rejection> {
-    let job = d.known_job(id)?;
+    let job = d.require_job(id)?;
     super::federation::require_local(job, "cancel tasks of")?;
     known(job, tasks)?;
     let Some(job) = d.job(id) else {
@@ -67,7 +67,7 @@ pub(super) fn cancel(
     }
     settle::stop(d, id, placed, Reason::Cancelled);
     let who = d
-        .asked_by
+        .caller_name
         .as_ref()
         .map_or_else(|| "by request".to_owned(), |who| format!("by {who}"));
     let listed: Vec<String> = tasks.iter().take(20).map(u32::to_string).collect();

@@ -14,14 +14,14 @@ use crate::{
     Subject, Submission, Visibility,
 };
 
-/// Most jobs that are not over.
+/// Maximum number of active jobs.
 const UNFINISHED_MAX: u32 = 100_000;
-/// Most jobs that one job can wait for.
+/// Maximum number of dependencies of one job.
 const AFTER_MAX: usize = UNFINISHED_MAX as usize;
-/// Of those that run once at a time each waits for so many before it, which wait for the others.
-const EARLIER_MAX: usize = 1_024;
+/// Maximum number of predecessors that a single-instance job waits for directly. They in turn wait for older ones.
+const PREDECESSORS_MAX: usize = 1_024;
 /// How many of the newest jobs with a dependency's name are checked for being active.
-const NAMESAKES_MAX: usize = 1_024;
+const SAME_NAME_SCAN_MAX: usize = 1_024;
 
 pub(super) fn submit(d: &mut ChangeBuilder<'_>, s: &Submission) -> Result<Reply, Rejection> {
     submit_behind(d, s, &[], &[])
@@ -36,16 +36,16 @@ pub(super) fn submit_behind(
     ending: &[JobId],
 ) -> Result<Reply, Rejection> {
     check(d.state, s)?;
-    super::token::may_run(d, &s.spec)?;
+    super::token::check_job_host_access(d, &s.spec)?;
     let after = resolve(d.state, &s.spec)?;
     best_of::check(d.state, &s.spec, s.id)?;
     let state = d.state;
     let mut waiting_for = after.unmet(state);
-    let broken = waiting_for
+    let failed_dependency = waiting_for
         .iter()
         .filter_map(|id| state.jobs.get(id))
         .find(|job| job.record.state.is_final());
-    waiting_for.extend(earlier(d.state, &s.spec));
+    waiting_for.extend(active_predecessors(d.state, &s.spec));
     waiting_for.extend(ahead);
     waiting_for.retain(|id| !ending.contains(id));
     let filled = match waiting_for.is_empty() {
@@ -55,7 +55,7 @@ pub(super) fn submit_behind(
         false => None,
     };
     let spec = filled.unwrap_or_else(|| Arc::clone(&s.spec));
-    let repeats = spec.sweep().and_then(|s| s.repeats());
+    let repeats = spec.sweep().and_then(|s| s.repeated_points_warning());
     let mut record = JobRecord {
         id: s.id,
         state: JobState::Queued,
@@ -78,43 +78,47 @@ pub(super) fn submit_behind(
         tasks: s.spec.task_count(),
         failure_events: 0,
     };
-    if broken.is_none() {
+    if failed_dependency.is_none() {
         super::federation::assign_named(d, &mut record, &spec)?;
     }
-    keep_blobs(d, s);
+    store_blobs(d, s);
     let message = format!("{} accepted with {} tasks", s.spec.name, record.tasks);
     d.event("job.submitted", Subject::Job(s.id), None, message);
-    match broken {
+    match failed_dependency {
         None => d.changes.push(Change::JobAdded(record, spec)),
         Some(dep) => add_cancelled(d, s, record, dep),
     }
     Ok(Reply::JobCreated { id: s.id })
 }
 
-pub(super) fn keep_blobs(d: &mut ChangeBuilder<'_>, s: &Submission) {
-    let named = crate::retention::Footprints::contents(&s.spec);
+pub(super) fn store_blobs(d: &mut ChangeBuilder<'_>, s: &Submission) {
+    let referenced = crate::retention::Footprints::contents(&s.spec);
     for (sha, content) in &s.blobs {
-        if named.contains_key(sha.as_str()) && d.state.blob_users(sha) == 0 {
+        if referenced.contains_key(sha.as_str()) && d.state.blob_users(sha) == 0 {
             let change = Change::Blob(sha.as_str().into(), Arc::clone(content));
             d.changes.push(change);
         }
     }
 }
 
-/// Of a job that runs once at a time, those of its name that are not over. However they end, this one goes on.
-pub(super) fn earlier<'a>(state: &'a State, spec: &'a JobSpec) -> impl Iterator<Item = JobId> + 'a {
+/// For a single-instance job, the active single-instance jobs with the same name. It waits for them
+/// regardless of their outcome.
+pub(super) fn active_predecessors<'a>(
+    state: &'a State,
+    spec: &'a JobSpec,
+) -> impl Iterator<Item = JobId> + 'a {
     let named = spec
         .single_instance
         .then(|| state.jobs_named(&spec.namespace, &spec.name));
-    let living = named.into_iter().flatten().rev().take(EARLIER_MAX);
-    let living = living.filter(|job| job.spec.single_instance && !job.record.state.is_final());
-    living.map(Job::id)
+    let active = named.into_iter().flatten().rev().take(PREDECESSORS_MAX);
+    let active = active.filter(|job| job.spec.single_instance && !job.record.state.is_final());
+    active.map(Job::id)
 }
 
-/// A job that can never run is accepted and over at once, so that asking for it gives an answer.
+/// Accepts a job whose dependency has already failed and cancels it immediately, so that it can still be queried.
 fn add_cancelled(d: &mut ChangeBuilder<'_>, s: &Submission, record: JobRecord, dep: &Job) {
     let reason = Reason::DependencyFailed;
-    let message = settle::cut_off_by(&dep.record, &dep.spec.name);
+    let message = settle::dependency_failure_message(&dep.record, &dep.spec.name);
     d.event(
         "job.cancelled",
         Subject::Job(s.id),
@@ -132,7 +136,8 @@ fn add_cancelled(d: &mut ChangeBuilder<'_>, s: &Submission, record: JobRecord, d
     d.changes
         .push(Change::JobAdded(record.clone(), Arc::clone(&s.spec)));
     let job = Job::new(record, Arc::clone(&s.spec));
-    d.changes.extend(super::job::born_cancelled(&job, reason));
+    d.changes
+        .extend(super::job::cancelled_on_submit(&job, reason));
 }
 
 fn check(state: &State, s: &Submission) -> Result<(), Rejection> {
@@ -199,13 +204,13 @@ pub(super) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection>
     }
 }
 
-/// The jobs that another is to run after.
+/// A job's resolved dependencies.
 #[derive(Default)]
 struct JobDependencies {
-    /// Those that have to complete.
+    /// Jobs that must complete successfully.
     needed: BTreeSet<JobId>,
-    /// Those that only have to be over.
-    anyhow: BTreeSet<JobId>,
+    /// Jobs that must finish, with any outcome.
+    any_outcome: BTreeSet<JobId>,
     /// Jobs that need one completed task.
     partial: BTreeSet<JobId>,
     /// Jobs that were selected by name.
@@ -217,7 +222,7 @@ impl JobDependencies {
         [
             (AfterCondition::Completed, &self.needed),
             (AfterCondition::SomeCompleted, &self.partial),
-            (AfterCondition::Finished, &self.anyhow),
+            (AfterCondition::Finished, &self.any_outcome),
         ]
     }
 
@@ -243,7 +248,7 @@ impl JobDependencies {
             let others = state
                 .jobs_named(&job.spec.namespace, &job.spec.name)
                 .rev()
-                .take(NAMESAKES_MAX)
+                .take(SAME_NAME_SCAN_MAX)
                 .filter(|other| !other.record.state.is_final() && !is_awaited(other.id()));
             SelectedJob {
                 name: job.spec.name.clone(),
@@ -260,7 +265,7 @@ impl JobDependencies {
     }
 }
 
-/// The jobs that its `any:` meant as it was submitted, as far as they can still be found: none that came later.
+/// The jobs that a job's `any:` entries referred to at submission, if they still exist. Excludes later jobs.
 pub(super) fn named_by_any<'a>(state: &'a State, job: &'a Job) -> impl Iterator<Item = &'a Job> {
     let spec = &*job.spec;
     let is_earlier = move |other: &&Job| other.id() < job.id();
@@ -275,20 +280,22 @@ pub(super) fn named_by_any<'a>(state: &'a State, job: &'a Job) -> impl Iterator<
             let named = state.jobs_named(&spec.namespace, &text.parse().ok()?);
             named.rev().find(is_earlier)
         };
-        let one = by_id.or_else(by_name).filter(|one| {
-            let group = one.spec.group.as_ref().map(|group| group.as_str());
-            one.spec.namespace == spec.namespace && spec.waits_for_job_named(text, group)
+        let matched = by_id.or_else(by_name).filter(|matched| {
+            let group = matched.spec.group.as_ref().map(|group| group.as_str());
+            matched.spec.namespace == spec.namespace && spec.waits_for_job_named(text, group)
         });
         let group = state.jobs_in_group(&spec.namespace, text);
         let group = group
             .filter_map(|id| state.jobs.get(&id))
             .filter(is_earlier);
-        one.into_iter()
+        matched
+            .into_iter()
             .chain(group.filter(move |other| !spec.is_own_in(text, other.spec.name.as_str())))
     })
 }
 
-/// The jobs of the same namespace that `after:` names: an id, the latest of a name, or all of a group.
+/// Resolves `after:` within the job's namespace. An entry is an ID, the latest job with a name, or
+/// all jobs of a group.
 fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> {
     let mut after = JobDependencies::default();
     for text in &spec.after {
@@ -296,9 +303,9 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> 
         let ids = match condition {
             AfterCondition::Completed => &mut after.needed,
             AfterCondition::SomeCompleted => &mut after.partial,
-            AfterCondition::Finished => &mut after.anyhow,
+            AfterCondition::Finished => &mut after.any_outcome,
         };
-        // A word that is a group's name too means both: to begin too early is worse than to wait.
+        // A name that matches both a job and a group selects both, because starting too early is worse than waiting.
         let job = state.job_in(&spec.namespace, text);
         if let Some(job) = job
             && spec.waits_for_job_named(text, job.spec.group.as_ref().map(|group| group.as_str()))
@@ -334,7 +341,7 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> 
             });
         }
     }
-    if after.needed.len() + after.partial.len() + after.anyhow.len() > AFTER_MAX {
+    if after.needed.len() + after.partial.len() + after.any_outcome.len() > AFTER_MAX {
         return Err(Rejection::new(
             Reason::Invalid,
             format!("after: refers to more than {AFTER_MAX} jobs; use fewer dependencies"),

@@ -10,26 +10,26 @@ use super::draft::ChangeBuilder;
 use super::single::{self, LossEvidence};
 use crate::{Cell, FailedAttempt, Reply, ResultRecord, Subject, backoff};
 
-/// Events about failing tasks that one job may cause.
+/// Maximum number of task failure events per job.
 const FAILURE_EVENTS_MAX: u32 = 100;
 
-/// Why a placed task is no longer on its node, without a result.
+/// Why an assigned task left its node without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum GiveBack {
-    /// The node does not have it and did nothing with it that counts.
+pub(super) enum UnassignReason {
+    /// The node does not have the task and never ran it.
     Returned,
-    /// The node was asked for it, and has not begun it.
+    /// The node returned the unstarted task after a recall.
     Recalled,
-    /// The node is gone, for this cause.
+    /// The node was lost, for this cause.
     Lost(AttemptCause),
-    /// It has to go from its node, which does not know yet.
+    /// The task is being evicted, and its node has not been notified yet.
     Evicted,
-    /// Its borrowed node is leaving the cluster, and ends its runs.
+    /// The task's borrowed node is leaving the cluster and stopping its runs.
     NodeLeft,
 }
 
 /// The cell of the attempt `t` if that attempt is on node `no` now.
-pub(super) fn held(d: &mut ChangeBuilder<'_>, t: TaskRef, no: NodeNo) -> Option<Cell> {
+pub(super) fn current_attempt(d: &mut ChangeBuilder<'_>, t: TaskRef, no: NodeNo) -> Option<Cell> {
     let cell = d.job(t.job)?.cell(t.index)?;
     (cell.attempt == t.attempt && cell.placed_on() == Some(no)).then_some(cell)
 }
@@ -44,8 +44,8 @@ pub(super) fn started(
     tasks: &[(TaskRef, TimeMs)],
 ) -> Reply {
     let no = node_no(d, node);
-    let each = tasks.iter().map(|(task, _)| {
-        let cell = no.and_then(|no| held(d, *task, no));
+    let outcomes = tasks.iter().map(|(task, _)| {
+        let cell = no.and_then(|no| current_attempt(d, *task, no));
         match (cell, d.job(task.job)) {
             (Some(cell), Some(job)) if cell.state == TaskState::Assigned => {
                 job.set(task.index, cell.running());
@@ -54,31 +54,31 @@ pub(super) fn started(
             _ => false,
         }
     });
-    counted(each)
+    recorded_reply(outcomes)
 }
 
 pub(super) fn returned(
     d: &mut ChangeBuilder<'_>,
     node: NodeId,
     tasks: &[TaskRef],
-    why: GiveBack,
+    why: UnassignReason,
 ) -> Reply {
     let no = node_no(d, node);
-    let each = tasks.iter().map(|task| {
-        let here = no.and_then(|no| held(d, *task, no)).is_some();
-        if here {
-            give_back(d, task.job, task.index, why);
+    let outcomes = tasks.iter().map(|task| {
+        let is_current = no.and_then(|no| current_attempt(d, *task, no)).is_some();
+        if is_current {
+            unassign(d, task.job, task.index, why);
         }
-        here
+        is_current
     });
-    counted(each)
+    recorded_reply(outcomes)
 }
 
-pub(super) fn counted(each: impl Iterator<Item = bool>) -> Reply {
+pub(super) fn recorded_reply(outcomes: impl Iterator<Item = bool>) -> Reply {
     let (mut accepted, mut duplicates) = (0, 0);
-    for yes in each {
-        accepted += u32::from(yes);
-        duplicates += u32::from(!yes);
+    for is_accepted in outcomes {
+        accepted += u32::from(is_accepted);
+        duplicates += u32::from(!is_accepted);
     }
     Reply::Recorded {
         accepted,
@@ -86,8 +86,9 @@ pub(super) fn counted(each: impl Iterator<Item = bool>) -> Reply {
     }
 }
 
-/// Takes a placed task from its node. A task that was to be stopped is over; others wait or are queued again.
-pub(super) fn give_back(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: GiveBack) {
+/// Unassigns a task from its node. A task that was being stopped finishes; any other is requeued or
+/// scheduled for a retry.
+pub(super) fn unassign(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: UnassignReason) {
     let now = d.now;
     let Some(job) = d.job(id) else { return };
     let Some(cell) = job.cell(index) else { return };
@@ -97,37 +98,42 @@ pub(super) fn give_back(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: G
             let record = without_report(index, cell, no, now, "it was stopped early");
             stopped_early(d, id, cell, record);
         }
-        (Some(reason), GiveBack::Recalled) if !job.job.spec.single_instance => {
+        (Some(reason), UnassignReason::Recalled) if !job.job.spec.single_instance => {
             job.set(
                 index,
                 cell.returned().ended(TaskState::Cancelled, Some(reason)),
             );
         }
         (Some(reason), _) => job.set(index, cell.ended(TaskState::Cancelled, Some(reason))),
-        (None, GiveBack::Evicted | GiveBack::NodeLeft) if job.job.spec.single_instance => {
-            let due = now.after(single::hold(job, LossEvidence::Nothing));
+        (None, UnassignReason::Evicted | UnassignReason::NodeLeft)
+            if job.job.spec.single_instance =>
+        {
+            let due = now.after(single::lease_delay(job, LossEvidence::Unconfirmed));
             job.set(index, cell.retrying(Reason::Lost, due));
         }
-        // Where two runs must never be taken for one, no number is used twice.
-        (None, GiveBack::Recalled) if !job.job.spec.single_instance => {
+        // Single-instance jobs never reuse an attempt number, so that two runs cannot be confused.
+        (None, UnassignReason::Recalled) if !job.job.spec.single_instance => {
             job.set(index, cell.returned());
         }
         (
             None,
-            GiveBack::Returned | GiveBack::Recalled | GiveBack::Evicted | GiveBack::NodeLeft,
+            UnassignReason::Returned
+            | UnassignReason::Recalled
+            | UnassignReason::Evicted
+            | UnassignReason::NodeLeft,
         ) => {
             job.set(index, cell.queued());
         }
-        (None, GiveBack::Lost(cause)) => {
+        (None, UnassignReason::Lost(cause)) => {
             let record = without_report(index, cell, no, now, cause.description());
             lost(d, id, cell, record, LossEvidence::Silent);
         }
     }
     let cause = match why {
-        GiveBack::Returned | GiveBack::Recalled => AttemptCause::NotStarted,
-        GiveBack::Evicted => AttemptCause::CapacityReduced,
-        GiveBack::NodeLeft => AttemptCause::NodeLeft,
-        GiveBack::Lost(cause) => cause,
+        UnassignReason::Returned | UnassignReason::Recalled => AttemptCause::NotStarted,
+        UnassignReason::Evicted => AttemptCause::CapacityReduced,
+        UnassignReason::NodeLeft => AttemptCause::NodeLeft,
+        UnassignReason::Lost(cause) => cause,
     };
     let task = TaskRef {
         job: id,
@@ -137,13 +143,13 @@ pub(super) fn give_back(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: G
     super::attempts::record(d, task, no, cause, None);
 }
 
-/// A loss: tried again without using up `retries`, but not for ever.
+/// Retries a lost task without using up `retries`, at most `JobSpec::LOSSES_MAX` times.
 pub(super) fn lost(
     d: &mut ChangeBuilder<'_>,
     id: JobId,
     mut cell: Cell,
     record: ResultRecord,
-    known: LossEvidence,
+    evidence: LossEvidence,
 ) {
     let now = d.now;
     let Some(job) = d.job(id) else { return };
@@ -156,7 +162,7 @@ pub(super) fn lost(
     // The first loss is most likely not the task's fault, so it waits only for the next tick.
     let wait = match losses {
         1 => Millis(0),
-        n => backoff::wait(
+        n => backoff::delay(
             &spec.backoff,
             n - 1,
             job.record().seed,
@@ -164,25 +170,26 @@ pub(super) fn lost(
             cell.attempt,
         ),
     };
-    let wait = wait.max(single::hold(job, known));
+    let wait = wait.max(single::lease_delay(job, evidence));
     job.set(record.index, cell.retrying(Reason::Lost, now.after(wait)));
 }
 
-/// Whether its node lacked the path of a volume, and another is left to try. Nothing has run, so that uses up no retry.
+/// Whether the node lacked a volume's path and another node remains to try. The task never ran, so
+/// this does not use up a retry.
 fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, report: &RunReport) -> bool {
     let is_lacking = |volume: &prism_spec::VolumeSpec| report.detail.contains(volume.path.as_str());
-    let mut able = state.nodes().filter(|node| {
-        node.is_open()
+    let mut eligible = state.nodes().filter(|node| {
+        node.is_schedulable()
             && spec.reserves().fits(&node.record.capacity)
             && crate::infeasible_reason(&node.record, spec).is_none()
     });
     report.notes.has(RunNote::MountMissing)
         && spec.volumes.iter().any(is_lacking)
         && u32::from(cell.losses) < JobSpec::LOSSES_MAX
-        && able.nth(usize::from(cell.losses) / 2 + 1).is_some()
+        && eligible.nth(usize::from(cell.losses) / 2 + 1).is_some()
 }
 
-/// A failure: tried again after a while as long as there are retries left.
+/// Retries a failed task after a backoff, or fails it if no retries remain.
 pub(super) fn failed(
     d: &mut ChangeBuilder<'_>,
     id: JobId,
@@ -206,7 +213,7 @@ pub(super) fn failed(
         end(d, id, cell, record, TaskState::Failed, Some(why));
         return failure_event(d, id, index, cell, why, &detail, None);
     }
-    let wait = backoff::wait(
+    let wait = backoff::delay(
         &spec.backoff,
         failures,
         job.record().seed,
@@ -217,7 +224,7 @@ pub(super) fn failed(
     failure_event(d, id, index, cell, why, &detail, Some(wait));
 }
 
-/// Ends a task and keeps its one result.
+/// Moves a task to a final state and stores its single result.
 pub(super) fn end(
     d: &mut ChangeBuilder<'_>,
     id: JobId,
@@ -237,10 +244,10 @@ pub(super) fn end(
         return job.push_result(record);
     }
     job.push_result(record.clone());
-    super::objective::ended(d, id, &record);
+    super::objective::task_finished(d, id, &record);
 }
 
-/// Ends a beam with what it has reached. One that had reached nothing when its sweep finished is as one that was not begun.
+/// Finishes a beam with its result so far. A beam without a usable result is cancelled, as if it had never started.
 pub(super) fn stopped_early(
     d: &mut ChangeBuilder<'_>,
     id: JobId,
@@ -250,17 +257,17 @@ pub(super) fn stopped_early(
     let Some(job) = d.job(id) else { return };
     let line = job.beam(record.index).map(|beam| beam.line.clone());
     record.result = record.result.or(line.filter(|line| !line.is_empty()));
-    // Others go on from its checkpoint, which it may write only at its end.
+    // Later stages resume from the beam's checkpoint, which it may write only on completion.
     let spec = &job.job.spec;
     let stages = spec.sweep().filter(|sweep| sweep.has_stages());
-    // Or it would count as one that diverged, and take its shorter runs with it.
+    // A completed beam without a value would count as diverged, which would withdraw its shorter runs.
     let lacks_value = stages
         .and_then(|sweep| sweep.objective.as_ref())
         .zip(record.result.as_ref())
         .is_some_and(|(objective, result)| {
             prism_spec::last_with(result.as_bytes(), &objective.metric).is_none()
         });
-    let is_half = stages.is_some() && spec.checkpoints.is_some() || lacks_value;
+    let is_incomplete = stages.is_some() && spec.checkpoints.is_some() || lacks_value;
     let (note, why) = match job
         .sweep()
         .is_some_and(|sweep| sweep.finish == crate::EarlyFinish::Now)
@@ -276,9 +283,9 @@ pub(super) fn stopped_early(
     };
     record.report.notes.insert(note);
     let detail = &mut record.report.detail;
-    let between = if detail.is_empty() { "" } else { "; " };
-    *detail = format!("{why}{between}{detail}");
-    let (state, reason) = match record.result.as_ref().filter(|_| !is_half) {
+    let separator = if detail.is_empty() { "" } else { "; " };
+    *detail = format!("{why}{separator}{detail}");
+    let (state, reason) = match record.result.as_ref().filter(|_| !is_incomplete) {
         Some(_) => (TaskState::Completed, Reason::EarlyStopped),
         None => (TaskState::Cancelled, Reason::Cancelled),
     };
@@ -314,7 +321,7 @@ pub(super) fn failure_event(
 
 fn describe(record: &ResultRecord, why: Reason, error_summary: &str) -> String {
     let report = &record.report;
-    let what = match (why, report.exit) {
+    let summary = match (why, report.exit) {
         (Reason::ExitCode, ExitStatus::Code(n)) => {
             format!("exit code {}", prism_types::exit_text(n))
         }
@@ -330,16 +337,16 @@ fn describe(record: &ResultRecord, why: Reason, error_summary: &str) -> String {
         (Reason::StartFailed, _) => "could not be started".to_owned(),
         _ => why.to_string(),
     };
-    // A limit is told as such; of the rest the program itself knows best.
-    let own = match why {
+    // A limit explains itself. For other failures, quote the program's own error.
+    let program_error = match why {
         Reason::ExitCode | Reason::Signal => error_summary,
         _ => "",
     };
-    let parts = [own, report.detail.as_str()].into_iter();
+    let parts = [program_error, report.detail.as_str()].into_iter();
     let parts = parts.filter(|part| !part.is_empty());
-    let said = parts.map(|part| part.chars().take(300).collect::<String>());
-    std::iter::once(what)
-        .chain(said)
+    let details = parts.map(|part| part.chars().take(300).collect::<String>());
+    std::iter::once(summary)
+        .chain(details)
         .collect::<Vec<_>>()
         .join(": ")
 }

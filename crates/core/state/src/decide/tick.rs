@@ -8,17 +8,17 @@ use super::draft::ChangeBuilder;
 use super::{drain, finish_sweep, instance};
 use crate::{Change, RemovedKind, RemovedRecord, Reply};
 
-/// Most timers of one kind that one tick handles.
-const PER_TICK: usize = 20_000;
+/// Maximum number of timers of each kind per tick.
+const TIMERS_PER_TICK: usize = 20_000;
 
 pub(super) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
     let index = &d.state.index;
     let now = d.now;
     for (_, job, task) in index
-        .due
+        .retry_timers
         .iter()
         .take_while(|(at, ..)| *at <= now)
-        .take(PER_TICK)
+        .take(TIMERS_PER_TICK)
     {
         let Some(job) = d.job(*job) else { continue };
         if let Some(cell) = job.cell(*task)
@@ -28,7 +28,10 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
         }
     }
     let timers = index.instances.timers.iter();
-    for (_, id) in timers.take_while(|(at, _)| *at <= now).take(PER_TICK) {
+    for (_, id) in timers
+        .take_while(|(at, _)| *at <= now)
+        .take(TIMERS_PER_TICK)
+    {
         match d.state.instances.get(id) {
             Some(dead) if dead.state.is_final() => {
                 instance::forget(d, dead);
@@ -58,11 +61,17 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
     drain::tick(d);
     finish_sweep::tick(d);
     let timers = index.join_token_timer.iter();
-    for (_, id) in timers.take_while(|(at, _)| *at <= now).take(PER_TICK) {
+    for (_, id) in timers
+        .take_while(|(at, _)| *at <= now)
+        .take(TIMERS_PER_TICK)
+    {
         d.changes.push(Change::JoinTokenRemoved(*id));
     }
     let timers = index.key_timer.iter();
-    for (_, key) in timers.take_while(|(at, _)| *at <= now).take(PER_TICK) {
+    for (_, key) in timers
+        .take_while(|(at, _)| *at <= now)
+        .take(TIMERS_PER_TICK)
+    {
         d.changes.push(Change::KeyRemoved(Arc::clone(key)));
     }
     Reply::Ok

@@ -10,7 +10,7 @@ use prism_types::{Millis, Reason, Rejection, TimeMs, TokenId};
 use super::draft::ChangeBuilder;
 use crate::{Change, Reply, Role, Subject, TokenRecord, Visibility};
 
-/// Most tokens.
+/// Maximum number of valid tokens.
 const TOKENS_MAX: usize = 10_000;
 
 pub(super) fn create(
@@ -25,7 +25,7 @@ pub(super) fn create(
         ));
     }
     if let Some(by) = by {
-        may_make(d, by, &new)?;
+        check_creator(d, by, &new)?;
     }
     for name in new.scope.namespaces.iter().flatten() {
         d.state
@@ -38,42 +38,52 @@ pub(super) fn create(
             "this token already exists",
         ));
     }
-    forget_expired(d);
-    let is_good = |t: &&TokenRecord| t.expires.is_none_or(|at| at > d.now);
-    let living = d.state.tokens.values().filter(is_good).count();
-    if living >= TOKENS_MAX {
+    remove_expired(d);
+    let is_valid = |t: &&TokenRecord| t.expires.is_none_or(|at| at > d.now);
+    let valid_count = d.state.tokens.values().filter(is_valid).count();
+    if valid_count >= TOKENS_MAX {
         return Err(Rejection::new(
             Reason::Overloaded,
             format!("the limit of {TOKENS_MAX} tokens has been reached; revoke some first"),
         ));
     }
     let id = new.id;
-    let message = format!("token {:?} created: {}", new.name, rights(&new, d.now));
+    let message = format!(
+        "token {:?} created: {}",
+        new.name,
+        describe_permissions(&new, d.now)
+    );
     d.changes.push(Change::Token(new));
     d.event("token.created", Subject::Token(id), None, message);
     Ok(Reply::TokenCreated { id })
 }
 
-/// For a day whoever shows one is told that it has expired.
-pub(super) fn forget_expired(d: &mut ChangeBuilder<'_>) {
+/// Removes tokens a day after they expire. Until then, their holders get a specific "expired" error.
+pub(super) fn remove_expired(d: &mut ChangeBuilder<'_>) {
     let now = d.now;
-    let forgotten = |t: &&TokenRecord| t.expires.is_some_and(|at| at.after(Millis::DAY) <= now);
-    let forgotten = d.state.tokens.values().filter(forgotten);
+    let expired = |t: &&TokenRecord| t.expires.is_some_and(|at| at.after(Millis::DAY) <= now);
+    let expired = d.state.tokens.values().filter(expired);
     d.changes
-        .extend(forgotten.map(|t| Change::TokenRemoved(t.id)));
+        .extend(expired.map(|t| Change::TokenRemoved(t.id)));
 }
 
-/// Refuses work that reaches a machine itself to a token without the right to it.
-pub(super) fn may_run(d: &ChangeBuilder<'_>, spec: &JobSpec) -> Result<(), Rejection> {
-    needs_plain(
+/// Rejects a job that needs host access unless the caller's token allows it.
+pub(super) fn check_job_host_access(
+    d: &ChangeBuilder<'_>,
+    spec: &JobSpec,
+) -> Result<(), Rejection> {
+    require_host_access(
         d,
         reaches_node(spec.isolation, &spec.volumes, &spec.attached),
     )
 }
 
-/// The same for a sandbox or workload.
-pub(super) fn may_start(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
-    needs_plain(d, instance_reaches_node(spec))
+/// Rejects a sandbox or workload that needs host access unless the caller's token allows it.
+pub(super) fn check_instance_host_access(
+    d: &ChangeBuilder<'_>,
+    spec: &InstanceSpec,
+) -> Result<(), Rejection> {
+    require_host_access(d, instance_reaches_node(spec))
 }
 
 /// Why starting an instance, or running a command in it, needs a token with `--allow-plain`.
@@ -89,9 +99,12 @@ pub fn workload_reaches_node(spec: &WorkloadSpec) -> Option<String> {
     instance_reaches_node(&spec.instance).or_else(|| policy_reaches_node(&spec.policy))
 }
 
-/// Refuses published ports and routes to a token without the right to them.
-pub(super) fn may_expose(d: &ChangeBuilder<'_>, policy: &WorkloadPolicy) -> Result<(), Rejection> {
-    needs_plain(d, policy_reaches_node(policy))
+/// Rejects published ports and routes unless the caller's token allows host access.
+pub(super) fn check_exposure_allowed(
+    d: &ChangeBuilder<'_>,
+    policy: &WorkloadPolicy,
+) -> Result<(), Rejection> {
+    require_host_access(d, policy_reaches_node(policy))
 }
 
 fn policy_reaches_node(policy: &WorkloadPolicy) -> Option<String> {
@@ -102,7 +115,7 @@ fn policy_reaches_node(policy: &WorkloadPolicy) -> Option<String> {
     }
 }
 
-/// How some work reaches its machine itself, if it does.
+/// Describes why the work needs host access, if it does.
 pub fn reaches_node(
     isolation: IsolationSpec,
     paths: &[VolumeSpec],
@@ -128,7 +141,7 @@ pub fn reaches_node(
     }
 }
 
-fn needs_plain(d: &ChangeBuilder<'_>, why: Option<String>) -> Result<(), Rejection> {
+fn require_host_access(d: &ChangeBuilder<'_>, why: Option<String>) -> Result<(), Rejection> {
     let Some(why) = why else { return Ok(()) };
     let Some(actor) = &d.actor else { return Ok(()) };
     if d.state
@@ -146,11 +159,11 @@ fn needs_plain(d: &ChangeBuilder<'_>, why: Option<String>) -> Result<(), Rejecti
     ))
 }
 
-/// What a token may, for events: its record is forgotten long before somebody asks.
-fn rights(token: &TokenRecord, now: TimeMs) -> String {
-    fn only<T: ToString>(what: &str, some: Option<&BTreeSet<T>>) -> String {
-        some.map_or_else(String::new, |some| {
-            let names: Vec<String> = some.iter().map(T::to_string).collect();
+/// Describes a token's permissions for events, which outlive the token's record.
+fn describe_permissions(token: &TokenRecord, now: TimeMs) -> String {
+    fn restriction<T: ToString>(what: &str, allowed: Option<&BTreeSet<T>>) -> String {
+        allowed.map_or_else(String::new, |allowed| {
+            let names: Vec<String> = allowed.iter().map(T::to_string).collect();
             format!(", {what} {}", names.join(" "))
         })
     }
@@ -160,8 +173,8 @@ fn rights(token: &TokenRecord, now: TimeMs) -> String {
         Role::Operator => "operator",
         Role::Admin => "admin",
     };
-    let end = match token.expires {
-        // A request has taken a moment by now.
+    let expiry = match token.expires {
+        // Round up to whole seconds, to hide the time that the request took.
         Some(at) if at > now => format!(
             "valid for {}",
             Millis((at.0 - now.0).div_ceil(1_000).saturating_mul(1_000))
@@ -171,10 +184,10 @@ fn rights(token: &TokenRecord, now: TimeMs) -> String {
     };
     let scope = &token.scope;
     format!(
-        "role {role}{}{}{}{}, {end}",
-        only("namespaces", scope.namespaces.as_ref()),
-        only("resources", scope.nouns.as_ref()),
-        only("verbs", scope.verbs.as_ref()),
+        "role {role}{}{}{}{}, {expiry}",
+        restriction("namespaces", scope.namespaces.as_ref()),
+        restriction("resources", scope.nouns.as_ref()),
+        restriction("verbs", scope.verbs.as_ref()),
         if token.plain {
             ", unsandboxed tasks"
         } else {
@@ -183,31 +196,32 @@ fn rights(token: &TokenRecord, now: TimeMs) -> String {
     )
 }
 
-/// Whether the holder of a token may make another: an administrator, as far as their own token goes and no further.
-fn may_make(d: &ChangeBuilder<'_>, by: TokenId, new: &TokenRecord) -> Result<(), Rejection> {
-    let maker = d.state.tokens.get(&by);
-    let maker = maker.filter(|m| m.role == Role::Admin && m.expires.is_none_or(|at| at > d.now));
-    let Some(maker) = maker else {
+/// Checks that token `by` may create `new`. It must be an administrator's, and cannot grant more than it has.
+fn check_creator(d: &ChangeBuilder<'_>, by: TokenId, new: &TokenRecord) -> Result<(), Rejection> {
+    let creator = d.state.tokens.get(&by);
+    let creator =
+        creator.filter(|m| m.role == Role::Admin && m.expires.is_none_or(|at| at > d.now));
+    let Some(creator) = creator else {
         return Err(Rejection::new(
             Reason::Forbidden,
             "only a valid administrator token can create tokens",
         ));
     };
-    if !maker.scope.covers(&new.scope) {
+    if !creator.scope.covers(&new.scope) {
         return Err(Rejection::new(
             Reason::Forbidden,
             "the new token would have a wider scope than yours; limit it to namespaces, resources and verbs that your token covers",
         ));
     }
-    if new.plain && !d.state.may_run_plain(maker) {
+    if new.plain && !d.state.may_run_plain(creator) {
         return Err(Rejection::new(
             Reason::Forbidden,
             "your token cannot run unsandboxed tasks, so it cannot grant that permission; use a server's own token",
         ));
     }
-    let outlives = maker
+    let outlives = creator
         .expires
-        .is_some_and(|end| new.expires.is_none_or(|at| at > end));
+        .is_some_and(|expiry| new.expires.is_none_or(|at| at > expiry));
     if outlives {
         return Err(Rejection::new(
             Reason::Forbidden,
@@ -222,20 +236,24 @@ pub(super) fn revoke(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Re
         let message = format!("there is no token {id}");
         return Err(Rejection::new(Reason::NotFound, message));
     };
-    let message = format!("token {:?} revoked: {}", token.name, rights(token, d.now));
+    let message = format!(
+        "token {:?} revoked: {}",
+        token.name,
+        describe_permissions(token, d.now)
+    );
     d.event("token.revoked", Subject::Token(id), None, message);
     d.changes.push(Change::TokenRemoved(id));
     Ok(Reply::Ok)
 }
 
-pub(super) fn revoke_with_made(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Rejection> {
+pub(super) fn revoke_tree(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Rejection> {
     revoke(d, id)?;
-    // Who replaces a token makes the next one with it first.
-    let own = d.actor.as_ref().map(|actor| actor.token);
-    for made in d.state.made_with(id, own) {
-        match d.state.tokens.contains_key(&made) {
-            true => revoke(d, made)?,
-            false => super::join::revoke_token(d, made)?,
+    // Spare the caller's token: a replacement is usually created with the token that it replaces.
+    let caller_token = d.actor.as_ref().map(|actor| actor.token);
+    for descendant in d.state.made_with(id, caller_token) {
+        match d.state.tokens.contains_key(&descendant) {
+            true => revoke(d, descendant)?,
+            false => super::join::revoke_token(d, descendant)?,
         };
     }
     Ok(Reply::Ok)

@@ -70,7 +70,8 @@ impl State {
         text: &str,
         visibility: &Visibility,
     ) -> Option<&RemovedRecord> {
-        let is_one = |r: &&RemovedRecord| r.kind.noun() == noun && visibility.sees(&r.namespace);
+        let is_one =
+            |r: &&RemovedRecord| r.kind.noun() == noun && visibility.can_access(&r.namespace);
         if let Ok(id) = text.parse() {
             return self.removed.get(&id).filter(is_one);
         }
@@ -78,7 +79,7 @@ impl State {
         let named = self.removed.values().rev().filter(is_called);
         named
             .filter(is_one)
-            .find(|r| visibility.looks_in(&r.namespace))
+            .find(|r| visibility.searches(&r.namespace))
     }
 
     /// The jobs after `id` that have a tombstone, oldest first.

@@ -30,7 +30,7 @@ pub struct World {
 }
 
 impl World {
-    /// A world with `nodes` nodes of `cpus` cores and as many GiB.
+    /// Creates `nodes` nodes, each with `cpus` cores and 1 GiB of memory per core.
     pub fn new(nodes: u32, cpus: u32) -> Self {
         let mut world = Self {
             now: TimeMs(1_000_000),
@@ -78,7 +78,7 @@ impl World {
         job_id(n)
     }
 
-    /// Places tasks with as many lanes as there are tasks; how many were taken.
+    /// Assigns tasks to a node, requesting one slot per task. Returns how many were accepted.
     pub fn place(&mut self, job: JobId, node: u32, tasks: impl IntoIterator<Item = u32>) -> u32 {
         let tasks: Vec<u32> = tasks.into_iter().collect();
         let placement = Placement {
@@ -118,7 +118,7 @@ impl World {
         })
     }
 
-    /// Ends a task where it is, by its present attempt.
+    /// Reports the task's current attempt as finished on `node`.
     pub fn finish(&mut self, job: JobId, node: u32, index: u32, report: RunReport) -> Reply {
         let task = self.task_ref(job, index);
         self.ok(Command::Finished {
@@ -143,7 +143,7 @@ impl World {
         self.job(job).record().state
     }
 
-    pub fn pass(&mut self, ms: u64) {
+    pub fn advance(&mut self, ms: u64) {
         self.now = TimeMs(self.now.0 + ms);
         self.ok(Command::Tick);
     }
@@ -158,7 +158,7 @@ impl World {
             .collect()
     }
 
-    /// The state, rebuilt from what was committed, as far as a start reads it.
+    /// Rebuilds the state from the store, reading only the keys that a new leader reads.
     pub fn reloaded(&self) -> State {
         let read = |key: &[u8]| {
             let mut all = State::LOAD_PREFIXES.iter();
@@ -175,12 +175,12 @@ impl World {
         state
     }
 
-    /// One step of the rule for keeping, on a server with memory enough.
+    /// Runs one retention pass with unlimited memory.
     pub fn expire(&mut self) {
         self.ok(Command::Expire(expiry()));
     }
 
-    /// What a look through the stored events finds.
+    /// Verifies the audit chain of the stored events.
     pub fn audit_check(&self) -> ChainCheck {
         let stored = |key: &str| self.store.get(key.as_bytes());
         let meta = decode_meta(b"", stored(meta_key()).unwrap()).unwrap();
@@ -188,12 +188,12 @@ impl World {
         let mut check = AuditCheck::new(meta, &history.unwrap_or_default());
         let prefix = events_prefix().as_bytes();
         for (key, value) in self.store.iter().filter(|(key, _)| key.starts_with(prefix)) {
-            check.take(key, value).unwrap();
+            check.check_event(key, value).unwrap();
         }
         check.finish()
     }
 
-    /// Checks what must hold always.
+    /// Checks the invariants, and that the state survives a reload.
     #[track_caller]
     pub fn check(&self) {
         if let Err(why) = self.state.check_invariants() {
@@ -222,7 +222,7 @@ impl World {
 
 pub fn expiry() -> Expiry {
     Expiry {
-        room: Bytes(u64::MAX),
+        budget: Bytes(u64::MAX),
         in_use: Default::default(),
         by_age: true,
     }
@@ -396,7 +396,7 @@ pub fn exit(code: i32) -> RunReport {
     }
 }
 
-pub fn ended_by(cause: StopCause) -> RunReport {
+pub fn killed_by(cause: StopCause) -> RunReport {
     RunReport {
         exit: ExitStatus::Signal(9),
         cause,
@@ -425,15 +425,15 @@ pub fn metric(task: TaskRef, step: u32, value: f64) -> Metric {
     }
 }
 
-/// A spec in a namespace.
-pub fn within(namespace: &str, spec: JobSpec) -> JobSpec {
+/// Moves `spec` into `namespace`.
+pub fn in_namespace(namespace: &str, spec: JobSpec) -> JobSpec {
     JobSpec {
         namespace: name(namespace),
         ..spec
     }
 }
 
-/// Makes a namespace, or gives it another quota.
+/// The command that creates a namespace or updates its quota.
 pub fn namespace(text: &str, quota: Quota) -> Command {
     Command::PutNamespace {
         require_microvm: None,

@@ -90,8 +90,8 @@ fn play(w: &mut World, job: JobId, model: &mut Model, index: u32, event: Event) 
                 is_over: beam.failures > 0,
                 ..Beam::default()
             };
-            w.finish(job, 0, index, ended_by(StopCause::OutOfMemory));
-            w.pass(60_000);
+            w.finish(job, 0, index, killed_by(StopCause::OutOfMemory));
+            w.advance(60_000);
             assert_eq!(w.place(job, 0, [index]), u32::from(!beam.is_over));
             return;
         }
@@ -112,7 +112,7 @@ fn play(w: &mut World, job: JobId, model: &mut Model, index: u32, event: Event) 
             if !model.stops(index) {
                 return;
             }
-            ended_by(StopCause::Requested)
+            killed_by(StopCause::Requested)
         }
     };
     let beam = &mut model.beams[index as usize];

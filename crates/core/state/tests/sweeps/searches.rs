@@ -71,9 +71,9 @@ fn a_bayesian_search_takes_no_point_twice_and_keeps_each_for_the_next_attempt() 
     w.place(job, 0, [0, 1]);
     let second = point(&w, job, 1);
     for index in [0, 1] {
-        w.finish(job, 0, index, ended_by(StopCause::OutOfMemory));
+        w.finish(job, 0, index, killed_by(StopCause::OutOfMemory));
     }
-    w.pass(60_000);
+    w.advance(60_000);
     run(&mut w, job);
     assert_eq!(
         [point(&w, job, 0), point(&w, job, 1)],
@@ -172,15 +172,15 @@ fn a_budget_runs_from_the_first_beam_and_anew_after_an_extension() {
         search("space: {x: {uniform: [0, 1]}}\nsearch: {random: 3}\nbudget: 10s"),
     );
     for beam in [0, 3] {
-        w.pass(60_000);
+        w.advance(60_000);
         w.place(job, 0, [beam]);
         report(&mut w, job, beam, 1, 0.5);
         w.check();
-        w.pass(9_999);
+        w.advance(9_999);
         assert_eq!(stopped(&w), [0; 0]);
-        w.pass(1);
+        w.advance(1);
         assert_eq!((stopped(&w), w.state.next_timer()), (vec![beam], None));
-        w.finish(job, 0, beam, ended_by(StopCause::Requested));
+        w.finish(job, 0, beam, killed_by(StopCause::Requested));
         assert_eq!(w.job_state(job), JobState::Completed);
         extend(&mut w, job, |spec| spec.with_more(2));
     }
@@ -240,8 +240,8 @@ fn a_beam_that_goes_on_from_its_checkpoint_has_no_other_stopped() {
     );
     w.place(job, 0, [0, 1]);
     report(&mut w, job, 0, 1, 0.9);
-    w.finish(job, 0, 0, ended_by(StopCause::OutOfMemory));
-    w.pass(60_000);
+    w.finish(job, 0, 0, killed_by(StopCause::OutOfMemory));
+    w.advance(60_000);
     assert_eq!(w.place(job, 0, [0]), 1);
     report(&mut w, job, 0, 1, 0.1);
     report(&mut w, job, 1, 1, 0.5);
@@ -258,7 +258,7 @@ fn a_generation_that_was_cut_off_is_neither_best_nor_gone_on_from() {
     w.ok(Command::FinishSweep { id: job });
     let results = vec![result(
         w.task_ref(job, 1),
-        ended_by(StopCause::Requested),
+        killed_by(StopCause::Requested),
         Some(r#"{"loss": 0.1}"#),
     )];
     w.ok(Command::Finished {
@@ -285,7 +285,7 @@ fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended()
         w.finish_with(job, 0, 0, r#"{"loss": 0.5}"#);
         w.ok(Command::FinishSweep { id: job });
         w.place(job, 0, [2]);
-        w.finish(job, 0, 2, ended_by(StopCause::OutOfMemory));
+        w.finish(job, 0, 2, killed_by(StopCause::OutOfMemory));
         let spec = w
             .job(job)
             .spec()
@@ -317,7 +317,7 @@ fn generations_that_failed_together_go_on_from_each_other_when_they_are_retried(
         w.place(job, 0, [beam]);
         match beam {
             0 | 1 => w.finish_with(job, 0, beam, r#"{"loss": 2}"#),
-            _ => w.finish(job, 0, beam, ended_by(StopCause::OutOfMemory)),
+            _ => w.finish(job, 0, beam, killed_by(StopCause::OutOfMemory)),
         };
     }
     assert_eq!(point(&w, job, 5)["generation"], 2);
@@ -431,14 +431,14 @@ fn a_beam_that_had_its_time_twice_is_named() {
         report(&mut w, job, 0, 1, 0.5);
         let results = vec![result(
             w.task_ref(job, 0),
-            ended_by(cause),
+            killed_by(cause),
             Some(r#"{"loss": 1}"#),
         )];
         w.ok(Command::Finished {
             node: node_id(0),
             results,
         });
-        w.pass(1);
+        w.advance(1);
     }
     assert!(
         w.job(job)
@@ -473,7 +473,7 @@ fn a_point_that_diverges_or_fails_in_a_longer_run_is_not_best_with_a_shorter_one
         w.finish_with(job, 0, index, &format!("{{\"loss\":{index}}}"));
     }
     w.place(job, 0, [5]);
-    w.finish(job, 0, 5, ended_by(StopCause::OutOfMemory));
+    w.finish(job, 0, 5, killed_by(StopCause::OutOfMemory));
     assert_eq!(w.job(job).sweep().unwrap().best().unwrap().index, 1);
 }
 
@@ -487,11 +487,11 @@ fn a_longer_run_that_is_cut_off_before_its_value_withdraws_nothing() {
         w.finish_with(job, 0, index, &format!("{{\"loss\":{index}}}"));
     }
     w.place(job, 0, [5]);
-    w.pass(2_000);
+    w.advance(2_000);
     let printed = Some(r#"{"model":"mlp"}"#);
     let results = vec![result(
         w.task_ref(job, 5),
-        ended_by(StopCause::Requested),
+        killed_by(StopCause::Requested),
         printed,
     )];
     let node = node_id(0);

@@ -5,7 +5,7 @@ use prism_state::{BLOCK, Block, Cell};
 use prism_types::{NodeNo, TaskState};
 
 #[test]
-fn a_finished_block_packs_and_reads_the_same() {
+fn a_finished_block_is_packed_and_round_trips() {
     let done = Cell::UNTOUCHED
         .assigned(NodeNo(3))
         .ended(TaskState::Completed, None);
@@ -17,6 +17,6 @@ fn a_finished_block_packs_and_reads_the_same() {
     assert_eq!(block.get(512), None);
     let bytes = postcard::to_stdvec(&block.to_stored()).unwrap();
     assert!(bytes.len() < 32);
-    let back: StoredBlock = postcard::from_bytes(&bytes).unwrap();
-    assert_eq!(Block::from_stored(&back), block);
+    let decoded: StoredBlock = postcard::from_bytes(&bytes).unwrap();
+    assert_eq!(Block::from_stored(&decoded), block);
 }

@@ -14,7 +14,7 @@ fn a_quota_shows_each_limit_under_its_own_name() {
 }
 
 #[test]
-fn what_a_quota_leaves_is_told_by_number_and_in_words() {
+fn a_quota_reports_its_headroom_and_exhausted_limits() {
     let quota = Quota {
         cpu: Some(MilliCpu(4000)),
         instances: Some(3),
@@ -25,17 +25,17 @@ fn what_a_quota_leaves_is_told_by_number_and_in_words() {
         ..Resources::default()
     };
     let mut used = Usage::default();
-    assert_eq!(quota.room(&used).lanes(&need, 100), 2);
-    assert_eq!(quota.used_up(&used, &need, 1), None);
+    assert_eq!(quota.headroom(&used).lanes(&need, 100), 2);
+    assert_eq!(quota.exhausted_reason(&used, &need, 1), None);
     used.resources = need.plus(&need, 1);
     used.instances = 2;
-    assert_eq!(quota.room(&used).lanes(&need, 100), 0);
-    let said = quota.used_up(&used, &need, 1);
-    assert_eq!(said.as_deref(), Some("cpu 4 of 4 in use"));
+    assert_eq!(quota.headroom(&used).lanes(&need, 100), 0);
+    let exhausted = quota.exhausted_reason(&used, &need, 1);
+    assert_eq!(exhausted.as_deref(), Some("cpu 4 of 4 in use"));
     assert!(!quota.is_exceeded(&used));
     used.instances = 4;
     assert!(quota.is_exceeded(&used));
     let large = need.plus(&need, 2);
-    let never = quota.never(&large, 1);
-    assert_eq!(never.as_deref(), Some("6 cpu (quota: 4)"));
+    let infeasible = quota.infeasible_reason(&large, 1);
+    assert_eq!(infeasible.as_deref(), Some("6 cpu (quota: 4)"));
 }

@@ -19,7 +19,7 @@ fn replicas(kinds: &str) -> Vec<Replica> {
         number,
         address: format!("at-{number}"),
         voter: matches!(kind, 'v' | 'a'),
-        is_there: !matches!(kind, 'a' | 's'),
+        is_reachable: !matches!(kind, 'a' | 's'),
         is_caught_up: kind != 'b',
     };
     (1..).zip(kinds.chars()).map(replica).collect()

@@ -7,7 +7,7 @@ use prism_state::Ranges;
 #[test]
 fn agrees_with_a_plain_set() {
     let mut plain: BTreeSet<u32> = (0..50).collect();
-    let mut ranges = Ranges::of(0..50);
+    let mut ranges = Ranges::from_range(0..50);
     let mut x = 12345u32;
     for _ in 0..2000 {
         x = x.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);

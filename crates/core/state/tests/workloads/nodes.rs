@@ -97,14 +97,14 @@ fn a_drain_stops_replicas_that_cannot_move_after_all_other_work() {
         let job = w.submit(1, array(1));
         w.place(job, 0, [0]);
         w.ok(drain(0));
-        w.pass(1);
+        w.advance(1);
         assert!(w.instance(id).is_ready());
         w.finish(job, 0, 0, success());
-        w.pass(1);
+        w.advance(1);
         assert_eq!(w.instance(id).state, InstanceState::Stopping);
         assert_eq!(w.state.next_timer(), None);
         w.report_phase(id, 2, InstancePhase::Gone);
-        w.pass(1);
+        w.advance(1);
         assert_eq!(drain_stage(&w), DrainStage::Done);
     }
 }
@@ -114,7 +114,7 @@ fn the_drain_of_an_offline_node_resumes_if_it_returns_with_instances() {
     let (mut w, _) = deployed(process_spec("a"));
     w.ok(offline(0));
     w.ok(drain(0));
-    w.pass(1);
+    w.advance(1);
     assert_eq!(drain_stage(&w), DrainStage::Done);
     w.ok(register(0));
     assert_eq!(drain_stage(&w), DrainStage::Waiting);

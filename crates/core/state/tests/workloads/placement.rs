@@ -25,7 +25,7 @@ fn jobs_with_different_constraints_queue_separately() {
     for (n, node) in [(1, "n0"), (2, "n1"), (3, "n1")] {
         w.submit(n, constrained_job(node));
     }
-    assert_eq!(w.state.queued_alike().count(), 2);
+    assert_eq!(w.state.queue_by_shape().count(), 2);
 }
 
 #[test]

@@ -60,7 +60,7 @@ fn any_order_of_workload_commands_keeps_the_invariants() {
         let (mut w, _) = deployed(database("a"));
         for _ in 0..150 {
             if w.run(command(&w, &mut draw)).is_ok() {
-                w.pass(200_000);
+                w.advance(200_000);
                 w.check();
             }
         }

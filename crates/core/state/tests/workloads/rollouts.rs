@@ -140,7 +140,7 @@ fn a_clock_jump_keeps_the_remaining_waits_of_a_rollout() {
 fn a_new_leader_restarts_the_progress_deadline() {
     let (mut w, _) = deployed(process_spec("a"));
     w.ok(apply("b"));
-    w.pass(3_600_000);
+    w.advance(3_600_000);
     w.ok(Command::TakeOver);
     assert_eq!(workload(&w).rollout.progressed, w.now);
 }

@@ -54,7 +54,7 @@ impl OutputWriter {
                 let mut is_saved = true;
                 for (stream, bytes) in writer.streams.iter_mut().zip(pending) {
                     stream.write(&bytes);
-                    is_saved &= stream.save();
+                    is_saved &= stream.flush();
                 }
                 Ok((writer, is_saved))
             };

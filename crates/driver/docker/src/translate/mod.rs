@@ -10,7 +10,7 @@ use bollard::models::{
 };
 use prism_driver::{DiskSource, DriverError, DriverResult, StagedInstance};
 use prism_runtime::Limits;
-use prism_spec::{DockerSpec, InstanceSpec, KindSpec, of_its_share};
+use prism_spec::{DockerSpec, InstanceSpec, KindSpec, thread_count_env};
 use prism_types::{Env, GRACE, GRACE_VARIABLE, grace_text};
 
 use crate::labels::RESERVED_PREFIX;
@@ -151,7 +151,7 @@ fn host_config(spec: &InstanceSpec, docker: &DockerSpec, staged: &StagedInstance
 fn environment(spec: &InstanceSpec, staged: &StagedInstance, image_env: &[String]) -> Vec<String> {
     let mut env = Env::from_iter([("PATH", DEFAULT_PATH), ("PYTHONUNBUFFERED", "1")]);
     if !spec.options.unlimited.cpu {
-        env.extend(of_its_share(spec.resources.cpu));
+        env.extend(thread_count_env(spec.resources.cpu));
     }
     env.extend(image_env.iter().filter_map(|pair| pair.split_once('=')));
     env.extend(&spec.env);

@@ -63,7 +63,7 @@ pub fn enter(staging: &Staging, setup: &GuestSetup) -> io::Result<Vec<PathBuf>> 
         _ => mount_root()?,
     }
     std::env::set_current_dir(NEW_ROOT)?;
-    prism_sys::mounts::cover_root_with_here().context("change the root")?;
+    prism_sys::mounts::switch_root_to_cwd().context("change the root")?;
     mount_kernel_file_systems()?;
     Ok(layers)
 }

@@ -172,8 +172,8 @@ impl Runtime for TaskRuntime {
         self.0.inner.narrows_affinity()
     }
 
-    fn users(&self) -> Option<PathBuf> {
-        self.0.inner.users()
+    fn user_namespace(&self) -> Option<PathBuf> {
+        self.0.inner.user_namespace()
     }
 
     fn shutdown(&self) {

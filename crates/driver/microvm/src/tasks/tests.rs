@@ -128,7 +128,7 @@ fn a_failed_preparation_is_listed_until_it_is_forgotten() {
 fn a_returned_task_is_no_longer_a_jail() {
     let rig = TaskRig::preparing();
     rig.finish_preparation();
-    rig.supervisor.tell(vec![RunEvent::Returned {
+    rig.supervisor.emit(vec![RunEvent::Returned {
         id: rig.task.id.clone(),
     }]);
     assert!(!rig.jails.registry.dir(&rig.task.id).private().exists());

@@ -104,7 +104,7 @@ impl NativeHost {
                 if has_hard_links(target.join(UPPER_DIR)).unwrap_or(true) {
                     std::fs::write(target.join(HAS_HARD_LINKS), "").map_err(store_error)?;
                 }
-                self.files.taken(&target)
+                self.files.dir_usage(&target)
             })?,
         };
         *cached = Some(CachedLayers {

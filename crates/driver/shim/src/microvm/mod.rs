@@ -46,7 +46,7 @@ pub fn run(shim: &Arc<Shim>, guest: &GuestConfig) -> io::Result<()> {
             transfer::copy_in(&mux, copy)?;
         }
     }
-    prism_sys::memory::give_back_now();
+    prism_sys::memory::trim_heap();
     match &guest.program {
         Some(program) => run_main(shim, guest, program.clone())?,
         None => *shim.started.get_or_init(|| ()),

@@ -90,7 +90,7 @@ impl ConsoleLog {
     /// Copies the pending output. It stays in the file while the log's disk is full.
     pub(super) fn copy(&mut self) {
         for _ in 0..MAX_CHUNKS {
-            if !self.segments.save() {
+            if !self.segments.flush() {
                 return;
             }
             let copied = if self.is_denied {

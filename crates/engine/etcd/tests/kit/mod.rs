@@ -11,18 +11,18 @@ use std::time::{Duration, Instant};
 use prism_etcd::{Config, EtcdStore, open};
 use prism_store::{Leadership, Store};
 use prism_store_kit::conformance::WINDOW;
-use prism_store_kit::etcd::{self, LIMIT};
+use prism_store_kit::etcd::{self, TIMEOUT};
 use proxy::Proxy;
 
-/// Whether the machine has an etcd; says so when not.
+/// Whether etcd is installed.
 pub fn has_etcd() -> bool {
     etcd::has_etcd()
 }
 
-/// A lease that a test waits out.
-pub const SHORT: Duration = Duration::from_secs(3);
-/// One that outlasts a slow disk and an election, where the test is not about its end.
-const LONG: Duration = Duration::from_secs(30);
+/// A lease that is short enough for a test to wait until it expires.
+pub const SHORT_LEASE: Duration = Duration::from_secs(3);
+/// A lease that outlasts a slow disk and an election, for tests that are not about expiry.
+const LONG_LEASE: Duration = Duration::from_secs(30);
 
 /// One running member.
 pub struct Etcd(pub etcd::Etcd);
@@ -42,22 +42,22 @@ impl DerefMut for Etcd {
 }
 
 impl Etcd {
-    /// A cluster of one, with these arguments more.
+    /// Starts a single-member cluster with extra command-line arguments.
     pub fn start(arguments: &[&str]) -> Self {
         Self(etcd::Etcd::start(arguments))
     }
 
     /// Three members of one cluster.
     pub fn three() -> [Self; 3] {
-        etcd::Etcd::three().map(Self)
+        etcd::Etcd::start_three().map(Self)
     }
 
-    /// How a store is opened on it; nobody else uses the prefix.
+    /// The configuration of a store under its own `prefix`.
     pub fn config(&self, prefix: &str) -> Config {
         Config {
             prefix: format!("/{prefix}/"),
             window: WINDOW,
-            lease: LONG,
+            lease: LONG_LEASE,
             timeout: Duration::from_secs(5),
             ..Config::new([&self.url])
         }
@@ -73,36 +73,36 @@ impl Etcd {
         open(config).await.unwrap()
     }
 
-    /// The same, with a lease that ends soon when it is not renewed.
-    pub fn short(&self, prefix: &str) -> Config {
+    /// Like `config`, with a short lease.
+    pub fn short_lease_config(&self, prefix: &str) -> Config {
         Config {
-            lease: SHORT,
-            timeout: SHORT / 2,
+            lease: SHORT_LEASE,
+            timeout: SHORT_LEASE / 2,
             ..self.config(prefix)
         }
     }
 
-    /// A store beneath `/p/` that reaches it by a way which the test can close.
-    pub async fn behind(&self) -> (Proxy, Arc<EtcdStore>) {
-        self.by_way(self.config("p")).await
+    /// Opens a store under `/p/` that connects through a fault-injecting proxy.
+    pub async fn open_proxied(&self) -> (Proxy, Arc<EtcdStore>) {
+        self.open_through_proxy(self.config("p")).await
     }
 
-    /// The same, with a lease that ends soon.
-    pub async fn shortly_behind(&self) -> (Proxy, Arc<EtcdStore>) {
-        self.by_way(self.short("p")).await
+    /// Opens a proxied store with a short lease.
+    pub async fn open_proxied_with_short_lease(&self) -> (Proxy, Arc<EtcdStore>) {
+        self.open_through_proxy(self.short_lease_config("p")).await
     }
 
-    async fn by_way(&self, mut config: Config) -> (Proxy, Arc<EtcdStore>) {
-        let way = Proxy::to(&self.url).await;
-        config.endpoints = vec![way.url.clone()];
+    async fn open_through_proxy(&self, mut config: Config) -> (Proxy, Arc<EtcdStore>) {
+        let proxy = Proxy::to(&self.url).await;
+        config.endpoints = vec![proxy.url.clone()];
         let store = open(config).await.unwrap();
-        (way, store)
+        (proxy, store)
     }
 }
 
-/// Leads as soon as nobody else does.
+/// Acquires leadership as soon as it is vacant.
 pub async fn lead(store: &EtcdStore) -> Leadership {
-    let trying = async {
+    let acquire = async {
         loop {
             store.vacant().await;
             match store.lead().await {
@@ -114,20 +114,20 @@ pub async fn lead(store: &EtcdStore) -> Leadership {
             }
         }
     };
-    within(trying).await
+    with_timeout(acquire).await
 }
 
-pub async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(LIMIT, future)
+pub async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, future)
         .await
         .expect("it takes too long")
 }
 
-/// Waits until something holds.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds().await {
-        assert!(begun.elapsed() < LIMIT, "it never came that {what}");
+/// Polls until `condition` is true.
+pub async fn wait_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let started = Instant::now();
+    while !condition().await {
+        assert!(started.elapsed() < TIMEOUT, "it never came that {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

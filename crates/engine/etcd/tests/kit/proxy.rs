@@ -9,23 +9,23 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 pub const OPEN: u8 = 0;
-/// Nothing goes through, and nobody is told.
-pub const SHUT: u8 = 1;
-/// Requests go through; at the first bytes of an answer the connection ends instead.
-pub const NO_ANSWERS: u8 = 2;
-/// As before, once; then open again.
-pub const ONE_LOST: u8 = 3;
+/// Stalls traffic in both directions without closing connections.
+pub const BLOCKED: u8 = 1;
+/// Forwards requests, but closes the connection when a response arrives.
+pub const DROP_RESPONSES: u8 = 2;
+/// Drops one response by closing its connection, then returns to `OPEN`.
+pub const DROP_ONE_RESPONSE: u8 = 3;
 
-/// Requests go through; answers wait.
-pub const HELD: u8 = 4;
+/// Forwards requests and delays responses.
+pub const HOLD_RESPONSES: u8 = 4;
 
-/// Requests go through; instead of one answer comes that etcd is full. Then open again.
-pub const CALLED_FULL: u8 = 5;
+/// Forwards requests, replaces one response with a quota error, then returns to `OPEN`.
+pub const FAKE_QUOTA_ERROR: u8 = 5;
 
-const FULL: &str = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/json\r\nContent-Length: 55\r\n\r\n\
+const QUOTA_RESPONSE: &str = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/json\r\nContent-Length: 55\r\n\r\n\
     {\"message\":\"etcdserver: mvcc: database space exceeded\"}";
 
-/// The way.
+/// A TCP proxy in front of etcd.
 pub struct Proxy {
     pub url: String,
     mode: Arc<AtomicU8>,
@@ -35,17 +35,17 @@ pub struct Proxy {
 impl Proxy {
     pub async fn to(url: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let here = listener.local_addr().unwrap();
-        let there: SocketAddr = url.split_once("://").unwrap().1.parse().unwrap();
+        let address = listener.local_addr().unwrap();
+        let upstream: SocketAddr = url.split_once("://").unwrap().1.parse().unwrap();
         let mode = Arc::new(AtomicU8::new(OPEN));
-        let switch = Arc::clone(&mode);
+        let shared_mode = Arc::clone(&mode);
         let task = tokio::spawn(async move {
-            while let Ok((near, _)) = listener.accept().await {
-                tokio::spawn(carry(near, there, Arc::clone(&switch)));
+            while let Ok((client, _)) = listener.accept().await {
+                tokio::spawn(forward(client, upstream, Arc::clone(&shared_mode)));
             }
         });
         Self {
-            url: format!("http://{here}"),
+            url: format!("http://{address}"),
             mode,
             task,
         }
@@ -66,35 +66,35 @@ impl Drop for Proxy {
     }
 }
 
-async fn carry(mut near: TcpStream, there: SocketAddr, mode: Arc<AtomicU8>) {
-    let Ok(mut far) = TcpStream::connect(there).await else {
+async fn forward(mut client: TcpStream, upstream: SocketAddr, mode: Arc<AtomicU8>) {
+    let Ok(mut server) = TcpStream::connect(upstream).await else {
         return;
     };
-    let (mut asked, mut said) = (vec![0; 65536], vec![0; 65536]);
+    let (mut request, mut response) = (vec![0; 65536], vec![0; 65536]);
     loop {
         tokio::select! {
-            read = near.read(&mut asked) => {
+            read = client.read(&mut request) => {
                 let Ok(n @ 1..) = read else { return };
-                shut(&mode).await;
-                if far.write_all(&asked[..n]).await.is_err() {
+                wait_while_blocked(&mode).await;
+                if server.write_all(&request[..n]).await.is_err() {
                     return;
                 }
             }
-            read = far.read(&mut said) => {
+            read = server.read(&mut response) => {
                 let Ok(n @ 1..) = read else { return };
-                while matches!(mode.load(Ordering::SeqCst), SHUT | HELD) {
+                while matches!(mode.load(Ordering::SeqCst), BLOCKED | HOLD_RESPONSES) {
                     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
                 }
-                let one = mode.compare_exchange(ONE_LOST, OPEN, Ordering::SeqCst, Ordering::SeqCst);
-                if one.is_ok() || mode.load(Ordering::SeqCst) == NO_ANSWERS {
+                let drop_once = mode.compare_exchange(DROP_ONE_RESPONSE, OPEN, Ordering::SeqCst, Ordering::SeqCst);
+                if drop_once.is_ok() || mode.load(Ordering::SeqCst) == DROP_RESPONSES {
                     return;
                 }
-                let full = mode.compare_exchange(CALLED_FULL, OPEN, Ordering::SeqCst, Ordering::SeqCst);
+                let full = mode.compare_exchange(FAKE_QUOTA_ERROR, OPEN, Ordering::SeqCst, Ordering::SeqCst);
                 if full.is_ok() {
-                    let _told = near.write_all(FULL.as_bytes()).await;
+                    let _ = client.write_all(QUOTA_RESPONSE.as_bytes()).await;
                     return;
                 }
-                if near.write_all(&said[..n]).await.is_err() {
+                if client.write_all(&response[..n]).await.is_err() {
                     return;
                 }
             }
@@ -102,9 +102,9 @@ async fn carry(mut near: TcpStream, there: SocketAddr, mode: Arc<AtomicU8>) {
     }
 }
 
-/// Waits while nothing goes through. What was held is let go then, late.
-async fn shut(mode: &AtomicU8) {
-    while mode.load(Ordering::SeqCst) == SHUT {
+/// Waits while traffic is blocked. The held data is then delivered late.
+async fn wait_while_blocked(mode: &AtomicU8) {
+    while mode.load(Ordering::SeqCst) == BLOCKED {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
 }

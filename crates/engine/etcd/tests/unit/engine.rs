@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prism_etcd::internals::{
     BatchEncoding, Change, ChunkSet, Client, Engine, Entry, FeedMode, HeadOperation, Layout,
-    Mirror, Operations, Position, StagedCommit, before_value, state as load_state,
+    Mirror, Operations, Position, StagedCommit, state as load_state, value_header,
 };
 use prism_etcd::{Config, open};
 use prism_store::{Batch, KeyRange, Revision, Table};
@@ -12,7 +12,7 @@ use prism_types::Fence;
 
 use crate::kit;
 
-/// An engine without its tasks: nothing goes on by itself.
+/// An engine without background tasks.
 async fn engine(config: &Config) -> Arc<Engine> {
     let client = Client::new(config).unwrap();
     let layout = Layout::new(&config.prefix);
@@ -30,18 +30,19 @@ fn batch() -> Batch {
 
 async fn prepared(engine: &Engine, fence: Fence) -> (ChunkSet, Vec<Change>) {
     match engine.prepare(fence, &batch()).await.unwrap() {
-        BatchEncoding::Staged(parts, changes) => (parts, changes),
+        BatchEncoding::Staged(chunks, changes) => (chunks, changes),
         other => panic!("{other:?} is no stage"),
     }
 }
 
-/// The steps of a large commit up to the nth; 0: only its pieces, 1: it is durable, more: some of it is in its keys.
-async fn stopped_after(config: &Config, steps: usize) {
+/// Runs `steps` steps of a large commit. 0 only uploads the chunks, 1 makes the commit durable, and
+/// further steps apply it to its keys.
+async fn interrupt_commit_after(config: &Config, steps: usize) {
     let engine = engine(config).await;
-    let leadership = engine.take().await.unwrap();
-    let held = engine.may_write(leadership.fence).unwrap();
+    let leadership = engine.acquire_leadership().await.unwrap();
+    let held = engine.check_fence(leadership.fence).unwrap();
     assert_eq!(*engine.mode.borrow(), FeedMode::Lead);
-    let (parts, changes) = prepared(&engine, leadership.fence).await;
+    let (chunks, changes) = prepared(&engine, leadership.fence).await;
     if steps == 0 {
         return engine.resign().await;
     }
@@ -49,7 +50,7 @@ async fn stopped_after(config: &Config, steps: usize) {
     head.revision += 1;
     head.what = HeadOperation::Staged;
     let stage = StagedCommit {
-        parts,
+        parts: chunks,
         revision: head.revision,
         done: 0,
     };
@@ -58,7 +59,7 @@ async fn stopped_after(config: &Config, steps: usize) {
         version,
         head,
         batches: vec![batch()],
-        parted: Vec::new(),
+        chunked: Vec::new(),
     };
     engine
         .propose(held, Operations::default(), entry)
@@ -67,13 +68,16 @@ async fn stopped_after(config: &Config, steps: usize) {
     let mut next = Some(stage);
     for _ in 1..steps {
         let stage = next.expect("there are more steps");
-        next = engine.step(held, stage, &changes, &[]).await.unwrap();
+        next = engine
+            .apply_staged_step(held, stage, &changes, &[])
+            .await
+            .unwrap();
     }
     engine.resign().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_step_of_a_large_commit_leaves_what_the_next_leader_goes_on_with() {
+async fn the_next_leader_recovers_a_large_commit_from_every_step() {
     if !kit::has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
@@ -88,9 +92,9 @@ async fn every_step_of_a_large_commit_leaves_what_the_next_leader_goes_on_with()
             .await
             .unwrap();
         before.resign().await;
-        stopped_after(&config, steps).await;
+        interrupt_commit_after(&config, steps).await;
 
-        // Who opens it, who followed, and who leads next see the same: all of it, or nothing.
+        // A new store, a follower and the next leader must all see either the whole commit or none of it.
         let (revision, keys) = if steps == 0 { (1, 1) } else { (2, 3000) };
         let fresh = open(config.clone()).await.unwrap();
         for store in [&before, &fresh] {
@@ -119,13 +123,16 @@ async fn every_step_of_a_large_commit_leaves_what_the_next_leader_goes_on_with()
             keys,
             "{steps} steps"
         );
-        let left = etcd.ctl(&[
+        let leftover_chunks = etcd.ctl(&[
             "get",
             &format!("/{prefix}/parts/"),
             "--prefix",
             "--keys-only",
         ]);
-        assert!(left.trim().is_empty(), "{steps} steps left pieces: {left}");
+        assert!(
+            leftover_chunks.trim().is_empty(),
+            "{steps} steps left pieces: {leftover_chunks}"
+        );
         let after = open(config).await.unwrap();
         let page = prism_store::Store::range(&*after, KeyRange::all(), None, 10_000)
             .await
@@ -135,40 +142,40 @@ async fn every_step_of_a_large_commit_leaves_what_the_next_leader_goes_on_with()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_of_who_does_not_sit_there_any_more_is_refused_by_etcd_itself() {
+async fn etcd_rejects_writes_from_a_deposed_leader() {
     if !kit::has_etcd() {
         prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = kit::Etcd::start(&[]);
-    // Nothing tells this engine that its seat is gone: its tasks do not run.
+    // Without background tasks, this engine does not notice that the leader key was deleted.
     let engine = engine(&etcd.config("p")).await;
-    let leadership = engine.take().await.unwrap();
-    let held = engine.may_write(leadership.fence).unwrap();
+    let leadership = engine.acquire_leadership().await.unwrap();
+    let held = engine.check_fence(leadership.fence).unwrap();
     etcd.ctl(&["del", "/p/leader"]);
-    assert!(engine.may_write(leadership.fence).is_ok());
+    assert!(engine.check_fence(leadership.fence).is_ok());
     let mut operations = Operations::default();
-    operations.put(&engine.layout.key(b"a"), &[&before_value(1), b"x"], 0);
+    operations.put(&engine.layout.key(b"a"), &[&value_header(1), b"x"], 0);
     let (version, mut head) = engine.next_head();
     head.revision += 1;
     let entry = Entry {
         version,
         head,
         batches: vec![Batch::new().put("a", "x")],
-        parted: Vec::new(),
+        chunked: Vec::new(),
     };
     let error = engine.propose(held, operations, entry).await.unwrap_err();
     assert_eq!(error.outcome(), prism_types::Outcome::NotApplied);
-    assert!(engine.may_write(leadership.fence).is_err());
+    assert!(engine.check_fence(leadership.fence).is_err());
     assert!(
         etcd.ctl(&["get", "/p/keys/a", "--keys-only"])
             .trim()
             .is_empty()
     );
-    // Pieces are held to the same.
-    let again = engine.take().await.unwrap();
+    // Chunk uploads are fenced too.
+    let new_term = engine.acquire_leadership().await.unwrap();
     etcd.ctl(&["del", "/p/leader"]);
-    let refused = engine.prepare(again.fence, &batch()).await.unwrap_err();
-    assert_eq!(refused.outcome(), prism_types::Outcome::NotApplied);
+    let upload_error = engine.prepare(new_term.fence, &batch()).await.unwrap_err();
+    assert_eq!(upload_error.outcome(), prism_types::Outcome::NotApplied);
     assert!(
         etcd.ctl(&["get", "/p/parts/", "--prefix", "--keys-only"])
             .trim()

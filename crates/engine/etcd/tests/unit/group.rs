@@ -4,7 +4,7 @@ use prism_etcd::internals::{CommitGroup, KeyContent};
 use prism_store::Batch;
 
 #[test]
-fn a_key_of_several_commits_is_written_once_and_hides_nothing() {
+fn a_repeated_key_is_written_once_and_keeps_its_history() {
     let mut group = CommitGroup::after(10);
     group.add(
         Batch::new().put("a", "1").put("a", "2").put("b", "1"),

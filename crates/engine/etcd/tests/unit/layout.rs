@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prism_etcd::internals::{
     ChunkSet, FORMAT, HeadOperation, HeadRecord, HiddenChange, KeyContent, Layout, WriteId,
-    before_value, parted_value, stored,
+    decode_value, encode_chunked_value, value_header,
 };
 
 #[test]
@@ -29,19 +29,22 @@ fn what_is_written_reads_back() {
     };
     assert_eq!(HeadRecord::decode(&head.encode()), Ok(head));
     assert_eq!(HeadRecord::decode(&[FORMAT + 1, 0]), Err(Ok(FORMAT + 1)));
-    let found = stored(&parted_value(4, &parts).into()).unwrap();
-    assert_eq!((found.revision, found.to), (4, KeyContent::Parts(parts)));
-    let whole = [before_value(6).as_slice(), b"value"].concat();
-    let found = stored(&whole.into()).unwrap();
+    let found = decode_value(&encode_chunked_value(4, &parts).into()).unwrap();
     assert_eq!(
-        (found.revision, found.to),
+        (found.revision, found.content),
+        (4, KeyContent::Parts(parts))
+    );
+    let whole = [value_header(6).as_slice(), b"value"].concat();
+    let found = decode_value(&whole.into()).unwrap();
+    assert_eq!(
+        (found.revision, found.content),
         (6, KeyContent::Value("value".into()))
     );
-    assert!(stored(&Bytes::from_static(b"plain value")).is_err());
+    assert!(decode_value(&Bytes::from_static(b"plain value")).is_err());
     let layout = Layout::new("/p/");
     assert_eq!(
-        layout.id_of(&layout.part(&parts, 1)),
+        layout.chunk_set_id(&layout.chunk_key(&parts, 1)),
         Some(parts.id().as_str())
     );
-    assert_eq!(layout.name_of(&layout.key(b"a/b")), Some(&b"a/b"[..]));
+    assert_eq!(layout.store_key(&layout.key(b"a/b")), Some(&b"a/b"[..]));
 }

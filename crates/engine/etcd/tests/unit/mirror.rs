@@ -3,8 +3,8 @@
 use prism_etcd::internals::{ApplyOutcome, Entry, HeadOperation, HeadRecord, Mirror, Position};
 use prism_store::{Batch, HistoryLimits, Revision, Table};
 
-fn entry(version: i64, revision: u64, what: HeadOperation) -> Entry {
-    let batches = match what {
+fn entry(version: i64, revision: u64, operation: HeadOperation) -> Entry {
+    let batches = match operation {
         HeadOperation::Commits(..) => vec![Batch::new().put("k", version.to_string())],
         _ => Vec::new(),
     };
@@ -13,42 +13,52 @@ fn entry(version: i64, revision: u64, what: HeadOperation) -> Entry {
         head: HeadRecord {
             revision,
             fence: 1,
-            what,
+            what: operation,
             ..HeadRecord::default()
         },
         batches,
-        parted: Vec::new(),
+        chunked: Vec::new(),
     }
 }
 
 #[test]
-fn entries_are_applied_in_order_and_once_and_a_gap_is_seen() {
+fn entries_apply_once_in_order_and_gaps_are_detected() {
     let window = HistoryLimits::default();
     let mirror = Mirror::new(window, Table::new(window), Position::default());
     assert_eq!(
         mirror.apply(5, &entry(1, 0, HeadOperation::Granted)),
-        ApplyOutcome::Yes
+        ApplyOutcome::Applied
     );
     let commits = || HeadOperation::Commits(1, Vec::new());
-    assert_eq!(mirror.apply(7, &entry(2, 1, commits())), ApplyOutcome::Yes);
-    assert_eq!(mirror.apply(7, &entry(2, 1, commits())), ApplyOutcome::Yes);
+    assert_eq!(
+        mirror.apply(7, &entry(2, 1, commits())),
+        ApplyOutcome::Applied
+    );
+    assert_eq!(
+        mirror.apply(7, &entry(2, 1, commits())),
+        ApplyOutcome::Applied
+    );
     assert_eq!(
         mirror.table.status(true).revision,
         Revision(1),
         "applied once"
     );
     assert_eq!(mirror.apply(9, &entry(4, 3, commits())), ApplyOutcome::Gap);
-    assert_eq!((mirror.version(), mirror.etcd()), (2, 7));
-    mirror.current(3, 20);
-    assert_eq!(mirror.etcd(), 7, "it is not current with what it has not");
-    mirror.current(2, 20);
-    assert_eq!(mirror.etcd(), 20);
+    assert_eq!((mirror.version(), mirror.etcd_revision()), (2, 7));
+    mirror.confirm_revision(3, 20);
+    assert_eq!(
+        mirror.etcd_revision(),
+        7,
+        "it is not current with what it has not"
+    );
+    mirror.confirm_revision(2, 20);
+    assert_eq!(mirror.etcd_revision(), 20);
 }
 
 #[test]
-fn an_etcd_that_was_set_back_is_noticed() {
+fn an_etcd_rollback_is_detected() {
     let window = HistoryLimits::default();
-    let at = |version, revision| Position {
+    let position = |version, revision| Position {
         version,
         head: HeadRecord {
             revision,
@@ -56,14 +66,16 @@ fn an_etcd_that_was_set_back_is_noticed() {
         },
         ..Position::default()
     };
-    let mirror = Mirror::new(window, Table::new(window), at(9, 8));
-    let older = mirror.replace(Table::new(window), at(7, 6)).unwrap_err();
-    assert!(older.contains("older backup"), "{older}");
+    let mirror = Mirror::new(window, Table::new(window), position(9, 8));
+    let error = mirror
+        .replace(Table::new(window), position(7, 6))
+        .unwrap_err();
+    assert!(error.contains("older backup"), "{error}");
     assert!(
         mirror
             .replace(Table::new(window), Position::default())
             .is_err()
     );
-    assert!(mirror.replace(Table::new(window), at(11, 10)).is_ok());
+    assert!(mirror.replace(Table::new(window), position(11, 10)).is_ok());
     assert_eq!(mirror.version(), 11);
 }

@@ -12,7 +12,7 @@ use rustix::fs::{AtFlags, CWD, Mode};
 
 use super::{BLOCK_BYTES, copy_sparse};
 use crate::disk::DiskGuard;
-use crate::implied::ID_BITS;
+use crate::implied::ID_MASK;
 use crate::metadata::{copy_attributes, is_opaque, times};
 
 #[derive(Default)]
@@ -85,8 +85,8 @@ impl LayerMerger {
         }
         lchown(
             target,
-            Some(meta.uid() & ID_BITS),
-            Some(meta.gid() & ID_BITS),
+            Some(meta.uid() & ID_MASK),
+            Some(meta.gid() & ID_MASK),
         )?;
         if !meta.is_symlink() {
             fs::set_permissions(target, Permissions::from_mode(meta.mode() & 0o7777))?;

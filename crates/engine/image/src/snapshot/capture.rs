@@ -18,43 +18,43 @@ use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
 
 use super::error::SnapshotError;
-use super::examine::{Records, attributes, extents, is_opaque, join, literal};
+use super::examine::{Records, attributes, extents, is_opaque, join, literal_name_records};
 use super::format::{self, EntryType, TarEntry};
 use super::{ID_OVERFLOW, ID_RANGE};
-use crate::sparse::{Extent, map};
+use crate::sparse::{Extent, encode_map};
 use crate::{
-    ArchiveViolation, Budget, DEPTH_MAX, DIRECTORY_MODE_KEPT, LITERAL_KEY, Limits, NAME_MAX,
+    ArchiveViolation, Budget, DEPTH_MAX, DIRECTORY_MODE_MASK, LITERAL_KEY, Limits, NAME_MAX,
     PATH_MAX, hex, printable,
 };
 
-/// zstd level: the default; higher costs more time than the disk saves.
-const LEVEL: i32 = 3;
-pub(super) const MODE_KEPT: u32 = 0o1777;
+/// zstd's default level. Higher levels cost more time than the saved space is worth.
+const ZSTD_LEVEL: i32 = 3;
+pub(super) const FILE_MODE_MASK: u32 = 0o1777;
 
-/// A snapshot that was taken.
+/// Summary of a completed snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshot {
     /// `sha256:<hex>` of the archive.
     pub digest: String,
     /// Size of the archive.
     pub bytes: u64,
-    /// Entries in it: files, directories, links and whiteouts.
+    /// The number of entries: files, directories, links and whiteouts.
     pub files: u64,
     /// Files that changed while they were read; their content may mix old and new.
     pub changed: u64,
-    /// Files that were gone before they could be read.
+    /// Files that were deleted before they could be read.
     pub vanished: u64,
     /// Sockets, and attributes that an archive cannot hold.
     pub skipped: u64,
 }
 
-/// Writes the upper layer in `upper` to the new archive `out`, atomically.
+/// Atomically writes the upper layer in `upper` to the archive `out`.
 ///
-/// `uid_base` is the first host id of the sandbox's range (as root), or `None` when everything
-/// belongs to this process's user.
+/// `uid_base` is the first host ID of the sandbox's range when running as root, or `None` if this
+/// process's user owns all files.
 ///
 /// # Errors
-/// [`SnapshotError`]; `out` is not there then, or still the old one.
+/// A failure never leaves a partial archive at `out`.
 pub fn snapshot(
     upper: &Path,
     out: &Path,
@@ -68,26 +68,26 @@ pub fn snapshot(
     };
     let number = COUNTER.fetch_add(1, Ordering::Relaxed);
     let temporary = directory.join(format!(".prism-snapshot-{}-{number}", std::process::id()));
-    let refuse = |error: io::Error| SnapshotError::file("cannot write", out, error);
+    let to_error = |error: io::Error| SnapshotError::file("cannot write", out, error);
     let mut options = fs::OpenOptions::new();
     options.write(true).create_new(true);
     let file = point!("snapshot.before_write").and_then(|()| options.open(&temporary));
-    let taken = file.map_err(refuse).and_then(|file| {
-        let taken = capture(upper, out, file, uid_base, limits)?;
+    let result = file.map_err(to_error).and_then(|file| {
+        let result = capture(upper, out, file, uid_base, limits)?;
         point!("snapshot.before_rename")
             .and_then(|()| fs::rename(&temporary, out))
-            .map_err(refuse)?;
+            .map_err(to_error)?;
         File::open(directory)
             .and_then(|opened| opened.sync_all())
             .and_then(|()| point!("snapshot.after"))
-            .map_err(refuse)?;
-        Ok(taken)
+            .map_err(to_error)?;
+        Ok(result)
     });
-    if taken.is_err() {
-        // The error that matters is the first one.
+    if result.is_err() {
+        // Best-effort cleanup; report the original error.
         let _ = fs::remove_file(&temporary);
     }
-    taken
+    result
 }
 
 fn capture(
@@ -97,7 +97,7 @@ fn capture(
     uid_base: Option<u32>,
     limits: Limits,
 ) -> Result<Snapshot, SnapshotError> {
-    let refuse = |error: io::Error| SnapshotError::file("cannot write", out, error);
+    let to_error = |error: io::Error| SnapshotError::file("cannot write", out, error);
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::open(upper, flags, Mode::empty())
         .map_err(|error| SnapshotError::file("cannot open", upper, error))?;
@@ -106,15 +106,15 @@ fn capture(
         hasher: Sha256::new(),
         bytes: 0,
     };
-    let mut to = zstd::stream::write::Encoder::new(metered, LEVEL).map_err(refuse)?;
-    to.include_checksum(true).map_err(refuse)?;
+    let mut encoder = zstd::stream::write::Encoder::new(metered, ZSTD_LEVEL).map_err(to_error)?;
+    encoder.include_checksum(true).map_err(to_error)?;
     let mut capture = Capture {
         upper,
         out,
-        to,
+        encoder,
         uid_base,
         budget: Budget::new(limits),
-        linked: HashMap::new(),
+        hard_links: HashMap::new(),
         files: 0,
         changed: 0,
         vanished: 0,
@@ -123,11 +123,11 @@ fn capture(
     let stat = rustix::fs::fstat(&root)
         .map_err(|error| SnapshotError::file("cannot stat", upper, error))?;
     capture.descend(&root, &stat, &mut Vec::new(), 0)?;
-    format::end(&mut capture.to).map_err(refuse)?;
-    let metered = capture.to.finish().map_err(refuse)?;
+    format::end(&mut capture.encoder).map_err(to_error)?;
+    let metered = capture.encoder.finish().map_err(to_error)?;
     point!("snapshot.before_sync")
         .and_then(|()| metered.inner.sync_all())
-        .map_err(refuse)?;
+        .map_err(to_error)?;
     Ok(Snapshot {
         digest: format!("sha256:{}", hex(&metered.hasher.finalize())),
         bytes: metered.bytes,
@@ -160,11 +160,11 @@ impl Write for DigestWriter {
 struct Capture<'a> {
     upper: &'a Path,
     out: &'a Path,
-    to: zstd::stream::write::Encoder<'static, DigestWriter>,
+    encoder: zstd::stream::write::Encoder<'static, DigestWriter>,
     uid_base: Option<u32>,
     budget: Budget,
-    /// First path of every file with several names.
-    linked: HashMap<(u64, u64), Vec<u8>>,
+    /// The first path seen for each hard-linked file, by device and inode.
+    hard_links: HashMap<(u64, u64), Vec<u8>>,
     files: u64,
     changed: u64,
     vanished: u64,
@@ -172,27 +172,27 @@ struct Capture<'a> {
 }
 
 impl Capture<'_> {
-    /// Does something with a file or directory that is readable to its own user for that long
-    /// (only a process without root's powers ever needs to change the mode for it).
-    fn opened_up<T>(
+    /// Runs `action` while the file or directory is readable by its owner, then restores the mode.
+    /// Root needs no mode change.
+    fn with_read_access<T>(
         &mut self,
         handle: &OwnedFd,
         stat: &Stat,
         path: &mut Vec<u8>,
-        then: impl FnOnce(&mut Self, &mut Vec<u8>) -> Result<T, SnapshotError>,
+        action: impl FnOnce(&mut Self, &mut Vec<u8>) -> Result<T, SnapshotError>,
     ) -> Result<T, SnapshotError> {
         let mode = stat.st_mode & 0o7777;
         let directory = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
         let needed = if directory { 0o500 } else { 0o400 };
         if mode & needed == needed || rustix::process::geteuid().is_root() {
-            return then(self, path);
+            return action(self, path);
         }
         chmod_path_fd(handle, mode | needed)
-            .map_err(|error| self.failed(path, "cannot make it readable", error))?;
-        let done = then(self, path);
+            .map_err(|error| self.entry_error(path, "cannot make it readable", error))?;
+        let result = action(self, path);
         chmod_path_fd(handle, mode)
-            .map_err(|error| self.failed(path, "cannot restore its mode", error))?;
-        done
+            .map_err(|error| self.entry_error(path, "cannot restore its mode", error))?;
+        result
     }
 
     fn descend(
@@ -202,7 +202,7 @@ impl Capture<'_> {
         path: &mut Vec<u8>,
         depth: usize,
     ) -> Result<(), SnapshotError> {
-        self.opened_up(handle, stat, path, |this, path| {
+        self.with_read_access(handle, stat, path, |this, path| {
             let opened = this.open(handle, path, OFlags::DIRECTORY)?;
             this.directory(&opened.into(), stat, path, depth)
         })
@@ -216,25 +216,25 @@ impl Capture<'_> {
         depth: usize,
     ) -> Result<(), SnapshotError> {
         let records = self.records(path, directory, &["trusted.overlay.redirect"])?;
-        let named = if path.is_empty() {
+        let entry_path = if path.is_empty() {
             b"./".to_vec()
         } else {
             [path, b"/".as_slice()].concat()
         };
-        self.write(EntryType::Directory, &named, b"", stat, 0, records)?;
+        self.write(EntryType::Directory, &entry_path, b"", stat, 0, records)?;
         if is_opaque(directory) {
             let marker = join(path, b".wh..wh..opq");
-            let records = literal(path, b"mark");
-            self.mark(&marker, records)?;
+            let records = literal_name_records(path, b"mark");
+            self.write_marker(&marker, records)?;
         }
         for name in self.names(directory, path)? {
             let length = path.len();
             *path = join(path, &name);
             if path.len() > PATH_MAX {
-                return Err(self.refused(path, ArchiveViolation::PathTooLong));
+                return Err(self.archive_error(path, ArchiveViolation::PathTooLong));
             }
             if depth >= DEPTH_MAX {
-                return Err(self.refused(path, ArchiveViolation::TooDeep { max: DEPTH_MAX }));
+                return Err(self.archive_error(path, ArchiveViolation::TooDeep { max: DEPTH_MAX }));
             }
             self.entry(directory, &name, path, depth)?;
             path.truncate(length);
@@ -243,20 +243,20 @@ impl Capture<'_> {
     }
 
     fn names(&self, directory: &OwnedFd, path: &[u8]) -> Result<Vec<Vec<u8>>, SnapshotError> {
-        let refuse = |error: Errno| self.failed(path, "cannot list it", error);
+        let to_error = |error: Errno| self.entry_error(path, "cannot list it", error);
         let mut names = Vec::new();
-        let mut entries = Dir::read_from(directory).map_err(refuse)?;
+        let mut entries = Dir::read_from(directory).map_err(to_error)?;
         while let Some(entry) = entries.read() {
-            let name = entry.map_err(refuse)?.file_name().to_bytes().to_vec();
+            let name = entry.map_err(to_error)?.file_name().to_bytes().to_vec();
             if name != b"." && name != b".." {
                 names.push(name);
             }
             if names.len() as u64 > self.budget.limits.entries_max {
                 let max = self.budget.limits.entries_max;
-                return Err(self.refused(path, ArchiveViolation::TooManyEntries { max }));
+                return Err(self.archive_error(path, ArchiveViolation::TooManyEntries { max }));
             }
         }
-        // In order, so that the same tree gives the same archive.
+        // Sort, so that the same tree always produces the same archive.
         names.sort_unstable();
         Ok(names)
     }
@@ -275,10 +275,10 @@ impl Capture<'_> {
                 self.vanished += 1;
                 return Ok(());
             }
-            Err(error) => return Err(self.failed(path, "cannot open it", error)),
+            Err(error) => return Err(self.entry_error(path, "cannot open it", error)),
         };
         let stat = rustix::fs::fstat(&handle)
-            .map_err(|error| self.failed(path, "cannot stat it", error))?;
+            .map_err(|error| self.entry_error(path, "cannot stat it", error))?;
         let kind = FileType::from_raw_mode(stat.st_mode);
         if kind == FileType::Directory {
             return self.descend(&handle, &stat, path, depth + 1);
@@ -288,20 +288,20 @@ impl Capture<'_> {
         }
         if stat.st_nlink > 1 {
             let key = (stat.st_dev, stat.st_ino);
-            if let Some(first) = self.linked.get(&key).cloned() {
-                let records = literal(path, b"file");
+            if let Some(first) = self.hard_links.get(&key).cloned() {
+                let records = literal_name_records(path, b"file");
                 return self.write(EntryType::HardLink, path, &first, &stat, 0, records);
             }
-            self.linked.insert(key, path.clone());
+            self.hard_links.insert(key, path.clone());
         }
         match kind {
-            FileType::RegularFile => self.opened_up(&handle, &stat, path, |this, path| {
-                this.regular(&handle, &stat, path)
+            FileType::RegularFile => self.with_read_access(&handle, &stat, path, |this, path| {
+                this.write_regular_file(&handle, &stat, path)
             }),
             FileType::Symlink => {
                 let target = rustix::fs::readlinkat(&handle, "", Vec::new())
-                    .map_err(|error| self.failed(path, "cannot read the link", error))?;
-                let records = literal(path, b"file");
+                    .map_err(|error| self.entry_error(path, "cannot read the link", error))?;
+                let records = literal_name_records(path, b"file");
                 self.write(
                     EntryType::Symlink,
                     path,
@@ -311,9 +311,14 @@ impl Capture<'_> {
                     records,
                 )
             }
-            FileType::Fifo => {
-                self.write(EntryType::Fifo, path, b"", &stat, 0, literal(path, b"file"))
-            }
+            FileType::Fifo => self.write(
+                EntryType::Fifo,
+                path,
+                b"",
+                &stat,
+                0,
+                literal_name_records(path, b"file"),
+            ),
             _ => {
                 self.skipped += 1;
                 Ok(())
@@ -322,18 +327,18 @@ impl Capture<'_> {
     }
 
     fn whiteout(&mut self, name: &[u8], path: &[u8]) -> Result<(), SnapshotError> {
-        // A name too long for the prefix cannot be marked the OCI way either.
+        // OCI whiteouts cannot express a name that starts with `.wh.` or is too long to take that prefix.
         if name.starts_with(b".wh.") || name.len() > NAME_MAX - 4 {
             let records = vec![(LITERAL_KEY.to_owned(), b"whiteout".to_vec())];
-            return self.mark(path, records);
+            return self.write_marker(path, records);
         }
         let parent = &path[..path.len() - name.len()];
         let marker = [parent, b".wh.", name].concat();
-        self.mark(&marker, literal(parent, b"mark"))
+        self.write_marker(&marker, literal_name_records(parent, b"mark"))
     }
 
-    /// An entry that says something about other entries; it has no owner or time of its own.
-    fn mark(&mut self, path: &[u8], records: Records) -> Result<(), SnapshotError> {
+    /// Writes a whiteout or opaque marker, which has no owner or timestamp.
+    fn write_marker(&mut self, path: &[u8], records: Records) -> Result<(), SnapshotError> {
         self.put(TarEntry {
             entry_type: EntryType::File,
             path,
@@ -347,19 +352,24 @@ impl Capture<'_> {
         })
     }
 
-    fn regular(&mut self, handle: &OwnedFd, stat: &Stat, path: &[u8]) -> Result<(), SnapshotError> {
+    fn write_regular_file(
+        &mut self,
+        handle: &OwnedFd,
+        stat: &Stat,
+        path: &[u8],
+    ) -> Result<(), SnapshotError> {
         let file = self.open(handle, path, OFlags::NONBLOCK)?;
-        let before =
-            rustix::fs::fstat(&file).map_err(|error| self.failed(path, "cannot stat it", error))?;
+        let before = rustix::fs::fstat(&file)
+            .map_err(|error| self.entry_error(path, "cannot stat it", error))?;
         let size = u64::try_from(before.st_size).unwrap_or_default();
         let mut records = self.records(path, &file, &["trusted.overlay.metacopy"])?;
         let extents = extents(&file, size)
-            .map_err(|error| self.failed(path, "cannot find its holes", error))?;
-        let stored: u64 = extents.iter().map(|extent| extent.size).sum();
-        if stored == size {
+            .map_err(|error| self.entry_error(path, "cannot find its holes", error))?;
+        let data_bytes: u64 = extents.iter().map(|extent| extent.size).sum();
+        if data_bytes == size {
             self.write(EntryType::File, path, b"", stat, size, records)?;
         } else {
-            let map = map(&extents);
+            let map = encode_map(&extents);
             records.push(("GNU.sparse.major".to_owned(), b"1".to_vec()));
             records.push(("GNU.sparse.minor".to_owned(), b"0".to_vec()));
             records.push(("GNU.sparse.name".to_owned(), path.to_vec()));
@@ -367,19 +377,19 @@ impl Capture<'_> {
                 "GNU.sparse.realsize".to_owned(),
                 size.to_string().into_bytes(),
             ));
-            let total = stored + map.len() as u64;
+            let total = data_bytes + map.len() as u64;
             self.write(EntryType::File, path, b"", stat, total, records)?;
-            self.to
+            self.encoder
                 .write_all(&map)
-                .map_err(|error| self.unwritten(error))?;
+                .map_err(|error| self.write_error(error))?;
         }
-        let mut whole = true;
+        let mut is_complete = true;
         for extent in &extents {
-            whole &= self.content(&file, *extent, path)?;
+            is_complete &= self.copy_extent(&file, *extent, path)?;
         }
-        format::padding(&mut self.to, stored).map_err(|error| self.unwritten(error))?;
-        let after =
-            rustix::fs::fstat(&file).map_err(|error| self.failed(path, "cannot stat it", error))?;
+        format::padding(&mut self.encoder, data_bytes).map_err(|error| self.write_error(error))?;
+        let after = rustix::fs::fstat(&file)
+            .map_err(|error| self.entry_error(path, "cannot stat it", error))?;
         let version = |stat: &Stat| {
             (
                 stat.st_size,
@@ -389,45 +399,50 @@ impl Capture<'_> {
                 stat.st_ctime_nsec,
             )
         };
-        if !whole || version(&after) != version(&before) {
+        if !is_complete || version(&after) != version(&before) {
             self.changed += 1;
         }
         Ok(())
     }
 
-    /// Copies one extent; zeros stand in for what was cut off meanwhile.
-    fn content(&mut self, file: &File, extent: Extent, path: &[u8]) -> Result<bool, SnapshotError> {
+    /// Copies one extent. If the file was truncated meanwhile, pads with zeros and returns `false`.
+    fn copy_extent(
+        &mut self,
+        file: &File,
+        extent: Extent,
+        path: &[u8],
+    ) -> Result<bool, SnapshotError> {
         let mut buffer = vec![0; 128 << 10];
         let (mut at, end) = (extent.offset, extent.offset + extent.size);
-        let mut whole = true;
+        let mut is_complete = true;
         while at < end {
             let wanted =
                 usize::try_from(end - at).map_or(buffer.len(), |left| left.min(buffer.len()));
-            let read = if whole {
+            let read = if is_complete {
                 match file.read_at(&mut buffer[..wanted], at) {
                     Ok(read) => read,
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                    Err(error) => return Err(self.failed(path, "cannot read it", error)),
+                    Err(error) => return Err(self.entry_error(path, "cannot read it", error)),
                 }
             } else {
                 wanted
             };
             if read == 0 {
-                whole = false;
+                is_complete = false;
                 buffer.fill(0);
                 continue;
             }
-            self.to
+            self.encoder
                 .write_all(&buffer[..read])
-                .map_err(|error| self.unwritten(error))?;
+                .map_err(|error| self.write_error(error))?;
             at += read as u64;
         }
-        Ok(whole)
+        Ok(is_complete)
     }
 
     fn open(&self, handle: &OwnedFd, path: &[u8], flags: OFlags) -> Result<File, SnapshotError> {
         reopen(handle, OFlags::RDONLY | flags)
-            .map_err(|error| self.failed(path, "cannot open it", error))
+            .map_err(|error| self.entry_error(path, "cannot open it", error))
     }
 
     /// PAX records for attributes, after making sure that none of `forbidden` is set.
@@ -440,17 +455,17 @@ impl Capture<'_> {
         for attribute in forbidden {
             if rustix::fs::fgetxattr(file.as_fd(), *attribute, &mut [0_u8; 0]).is_ok() {
                 let (upper, entry) = (self.upper.to_owned(), printable(path));
-                return Err(SnapshotError::Refers {
+                return Err(SnapshotError::LowerLayerReference {
                     upper,
                     entry,
                     attribute,
                 });
             }
         }
-        let mut records = literal(path, b"file");
-        let (attributes, unfit) = attributes(file)
-            .map_err(|error| self.failed(path, "cannot read its attributes", error))?;
-        self.skipped += unfit;
+        let mut records = literal_name_records(path, b"file");
+        let (attributes, unsupported) = attributes(file)
+            .map_err(|error| self.entry_error(path, "cannot read its attributes", error))?;
+        self.skipped += unsupported;
         records.extend(attributes);
         Ok(records)
     }
@@ -468,10 +483,10 @@ impl Capture<'_> {
             stat.st_mtime,
             u32::try_from(stat.st_mtime_nsec).unwrap_or_default(),
         );
-        let (uid, gid) = (self.stored(stat.st_uid), self.stored(stat.st_gid));
+        let (uid, gid) = (self.sandbox_id(stat.st_uid), self.sandbox_id(stat.st_gid));
         let mode = match FileType::from_raw_mode(stat.st_mode) {
-            FileType::Directory => stat.st_mode & DIRECTORY_MODE_KEPT,
-            _ => stat.st_mode & MODE_KEPT,
+            FileType::Directory => stat.st_mode & DIRECTORY_MODE_MASK,
+            _ => stat.st_mode & FILE_MODE_MASK,
         };
         self.put(TarEntry {
             entry_type,
@@ -489,13 +504,13 @@ impl Capture<'_> {
     fn put(&mut self, entry: TarEntry<'_>) -> Result<(), SnapshotError> {
         self.budget
             .charge(entry.size)
-            .map_err(|why| self.refused(entry.path, why))?;
+            .map_err(|why| self.archive_error(entry.path, why))?;
         self.files += 1;
-        format::header(&mut self.to, &entry).map_err(|error| self.unwritten(error))
+        format::header(&mut self.encoder, &entry).map_err(|error| self.write_error(error))
     }
 
-    /// The id as the sandbox sees it.
-    fn stored(&self, id: u32) -> u32 {
+    /// Maps a host ID to the ID inside the sandbox.
+    fn sandbox_id(&self, id: u32) -> u32 {
         match self.uid_base {
             None => 0,
             Some(base) => match id.checked_sub(base) {
@@ -505,7 +520,7 @@ impl Capture<'_> {
         }
     }
 
-    fn failed(
+    fn entry_error(
         &self,
         path: &[u8],
         action: &'static str,
@@ -520,14 +535,14 @@ impl Capture<'_> {
         }
     }
 
-    fn refused(&self, path: &[u8], why: ArchiveViolation) -> SnapshotError {
+    fn archive_error(&self, path: &[u8], why: ArchiveViolation) -> SnapshotError {
         SnapshotError::Archive {
             file: PathBuf::from(self.out),
-            error: why.at(path),
+            error: why.at_entry(path),
         }
     }
 
-    fn unwritten(&self, error: io::Error) -> SnapshotError {
+    fn write_error(&self, error: io::Error) -> SnapshotError {
         SnapshotError::file("cannot write", self.out, error)
     }
 }

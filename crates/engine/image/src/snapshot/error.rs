@@ -5,57 +5,57 @@ use std::path::{Path, PathBuf};
 
 use crate::ArchiveError;
 
-/// A failed snapshot or restore; neither leaves anything half-made behind.
+/// A failed snapshot or restore. Neither leaves partial output behind.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// A file of the upper layer cannot be read or described.
+    /// The content or metadata of a file in the upper layer cannot be read.
     #[error("snapshot of {upper}: \"{entry}\": {action}: {error}; nothing was written")]
     Entry {
         /// The upper directory.
         upper: PathBuf,
         /// The file, escaped.
         entry: String,
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// What the system said.
+        /// The system error.
         error: io::Error,
     },
-    /// The content breaks a limit, or the archive is refused.
+    /// The content exceeds a limit, or the archive is invalid.
     #[error("snapshot {file}: {error}; nothing was kept")]
     Archive {
         /// The archive.
         file: PathBuf,
-        /// Where and why.
+        /// The offending entry and the reason.
         error: ArchiveError,
     },
-    /// The overlay keeps parts of the upper layer elsewhere.
+    /// An entry depends on data in a lower layer, through an overlayfs redirect or metacopy.
     #[error(
         "snapshot of {upper}: \"{entry}\" refers to a lower layer ({attribute}); \
          mount the overlay with redirect_dir=off,metacopy=off"
     )]
-    Refers {
+    LowerLayerReference {
         /// The upper directory.
         upper: PathBuf,
         /// The file, escaped.
         entry: String,
-        /// The overlay's attribute that says so.
+        /// The overlayfs attribute that was found.
         attribute: &'static str,
     },
-    /// The directory to restore into holds something.
+    /// The target directory is not empty.
     #[error("cannot restore into {0}: it is not an empty directory; it was left as it is")]
     NotEmpty(PathBuf),
-    /// The id range would not fit.
+    /// The ID range from this base overflows 32 bits.
     #[error("the id range from {0} does not fit below 2^32")]
-    Base(u32),
-    /// The archive or a directory around it cannot be read or written.
+    IdRangeOverflow(u32),
+    /// The archive or a working directory cannot be read or written.
     #[error("snapshot: {action} {path}: {error}")]
     File {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// To which file.
+        /// The affected path.
         path: PathBuf,
-        /// What the system said.
+        /// The system error.
         error: io::Error,
     },
 }

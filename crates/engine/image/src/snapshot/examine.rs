@@ -9,16 +9,16 @@ use rustix::io::Errno;
 use crate::sparse::{EXTENTS_MAX, Extent};
 use crate::{LITERAL_KEY, XATTR_PREFIX};
 
-/// Attributes of one file that still fit into one extended header.
+/// Limits that keep a file's attributes within one extended header.
 const ATTRIBUTES_MAX: usize = 256;
 const ATTRIBUTE_BYTES_MAX: usize = 960 << 10;
 
-/// A name that would be read as a whiteout is marked as an ordinary one.
-pub(super) fn literal(path: &[u8], value: &[u8]) -> Vec<(String, Vec<u8>)> {
-    let unusual = path
+/// Returns a PAX record that disambiguates `path` if any component looks like a whiteout.
+pub(super) fn literal_name_records(path: &[u8], value: &[u8]) -> Vec<(String, Vec<u8>)> {
+    let looks_like_whiteout = path
         .split(|byte| *byte == b'/')
         .any(|part| part.starts_with(b".wh."));
-    if unusual {
+    if looks_like_whiteout {
         vec![(LITERAL_KEY.to_owned(), value.to_vec())]
     } else {
         Vec::new()
@@ -39,7 +39,7 @@ pub(super) fn is_opaque(directory: &OwnedFd) -> bool {
         rustix::fs::fgetxattr(directory, name, &mut value)
             .is_ok_and(|length| value.get(..length) == Some(b"y".as_slice()))
     };
-    // Root's overlay copies the `user` marker up from a lower layer like any other attribute.
+    // An overlay mounted by root copies the `user` marker up from a lower layer like any other attribute.
     let is_copied_up =
         || rustix::fs::fgetxattr(directory, "trusted.overlay.origin", &mut [0_u8; 0]).is_ok();
     is_set("trusted.overlay.opaque") || is_set("user.overlay.opaque") && !is_copied_up()
@@ -59,7 +59,7 @@ pub(super) fn attributes(file: impl AsFd) -> Result<(Records, u64), Errno> {
     };
     names.truncate(length);
     let mut records = Vec::new();
-    let (mut bytes, mut unfit) = (0, 0);
+    let (mut bytes, mut unsupported) = (0, 0);
     for name in names.split(|byte| *byte == 0) {
         if !name.starts_with(b"user.") || name.starts_with(b"user.overlay.") {
             continue;
@@ -68,7 +68,7 @@ pub(super) fn attributes(file: impl AsFd) -> Result<(Records, u64), Errno> {
             .ok()
             .filter(|text| !text.contains('='));
         let Some(text) = text else {
-            unfit += 1;
+            unsupported += 1;
             continue;
         };
         let mut value = vec![0; 64 << 10];
@@ -80,23 +80,24 @@ pub(super) fn attributes(file: impl AsFd) -> Result<(Records, u64), Errno> {
         value.truncate(length);
         bytes += text.len() + length + 64;
         if records.len() >= ATTRIBUTES_MAX || bytes > ATTRIBUTE_BYTES_MAX {
-            unfit += 1;
+            unsupported += 1;
             continue;
         }
         records.push((format!("{XATTR_PREFIX}{text}"), value));
     }
-    Ok((records, unfit))
+    Ok((records, unsupported))
 }
 
-/// Where the content is. Beyond the most extents, or without support for holes, all of the rest.
+/// Finds the data extents of a file. After `EXTENTS_MAX` extents, or if the file system cannot
+/// report holes, the remainder is one extent.
 pub(super) fn extents(file: &File, size: u64) -> Result<Vec<Extent>, Errno> {
     let mut extents = Vec::new();
-    let mut at = 0;
-    while at < size {
-        let start = match rustix::fs::seek(file, SeekFrom::Data(at)) {
+    let mut offset = 0;
+    while offset < size {
+        let start = match rustix::fs::seek(file, SeekFrom::Data(offset)) {
             Ok(start) => start.min(size),
             Err(Errno::NXIO) => break,
-            Err(Errno::INVAL | Errno::OPNOTSUPP) => at,
+            Err(Errno::INVAL | Errno::OPNOTSUPP) => offset,
             Err(error) => return Err(error),
         };
         let end = match rustix::fs::seek(file, SeekFrom::Hole(start)) {
@@ -110,7 +111,7 @@ pub(super) fn extents(file: &File, size: u64) -> Result<Vec<Extent>, Errno> {
                 size: end - start,
             });
         }
-        at = end.max(at + 1);
+        offset = end.max(offset + 1);
     }
     Ok(extents)
 }

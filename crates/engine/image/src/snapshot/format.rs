@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 const BLOCK: usize = 512;
 
-/// What an entry is, with the letter tar has for it.
+/// The type of a tar entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EntryType {
     File,
@@ -15,7 +15,7 @@ pub(super) enum EntryType {
 }
 
 impl EntryType {
-    fn letter(self) -> u8 {
+    fn type_flag(self) -> u8 {
         match self {
             Self::File => b'0',
             Self::HardLink => b'1',
@@ -43,15 +43,15 @@ pub(super) struct TarEntry<'a> {
 }
 
 /// Writes the header blocks of `entry`; its content and [`padding`] follow.
-pub(super) fn header(to: &mut impl Write, entry: &TarEntry<'_>) -> io::Result<()> {
+pub(super) fn header(writer: &mut impl Write, entry: &TarEntry<'_>) -> io::Result<()> {
     let mut records = Vec::new();
     let (seconds, nanos) = entry.mtime;
     record(&mut records, "mtime", time(seconds, nanos).as_bytes());
-    let named_otherwise = entry
+    let has_sparse_name = entry
         .records
         .iter()
         .any(|(key, _)| key == "GNU.sparse.name");
-    if entry.path.len() > 100 && !named_otherwise {
+    if entry.path.len() > 100 && !has_sparse_name {
         record(&mut records, "path", entry.path);
     }
     if entry.link.len() > 100 {
@@ -72,31 +72,31 @@ pub(super) fn header(to: &mut impl Write, entry: &TarEntry<'_>) -> io::Result<()
         0,
         records.len() as u64,
     );
-    to.write_all(&pax)?;
-    to.write_all(&records)?;
-    padding(to, records.len() as u64)?;
+    writer.write_all(&pax)?;
+    writer.write_all(&records)?;
+    padding(writer, records.len() as u64)?;
     let size = if entry.size >> 33 == 0 { entry.size } else { 0 };
     let seconds = u64::try_from(seconds).unwrap_or_default();
     let owner = (entry.uid, entry.gid);
-    let kind = entry.entry_type.letter();
-    to.write_all(&block(
+    let kind = entry.entry_type.type_flag();
+    writer.write_all(&block(
         kind, entry.path, entry.link, entry.mode, owner, seconds, size,
     ))
 }
 
-/// Fills up the last block of `size` bytes of content.
-pub(super) fn padding(to: &mut impl Write, size: u64) -> io::Result<()> {
-    let over = usize::try_from(size % BLOCK as u64).unwrap_or_default();
-    if over == 0 {
+/// Pads `size` bytes of content to a block boundary.
+pub(super) fn padding(writer: &mut impl Write, size: u64) -> io::Result<()> {
+    let remainder = usize::try_from(size % BLOCK as u64).unwrap_or_default();
+    if remainder == 0 {
         Ok(())
     } else {
-        to.write_all(&[0; BLOCK][over..])
+        writer.write_all(&[0; BLOCK][remainder..])
     }
 }
 
 /// The two blocks of zeros that end an archive.
-pub(super) fn end(to: &mut impl Write) -> io::Result<()> {
-    to.write_all(&[0; 2 * BLOCK])
+pub(super) fn end(writer: &mut impl Write) -> io::Result<()> {
+    writer.write_all(&[0; 2 * BLOCK])
 }
 
 fn block(

@@ -18,7 +18,7 @@ pub use layers::{copy_layer, copy_up, flatten_layers};
 pub use restore::{RestoredSnapshot, restore};
 pub use version::layer_version;
 
-/// Ids that one sandbox owns, starting at its base.
+/// The number of user and group IDs in a sandbox's range.
 const ID_RANGE: u32 = 65_536;
-/// Stored for an owner outside the range: what the sandbox itself saw (`nobody`).
+/// The ID stored for an owner outside the range. The sandbox sees such owners as `nobody` too.
 const ID_OVERFLOW: u32 = 65_534;

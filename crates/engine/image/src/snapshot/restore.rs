@@ -11,24 +11,24 @@ use prism_sys::beneath::remove_tree;
 
 use super::ID_RANGE;
 use super::error::SnapshotError;
-use crate::{Budget, Limits, OwnerMapping, UnpackRules, Unpacker, plain};
+use crate::{Budget, Limits, OwnerMapping, UnpackRules, Unpacker, decompress};
 
 /// A restored snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoredSnapshot {
-    /// `sha256:<hex>` of the archive as it was read; compare it with the one at the snapshot.
+    /// `sha256:<hex>` of the archive that was read. Callers should compare it with the digest recorded at capture.
     pub digest: String,
     /// Entries unpacked.
     pub files: u64,
 }
 
-/// Unpacks `archive` as the upper layer `upper`, which must be missing or empty.
+/// Atomically unpacks `archive` as the upper layer `upper`, which must be missing or empty.
 ///
-/// Owners are moved into the range that starts at `uid_base`; without one (or without root) all
-/// belongs to this process's user. The upper layer appears whole or not at all.
+/// Owners are shifted into the range that starts at `uid_base`. Without a base or without root,
+/// this process's user owns all files.
 ///
 /// # Errors
-/// [`SnapshotError`], with the entry and the reason when the archive is refused.
+/// If the archive is rejected, the error names the entry and the reason.
 pub fn restore(
     archive: &Path,
     upper: &Path,
@@ -38,7 +38,7 @@ pub fn restore(
     static COUNTER: AtomicU64 = AtomicU64::new(0);
     let owners = match uid_base {
         Some(base) if base.checked_add(ID_RANGE).is_none() => {
-            return Err(SnapshotError::Base(base));
+            return Err(SnapshotError::IdRangeOverflow(base));
         }
         Some(base) if rustix::process::geteuid().is_root() => OwnerMapping::Offset(base),
         _ => OwnerMapping::Caller,
@@ -60,8 +60,8 @@ pub fn restore(
     let number = COUNTER.fetch_add(1, Ordering::Relaxed);
     let name = format!(".prism-restore-{}-{number}", std::process::id());
     let work = parent.join(&name);
-    let made = point!("restore.before_unpack").and_then(|()| fs::create_dir(&work));
-    made.map_err(|error| SnapshotError::file("cannot create", &work, error))?;
+    let created = point!("restore.before_unpack").and_then(|()| fs::create_dir(&work));
+    created.map_err(|error| SnapshotError::file("cannot create", &work, error))?;
     let restored = unpack(archive, &work, owners, limits).and_then(|restored| {
         point!("restore.before_rename")
             .and_then(|()| fs::rename(&work, upper))
@@ -72,7 +72,7 @@ pub fn restore(
     if restored.is_err()
         && let Ok(opened) = File::open(parent)
     {
-        // The error that matters is the first one.
+        // Best-effort cleanup; report the original error.
         let _ = remove_tree(&opened, name.as_ref());
     }
     restored
@@ -84,26 +84,27 @@ fn unpack(
     owners: OwnerMapping,
     limits: Limits,
 ) -> Result<RestoredSnapshot, SnapshotError> {
-    let refuse = |error| SnapshotError::Archive {
+    let archive_error = |error| SnapshotError::Archive {
         file: PathBuf::from(archive),
         error,
     };
-    let failed = |error: io::Error| SnapshotError::file("cannot read", archive, error);
-    let file = File::open(archive).map_err(failed)?;
-    if !file.metadata().map_err(failed)?.is_file() {
-        return Err(failed(io::ErrorKind::InvalidInput.into()));
+    let read_error = |error: io::Error| SnapshotError::file("cannot read", archive, error);
+    let file = File::open(archive).map_err(read_error)?;
+    if !file.metadata().map_err(read_error)?.is_file() {
+        return Err(read_error(io::ErrorKind::InvalidInput.into()));
     }
     let root = File::open(work).map_err(|error| SnapshotError::file("cannot open", work, error))?;
     let mut budget = Budget::new(limits);
     let stream_max = budget.stream_max();
-    let stream = plain(file, limits, stream_max).map_err(|why| refuse(why.whole()))?;
+    let stream =
+        decompress(file, limits, stream_max).map_err(|why| archive_error(why.in_archive()))?;
     let rules = UnpackRules {
         owners,
         snapshot: true,
     };
     Unpacker::new(OwnedFd::from(root), rules, &mut budget)
         .run(BufReader::with_capacity(64 << 10, stream.reader))
-        .map_err(refuse)?;
+        .map_err(archive_error)?;
     let digest = format!("sha256:{}", stream.stored.hex());
     Ok(RestoredSnapshot {
         digest,

@@ -11,9 +11,9 @@ use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, Stat};
 
 use super::stack::{StackEntry, open_directory};
 use crate::ext4::copy_sparse;
-use crate::implied::ID_BITS;
+use crate::implied::ID_MASK;
 use crate::metadata::{copy_attributes, ids, times};
-use crate::{Budget, DIRECTORY_MODE_KEPT, Limits};
+use crate::{Budget, DIRECTORY_MODE_MASK, Limits};
 
 /// Paths are relative to the target. Callers create each parent first, so none is a link.
 pub(super) struct LayerWriter {
@@ -28,7 +28,7 @@ pub(super) struct LayerWriter {
 impl LayerWriter {
     pub(super) fn open(target: &Path, bytes_max: u64) -> io::Result<Self> {
         let root = OwnedFd::from(File::open(target)?);
-        let uid_base = fs::fstat(&root)?.st_uid & !ID_BITS;
+        let uid_base = fs::fstat(&root)?.st_uid & !ID_MASK;
         let limits = Limits {
             bytes_max,
             entries_max: 1 << 20,
@@ -104,8 +104,8 @@ impl LayerWriter {
         if let Some(base) = self.uid_base {
             let (uid, gid) = ids(
                 base,
-                (stat.st_uid & ID_BITS).into(),
-                (stat.st_gid & ID_BITS).into(),
+                (stat.st_uid & ID_MASK).into(),
+                (stat.st_gid & ID_MASK).into(),
             );
             fs::chownat(
                 &self.root,
@@ -127,8 +127,8 @@ impl LayerWriter {
         )?;
         let kept = match FileType::from_raw_mode(stat.st_mode) {
             FileType::Symlink => return Ok(()),
-            FileType::Directory => DIRECTORY_MODE_KEPT,
-            _ => super::capture::MODE_KEPT,
+            FileType::Directory => DIRECTORY_MODE_MASK,
+            _ => super::capture::FILE_MODE_MASK,
         };
         Ok(fs::chmodat(
             &self.root,

@@ -7,14 +7,14 @@ use prism_image::{ImageError, ImageStore};
 use serde_json::json;
 
 use super::kit::{self, Layout, Tar, docker_save, gzip, sha};
-use super::{good_layer, refused};
+use super::{assert_rejected, good_layer};
 
 /// Links and pipes in a layout directory are not followed and do not block.
 #[test]
-fn tricks_in_a_layout_directory_are_refused() {
+fn links_and_special_files_in_a_layout_are_rejected() {
     use std::os::unix::fs::symlink;
-    type Trick = fn(&Path);
-    let cases: Vec<(&str, Trick, &str)> = vec![
+    type Mutation = fn(&Path);
+    let cases: Vec<(&str, Mutation, &str)> = vec![
         (
             "index is a link",
             |dir| {
@@ -61,19 +61,19 @@ fn tricks_in_a_layout_directory_are_refused() {
             "not a regular file",
         ),
     ];
-    for (case, trick, expected) in cases {
+    for (case, mutate, expected) in cases {
         let dir = kit::scratch();
         Layout::of(&[good_layer()], Some("x:1")).write(dir.path());
-        trick(dir.path());
-        refused(case, dir.path(), None, expected);
+        mutate(dir.path());
+        assert_rejected(case, dir.path(), None, expected);
     }
-    refused(
+    assert_rejected(
         "no such file",
         Path::new("/nonexistent/image"),
         None,
         "cannot open",
     );
-    refused(
+    assert_rejected(
         "a device",
         Path::new("/dev/zero"),
         None,
@@ -203,7 +203,7 @@ fn hostile_archives_are_refused() {
         let dir = kit::scratch();
         let path = dir.path().join("image.tar");
         fs::write(&path, bytes).unwrap();
-        refused(case, &path, None, expected);
+        assert_rejected(case, &path, None, expected);
     }
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::kit::{self, Layout, named, sha};
-use super::{good_layer, refused};
+use super::{assert_rejected, good_layer};
 
 type DocumentCase = (&'static str, fn(&mut Layout), &'static str);
 
@@ -310,7 +310,7 @@ fn configurations() -> Vec<DocumentCase> {
     ]
 }
 
-/// Layouts that are wrong in their documents. Each change starts from a good one.
+/// Each case corrupts one document of a valid layout.
 #[test]
 fn hostile_documents_are_refused() {
     let cases: Vec<DocumentCase> = [indexes(), descriptors(), configurations()].concat();
@@ -319,11 +319,11 @@ fn hostile_documents_are_refused() {
         change(&mut layout);
         let dir = kit::scratch();
         layout.write(dir.path());
-        refused(case, dir.path(), None, expected);
+        assert_rejected(case, dir.path(), None, expected);
         if !matches!(case, "no index" | "no marker") {
             let archive = dir.path().join("archive.tar");
             fs::write(&archive, layout.archive()).unwrap();
-            refused(&format!("{case}, as an archive"), &archive, None, expected);
+            assert_rejected(&format!("{case}, as an archive"), &archive, None, expected);
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use super::kit::{self, LayerOf, Layout, Tar, gzip, pax_records, zstd};
-use super::refused;
+use super::assert_rejected;
+use super::kit::{self, Layout, Tar, TestLayer, gzip, pax_records, zstd};
 
 type LayerCase = (&'static str, Vec<u8>, &'static str);
 
@@ -280,7 +280,7 @@ fn kinds() -> Vec<LayerCase> {
 
 fn headers() -> Vec<LayerCase> {
     let t = Tar::new;
-    let nine = (0..9)
+    let nine_headers = (0..9)
         .fold(t(), |tar, at| tar.pax(&[("comment", &[at])]))
         .file("a", b"")
         .end();
@@ -295,7 +295,7 @@ fn headers() -> Vec<LayerCase> {
     let implied = (0..200)
         .fold(t(), |tar, at| tar.file(&format!("d{at}/f"), b""))
         .end();
-    let heavy = (0..9)
+    let oversized = (0..9)
         .fold(t(), |tar, at| {
             tar.file(&format!("f{at}"), &vec![7; 1 << 20])
         })
@@ -411,7 +411,7 @@ fn headers() -> Vec<LayerCase> {
             t().raw(b'L', b"p", b"", 0, &big).file("a", b"").end(),
             "larger than",
         ),
-        ("headers without end", nine, "more than 8"),
+        ("headers without end", nine_headers, "more than 8"),
         (
             "global path",
             t().raw(b'g', b"p", b"", 0, &global).file("a", b"").end(),
@@ -434,7 +434,7 @@ fn headers() -> Vec<LayerCase> {
             implied,
             "more than 300 entries",
         ),
-        ("too many bytes", heavy, "more than 8388608 bytes"),
+        ("too many bytes", oversized, "more than 8388608 bytes"),
     ]
 }
 
@@ -444,8 +444,8 @@ fn hostile_layers_are_refused() {
     assert!(cases.len() >= 80, "{}", cases.len());
     for (case, tar, expected) in cases {
         let dir = kit::scratch();
-        Layout::of(&[LayerOf::plain(tar)], Some("x:1")).write(dir.path());
-        refused(case, dir.path(), None, expected);
+        Layout::of(&[TestLayer::plain(tar)], Some("x:1")).write(dir.path());
+        assert_rejected(case, dir.path(), None, expected);
     }
 }
 
@@ -460,10 +460,10 @@ fn hostile_compression_is_refused() {
         bytes.truncate(bytes.len() - 9);
         bytes
     };
-    let mut wide = zstd::Encoder::new(Vec::new(), 1).unwrap();
-    wide.window_log(30).unwrap();
-    wide.write_all(&good).unwrap();
-    let wide = wide.finish().unwrap();
+    let mut large_window = zstd::Encoder::new(Vec::new(), 1).unwrap();
+    large_window.window_log(30).unwrap();
+    large_window.write_all(&good).unwrap();
+    let large_window = large_window.finish().unwrap();
     let cases: Vec<(&str, Vec<u8>, &str)> = vec![
         ("gzip in gzip", gzip(&gzip(&good)), "more than once"),
         ("zstd in gzip", gzip(&zstd(&good)), "more than once"),
@@ -475,7 +475,7 @@ fn hostile_compression_is_refused() {
         ("gzip cut", cut(gzip(&good)), "truncated"),
         ("zstd cut", cut(zstd(&good)), "truncated"),
         ("gzip damaged", damaged, "damaged"),
-        ("zstd window of 1 GiB", wide, "damaged"),
+        ("zstd window of 1 GiB", large_window, "damaged"),
         (
             "rubbish after gzip",
             [gzip(&good), b"rubbish that goes on".to_vec()].concat(),
@@ -489,7 +489,7 @@ fn hostile_compression_is_refused() {
             good.clone()
         };
         let dir = kit::scratch();
-        Layout::of(&[LayerOf { tar, blob }], Some("x:1")).write(dir.path());
-        refused(case, dir.path(), None, expected);
+        Layout::of(&[TestLayer { tar, blob }], Some("x:1")).write(dir.path());
+        assert_rejected(case, dir.path(), None, expected);
     }
 }

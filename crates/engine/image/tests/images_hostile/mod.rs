@@ -14,7 +14,7 @@ use crate::kit;
 use std::fs;
 use std::path::Path;
 
-use kit::{LayerOf, Tar, names};
+use kit::{Tar, TestLayer, names};
 use prism_image::{ImageStore, Limits};
 
 const LIMITS: Limits = Limits {
@@ -24,8 +24,8 @@ const LIMITS: Limits = Limits {
     ratio_floor_bytes: 1 << 20,
 };
 
-/// Loads and expects the refusal, in words, and an untouched store and neighbourhood.
-fn refused(case: &str, path: &Path, name: Option<&str>, expected: &str) {
+/// Asserts that loading fails with the `expected` message and changes neither the store nor its parent directory.
+fn assert_rejected(case: &str, path: &Path, name: Option<&str>, expected: &str) {
     let dir = kit::scratch();
     let sentinel = dir.path().join("sentinel");
     fs::write(&sentinel, "same").unwrap();
@@ -50,6 +50,6 @@ fn refused(case: &str, path: &Path, name: Option<&str>, expected: &str) {
     assert_eq!(fs::read(&sentinel).unwrap(), b"same", "{case}");
 }
 
-fn good_layer() -> LayerOf {
-    LayerOf::plain(Tar::new().file("a", b"x").end())
+fn good_layer() -> TestLayer {
+    TestLayer::plain(Tar::new().file("a", b"x").end())
 }

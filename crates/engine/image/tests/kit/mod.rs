@@ -8,7 +8,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// A temporary directory that goes even when it holds directories closed to their own user.
+/// A temporary directory that is deleted even if it contains directories without owner permissions.
 pub struct Scratch(std::path::PathBuf);
 
 pub fn scratch() -> Scratch {
@@ -25,7 +25,7 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         let parent = fs::File::open(self.0.parent().unwrap()).unwrap();
         let name = self.0.file_name().unwrap();
-        // A failed test says why it failed, not why its rubbish stays.
+        // A cleanup error must not mask the test's own failure.
         let _ = prism_sys::beneath::remove_tree(&parent, name);
     }
 }
@@ -60,7 +60,7 @@ impl Tar {
         self.sized(kind, path, link, mode, size.as_bytes(), content)
     }
 
-    /// With a size field of the caller's choice.
+    /// Appends an entry with an arbitrary raw size field.
     pub fn sized(
         mut self,
         kind: u8,
@@ -143,14 +143,14 @@ pub fn arch() -> &'static str {
     }
 }
 
-/// A layer: the plain tar, and the blob it is stored as.
+/// A layer's uncompressed tar and its stored blob.
 #[derive(Clone)]
-pub struct LayerOf {
+pub struct TestLayer {
     pub tar: Vec<u8>,
     pub blob: Vec<u8>,
 }
 
-impl LayerOf {
+impl TestLayer {
     pub fn plain(tar: Vec<u8>) -> Self {
         Self {
             blob: tar.clone(),
@@ -174,7 +174,7 @@ impl Layout {
     }
 
     /// A well-formed layout of one image.
-    pub fn of(layers: &[LayerOf], name: Option<&str>) -> Self {
+    pub fn of(layers: &[TestLayer], name: Option<&str>) -> Self {
         let mut layout = Self::empty();
         let descriptor = layout.image(layers, |_| {}, |_| {});
         layout.index(vec![named(descriptor, name)]);
@@ -184,7 +184,7 @@ impl Layout {
     /// Adds an image whose configuration and manifest may be changed; returns its descriptor.
     pub fn image(
         &mut self,
-        layers: &[LayerOf],
+        layers: &[TestLayer],
         config: impl FnOnce(&mut Value),
         manifest: impl FnOnce(&mut Value),
     ) -> Value {
@@ -255,7 +255,7 @@ pub fn named(mut descriptor: Value, name: Option<&str>) -> Value {
     descriptor
 }
 
-/// A `docker save` archive in the old form.
+/// A `docker save` archive in the legacy format.
 pub fn docker_save(layers: &[Vec<u8>], tag: &str) -> Vec<u8> {
     let diffs: Vec<String> = layers
         .iter()

@@ -101,7 +101,7 @@ fn serve(dir: PathBuf, node: NodeId) -> io::Result<()> {
     rustix::process::setsid()?;
     prism_sys::stdio::close_range(3, u32::MAX)?;
     prism_sys::process::reset_inherited_signals();
-    prism_sys::process::heed_signals();
+    prism_sys::process::restore_default_signals();
     let _only_for_display = rustix::thread::set_name(c"prism-proxy");
     let open_files = prism_sys::creds::raise_open_files().unwrap_or(1024);
     files::create_dir(&dir.join(files::JOIN_DIR))?;

@@ -5,19 +5,19 @@ use std::path::Path;
 
 use super::{Disk, FORMAT as STEPS, TailFile};
 use crate::OpenError;
-use crate::log::make_first_segment;
+use crate::log::create_first_segment;
 
 /// The format this version writes and reads.
 const FORMAT: u64 = 1;
 const NAME: &str = "prism-store";
 
-/// Checks the format of the directory, or makes a new store in it for this server.
+/// Checks the directory's format file, or initializes a new store for this server.
 pub(crate) fn prepare(disk: &Disk, server: u64) -> Result<(), OpenError> {
     let path = disk.path("format");
     let bytes = match fs::read(&path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return make(disk, &path, server);
+            return initialize(disk, &path, server);
         }
         Err(error) => return Err(OpenError::io("read", &path)(error)),
     };
@@ -41,8 +41,8 @@ pub(crate) fn prepare(disk: &Disk, server: u64) -> Result<(), OpenError> {
         _ => return Err(corrupt("its version is not recognized")),
     }
     let found = found.ok_or_else(|| corrupt("it has no server ID"))?;
-    // The whole text is known now: anything else in the file is damage.
-    if text != line(found) {
+    // The version and server ID determine the whole file, so any difference is corruption.
+    if text != format_line(found) {
         return Err(corrupt(
             "it contains data other than the name, version, server ID and checksum",
         ));
@@ -57,13 +57,13 @@ pub(crate) fn prepare(disk: &Disk, server: u64) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn line(server: u64) -> String {
+fn format_line(server: u64) -> String {
     let body = format!("{NAME} {FORMAT} {server}");
     format!("{body} {:08x}\n", crc32fast::hash(body.as_bytes()))
 }
 
-fn make(disk: &Disk, path: &Path, server: u64) -> Result<(), OpenError> {
-    // Without the format file there must be nothing that an earlier store wrote: entries come after it.
+fn initialize(disk: &Disk, path: &Path, server: u64) -> Result<(), OpenError> {
+    // The format file is written before any data, so data without it indicates corruption.
     for name in ["vote", "snapshot"] {
         if disk.path(name).exists() {
             let why = format!("it is missing, but the directory contains a {name} file");
@@ -72,8 +72,8 @@ fn make(disk: &Disk, path: &Path, server: u64) -> Result<(), OpenError> {
     }
     let log = disk.log_dir();
     fs::create_dir_all(&log).map_err(OpenError::io("create", &log))?;
-    make_first_segment(disk, path)?;
-    TailFile::make(disk);
-    disk.replace_with(&STEPS, path, line(server).as_bytes());
+    create_first_segment(disk, path)?;
+    TailFile::create(disk);
+    disk.replace_with(&STEPS, path, format_line(server).as_bytes());
     Ok(())
 }

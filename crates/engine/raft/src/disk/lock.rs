@@ -9,10 +9,10 @@ use prism_faults::point;
 
 use crate::OpenError;
 
-/// How long a holder that was killed may take to be gone: a service manager starts the next one at once.
-const HOLDER_ENDS: Duration = Duration::from_secs(10);
-/// Pause between two tries.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// How long to wait for a killed lock holder to exit. A service manager may start its replacement immediately.
+const HOLDER_EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay between lock attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// Bit of SIGKILL in a signal mask.
 const SIGKILL_BIT: u64 = 1 << 8;
 
@@ -21,27 +21,27 @@ const SIGKILL_BIT: u64 = 1 << 8;
 pub struct DirLock(File);
 
 impl DirLock {
-    /// Takes the lock, and writes down who holds it.
-    pub(crate) fn take(dir: &Path) -> Result<Self, OpenError> {
+    /// Acquires the lock and writes this process's PID to the lock file.
+    pub(crate) fn acquire(dir: &Path) -> Result<Self, OpenError> {
         let path = dir.join("lock");
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
         let mut file = point!("raft.lock.before_take")
             .and_then(|()| options.open(&path))
             .map_err(OpenError::io("open", &path))?;
-        let deadline = Instant::now() + HOLDER_ENDS;
+        let deadline = Instant::now() + HOLDER_EXIT_TIMEOUT;
         loop {
             match file.try_lock() {
                 Ok(()) => break,
                 Err(TryLockError::WouldBlock) => {
                     let holder = holder(&mut file);
-                    if Instant::now() >= deadline || !is_ending(&holder) {
+                    if Instant::now() >= deadline || !is_exiting(&holder) {
                         return Err(OpenError::Locked {
                             dir: dir.to_owned(),
                             holder,
                         });
                     }
-                    std::thread::sleep(LOOK_AGAIN);
+                    std::thread::sleep(RETRY_INTERVAL);
                 }
                 Err(TryLockError::Error(source)) => {
                     return Err(OpenError::io("lock", &path)(source));
@@ -56,14 +56,14 @@ impl DirLock {
         Ok(Self(file))
     }
 
-    /// Gives the lock back before the process ends.
+    /// Releases the lock before the process exits.
     pub fn release(&self) {
-        // Closing the file releases it in any case; this is only sooner.
-        let _closing = self.0.unlock();
+        // Closing the file releases the lock anyway, so a failure is harmless.
+        let _ = self.0.unlock();
     }
 }
 
-/// The process that wrote itself down.
+/// Reads the holder's PID from the lock file.
 fn holder(file: &mut File) -> String {
     let mut text = String::new();
     let read = file.rewind().and_then(|()| file.read_to_string(&mut text));
@@ -73,8 +73,8 @@ fn holder(file: &mut File) -> String {
     }
 }
 
-/// Whether a process was killed and is only being taken apart: its memory is gone, its files are about to be.
-fn is_ending(pid: &str) -> bool {
+/// Whether a process has exited or is exiting, so that its lock is about to be released.
+fn is_exiting(pid: &str) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let field = |name: &str| {
         status

@@ -12,8 +12,8 @@
 mod fatal;
 mod format;
 pub(crate) mod lock;
-pub(crate) mod room;
-mod small;
+pub(crate) mod space;
+mod vote_and_tail;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -24,25 +24,25 @@ use std::time::{Duration, Instant};
 pub(crate) use fatal::{WriterPanicGuard, fatal};
 pub(crate) use format::prepare;
 pub(crate) use lock::DirLock;
-pub(crate) use room::DiskSpace;
-pub(crate) use small::{Tail, TailFile, read_vote, write_vote};
+pub(crate) use space::DiskSpace;
+pub(crate) use vote_and_tail::{Tail, TailFile, read_vote, write_vote};
 
 use prism_faults::{Id, id, point};
 
 use crate::{Config, OpenError};
 
-/// Makes what was written to a file durable.
+/// The function that flushes a file to disk.
 pub(crate) type SyncFn = fn(&File) -> io::Result<()>;
 
-/// The real one: data and the metadata needed to read it back.
+/// The production sync (`fdatasync`): flushes data and the metadata needed to read it.
 pub fn sync_file(file: &File) -> io::Result<()> {
     file.sync_data()
 }
 
-/// A sync that takes longer is told of.
-const SLOW: Duration = Duration::from_secs(1);
+/// A sync that takes longer than this logs a warning.
+const SLOW_SYNC: Duration = Duration::from_secs(1);
 
-/// The failpoints of one replacement.
+/// The failpoints of one atomic file replacement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplaceFailpoints {
     before_write: Id,
@@ -51,7 +51,7 @@ pub(crate) struct ReplaceFailpoints {
     after: Id,
 }
 
-/// Of the file `format`.
+/// Failpoints for writing `format`.
 pub(crate) const FORMAT: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.format.before_write"),
     before_sync: id!("raft.format.before_sync"),
@@ -59,7 +59,7 @@ pub(crate) const FORMAT: ReplaceFailpoints = ReplaceFailpoints {
     after: id!("raft.format.after"),
 };
 
-/// Of the first file `tail`.
+/// Failpoints for creating `tail`.
 pub(crate) const TAIL: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.tail_file.before_write"),
     before_sync: id!("raft.tail_file.before_sync"),
@@ -67,7 +67,7 @@ pub(crate) const TAIL: ReplaceFailpoints = ReplaceFailpoints {
     after: id!("raft.tail_file.after"),
 };
 
-/// Of a segment.
+/// Failpoints for creating a segment.
 pub(crate) const SEGMENT: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.segment.before_write"),
     before_sync: id!("raft.segment.before_sync"),
@@ -75,7 +75,7 @@ pub(crate) const SEGMENT: ReplaceFailpoints = ReplaceFailpoints {
     after: id!("raft.segment.after"),
 };
 
-/// Of the file `vote`.
+/// Failpoints for replacing `vote`.
 pub(crate) const VOTE: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.vote.before_write"),
     before_sync: id!("raft.vote.before_sync"),
@@ -83,7 +83,7 @@ pub(crate) const VOTE: ReplaceFailpoints = ReplaceFailpoints {
     after: id!("raft.vote.after"),
 };
 
-/// Of the file `snapshot`.
+/// Failpoints for replacing `snapshot`.
 pub(crate) const SNAPSHOT: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.snapshot.before_write"),
     before_sync: id!("raft.snapshot.before_sync"),
@@ -96,17 +96,17 @@ pub(crate) const SNAPSHOT: ReplaceFailpoints = ReplaceFailpoints {
 pub(crate) struct Disk {
     dir: Arc<Path>,
     sync: SyncFn,
-    /// Room set aside in a fresh log segment, in bytes.
-    pub(crate) room: u64,
-    /// What waits while the disk is full.
-    pub(crate) full: Arc<DiskSpace>,
+    /// Bytes preallocated for a new log segment.
+    pub(crate) preallocate_bytes: u64,
+    /// Tracks whether writes are waiting for free space.
+    pub(crate) space: Arc<DiskSpace>,
     /// Held as long as anything may write to the directory.
     pub(crate) lock: Arc<DirLock>,
 }
 
 impl Disk {
     /// Locks the directory of a store.
-    pub(crate) fn take(config: &Config, sync: SyncFn) -> Result<Self, OpenError> {
+    pub(crate) fn open(config: &Config, sync: SyncFn) -> Result<Self, OpenError> {
         let dir = &config.dir;
         point!("raft.dir.before_make")
             .and_then(|()| fs::create_dir_all(dir))
@@ -115,9 +115,9 @@ impl Disk {
         Ok(Self {
             dir: Arc::from(dir.as_path()),
             sync,
-            room: config.segment_bytes,
-            full: Arc::new(DiskSpace::default()),
-            lock: Arc::new(DirLock::take(dir)?),
+            preallocate_bytes: config.segment_bytes,
+            space: Arc::new(DiskSpace::default()),
+            lock: Arc::new(DirLock::acquire(dir)?),
         })
     }
 
@@ -129,19 +129,19 @@ impl Disk {
         self.dir.join("log")
     }
 
-    /// Makes a file durable, or ends the process.
+    /// Syncs a file. Exits the process on failure.
     pub(crate) fn sync(&self, file: &File, path: &Path) {
         self.sync_after(Ok(()), file, path);
     }
 
-    /// The same, unless a test wants another error first.
-    pub(crate) fn sync_after(&self, before: io::Result<()>, file: &File, path: &Path) {
-        let began = Instant::now();
-        before
+    /// Like [`Disk::sync`], but treats an error from `failpoint` as a failed sync.
+    pub(crate) fn sync_after(&self, failpoint: io::Result<()>, file: &File, path: &Path) {
+        let started = Instant::now();
+        failpoint
             .and_then(|()| (self.sync)(file))
             .unwrap_or_else(|error| fatal("sync", path, &error));
-        let took = began.elapsed();
-        if took > SLOW {
+        let took = started.elapsed();
+        if took > SLOW_SYNC {
             tracing::warn!(
                 file = %path.display(),
                 took_ms = took.as_millis(),
@@ -150,44 +150,44 @@ impl Disk {
         }
     }
 
-    /// Makes the names in a directory durable, or ends the process.
+    /// Syncs a directory's entries. Exits the process on failure.
     pub(crate) fn sync_dir(&self, dir: &Path) {
         let opened = File::open(dir).unwrap_or_else(|error| fatal("open", dir, &error));
         self.sync(&opened, dir);
     }
 
-    /// Puts a file under its name as a whole: whoever opens it sees the old content or the new one. The content is
-    /// written by `fill` to a file beside it first. A failure ends the process.
+    /// Replaces a file atomically: `fill` writes a temporary file, which is synced and renamed.
+    /// Exits the process on failure.
     pub(crate) fn replace<T>(
         &self,
-        steps: &ReplaceFailpoints,
+        failpoints: &ReplaceFailpoints,
         path: &Path,
         fill: impl FnOnce(&mut File) -> io::Result<T>,
     ) -> T {
-        let beside = path.with_extension("tmp");
+        let temporary = path.with_extension("tmp");
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true);
-        let written = steps
+        let written = failpoints
             .before_write
             .pass()
-            .and_then(|()| options.open(&beside))
+            .and_then(|()| options.open(&temporary))
             .and_then(|mut file| Ok((fill(&mut file)?, file)));
-        let (answer, file) = written.unwrap_or_else(|error| fatal("write", &beside, &error));
-        self.sync_after(steps.before_sync.pass(), &file, &beside);
-        steps
+        let (output, file) = written.unwrap_or_else(|error| fatal("write", &temporary, &error));
+        self.sync_after(failpoints.before_sync.pass(), &file, &temporary);
+        failpoints
             .before_rename
             .pass()
-            .and_then(|()| fs::rename(&beside, path))
+            .and_then(|()| fs::rename(&temporary, path))
             .unwrap_or_else(|error| fatal("rename", path, &error));
         let dir = path.parent().unwrap_or(&self.dir);
         self.sync_dir(dir);
-        let after = steps.after.pass();
+        let after = failpoints.after.pass();
         after.unwrap_or_else(|error| fatal("sync", dir, &error));
-        answer
+        output
     }
 
-    /// As [`Disk::replace`], with content that is at hand.
-    pub(crate) fn replace_with(&self, steps: &ReplaceFailpoints, path: &Path, content: &[u8]) {
-        self.replace(steps, path, |file| file.write_all(content));
+    /// Like [`Disk::replace`], for content that is already in memory.
+    pub(crate) fn replace_with(&self, failpoints: &ReplaceFailpoints, path: &Path, content: &[u8]) {
+        self.replace(failpoints, path, |file| file.write_all(content));
     }
 }

@@ -4,22 +4,21 @@ use openraft::vote::RaftLeaderId;
 
 use crate::raft::{Entry, LeaderId, LogId, Payload};
 
-/// Bytes of a frame before its body.
+/// Size of a frame header in bytes.
 pub const FRAME_HEADER: usize = 40;
-/// The first byte of a body; a newer version is refused by number.
+/// The first byte of a body. Newer versions are rejected.
 pub(super) const BODY_VERSION: u8 = 1;
 /// Frames begin at multiples of this.
 const ALIGN: usize = 8;
 
-/// What stands before a body.
+/// A decoded frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// The entry.
+    /// The entry's log ID.
     pub id: LogId,
-    /// Offset in the segment at which the write that this frame is part of began. Everything before that offset was
-    /// durable when the frame was written.
-    pub write: u64,
-    /// Bytes of the body.
+    /// Segment offset at which the write containing this frame started. All earlier data was durable by then.
+    pub write_start: u64,
+    /// Length of the body in bytes.
     pub len: usize,
 }
 
@@ -30,8 +29,8 @@ impl Frame {
     }
 }
 
-/// Adds an entry to a buffer that will be written at offset `write`.
-pub fn encode(entry: &Entry, write: u64, buffer: &mut Vec<u8>) {
+/// Appends an entry's frame to a buffer that will be written at `write_start`.
+pub fn encode(entry: &Entry, write_start: u64, buffer: &mut Vec<u8>) {
     let start = buffer.len();
     buffer.resize(start + FRAME_HEADER, 0);
     buffer.push(BODY_VERSION);
@@ -40,7 +39,7 @@ pub fn encode(entry: &Entry, write: u64, buffer: &mut Vec<u8>) {
     let body = buffer.len() - start - FRAME_HEADER;
     let len = u32::try_from(body).expect("a group of batches is far below 4 GiB");
     let leader = entry.log_id.leader_id;
-    let fields = [entry.log_id.index, leader.term, leader.node_id, write];
+    let fields = [entry.log_id.index, leader.term, leader.node_id, write_start];
     buffer[start..start + 4].copy_from_slice(&len.to_le_bytes());
     for (n, field) in fields.iter().enumerate() {
         let at = start + 8 + n * 8;
@@ -77,15 +76,12 @@ pub(super) fn peek(bytes: &[u8]) -> Option<Frame> {
             leader_id: leader,
             index: u64_at(bytes, 8)?,
         },
-        write: u64_at(bytes, 32)?,
+        write_start: u64_at(bytes, 32)?,
         len,
     })
 }
 
-/// The frame at the start of `bytes` and its body.
-///
-/// # Errors
-/// Says what is wrong with it.
+/// Verifies the frame at the start of `bytes`, and returns its header and body.
 pub fn decode(bytes: &[u8]) -> Result<(Frame, &[u8]), &'static str> {
     let frame = peek(bytes).ok_or("the file ends inside an entry header")?;
     if frame.len == 0 {
@@ -100,10 +96,7 @@ pub fn decode(bytes: &[u8]) -> Result<(Frame, &[u8]), &'static str> {
     Ok((frame, &bytes[FRAME_HEADER..end]))
 }
 
-/// The entry of a checked frame.
-///
-/// # Errors
-/// Says what is wrong with its body.
+/// Decodes the entry in a verified frame.
 pub fn entry(frame: &Frame, body: &[u8]) -> Result<Entry, String> {
     let payload: Payload = match body.split_first() {
         Some((&BODY_VERSION, rest)) => {
@@ -118,21 +111,22 @@ pub fn entry(frame: &Frame, body: &[u8]) -> Result<Entry, String> {
     })
 }
 
-/// Looks behind a bad frame for one that proves it was durable once: a good frame of a later write, which is only begun
-/// after the earlier one was synced. `rest` is the file from the bad frame's offset `bad` on.
-pub fn proves_durable(rest: &[u8], bad: u64, next_index: u64) -> Option<u64> {
-    /// How far ahead of the bad frame's entry a later one may be; more would not fit in a segment.
-    const AHEAD: u64 = 1 << 24;
+/// Searches after a bad frame for a valid frame of a later write, and returns its offset. Each
+/// write starts only after the previous one is synced, so a match proves that the bad frame was
+/// once durable. `rest` is the file from offset `bad` onwards.
+pub fn find_later_write(rest: &[u8], bad: u64, next_index: u64) -> Option<u64> {
+    /// Maximum plausible index distance from the bad frame. More entries would not fit in a segment.
+    const INDEX_DISTANCE_MAX: u64 = 1 << 24;
     let mut at = ALIGN;
     while at + FRAME_HEADER < rest.len() {
-        let here = bad + at as u64;
+        let offset = bad + at as u64;
         let plausible = peek(&rest[at..]).is_some_and(|frame| {
             let ahead = frame.id.index.wrapping_sub(next_index);
-            let later = frame.write > bad && frame.write <= here;
-            frame.len > 0 && later && ahead <= AHEAD
+            let later = frame.write_start > bad && frame.write_start <= offset;
+            frame.len > 0 && later && ahead <= INDEX_DISTANCE_MAX
         });
         if plausible && decode(&rest[at..]).is_ok() {
-            return Some(here);
+            return Some(offset);
         }
         at += ALIGN;
     }

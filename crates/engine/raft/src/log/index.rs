@@ -18,27 +18,27 @@ pub(super) struct EntryLocation {
 #[derive(Clone, Debug)]
 pub(super) struct IndexedSegment {
     pub(super) file: Arc<File>,
-    /// The entry before its first one.
+    /// The entry that precedes the segment's first entry.
     pub(super) before: Option<LogId>,
     /// The end of its frames, in bytes.
     pub(super) end: u64,
 }
 
-/// An entry at hand, or where to read it.
+/// An entry in memory, or its location on disk.
 #[derive(Debug)]
 pub(super) enum EntryLookup {
     Entry(Entry),
-    Place(Arc<File>, EntryLocation),
+    OnDisk(Arc<File>, EntryLocation),
 }
 
-/// The log in memory.
+/// The in-memory index of the log.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     pub(super) segments: BTreeMap<u64, IndexedSegment>,
-    /// Places of the entries from `first` on, as far as they are written.
-    places: VecDeque<EntryLocation>,
+    /// Locations of the written entries, starting at index `first`.
+    locations: VecDeque<EntryLocation>,
     first: u64,
-    /// The entries from `recent_first` on: all that are not applied yet.
+    /// Cached entries starting at `recent_first`, including all unapplied ones.
     recent: VecDeque<Entry>,
     recent_first: u64,
     pub(super) purged: Option<LogId>,
@@ -47,21 +47,21 @@ pub(super) struct Index {
     pub(super) vote: Option<Vote>,
 }
 
-fn small(number: u64) -> usize {
+fn to_usize(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
 impl Index {
-    /// An index of what was found on disk.
+    /// Builds the index from the result of recovery.
     pub(super) fn recovered(
         segments: BTreeMap<u64, IndexedSegment>,
-        places: VecDeque<EntryLocation>,
+        locations: VecDeque<EntryLocation>,
         before: Option<LogId>,
         last: Option<LogId>,
     ) -> Self {
         Self {
             segments,
-            places,
+            locations,
             first: before.map_or(0, |id| id.index + 1),
             recent_first: last.map_or(0, |id| id.index + 1),
             purged: before,
@@ -84,29 +84,29 @@ impl Index {
         }
     }
 
-    /// Adds the places of entries that were written.
-    pub(super) fn written(&mut self, places: &[EntryLocation], segment: u64, end: u64) {
-        self.places.extend(places);
-        if let Some(held) = self.segments.get_mut(&segment) {
-            held.end = end;
+    /// Records the locations of newly written entries.
+    pub(super) fn record_written(&mut self, locations: &[EntryLocation], segment: u64, end: u64) {
+        self.locations.extend(locations);
+        if let Some(indexed) = self.segments.get_mut(&segment) {
+            indexed.end = end;
         }
     }
 
-    /// Takes out entries up to `applied` that can be read from disk. To be dropped without the lock: they may be large, and the
-    /// log thread waits for it.
+    /// Evicts the cached entries up to `applied` that are on disk. Drop the result outside the
+    /// lock, because entries can be large and the log thread needs the lock.
     #[must_use]
     pub(super) fn applied(&mut self, applied: u64) -> Vec<Entry> {
-        let written = self.first + self.places.len() as u64;
-        let end = written.min(applied.saturating_add(1));
-        let count = small(end.saturating_sub(self.recent_first)).min(self.recent.len());
+        let written_end = self.first + self.locations.len() as u64;
+        let end = written_end.min(applied.saturating_add(1));
+        let count = to_usize(end.saturating_sub(self.recent_first)).min(self.recent.len());
         self.recent_first += count as u64;
         self.recent.drain(..count).collect()
     }
 
-    /// What is there of a range of entries.
+    /// Looks up the entries of `range` that the log contains.
     pub(super) fn find(&self, range: Range<u64>) -> Vec<EntryLookup> {
-        let kept = self.purged.map_or(0, |id| id.index + 1);
-        let first = self.first.max(kept);
+        let first_unpurged = self.purged.map_or(0, |id| id.index + 1);
+        let first = self.first.max(first_unpurged);
         let end = self.last.map_or(0, |id| id.index + 1);
         (range.start.max(first)..range.end.min(end))
             .map_while(|index| self.find_one(index))
@@ -115,61 +115,64 @@ impl Index {
 
     fn find_one(&self, index: u64) -> Option<EntryLookup> {
         if let Some(at) = index.checked_sub(self.recent_first)
-            && let Some(entry) = self.recent.get(small(at))
+            && let Some(entry) = self.recent.get(to_usize(at))
         {
             return Some(EntryLookup::Entry(entry.clone()));
         }
-        let place = self.places.get(small(index.checked_sub(self.first)?))?;
-        let held = self.segments.get(&u64::from(place.segment))?;
-        Some(EntryLookup::Place(Arc::clone(&held.file), *place))
+        let location = self
+            .locations
+            .get(to_usize(index.checked_sub(self.first)?))?;
+        let indexed = self.segments.get(&u64::from(location.segment))?;
+        Some(EntryLookup::OnDisk(Arc::clone(&indexed.file), *location))
     }
 
     /// Where an entry is on disk.
-    pub(super) fn place(&self, index: u64) -> Option<EntryLocation> {
+    pub(super) fn location(&self, index: u64) -> Option<EntryLocation> {
         let at = index.checked_sub(self.first)?;
-        self.places.get(small(at)).copied()
+        self.locations.get(to_usize(at)).copied()
     }
 
-    /// Forgets all entries from `from` on; `last` is the one before.
-    pub(super) fn cut(&mut self, from: u64, last: Option<LogId>) {
-        self.places.truncate(small(from.saturating_sub(self.first)));
+    /// Removes all entries from index `from` onwards. `last` becomes the last entry.
+    pub(super) fn truncate(&mut self, from: u64, last: Option<LogId>) {
+        self.locations
+            .truncate(to_usize(from.saturating_sub(self.first)));
         self.recent
-            .truncate(small(from.saturating_sub(self.recent_first)));
+            .truncate(to_usize(from.saturating_sub(self.recent_first)));
         self.last = last;
     }
 
-    /// Notes that entries up to `upto` are not needed, and forgets the segments that hold nothing else.
+    /// Marks the entries up to `upto` as purged. Removes and returns the segments that contain no later entry.
     pub(super) fn purge(&mut self, upto: LogId) -> Vec<u64> {
         self.purged = self.purged.max(Some(upto));
-        let mut gone = Vec::new();
+        let mut obsolete = Vec::new();
         while let Some(next) = self.segments.values().nth(1) {
             let Some(before) = next.before.filter(|id| id.index <= upto.index) else {
                 break;
             };
-            gone.extend(self.segments.pop_first().map(|(number, _)| number));
-            while self.first <= before.index && self.places.pop_front().is_some() {
+            obsolete.extend(self.segments.pop_first().map(|(number, _)| number));
+            while self.first <= before.index && self.locations.pop_front().is_some() {
                 self.first += 1;
             }
             self.first = self.first.max(before.index + 1);
         }
-        gone
+        obsolete
     }
 
-    /// Begins anew behind `upto`, which is ahead of all entries; returns the segments that no longer count.
+    /// Restarts the log after `upto`, which is ahead of all entries. Returns the obsolete segments.
     pub(super) fn reset(&mut self, upto: LogId) -> Vec<u64> {
-        self.places.clear();
+        self.locations.clear();
         self.recent.clear();
         self.first = upto.index + 1;
         self.recent_first = upto.index + 1;
         self.purged = Some(upto);
         self.last = Some(upto);
-        let gone = self.segments.keys().copied().collect();
+        let obsolete = self.segments.keys().copied().collect();
         self.segments.clear();
-        gone
+        obsolete
     }
 
     /// Bytes in all segments.
     pub(super) fn bytes(&self) -> u64 {
-        self.segments.values().map(|held| held.end).sum()
+        self.segments.values().map(|indexed| indexed.end).sum()
     }
 }

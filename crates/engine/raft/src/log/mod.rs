@@ -12,5 +12,5 @@ pub(crate) mod storage;
 mod writer;
 
 pub(crate) use recover::recover;
-pub(crate) use segment::make_first_segment;
+pub(crate) use segment::create_first_segment;
 pub(crate) use storage::Log;

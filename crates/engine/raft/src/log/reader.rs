@@ -6,16 +6,16 @@ use std::os::unix::fs::FileExt;
 
 use super::frame::{self, FRAME_HEADER};
 
-/// Bytes that are read at once, unless a single entry is larger.
-const WINDOW: u64 = 256 * 1024;
+/// Size of the read buffer. It grows if a single entry is larger.
+const BUFFER_BYTES: u64 = 256 * 1024;
 
-/// An open segment with the part of it that is in memory.
+/// A buffered reader for one segment.
 #[derive(Debug)]
 pub(super) struct Reader {
     file: File,
     size: u64,
-    window: Vec<u8>,
-    start: u64,
+    buffer: Vec<u8>,
+    buffer_offset: u64,
 }
 
 impl Reader {
@@ -24,36 +24,36 @@ impl Reader {
         Ok(Self {
             file,
             size,
-            window: Vec::new(),
-            start: 0,
+            buffer: Vec::new(),
+            buffer_offset: 0,
         })
     }
 
-    /// Bytes of the file.
+    /// The file size in bytes.
     pub(super) fn size(&self) -> u64 {
         self.size
     }
 
-    /// The file from `at` on: at least `want` bytes, or all there are.
-    pub(super) fn at(&mut self, at: u64, want: u64) -> io::Result<&[u8]> {
-        let want = want.min(self.size.saturating_sub(at));
-        let end = self.start + self.window.len() as u64;
-        if at < self.start || at + want > end {
-            self.window = self.read(at, want.max(WINDOW))?;
-            self.start = at;
+    /// Returns at least `min_len` bytes from offset `at`, or all bytes up to the end of the file.
+    pub(super) fn at(&mut self, at: u64, min_len: u64) -> io::Result<&[u8]> {
+        let min_len = min_len.min(self.size.saturating_sub(at));
+        let end = self.buffer_offset + self.buffer.len() as u64;
+        if at < self.buffer_offset || at + min_len > end {
+            self.buffer = self.read(at, min_len.max(BUFFER_BYTES))?;
+            self.buffer_offset = at;
         }
-        let skip = usize::try_from(at - self.start).map_err(io::Error::other)?;
-        Ok(&self.window[skip.min(self.window.len())..])
+        let skip = usize::try_from(at - self.buffer_offset).map_err(io::Error::other)?;
+        Ok(&self.buffer[skip.min(self.buffer.len())..])
     }
 
-    /// The file from `at` on: the whole frame that begins there, or as much of it as there is.
+    /// Returns the bytes from offset `at`, covering the whole frame there unless the file ends first.
     pub(super) fn frame(&mut self, at: u64) -> io::Result<&[u8]> {
         let head = self.at(at, FRAME_HEADER as u64)?;
         let body = frame::peek(head).map_or(0, |frame| frame.len as u64);
         self.at(at, FRAME_HEADER as u64 + body)
     }
 
-    /// Everything from `at` on, or `None` when that is nothing but zeros, as room set aside is.
+    /// Returns the rest of the file from offset `at`, or `None` if it contains only zeros, like preallocated space.
     pub(super) fn rest(&mut self, at: u64) -> io::Result<Option<Vec<u8>>> {
         let mut next = at;
         while next < self.size {
@@ -66,8 +66,8 @@ impl Reader {
         Ok(None)
     }
 
-    fn read(&self, at: u64, want: u64) -> io::Result<Vec<u8>> {
-        let len = want.min(self.size.saturating_sub(at));
+    fn read(&self, at: u64, max_len: u64) -> io::Result<Vec<u8>> {
+        let len = max_len.min(self.size.saturating_sub(at));
         let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
         self.file.read_exact_at(&mut bytes, at)?;
         Ok(bytes)

@@ -27,14 +27,14 @@ pub(crate) fn recover(
     let vote = read_vote(disk)?;
     let (tail_file, tail) = TailFile::open(disk)?;
     let mut scan = Scan::new(disk, tail);
-    scan.all()?;
+    scan.scan_all()?;
     let before = scan.before;
     let last = scan.last;
     if before > snapshot {
         let why = format!(
             "it begins after entry {}, but the snapshot ends at {}",
-            shown(before),
-            shown(snapshot)
+            index_label(before),
+            index_label(snapshot)
         );
         return Err(OpenError::corrupt(&scan.first_path, 0, why));
     }
@@ -44,20 +44,20 @@ pub(crate) fn recover(
         return Err(OpenError::corrupt(&disk.path("vote"), 0, why));
     }
     let active = scan.active()?;
-    let mut index = Index::recovered(scan.segments, scan.places, before, last);
+    let mut index = Index::recovered(scan.segments, scan.locations, before, last);
     index.vote = vote;
     index.committed = tail.committed.filter(|id| Some(*id) <= last);
     Log::start(config, disk, index, active, tail_file)
 }
 
-fn shown(id: Option<LogId>) -> String {
+fn index_label(id: Option<LogId>) -> String {
     id.map_or_else(|| "none".to_owned(), |id| id.index.to_string())
 }
 
-/// A frame that is not one.
+/// A frame that failed validation.
 struct CorruptFrame {
     at: u64,
-    /// The entry that should be there.
+    /// The expected entry index.
     next: u64,
     why: &'static str,
 }
@@ -71,7 +71,7 @@ struct Scan<'a> {
     disk: &'a Disk,
     tail: Tail,
     segments: BTreeMap<u64, IndexedSegment>,
-    places: VecDeque<EntryLocation>,
+    locations: VecDeque<EntryLocation>,
     before: Option<LogId>,
     last: Option<LogId>,
     first_path: PathBuf,
@@ -84,7 +84,7 @@ impl<'a> Scan<'a> {
             disk,
             tail,
             segments: BTreeMap::new(),
-            places: VecDeque::new(),
+            locations: VecDeque::new(),
             before: None,
             last: None,
             first_path: disk.log_dir(),
@@ -92,22 +92,22 @@ impl<'a> Scan<'a> {
         }
     }
 
-    fn all(&mut self) -> Result<(), OpenError> {
+    fn scan_all(&mut self) -> Result<(), OpenError> {
         let numbers = segment::list(&self.disk.log_dir())?;
         let newest = numbers.last().copied().unwrap_or(0);
         if newest < self.tail.segment {
             let path = segment::path(self.disk, self.tail.segment);
             return Err(OpenError::corrupt(&path, 0, "the file is missing"));
         }
-        let numbers = self.still_counting(numbers)?;
+        let numbers = self.remove_obsolete_segments(numbers)?;
         for (n, number) in numbers.iter().enumerate() {
-            self.one(*number, n == 0, *number == newest)?;
+            self.scan_segment(*number, n == 0, *number == newest)?;
         }
         Ok(())
     }
 
-    /// Removes segments from before the last reset, and unfinished files.
-    fn still_counting(&self, numbers: Vec<u64>) -> Result<Vec<u64>, OpenError> {
+    /// Deletes the segments that precede the last reset, and returns the remaining ones.
+    fn remove_obsolete_segments(&self, numbers: Vec<u64>) -> Result<Vec<u64>, OpenError> {
         let mut start = 0;
         for (n, number) in numbers.iter().enumerate() {
             let path = segment::path(self.disk, *number);
@@ -135,7 +135,7 @@ impl<'a> Scan<'a> {
         Header::decode(head.map_err(OpenError::io("read", path))?, path)
     }
 
-    fn one(&mut self, number: u64, first: bool, newest: bool) -> Result<(), OpenError> {
+    fn scan_segment(&mut self, number: u64, first: bool, newest: bool) -> Result<(), OpenError> {
         let path = segment::path(self.disk, number);
         if !first && self.segments.keys().last() != Some(&(number - 1)) {
             let missing = segment::path(self.disk, number - 1);
@@ -148,22 +148,23 @@ impl<'a> Scan<'a> {
             self.last = header.before;
             self.first_path.clone_from(&path);
         } else if header.before != self.last {
-            return Err(self.gap(&path, number, header.before));
+            return Err(self.gap_error(&path, number, header.before));
         }
-        let end = self.frames(&path, &mut reader, &header, newest)?;
-        let held = IndexedSegment {
+        let end = self.scan_frames(&path, &mut reader, &header, newest)?;
+        let indexed = IndexedSegment {
             file: Arc::new(segment::open(&path)),
             before: header.before,
             end,
         };
-        self.segments.insert(number, held);
+        self.segments.insert(number, indexed);
         self.end = end;
         Ok(())
     }
 
-    /// Entries are missing between a segment and the one before it, which is most likely the shorter for it.
-    fn gap(&self, path: &Path, number: u64, before: Option<LogId>) -> OpenError {
-        let (after, ends) = (shown(before), shown(self.last));
+    /// The error for adjacent segments that do not line up. If entries are missing, it blames the
+    /// earlier segment, which was probably truncated.
+    fn gap_error(&self, path: &Path, number: u64, before: Option<LogId>) -> OpenError {
+        let (after, ends) = (index_label(before), index_label(self.last));
         if before > self.last {
             let why =
                 format!("it ends with entry {ends}, but the file after it continues after {after}");
@@ -176,25 +177,25 @@ impl<'a> Scan<'a> {
     }
 
     /// Reads all frames of a segment, and returns where they end.
-    fn frames(
+    fn scan_frames(
         &mut self,
         path: &Path,
         reader: &mut Reader,
         header: &Header,
         newest: bool,
     ) -> Result<u64, OpenError> {
-        let known = self.known(header.number);
-        let mut next = header.first();
+        let durable_end = self.durable_end(header.number);
+        let mut next = header.first_index();
         let mut at = SEGMENT_HEADER as u64;
         while at < reader.size() {
-            let left = reader.size() - at;
+            let remaining = reader.size() - at;
             let bytes = reader.frame(at).map_err(OpenError::io("read", path))?;
             let (frame, body) = match frame::decode(bytes) {
-                Ok((frame, body)) if frame.stride() as u64 <= left => (frame, body),
+                Ok((frame, body)) if frame.stride() as u64 <= remaining => (frame, body),
                 bad => {
                     let why = bad.err().unwrap_or("the file ends inside an entry");
                     let bad = CorruptFrame { at, next, why };
-                    self.torn_or_damaged(path, reader, &bad, newest, known)?;
+                    self.handle_bad_frame(path, reader, &bad, newest, durable_end)?;
                     break;
                 }
             };
@@ -209,20 +210,20 @@ impl<'a> Scan<'a> {
                     known: u64::from(BODY_VERSION),
                 });
             }
-            self.places.push_back(place(header.number, at));
+            self.locations.push_back(location(header.number, at));
             self.last = Some(frame.id);
             next += 1;
             at += frame.stride() as u64;
         }
-        if at < known {
-            let why = format!("the file ends here, but it was written up to {known}");
+        if at < durable_end {
+            let why = format!("the file ends here, but it was written up to {durable_end}");
             return Err(OpenError::corrupt(path, at, why));
         }
         Ok(at)
     }
 
-    /// How far a segment is known to have been durable.
-    fn known(&self, number: u64) -> u64 {
+    /// The offset up to which a segment is known to be durable.
+    fn durable_end(&self, number: u64) -> u64 {
         if number == self.tail.segment {
             self.tail.offset
         } else {
@@ -230,19 +231,21 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Decides what a bad frame means; comes back only when it is a torn end, which is then cut off.
-    fn torn_or_damaged(
+    /// Handles a bad frame: truncates a torn final write, and reports anything else as corruption.
+    fn handle_bad_frame(
         &self,
         path: &Path,
         reader: &mut Reader,
         bad: &CorruptFrame,
         newest: bool,
-        known: u64,
+        durable_end: u64,
     ) -> Result<(), OpenError> {
         let CorruptFrame { at, next, why } = bad;
         let corrupt = |more: String| Err(OpenError::corrupt(path, *at, format!("{why}{more}")));
-        if *at < known {
-            return corrupt(format!(", although the file was durable up to {known}"));
+        if *at < durable_end {
+            return corrupt(format!(
+                ", although the file was durable up to {durable_end}"
+            ));
         }
         if !newest {
             return corrupt(", although another file follows".to_owned());
@@ -251,7 +254,7 @@ impl<'a> Scan<'a> {
         let Some(rest) = rest else {
             return Ok(());
         };
-        if let Some(proof) = frame::proves_durable(&rest, *at, *next) {
+        if let Some(proof) = frame::find_later_write(&rest, *at, *next) {
             return corrupt(format!(
                 ", although the entry at {proof} was written after it"
             ));
@@ -274,31 +277,32 @@ impl<'a> Scan<'a> {
 
     /// Opens the newest segment for writing at its end.
     fn active(&self) -> Result<ActiveSegment, OpenError> {
-        let Some((number, held)) = self.segments.last_key_value() else {
+        let Some((number, indexed)) = self.segments.last_key_value() else {
             let dir = self.disk.log_dir();
             return Err(OpenError::corrupt(&dir, 0, "it contains no log segment"));
         };
         let path = segment::path(self.disk, *number);
-        let room = match segment::set_room(self.disk, &held.file, self.end) {
-            Ok(()) => self.disk.room,
-            // It gave its room back when it was closed, and others took it: what is there can be read, and a write waits for more.
+        let allocated = match segment::preallocate(self.disk, &indexed.file, self.end) {
+            Ok(()) => self.disk.preallocate_bytes,
+            // The preallocation was released on close and the disk has filled since. Reads still
+            // work, and writes wait for space.
             Err(e) if matches!(e.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => 0,
             Err(e) => return Err(OpenError::io("extend", &path)(e)),
         };
         self.disk
-            .sync_after(point!("raft.open.before_sync"), &held.file, &path);
+            .sync_after(point!("raft.open.before_sync"), &indexed.file, &path);
         point!("raft.open.after_sync").unwrap_or_else(|error| fatal("sync", &path, &error));
         Ok(ActiveSegment {
             number: *number,
-            file: Arc::clone(&held.file),
+            file: Arc::clone(&indexed.file),
             path,
             offset: self.end,
-            room,
+            allocated,
         })
     }
 }
 
-pub(super) fn place(segment: u64, offset: u64) -> EntryLocation {
+pub(super) fn location(segment: u64, offset: u64) -> EntryLocation {
     EntryLocation {
         segment: u32::try_from(segment)
             .expect("four billion segments are more than any disk holds"),

@@ -13,25 +13,25 @@ use crate::OpenError;
 use crate::disk::{Disk, SEGMENT, fatal};
 use crate::raft::{LeaderId, LogId};
 
-/// Bytes before the first frame.
+/// Size of a segment header in bytes.
 pub(super) const SEGMENT_HEADER: usize = 64;
 const MAGIC: &[u8; 8] = b"PRISMLOG";
 const VERSION: u32 = 1;
 
-/// What a segment says of itself.
+/// The header of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    /// Its number.
+    /// The segment's sequence number.
     pub(super) number: u64,
-    /// The entry before its first one.
+    /// The entry that precedes the segment's first entry.
     pub(super) before: Option<LogId>,
-    /// Whether the log begins here, and what is in earlier segments no longer counts.
+    /// Whether the log restarts here, which makes all earlier segments obsolete.
     pub(super) reset: bool,
 }
 
 impl Header {
     /// The index of the first entry in the segment.
-    pub(super) fn first(&self) -> u64 {
+    pub(super) fn first_index(&self) -> u64 {
         self.before.map_or(0, |id| id.index + 1)
     }
 
@@ -64,32 +64,32 @@ impl Header {
         let head = bytes
             .get(..SEGMENT_HEADER)
             .ok_or_else(|| corrupt("the file ends inside its header"))?;
-        let four =
+        let u32_at =
             |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-        let eight = |at: usize| u64::from(four(at)) | (u64::from(four(at + 4)) << 32);
-        if four(60) != crc32fast::hash(&head[..60]) || head[..8] != *MAGIC {
+        let u64_at = |at: usize| u64::from(u32_at(at)) | (u64::from(u32_at(at + 4)) << 32);
+        if u32_at(60) != crc32fast::hash(&head[..60]) || head[..8] != *MAGIC {
             return Err(corrupt("the checksum of its header does not match"));
         }
-        if four(8) != VERSION {
+        if u32_at(8) != VERSION {
             return Err(OpenError::Newer {
                 path: path.to_owned(),
-                found: u64::from(four(8)),
+                found: u64::from(u32_at(8)),
                 known: u64::from(VERSION),
             });
         }
         let id = LogId {
-            leader_id: LeaderId::new(eight(24), eight(32)),
-            index: eight(40),
+            leader_id: LeaderId::new(u64_at(24), u64_at(32)),
+            index: u64_at(40),
         };
         Ok(Self {
-            number: eight(16),
-            before: (four(12) & 2 != 0).then_some(id),
-            reset: four(12) & 1 != 0,
+            number: u64_at(16),
+            before: (u32_at(12) & 2 != 0).then_some(id),
+            reset: u32_at(12) & 1 != 0,
         })
     }
 }
 
-/// Where a segment is.
+/// The path of a segment.
 pub(super) fn path(disk: &Disk, number: u64) -> PathBuf {
     disk.log_dir().join(format!("{number:020}.seg"))
 }
@@ -106,13 +106,13 @@ pub(super) fn list(dir: &Path) -> Result<Vec<u64>, OpenError> {
     Ok(numbers)
 }
 
-/// Makes a segment, durably, and opens it; a failure ends the process.
+/// Durably creates a segment and opens it. Exits the process on failure.
 pub(super) fn create(disk: &Disk, header: &Header) -> (File, PathBuf) {
     let path = path(disk, header.number);
     disk.replace(&SEGMENT, &path, |file| {
-        disk.full.wait(&path, || {
+        disk.space.retry_while_full(&path, || {
             file.write_all_at(&header.encode(), 0)?;
-            set_room(disk, file, SEGMENT_HEADER as u64)
+            preallocate(disk, file, SEGMENT_HEADER as u64)
         })
     });
     (open(&path), path)
@@ -127,25 +127,26 @@ pub(super) fn open(path: &Path) -> File {
         .unwrap_or_else(|error| fatal("open", path, &error))
 }
 
-/// Sets room aside behind `from`, so that most syncs need not change the size of the file. A file system that cannot
-/// do so grows the file as it is written.
-pub(super) fn set_room(disk: &Disk, file: &File, from: u64) -> io::Result<()> {
-    let room = disk.room.saturating_sub(from);
-    if room == 0 {
+/// Preallocates the segment from offset `from`, so that most syncs need not update the file size.
+/// Without `fallocate`, the file grows as it is written.
+pub(super) fn preallocate(disk: &Disk, file: &File, from: u64) -> io::Result<()> {
+    let length = disk.preallocate_bytes.saturating_sub(from);
+    if length == 0 {
         return Ok(());
     }
-    match rustix::fs::fallocate(file, FallocateFlags::empty(), from, room) {
+    match rustix::fs::fallocate(file, FallocateFlags::empty(), from, length) {
         Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Sets aside what a write needs beyond the room of its segment, waiting for a full disk: once written, nothing can wait.
+/// Allocates the space that a write needs beyond the preallocation, waiting while the disk is full.
+/// The write itself cannot be retried.
 pub(super) fn reserve(disk: &Disk, file: &File, path: &Path, from: u64, end: u64) {
     if end <= from {
         return;
     }
-    let reserved = disk.full.wait(path, || {
+    let reserved = disk.space.retry_while_full(path, || {
         match rustix::fs::fallocate(file, FallocateFlags::empty(), from, end - from) {
             Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
             Err(error) => Err(error.into()),
@@ -154,15 +155,15 @@ pub(super) fn reserve(disk: &Disk, file: &File, path: &Path, from: u64, end: u64
     reserved.unwrap_or_else(|error| fatal("extend", path, &error));
 }
 
-/// Makes the first segment of a new store. `format` is the file whose absence says that there is no store yet.
-pub(crate) fn make_first_segment(disk: &Disk, format: &Path) -> Result<(), OpenError> {
+/// Creates the first segment of a new store. `format` is the path of the missing format file, for error messages.
+pub(crate) fn create_first_segment(disk: &Disk, format: &Path) -> Result<(), OpenError> {
     let dir = disk.log_dir();
     for number in list(&dir)? {
-        // Left over from a start that was cut off before the format file was written; it can hold no entry.
+        // A leftover from an interrupted initialization. It must not contain entries.
         let old = path(disk, number);
         let bytes = fs::read(&old).map_err(OpenError::io("read", &old))?;
-        let entries = bytes.iter().skip(SEGMENT_HEADER).any(|b| *b != 0);
-        if number != 1 || entries {
+        let has_entries = bytes.iter().skip(SEGMENT_HEADER).any(|b| *b != 0);
+        if number != 1 || has_entries {
             let why = format!("it is missing, but {} contains entries", old.display());
             return Err(OpenError::corrupt(format, 0, why));
         }

@@ -19,17 +19,17 @@ use crate::disk::{Disk, TailFile, WriterPanicGuard};
 use crate::raft::{Entry, LogId, Types, Vote};
 use crate::{Config, OpenError};
 
-/// Orders that may wait for the log thread; consensus keeps far fewer under way.
-const ORDERS: usize = 256;
-/// Bytes of entries that are sent to another server at once, about; one entry may be larger.
-const SENT_BYTES: usize = 4 << 20;
-/// Entries that are read for that at once.
-const SENT_STEP: u64 = 16;
+/// Capacity of the log thread's command queue. Raft keeps far fewer commands in flight.
+const QUEUE_CAPACITY: usize = 256;
+/// Approximate size limit of one replication batch. A single entry may exceed it.
+const REPLICATION_BYTES_MAX: usize = 4 << 20;
+/// Entries read at a time while filling a replication batch.
+const REPLICATION_READ_ENTRIES: u64 = 16;
 
 /// The log of an open store. Clones share it.
 #[derive(Clone)]
 pub struct Log {
-    orders: mpsc::Sender<LogCommand>,
+    commands: mpsc::Sender<LogCommand>,
     index: Arc<Mutex<Index>>,
     length: Arc<LengthLimit>,
 }
@@ -49,12 +49,12 @@ impl Log {
         active: ActiveSegment,
         tail: TailFile,
     ) -> Result<Self, OpenError> {
-        let (orders, inbox) = mpsc::channel(ORDERS);
+        let (commands, inbox) = mpsc::channel(QUEUE_CAPACITY);
         let last = index.last;
         let index = Arc::new(Mutex::new(index));
         let length = Arc::new(LengthLimit {
             limit: AtomicU64::new(u64::MAX),
-            long: Notify::new(),
+            exceeded: Notify::new(),
         });
         let writer = Writer {
             disk: disk.clone(),
@@ -69,44 +69,50 @@ impl Log {
         std::thread::Builder::new()
             .name("prism-log".to_owned())
             .spawn(move || {
-                let _vital = WriterPanicGuard("the log");
+                let _panic_guard = WriterPanicGuard("the log");
                 writer.run(inbox);
             })
             .map_err(OpenError::io("start the log thread of", &config.dir))?;
         Ok(Self {
-            orders,
+            commands,
             index,
             length,
         })
     }
 
-    async fn order(&self, order: impl FnOnce(oneshot::Sender<()>) -> LogCommand) -> io::Result<()> {
+    async fn command(
+        &self,
+        command: impl FnOnce(oneshot::Sender<()>) -> LogCommand,
+    ) -> io::Result<()> {
         let stopped = || io::Error::other("the log has stopped");
-        let (done, answer) = oneshot::channel();
-        self.orders.send(order(done)).await.map_err(|_| stopped())?;
-        answer.await.map_err(|_| stopped())
+        let (done, completion) = oneshot::channel();
+        self.commands
+            .send(command(done))
+            .await
+            .map_err(|_| stopped())?;
+        completion.await.map_err(|_| stopped())
     }
 
-    /// Ends the log thread, after all it was asked to do before.
+    /// Stops the log thread after its queued commands.
     pub async fn stop(&self) {
         // An error means that it has ended already.
-        let _ended = self.order(LogCommand::Stop).await;
+        let _ = self.command(LogCommand::Stop).await;
     }
 
-    /// Says that entries up to `index` are applied, and need not be in memory.
+    /// Evicts applied entries up to `index` from memory.
     pub(crate) fn applied(&self, index: u64) {
-        let gone = lock(&self.index).applied(index);
-        drop(gone);
+        let evicted = lock(&self.index).applied(index);
+        drop(evicted);
     }
 
-    /// Sets the length, in bytes, from which on [`Log::long`] returns.
+    /// Sets the size in bytes above which [`Log::wait_until_over_limit`] returns.
     pub(crate) fn set_limit(&self, bytes: u64) {
         self.length.limit.store(bytes, Ordering::Relaxed);
     }
 
     /// Waits until the log is longer than its limit.
-    pub(crate) async fn long(&self) {
-        self.length.long.notified().await;
+    pub(crate) async fn wait_until_over_limit(&self) {
+        self.length.exceeded.notified().await;
     }
 
     /// Bytes of the log on disk.
@@ -129,19 +135,19 @@ fn bounds(range: &impl RangeBounds<u64>) -> std::ops::Range<u64> {
     start..end
 }
 
-fn read_entry(file: &File, place: EntryLocation) -> io::Result<Entry> {
-    let offset = u64::from(place.offset);
+fn read_entry(file: &File, location: EntryLocation) -> io::Result<Entry> {
+    let offset = u64::from(location.offset);
     let mut bytes = vec![0; FRAME_HEADER];
     file.read_exact_at(&mut bytes, offset)?;
     let len = frame::peek(&bytes).map_or(0, |frame| frame.len);
     bytes.resize(FRAME_HEADER + len, 0);
     file.read_exact_at(&mut bytes[FRAME_HEADER..], offset + FRAME_HEADER as u64)?;
-    let named = |why: &str| {
-        let why = format!("log segment {} at offset {offset}: {why}", place.segment);
+    let invalid_data = |why: &str| {
+        let why = format!("log segment {} at offset {offset}: {why}", location.segment);
         io::Error::new(io::ErrorKind::InvalidData, why)
     };
-    let (frame, body) = frame::decode(&bytes).map_err(named)?;
-    frame::entry(&frame, body).map_err(|why| named(&why))
+    let (frame, body) = frame::decode(&bytes).map_err(invalid_data)?;
+    frame::entry(&frame, body).map_err(|why| invalid_data(&why))
 }
 
 fn read_all(found: Vec<EntryLookup>) -> io::Result<Vec<Entry>> {
@@ -149,7 +155,7 @@ fn read_all(found: Vec<EntryLookup>) -> io::Result<Vec<Entry>> {
         .into_iter()
         .map(|found| match found {
             EntryLookup::Entry(entry) => Ok(entry),
-            EntryLookup::Place(file, place) => read_entry(&file, place),
+            EntryLookup::OnDisk(file, location) => read_entry(&file, location),
         })
         .collect()
 }
@@ -179,8 +185,8 @@ impl RaftLogReader<Types> for Log {
         let mut entries: Vec<Entry> = Vec::new();
         let mut bytes = 0;
         let mut next = start;
-        while next < end && bytes < SENT_BYTES {
-            let step = end.min(next.saturating_add(SENT_STEP));
+        while next < end && bytes < REPLICATION_BYTES_MAX {
+            let step = end.min(next.saturating_add(REPLICATION_READ_ENTRIES));
             let read = self.try_get_log_entries(next..step).await?;
             if read.is_empty() {
                 break;
@@ -197,7 +203,7 @@ impl RaftLogReader<Types> for Log {
     }
 }
 
-/// Roughly the bytes of an entry.
+/// Approximate size of an entry in bytes.
 fn size(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(proposal) => proposal.0.bytes(),
@@ -222,13 +228,13 @@ impl RaftLogStorage<Types> for Log {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let vote = *vote;
-        self.order(|done| LogCommand::Vote(vote, done)).await?;
+        self.command(|done| LogCommand::Vote(vote, done)).await?;
         lock(&self.index).vote = Some(vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        // Goes to disk with the next write; an older one is true as well.
+        // Persisted with the next write. An older value is still a valid lower bound.
         lock(&self.index).committed = committed;
         Ok(())
     }
@@ -244,16 +250,16 @@ impl RaftLogStorage<Types> for Log {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         lock(&self.index).push(&entries);
-        let order = LogCommand::Append(entries, callback);
-        let sent = self.orders.send(order).await;
+        let command = LogCommand::Append(entries, callback);
+        let sent = self.commands.send(command).await;
         sent.map_err(|_| io::Error::other("the log has stopped"))
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        self.order(|done| LogCommand::Cut(last, done)).await
+        self.command(|done| LogCommand::Truncate(last, done)).await
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        self.order(|done| LogCommand::Purge(upto, done)).await
+        self.command(|done| LogCommand::Purge(upto, done)).await
     }
 }

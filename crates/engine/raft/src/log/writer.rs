@@ -12,21 +12,21 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::frame;
 use super::index::{EntryLocation, Index, IndexedSegment};
-use super::recover::place;
+use super::recover::location;
 use super::segment::{self, Header};
 use crate::disk::{Disk, Tail, TailFile, fatal, write_vote};
 use crate::raft::{Entry, LogId, Types, Vote};
 
-/// Bytes of entries that one write takes at most, unless a single entry is larger.
-const WRITE_BYTES: usize = 8 * 1024 * 1024;
-/// The buffer is given back when it has grown beyond this.
-const KEEP_BUFFER: usize = 1024 * 1024;
+/// A write stops taking further appends once it reaches this size. A single append may exceed it.
+const WRITE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The buffer shrinks to this capacity after each write.
+const RETAINED_BUFFER_BYTES: usize = 1024 * 1024;
 
-/// What the log thread is asked to do.
+/// A command for the log thread.
 pub(super) enum LogCommand {
     Append(Vec<Entry>, IOFlushed<Types>),
     Vote(Vote, oneshot::Sender<()>),
-    Cut(Option<LogId>, oneshot::Sender<()>),
+    Truncate(Option<LogId>, oneshot::Sender<()>),
     Purge(LogId, oneshot::Sender<()>),
     Stop(oneshot::Sender<()>),
 }
@@ -38,15 +38,15 @@ pub(super) struct ActiveSegment {
     pub(super) file: Arc<File>,
     pub(super) path: PathBuf,
     pub(super) offset: u64,
-    /// How far there is room for certain.
-    pub(super) room: u64,
+    /// The end of the preallocated space.
+    pub(super) allocated: u64,
 }
 
-/// When the log counts as long.
+/// The log's size limit, and the notification that it was exceeded.
 #[derive(Debug)]
 pub(super) struct LengthLimit {
     pub(super) limit: std::sync::atomic::AtomicU64,
-    pub(super) long: Notify,
+    pub(super) exceeded: Notify,
 }
 
 pub(super) struct Writer {
@@ -62,82 +62,85 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Carries out orders until there can be no more.
-    pub(super) fn run(mut self, mut orders: mpsc::Receiver<LogCommand>) {
+    /// Executes commands until `Stop` arrives or the channel closes.
+    pub(super) fn run(mut self, mut commands: mpsc::Receiver<LogCommand>) {
         let mut next = None;
-        while let Some(order) = next.take().or_else(|| orders.blocking_recv()) {
-            match order {
-                LogCommand::Append(entries, done) => next = self.append(entries, done, &mut orders),
+        while let Some(command) = next.take().or_else(|| commands.blocking_recv()) {
+            match command {
+                LogCommand::Append(entries, done) => {
+                    next = self.append(entries, done, &mut commands)
+                }
                 LogCommand::Vote(vote, done) => {
                     write_vote(&self.disk, &vote);
-                    answer(done);
+                    acknowledge(done);
                 }
-                LogCommand::Cut(last, done) => {
-                    self.cut(last);
-                    answer(done);
+                LogCommand::Truncate(last, done) => {
+                    self.truncate(last);
+                    acknowledge(done);
                 }
                 LogCommand::Purge(upto, done) => {
                     self.purge(upto);
-                    answer(done);
+                    acknowledge(done);
                 }
                 LogCommand::Stop(done) => {
-                    // The next start sets room aside again. Whether this lasts does not matter: there are zeros, or nothing.
-                    let _still_there = self.active.file.set_len(self.active.offset);
-                    answer(done);
+                    // Release the preallocation, which the next start restores. A failure only leaves trailing zeros.
+                    let _ = self.active.file.set_len(self.active.offset);
+                    acknowledge(done);
                     return;
                 }
             }
         }
     }
 
-    /// Writes these entries and those that wait behind them; returns the first order of another kind.
+    /// Writes these entries together with the appends queued behind them. Returns the first other
+    /// command that it received.
     fn append(
         &mut self,
         entries: Vec<Entry>,
         done: IOFlushed<Types>,
-        orders: &mut mpsc::Receiver<LogCommand>,
+        commands: &mut mpsc::Receiver<LogCommand>,
     ) -> Option<LogCommand> {
         if self.active.offset >= self.segment_bytes {
             self.rotate();
         }
-        let mut places = Vec::with_capacity(entries.len());
+        let mut locations = Vec::with_capacity(entries.len());
         let mut waiting = vec![done];
-        self.encode(&entries, &mut places);
+        self.encode(&entries, &mut locations);
         let mut other = None;
-        while self.buffer.len() < WRITE_BYTES {
-            match orders.try_recv() {
+        while self.buffer.len() < WRITE_BYTES_MAX {
+            match commands.try_recv() {
                 Ok(LogCommand::Append(entries, done)) => {
-                    self.encode(&entries, &mut places);
+                    self.encode(&entries, &mut locations);
                     waiting.push(done);
                 }
-                Ok(order) => {
-                    other = Some(order);
+                Ok(command) => {
+                    other = Some(command);
                     break;
                 }
                 Err(_) => break,
             }
         }
-        self.flush(&places);
+        self.flush(&locations);
         for done in waiting {
             done.io_completed(Ok(()));
         }
         other
     }
 
-    fn encode(&mut self, entries: &[Entry], places: &mut Vec<EntryLocation>) {
+    fn encode(&mut self, entries: &[Entry], locations: &mut Vec<EntryLocation>) {
         let start = self.active.offset;
         for entry in entries {
             let at = start + self.buffer.len() as u64;
-            places.push(place(self.active.number, at));
+            locations.push(location(self.active.number, at));
             frame::encode(entry, start, &mut self.buffer);
             self.last = Some(entry.log_id);
         }
     }
 
-    fn flush(&mut self, places: &[EntryLocation]) {
+    fn flush(&mut self, locations: &[EntryLocation]) {
         let ActiveSegment { file, path, .. } = &self.active;
         let end = self.active.offset + self.buffer.len() as u64;
-        let from = self.active.offset.max(self.active.room);
+        let from = self.active.offset.max(self.active.allocated);
         segment::reserve(&self.disk, file, path, from, end);
         point!("raft.log.before_write")
             .and_then(|()| file.write_all_at(&self.buffer, self.active.offset))
@@ -147,21 +150,21 @@ impl Writer {
         point!("raft.log.after_sync").unwrap_or_else(|error| fatal("sync", path, &error));
         self.active.offset += self.buffer.len() as u64;
         self.buffer.clear();
-        self.buffer.shrink_to(KEEP_BUFFER);
+        self.buffer.shrink_to(RETAINED_BUFFER_BYTES);
         let (committed, bytes) = {
             let mut index = lock(&self.index);
-            index.written(places, self.active.number, self.active.offset);
+            index.record_written(locations, self.active.number, self.active.offset);
             (index.committed, index.bytes())
         };
-        // Before anyone is told: what is acknowledged lies below the noted tail.
-        self.tail.note(&self.tail_here(committed));
+        // Record the tail before acknowledging, so that it covers every acknowledged entry.
+        self.tail.record(&self.current_tail(committed));
         let limit = self.length.limit.load(std::sync::atomic::Ordering::Relaxed);
         if bytes > limit {
-            self.length.long.notify_one();
+            self.length.exceeded.notify_one();
         }
     }
 
-    fn tail_here(&self, committed: Option<LogId>) -> Tail {
+    fn current_tail(&self, committed: Option<LogId>) -> Tail {
         Tail {
             segment: self.active.number,
             offset: self.active.offset,
@@ -169,7 +172,7 @@ impl Writer {
         }
     }
 
-    /// Ends the current segment and begins the next.
+    /// Closes the current segment and starts the next.
     fn rotate(&mut self) {
         let ActiveSegment {
             file, path, offset, ..
@@ -180,14 +183,14 @@ impl Writer {
         self.disk
             .sync_after(point!("raft.rotate.before_sync"), file, path);
         point!("raft.rotate.after_sync").unwrap_or_else(|error| fatal("sync", path, &error));
-        self.begin(Header {
+        self.start_segment(Header {
             number: self.active.number + 1,
             before: self.last,
             reset: false,
         });
     }
 
-    fn begin(&mut self, header: Header) {
+    fn start_segment(&mut self, header: Header) {
         let (file, path) = segment::create(&self.disk, &header);
         let offset = segment::SEGMENT_HEADER as u64;
         self.active = ActiveSegment {
@@ -195,94 +198,94 @@ impl Writer {
             file: Arc::new(file),
             path,
             offset,
-            room: self.disk.room,
+            allocated: self.disk.preallocate_bytes,
         };
-        let held = IndexedSegment {
+        let indexed = IndexedSegment {
             file: Arc::clone(&self.active.file),
             before: header.before,
             end: offset,
         };
         let committed = {
             let mut index = lock(&self.index);
-            index.segments.insert(header.number, held);
+            index.segments.insert(header.number, indexed);
             index.committed
         };
-        self.tail.note(&self.tail_here(committed));
+        self.tail.record(&self.current_tail(committed));
     }
 
-    /// Removes all entries after `last`: another leader wrote others in their place.
-    fn cut(&mut self, last: Option<LogId>) {
+    /// Removes all entries after `last`, because they conflict with a new leader's log.
+    fn truncate(&mut self, last: Option<LogId>) {
         let from = last.map_or(0, |id| id.index + 1);
-        let (place, later, committed) = {
+        let (cut_point, later, committed) = {
             let index = lock(&self.index);
-            let Some(place) = index.place(from) else {
+            let Some(cut_point) = index.location(from) else {
                 return;
             };
             let later: Vec<u64> = index
                 .segments
                 .keys()
                 .copied()
-                .filter(|n| *n > u64::from(place.segment))
+                .filter(|n| *n > u64::from(cut_point.segment))
                 .collect();
-            (place, later, index.committed)
+            (cut_point, later, index.committed)
         };
-        let number = u64::from(place.segment);
+        let number = u64::from(cut_point.segment);
         let path = segment::path(&self.disk, number);
         self.active = ActiveSegment {
             number,
             file: Arc::new(segment::open(&path)),
             path,
-            offset: u64::from(place.offset),
-            room: self.disk.room,
+            offset: u64::from(cut_point.offset),
+            allocated: self.disk.preallocate_bytes,
         };
-        // The tail goes back first, and durably: it must never be ahead of the log.
-        self.tail.retreat(&self.disk, &self.tail_here(committed));
+        // Rewind the tail durably first, because it must never be ahead of the log.
+        self.tail.rewind(&self.disk, &self.current_tail(committed));
         self.remove(later.into_iter().rev());
         let ActiveSegment {
             file, path, offset, ..
         } = &self.active;
         file.set_len(*offset)
-            .and_then(|()| segment::set_room(&self.disk, file, *offset))
+            .and_then(|()| segment::preallocate(&self.disk, file, *offset))
             .unwrap_or_else(|error| fatal("truncate", path, &error));
         self.disk.sync(file, path);
         self.last = last;
         let mut index = lock(&self.index);
         index.segments.split_off(&(number + 1));
-        index.written(&[], number, self.active.offset);
-        index.cut(from, last);
+        index.record_written(&[], number, self.active.offset);
+        index.truncate(from, last);
     }
 
-    /// Drops entries up to `upto`, as far as whole segments go.
+    /// Purges the entries up to `upto`. Only whole segments are deleted.
     fn purge(&mut self, upto: LogId) {
         let ahead = lock(&self.index)
             .last
             .is_none_or(|last| last.index < upto.index);
-        let gone = if ahead {
-            // The entries come from a snapshot of the leader: the log begins anew behind it.
-            let gone = lock(&self.index).reset(upto);
+        let obsolete = if ahead {
+            // A snapshot from the leader is ahead of the log, so restart the log after it.
+            let obsolete = lock(&self.index).reset(upto);
             self.last = Some(upto);
-            self.begin(Header {
+            self.start_segment(Header {
                 number: self.active.number + 1,
                 before: Some(upto),
                 reset: true,
             });
-            gone
+            obsolete
         } else {
             lock(&self.index).purge(upto)
         };
-        self.remove(gone.into_iter());
+        self.remove(obsolete.into_iter());
     }
 
     fn remove(&self, numbers: impl Iterator<Item = u64>) {
-        let mut any = false;
+        let mut removed_any = false;
         for number in numbers {
             let path = segment::path(&self.disk, number);
             point!("raft.purge.before_remove")
                 .and_then(|()| fs::remove_file(&path))
                 .unwrap_or_else(|error| fatal("remove", &path, &error));
-            any = true;
+            removed_any = true;
         }
-        if any {
+        if removed_any {
             let dir = self.disk.log_dir();
             self.disk.sync_dir(&dir);
             let after = point!("raft.purge.after_remove");
@@ -291,9 +294,9 @@ impl Writer {
     }
 }
 
-fn answer(done: oneshot::Sender<()>) {
-    // Nobody waits any more when the store is closing.
-    let _gone = done.send(());
+fn acknowledge(done: oneshot::Sender<()>) {
+    // The receiver is gone if the store is closing.
+    let _ = done.send(());
 }
 
 pub(super) fn lock(index: &Mutex<Index>) -> std::sync::MutexGuard<'_, Index> {

@@ -1,4 +1,4 @@
-//! Tests of the `disk::room` module.
+//! Tests waiting for space on a full disk.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -6,27 +6,27 @@ use std::path::Path;
 use prism_raft::internals::DiskSpace;
 
 #[test]
-fn a_full_disk_is_waited_for_and_other_errors_are_not() {
-    let room = DiskSpace::default();
+fn only_disk_full_errors_are_retried() {
+    let space = DiskSpace::default();
     let mut tries = 0;
-    let answer = room.wait(Path::new("f"), || {
+    let result = space.retry_while_full(Path::new("f"), || {
         tries += 1;
-        assert_eq!(room.is_full(), tries > 1);
+        assert_eq!(space.is_full(), tries > 1);
         if tries < 3 {
             Err(ErrorKind::StorageFull.into())
         } else {
             Ok(tries)
         }
     });
-    assert_eq!(answer.unwrap(), 3);
-    assert!(!room.is_full());
-    let answer = room.wait(Path::new("f"), || {
+    assert_eq!(result.unwrap(), 3);
+    assert!(!space.is_full());
+    let result = space.retry_while_full(Path::new("f"), || {
         Err::<(), _>(ErrorKind::BrokenPipe.into())
     });
-    assert_eq!(answer.unwrap_err().kind(), ErrorKind::BrokenPipe);
-    room.close();
-    let answer = room.wait(Path::new("f"), || {
+    assert_eq!(result.unwrap_err().kind(), ErrorKind::BrokenPipe);
+    space.close();
+    let result = space.retry_while_full(Path::new("f"), || {
         Err::<(), _>(ErrorKind::StorageFull.into())
     });
-    assert_eq!(answer.unwrap_err().kind(), ErrorKind::StorageFull);
+    assert_eq!(result.unwrap_err().kind(), ErrorKind::StorageFull);
 }

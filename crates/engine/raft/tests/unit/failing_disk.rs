@@ -12,13 +12,13 @@ use prism_store::{Batch, Store};
 const DIR: &str = "PRISM_RAFT_FAILING_DIR";
 
 /// Syncs that succeed before the disk fails.
-const GOOD: u32 = 40;
+const SUCCESSFUL_SYNCS: u32 = 40;
 
-fn failing(file: &File) -> io::Result<()> {
+fn failing_sync(file: &File) -> io::Result<()> {
     static CALLS: AtomicU32 = AtomicU32::new(0);
     match CALLS.fetch_add(1, Ordering::SeqCst) {
-        0..GOOD => file.sync_data(),
-        GOOD => Err(io::Error::from_raw_os_error(5)),
+        0..SUCCESSFUL_SYNCS => file.sync_data(),
+        SUCCESSFUL_SYNCS => Err(io::Error::from_raw_os_error(5)),
         _ => {
             eprintln!("synced again after a failure");
             file.sync_data()
@@ -29,18 +29,18 @@ fn failing(file: &File) -> io::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn child_on_a_failing_disk() {
     let Ok(dir) = std::env::var(DIR) else { return };
-    let store = open_with(Config::new(dir), failing).await.unwrap();
+    let store = open_with(Config::new(dir), failing_sync).await.unwrap();
     let fence = store.lead().await.unwrap().fence;
-    for n in 0..GOOD * 2 {
+    for n in 0..SUCCESSFUL_SYNCS * 2 {
         let batch = Batch::new().put(format!("k/{n}"), "x");
-        let answer = store.commit(fence, batch).await;
-        let said = if answer.is_ok() { "ack" } else { "refused" };
-        writeln!(io::stderr(), "{said} {n}").unwrap();
+        let result = store.commit(fence, batch).await;
+        let outcome = if result.is_ok() { "ack" } else { "refused" };
+        writeln!(io::stderr(), "{outcome} {n}").unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_sync_ends_the_process_and_loses_nothing_acknowledged() {
+async fn a_failed_sync_exits_without_losing_acknowledged_writes() {
     let dir = tempfile::tempdir().unwrap();
     let child = Command::new(std::env::current_exe().unwrap())
         .args([
@@ -54,22 +54,22 @@ async fn a_failed_sync_ends_the_process_and_loses_nothing_acknowledged() {
         .spawn()
         .unwrap();
     let output = child.wait_with_output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(70), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(70), "{stderr}");
     let segment = "00000000000000000001.seg: Input/output error";
     assert!(
-        said.contains("error: cannot sync") && said.contains(segment),
-        "{said}"
+        stderr.contains("error: cannot sync") && stderr.contains(segment),
+        "{stderr}"
     );
     assert!(
-        !said.contains("again after a failure") && !said.contains("refused"),
-        "{said}"
+        !stderr.contains("again after a failure") && !stderr.contains("refused"),
+        "{stderr}"
     );
-    let acks: Vec<&str> = said
+    let acks: Vec<&str> = stderr
         .lines()
         .filter_map(|line| line.strip_prefix("ack "))
         .collect();
-    assert!(acks.len() > 10, "{said}");
+    assert!(acks.len() > 10, "{stderr}");
 
     let store = open(Config::new(dir.path())).await.unwrap();
     for n in acks {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use openraft::vote::RaftLeaderId;
 use prism_raft::internals::{
     Command, Entry, FRAME_HEADER, LeaderId, LogId, Payload, Proposal, Write, decode, encode, entry,
-    proves_durable,
+    find_later_write,
 };
 use prism_store::{Batch, Revision};
 use prism_types::Fence;
@@ -21,7 +21,7 @@ fn entry_at(index: u64, command: Command) -> Entry {
 }
 
 #[test]
-fn entries_survive_the_way_to_bytes_and_back() {
+fn entries_round_trip() {
     let write = Write {
         fence: Fence(9),
         batch: Batch::new().put("a", vec![7; 1000]).delete("b"),
@@ -35,19 +35,19 @@ fn entries_survive_the_way_to_bytes_and_back() {
     for e in &entries {
         encode(e, 64, &mut bytes);
     }
-    let mut at = 0;
+    let mut offset = 0;
     for e in &entries {
-        let (frame, body) = decode(&bytes[at..]).unwrap();
-        assert_eq!((frame.id, frame.write), (e.log_id, 64));
-        let back = entry(&frame, body).unwrap();
-        assert_eq!(format!("{back:?}"), format!("{e:?}"));
-        at += frame.stride();
+        let (frame, body) = decode(&bytes[offset..]).unwrap();
+        assert_eq!((frame.id, frame.write_start), (e.log_id, 64));
+        let decoded = entry(&frame, body).unwrap();
+        assert_eq!(format!("{decoded:?}"), format!("{e:?}"));
+        offset += frame.stride();
     }
-    assert_eq!(at, bytes.len());
+    assert_eq!(offset, bytes.len());
 }
 
 #[test]
-fn every_flipped_bit_of_a_frame_shows() {
+fn every_bit_flip_in_a_frame_is_detected() {
     let mut bytes = Vec::new();
     encode(&entry_at(1, Command::Compact(Revision(77))), 64, &mut bytes);
     let (frame, _) = decode(&bytes).unwrap();
@@ -59,18 +59,18 @@ fn every_flipped_bit_of_a_frame_shows() {
 }
 
 #[test]
-fn only_a_later_write_proves_an_earlier_one() {
+fn only_a_later_write_proves_an_earlier_one_durable() {
     let mut bytes = vec![0; 64];
     encode(&entry_at(1, Command::Grant), 64, &mut bytes);
     let second = bytes.len();
     encode(&entry_at(2, Command::Grant), 64, &mut bytes);
-    let none = proves_durable(&bytes[64..], 64, 1);
+    let none = find_later_write(&bytes[64..], 64, 1);
     assert_eq!(none, None, "the same write proves nothing");
     let third = bytes.len();
     encode(&entry_at(3, Command::Grant), third as u64, &mut bytes);
     for (bad, next) in [(64, 1), (second, 2)] {
-        let proof = proves_durable(&bytes[bad..], bad as u64, next);
+        let proof = find_later_write(&bytes[bad..], bad as u64, next);
         assert_eq!(proof, Some(third as u64));
     }
-    assert_eq!(proves_durable(&bytes[third..], third as u64, 3), None);
+    assert_eq!(find_later_write(&bytes[third..], third as u64, 3), None);
 }

@@ -12,11 +12,11 @@ use prism_raft::internals::{
 };
 use tempfile::TempDir;
 
-struct Fresh {
+struct TempStoreBuilder {
     segment_bytes: u64,
 }
 
-impl StoreBuilder<Types, Log, StateMachine, TempDir> for Fresh {
+impl StoreBuilder<Types, Log, StateMachine, TempDir> for TempStoreBuilder {
     async fn build(&self) -> Result<(TempDir, Log, StateMachine), StorageError<Types>> {
         let dir = tempfile::tempdir().expect("a temporary directory can be made");
         let opened = reopen(&dir, self.segment_bytes);
@@ -31,8 +31,8 @@ fn reopen(dir: &TempDir, segment_bytes: u64) -> OpenedStorage {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_suite_of_the_library_passes() {
-    Suite::test_all(Fresh {
+async fn the_openraft_suite_passes() {
+    Suite::test_all(TempStoreBuilder {
         segment_bytes: 1024 * 1024,
     })
     .await
@@ -40,8 +40,10 @@ async fn the_suite_of_the_library_passes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_suite_of_the_library_passes_with_a_segment_for_every_write() {
-    Suite::test_all(Fresh { segment_bytes: 65 }).await.unwrap();
+async fn the_openraft_suite_passes_with_one_segment_per_write() {
+    Suite::test_all(TempStoreBuilder { segment_bytes: 65 })
+        .await
+        .unwrap();
 }
 
 fn id(term: u64, index: u64) -> LogId {
@@ -69,7 +71,7 @@ async fn ids(log: &mut Log) -> Vec<(u64, u64)> {
         .collect()
 }
 
-async fn again(dir: &TempDir, opened: OpenedStorage) -> OpenedStorage {
+async fn close_and_reopen(dir: &TempDir, opened: OpenedStorage) -> OpenedStorage {
     opened.log.stop().await;
     opened.lock.release();
     drop(opened);
@@ -77,7 +79,7 @@ async fn again(dir: &TempDir, opened: OpenedStorage) -> OpenedStorage {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cut_log_stays_cut() {
+async fn truncation_survives_reopening() {
     for (from, keep) in [(40, 20), (40, 0), (40, 38), (40, 3), (9, 5)] {
         let dir = tempfile::tempdir().unwrap();
         let mut opened = reopen(&dir, 300);
@@ -90,10 +92,10 @@ async fn a_cut_log_stays_cut() {
         opened.log.truncate_after(Some(id(1, keep))).await.unwrap();
         let expected: Vec<_> = (0..=keep).map(|index| (1, index)).collect();
         assert_eq!(ids(&mut opened.log).await, expected);
-        let mut opened = again(&dir, opened).await;
+        let mut opened = close_and_reopen(&dir, opened).await;
         assert_eq!(ids(&mut opened.log).await, expected, "after opening again");
         append(&mut opened.log, 2, keep + 1..keep + 30).await;
-        let mut opened = again(&dir, opened).await;
+        let mut opened = close_and_reopen(&dir, opened).await;
         let expected: Vec<_> = expected
             .into_iter()
             .chain((keep + 1..keep + 30).map(|index| (2, index)))
@@ -118,9 +120,12 @@ async fn a_log_that_lost_its_snapshot_is_refused() {
     opened.log.save_vote(&vote).await.unwrap();
     append(&mut opened.log, 1, 0..40).await;
     opened.log.purge(id(1, 30)).await.unwrap();
-    let left = ids(&mut opened.log).await;
-    assert_eq!(left, (31..40).map(|index| (1, index)).collect::<Vec<_>>());
-    // Ahead of all entries: as when a snapshot came from another server.
+    let remaining = ids(&mut opened.log).await;
+    assert_eq!(
+        remaining,
+        (31..40).map(|index| (1, index)).collect::<Vec<_>>()
+    );
+    // Purge beyond the last entry, as happens when a snapshot arrives from another server.
     opened.log.purge(id(3, 100)).await.unwrap();
     append(&mut opened.log, 3, 101..110).await;
     let state = opened.log.get_log_state().await.unwrap();

@@ -58,13 +58,13 @@ pub fn make_parent(root: &Path, instance: &str) -> Result<PathBuf, String> {
     let base = find(root)?;
     let parent = base.join(OURS).join(instance);
     fs::create_dir_all(&parent).map_err(|e| format!("create {}: {e}", parent.display()))?;
-    let mine = processors::mine();
+    let mine = processors::current_affinity();
     hand_down(&base);
     hand_down(&base.join(OURS));
     hand_down(&parent);
     // Work keeps to the processors of the service, though it is not in its group. Without the controller it inherits them.
-    let _ = fs::write(parent.join("cpuset.cpus"), super::list(&mine));
-    processors::all_keep_to(&mine);
+    let _ = fs::write(parent.join("cpuset.cpus"), super::format_cpu_list(&mine));
+    processors::set_process_affinity(&mine);
     Ok(parent)
 }
 
@@ -102,9 +102,9 @@ pub fn step_aside(root: &Path) {
         return;
     };
     let aside = base.join(ASIDE);
-    let mine = processors::mine();
+    let mine = processors::current_affinity();
     // Where that fails, it stays where it is.
     let _ = fs::create_dir_all(&aside).and_then(|()| fs::write(aside.join("cgroup.procs"), "0"));
     // The kernel gives whoever moves all processors of the new group.
-    processors::all_keep_to(&mine);
+    processors::set_process_affinity(&mine);
 }

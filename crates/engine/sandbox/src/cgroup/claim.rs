@@ -14,42 +14,43 @@ use rustix::fs::FlockOperation;
 
 use super::Driver;
 
-/// How long [`clear`] may keep a start waiting; what is left is for the next.
-const CLEAR_MOST: Duration = Duration::from_millis(200);
-/// How often, and how far apart, a lock is asked for that another holds.
-const ATTEMPTS: usize = 40;
-const PAUSE: Duration = Duration::from_millis(5);
+/// Maximum time for which [`remove_abandoned`] may delay startup. Remaining cgroups are left for the next startup.
+const CLEANUP_TIMEOUT: Duration = Duration::from_millis(200);
+/// Number of retries for a contended lock.
+const LOCK_RETRIES: usize = 40;
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(5);
 
-/// The lock on an instance's parent group; `None` where another holds it, who then keeps it from being cleared away just as well.
+/// The lock on an instance's parent cgroup. `None` if another process holds it, which protects the
+/// cgroup from removal equally well.
 pub type CgroupLock = Option<OwnedFd>;
 
-/// Makes a parent group and claims it: `make` gives what it made and is asked again when another cleared that away before the
-/// claim.
+/// Creates a parent cgroup and locks it. Calls `create` again if another supervisor removes the
+/// cgroup before it is locked.
 ///
 /// # Errors
-/// What `make` says, or that the directory cannot be opened.
-pub fn made<T>(
-    make: impl Fn() -> Result<T, String>,
-    at: impl Fn(&T) -> &Path,
+/// Fails if `create` fails or the directory cannot be opened.
+pub fn create_locked<T>(
+    create: impl Fn() -> Result<T, String>,
+    path_of: impl Fn(&T) -> &Path,
 ) -> Result<(T, CgroupLock), String> {
-    let mut attempts = 0..ATTEMPTS;
+    let mut attempts = 0..LOCK_RETRIES;
     loop {
-        let new = make()?;
-        let dir = at(&new);
+        let new = create()?;
+        let dir = path_of(&new);
         match lock(dir) {
             Ok(Some(claim)) => return Ok((new, Some(claim))),
-            // It is gone, or about to be, or another's of the same name.
-            Ok(None) | Err(_) if attempts.next().is_some() => thread::sleep(PAUSE),
+            // The cgroup was removed, is being removed, or is locked by another instance with the same name.
+            Ok(None) | Err(_) if attempts.next().is_some() => thread::sleep(LOCK_RETRY_DELAY),
             Ok(None) => return Ok((new, None)),
             Err(e) => return Err(format!("claim {}: {e}", dir.display())),
         }
     }
 }
 
-/// Takes the lock on a directory; `None` while another holds it.
+/// Locks a directory. Returns `None` if another process holds the lock.
 ///
 /// # Errors
-/// The kernel's, and that the directory was removed meanwhile.
+/// Fails on a system call error, or if the directory was removed concurrently.
 fn lock(dir: &Path) -> io::Result<CgroupLock> {
     let file = File::open(dir)?;
     match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
@@ -57,26 +58,26 @@ fn lock(dir: &Path) -> io::Result<CgroupLock> {
         Err(rustix::io::Errno::WOULDBLOCK) => return Ok(None),
         Err(e) => return Err(e.into()),
     }
-    let (locked, there) = (file.metadata()?, fs::metadata(dir)?);
-    if locked.ino() == there.ino() {
+    let (locked, current) = (file.metadata()?, fs::metadata(dir)?);
+    if locked.ino() == current.ino() {
         Ok(Some(file.into()))
     } else {
         Err(io::ErrorKind::NotFound.into())
     }
 }
 
-/// Removes the groups of other instances that nobody has claimed and nothing is in. Bounded in time.
-pub fn clear(driver: &dyn Driver) {
-    let until = Instant::now() + CLEAR_MOST;
-    for other in driver.others() {
-        if Instant::now() >= until {
+/// Removes other instances' cgroups that are unlocked and empty, within a time limit.
+pub fn remove_abandoned(driver: &dyn Driver) {
+    let deadline = Instant::now() + CLEANUP_TIMEOUT;
+    for other in driver.other_instances() {
+        if Instant::now() >= deadline {
             return;
         }
-        // What is not there, or not ours to open, is not ours to clear.
+        // Skip cgroups that are locked, missing or inaccessible.
         let Ok(Some(_claim)) = lock(other.parent()) else {
             continue;
         };
-        // The kernel removes none that a process is in.
+        // The kernel refuses to remove a cgroup that still has processes.
         for name in other.names() {
             other.remove(&name);
         }

@@ -21,42 +21,42 @@ pub use room::{SharedLimit, free_processes};
 pub use v1::V1;
 pub use v2::V2;
 
-/// One group. Dropping it closes its files and leaves the directories.
+/// A handle to one cgroup. Dropping it closes its files but does not remove the cgroup.
 #[derive(Debug)]
 pub struct Group {
-    /// Its name beneath the instance's parent group.
+    /// The cgroup's name under the instance's parent cgroup.
     pub name: String,
-    /// Open files, in the driver's own order; empty when parked.
+    /// Open control files, in a driver-specific order. Empty after [`Group::close`].
     files: Vec<OwnedFd>,
-    /// Open files to join what only some limits need, as `applied` says.
-    joins: Vec<OwnedFd>,
-    /// The limits that are written.
+    /// Open files for joining the optional controllers that `applied` requires.
+    join_files: Vec<OwnedFd>,
+    /// The limits currently written to the cgroup.
     applied: Option<AppliedLimits>,
-    /// Bytes that were charged to it when the run began: what an earlier one has left.
-    held: u64,
-    /// Kernel's count of out-of-memory kills when the run began.
-    kills_before: u64,
-    /// And of the times that its own limit left no room, where the kernel counts them.
+    /// Bytes still charged to the cgroup from earlier runs when this run started.
+    inherited_bytes: u64,
+    /// The kernel's OOM kill count when the run started.
+    oom_kills_before: u64,
+    /// The number of OOM events caused by the cgroup's own limit when the run started, if the kernel counts them.
     ooms_before: u64,
-    /// Kernel's count of refused processes when the run began.
-    refused_before: u64,
+    /// The number of forks rejected by the PID limit when the run started.
+    pids_rejected_before: u64,
     /// Whether new processes join the v1 freezer hierarchy.
     joins_freezer: bool,
 }
 
 impl Group {
-    /// Takes over what another handle of the same group knows to be written.
-    pub fn take_limits(&mut self, other: &Self) {
+    /// Copies the applied limits and counter baselines from another handle to the same cgroup.
+    pub fn copy_limits_from(&mut self, other: &Self) {
         self.applied = other.applied;
         self.joins_freezer = other.joins_freezer;
-        self.kills_before = other.kills_before;
+        self.oom_kills_before = other.oom_kills_before;
         self.ooms_before = other.ooms_before;
-        self.refused_before = other.refused_before;
+        self.pids_rejected_before = other.pids_rejected_before;
     }
 
-    /// Bytes that were charged to it when its limits were last applied.
-    pub fn held(&self) -> u64 {
-        self.held
+    /// Bytes charged to the cgroup when its limits were last applied.
+    pub fn inherited_bytes(&self) -> u64 {
+        self.inherited_bytes
     }
 
     /// Whether its files are open.
@@ -64,17 +64,17 @@ impl Group {
         !self.files.is_empty()
     }
 
-    /// Closes its files; what is asked of it later goes by its name.
+    /// Closes the control files. Later operations look the cgroup up by name.
     pub fn close(&mut self) {
         self.files = Vec::new();
-        self.joins = Vec::new();
+        self.join_files = Vec::new();
     }
 }
 
-/// The limits that a group holds: cpu, memory, pids, io.
+/// A cgroup's limits: millicores, memory in bytes, PIDs and I/O in bytes per second.
 type AppliedLimits = (u64, u64, u32, u64);
 
-fn wanted(limits: &Limits) -> AppliedLimits {
+fn to_applied_limits(limits: &Limits) -> AppliedLimits {
     (
         u64::from(limits.cpu.0),
         limits.memory.0,
@@ -83,95 +83,91 @@ fn wanted(limits: &Limits) -> AppliedLimits {
     )
 }
 
-/// What a group knows at the end of a run.
+/// A cgroup's counters at the end of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CgroupOutcome {
-    /// Highest memory use in bytes, if it is counted.
+    /// Peak memory usage in bytes, if available.
     pub peak: Option<u64>,
-    /// How much of that earlier runs had left in the group: files that the kernel keeps in memory.
+    /// The part of `peak` that earlier runs left in the cgroup as cached files.
     pub inherited: u64,
-    /// Whether the kernel killed something in it for memory since the run began.
+    /// Whether the OOM killer killed a process in the cgroup during the run.
     pub out_of_memory: bool,
-    /// Whether it is sure that its own limit was not the reason, but the machine's memory or the limit of a group above.
+    /// Whether the cgroup is known to have stayed within its own memory limit. An OOM kill was then
+    /// caused by the host's memory or an ancestor's limit.
     pub within_limit: bool,
-    /// How often a process or thread was refused at the limit since the run began.
+    /// Number of processes and threads that the PID limit rejected during the run.
     pub pids_refused: u64,
 }
 
-/// A generation of cgroups.
+/// Operations that differ between cgroup v1 and v2.
 pub trait Driver {
-    /// Makes a group, or opens it if it is there.
-    ///
-    /// # Errors
-    /// The kernel's.
-    fn make(&self, name: &str) -> io::Result<Group>;
+    /// Creates a cgroup, or opens it if it exists.
+    fn create(&self, name: &str) -> io::Result<Group>;
 
-    /// Writes the limits that differ from what the group holds, and begins to count anew.
+    /// Writes the limits that have changed and resets the per-run counters.
     ///
     /// # Errors
-    /// Which limit could not be set, and why.
+    /// Names the limit that could not be set.
     fn apply(&self, group: &mut Group, limits: &Limits) -> Result<(), String>;
 
-    /// The group as a place to clone a process into, where that exists.
+    /// The directory descriptor for `CLONE_INTO_CGROUP`, if supported.
     fn clone_into<'a>(&self, group: &'a Group) -> Option<BorrowedFd<'a>>;
 
-    /// The files into which a process writes "0" to move itself into the group, where it was not cloned into it.
-    fn joins<'a>(&self, group: &'a Group) -> Vec<BorrowedFd<'a>>;
+    /// The files to which a process writes "0" to join the cgroup, if it was not cloned into it.
+    fn join_files<'a>(&self, group: &'a Group) -> Vec<BorrowedFd<'a>>;
 
-    /// Opens what [`Driver::joins`] needs beyond what `make` opened, for limits that another handle of the group has written.
-    ///
-    /// # Errors
-    /// The kernel's.
-    fn open_joins(&self, group: &mut Group) -> io::Result<()>;
+    /// Opens the additional files that [`Driver::join_files`] needs for limits written through another
+    /// handle to the cgroup.
+    fn open_join_files(&self, group: &mut Group) -> io::Result<()>;
 
-    /// The kernel's count of out-of-memory kills in the group, ever.
-    fn kills(&self, group: &Group) -> u64;
+    /// Total number of OOM kills over the cgroup's lifetime.
+    fn oom_kills(&self, group: &Group) -> u64;
 
-    /// Whether that has grown since the run began.
-    fn has_killed(&self, group: &Group) -> bool {
-        self.kills(group) > group.kills_before
+    /// Whether an OOM kill has occurred since the run started.
+    fn was_oom_killed(&self, group: &Group) -> bool {
+        self.oom_kills(group) > group.oom_kills_before
     }
 
-    /// How often the group's own limit left no room, ever; where the kernel counts that.
-    fn ooms(&self, _group: &Group) -> Option<u64> {
+    /// Total number of OOM events caused by the cgroup's own limit, if the kernel counts them.
+    fn oom_events(&self, _group: &Group) -> Option<u64> {
         None
     }
 
-    /// The kernel's count of processes and threads that were refused at the group's limit, ever.
-    fn refused(&self, group: &Group) -> u64;
+    /// Total number of processes and threads rejected by the cgroup's PID limit.
+    fn pids_rejected(&self, group: &Group) -> u64;
 
-    /// What became of a run.
+    /// Reads the counters of a finished run.
     fn outcome(&self, group: &Group) -> CgroupOutcome;
 
-    /// Counts of a live group.
+    /// Current resource usage of an active cgroup.
     fn usage(&self, name: &str) -> Usage;
 
-    /// How a live group fares with its memory.
+    /// Paging statistics of an active cgroup.
     fn paging(&self, name: &str) -> Option<PagingStats>;
 
-    /// Whether processes can be held on some processors.
-    fn can_hold(&self) -> bool;
+    /// Whether processes can be pinned to CPUs.
+    fn can_pin(&self) -> bool;
 
-    /// The processor time that its processes took, ever; without that of some that are over, where the kernel does not count it.
-    /// `None` where that is not known.
-    fn used(&self, name: &str) -> Option<Duration>;
+    /// Total CPU time used by the cgroup, or `None` if unknown. Without kernel CPU accounting, some
+    /// exited processes are not included.
+    fn cpu_time(&self, name: &str) -> Option<Duration>;
 
-    /// Holds the group's processes, and their children to come, on these processors.
+    /// Pins the cgroup's current and future processes to `cpus`.
     ///
     /// # Errors
-    /// The kernel's; some may be held.
-    fn hold(&self, name: &str, cpus: &[usize]) -> io::Result<()>;
+    /// Some processes may already be pinned when an error is returned.
+    fn pin(&self, name: &str, cpus: &[usize]) -> io::Result<()>;
 
-    /// Whether nothing is left for [`Driver::hold`] to do.
-    fn is_held(&self, name: &str, cpus: &[usize]) -> bool;
+    /// Whether all of the cgroup's processes are pinned to `cpus`.
+    fn is_pinned(&self, name: &str, cpus: &[usize]) -> bool;
 
-    /// Undoes [`Driver::hold`].
-    fn let_go(&self, name: &str);
+    /// Undoes [`Driver::pin`].
+    fn unpin(&self, name: &str);
 
-    /// The processes in a group, as this process numbers them.
+    /// The PIDs in a cgroup, in this process's PID namespace.
     fn processes(&self, name: &str) -> Vec<i32>;
 
-    /// Whether it is known that no process is in it: a quick look, for which "no" may be wrong.
+    /// Cheaply checks whether the cgroup has no processes. May return false for an empty cgroup.
     fn is_empty(&self, group: &Group) -> bool;
 
     /// Sets whether the next run in an empty group needs [`Driver::freezer`].
@@ -185,38 +181,35 @@ pub trait Driver {
     /// The freezer that covers all of the group's processes, if there is one.
     fn freezer(&self, group: &Group) -> Option<Freezer>;
 
-    /// Kills everything in it; true when nothing is left.
+    /// Kills all processes in the cgroup. Returns true if none remain.
     fn kill(&self, name: &str) -> bool;
 
-    /// Removes the group's directories; fails quietly while something is in them.
+    /// Removes the cgroup's directories. Does nothing if it still has processes.
     fn remove(&self, name: &str);
 
-    /// Groups that exist now, whoever made them.
+    /// Names of the instance's cgroups, including those created by earlier supervisors.
     fn names(&self) -> Vec<String>;
 
-    /// The instance's parent group; where there are several trees, in the one that limits memory.
+    /// The instance's parent cgroup. With v1, this is the one in the memory hierarchy.
     fn parent(&self) -> &Path;
 
-    /// Bytes of files in memory that a group is charged for, which the kernel cannot give up.
-    fn files_in_memory(&self, group: &Group) -> u64 {
+    /// Bytes of tmpfs and shared memory charged to a cgroup. The kernel cannot reclaim these.
+    fn shmem_bytes(&self, group: &Group) -> u64 {
         let counts = read(&self.parent().join(&group.name).join("memory.stat"));
         counts.and_then(|text| field(&text, "shmem")).unwrap_or(0)
     }
 
-    /// The instances that have a parent group beside this one, claimed or not.
-    fn others(&self) -> Vec<Box<dyn Driver>>;
+    /// Drivers for the other instances that have a sibling parent cgroup, locked or not.
+    fn other_instances(&self) -> Vec<Box<dyn Driver>>;
 
     /// Removes the instance's parent group once it is empty.
     fn remove_parent(&self);
 
-    /// What works of it.
+    /// Reports which controllers are available.
     fn capabilities(&self) -> Vec<Capability>;
 }
 
-/// Moves this process into the groups behind these files; see [`Driver::joins`].
-///
-/// # Errors
-/// The kernel's.
+/// Moves this process into the cgroups that own `files`. See [`Driver::join_files`].
 pub fn join(files: &[BorrowedFd<'_>]) -> io::Result<()> {
     files
         .iter()
@@ -224,44 +217,46 @@ pub fn join(files: &[BorrowedFd<'_>]) -> io::Result<()> {
     Ok(())
 }
 
-/// Moves this process, which is to be a supervisor, out of the service or login that began it, by which systemd would end
-/// it: in the trees that systemd knows processes by.
+/// Moves this process out of the cgroup of the systemd service or login session that started it, so
+/// that stopping that unit does not kill the supervisor. Affects only the hierarchies that systemd
+/// uses to track processes.
 pub fn leave_service() {
-    let Ok(trees) = CgroupMounts::read() else {
+    let Ok(hierarchies) = CgroupMounts::read() else {
         return;
     };
-    if let Some(root) = &trees.v2 {
+    if let Some(root) = &hierarchies.v2 {
         base::step_aside(root);
     }
-    for (at, options) in &trees.v1 {
+    for (mount_point, options) in &hierarchies.v1 {
         if options.split(',').any(|o| o == "name=systemd") {
-            let own = at.join("prism");
-            // Where it may not be written, it stays.
+            let own = mount_point.join("prism");
+            // Without write access, the process stays in its current cgroup.
             let _ =
                 fs::create_dir_all(&own).and_then(|()| fs::write(own.join("cgroup.procs"), "0"));
         }
     }
 }
 
-/// Whether this process may make groups that limit memory, or there are none here that anybody could hand down.
-pub fn may_make_groups() -> bool {
+/// Whether this process can create cgroups with memory limits. Also true without a v2 hierarchy,
+/// since delegation would not help.
+pub fn can_create_cgroups() -> bool {
     match CgroupMounts::read() {
         Ok(CgroupMounts { v2: Some(root), .. }) => base::find(&root).is_ok(),
         _ => true,
     }
 }
 
-/// Where the trees are mounted.
+/// Mount points of the cgroup hierarchies.
 struct CgroupMounts {
     v2: Option<PathBuf>,
-    /// With the options that name the controllers of each.
+    /// Each v1 mount point with its mount options, which list its controllers.
     v1: Vec<(PathBuf, String)>,
 }
 
 impl CgroupMounts {
     fn read() -> io::Result<Self> {
         let mounts = fs::read_to_string("/proc/self/mountinfo")?;
-        let mut trees = Self {
+        let mut hierarchies = Self {
             v2: None,
             v1: Vec::new(),
         };
@@ -269,28 +264,30 @@ impl CgroupMounts {
             let Some((left, right)) = line.split_once(" - ") else {
                 continue;
             };
-            let Some(at) = left.split(' ').nth(4) else {
+            let Some(mount_point) = left.split(' ').nth(4) else {
                 continue;
             };
             let mut right = right.split(' ');
             match right.next() {
-                Some("cgroup2") => trees.v2 = Some(PathBuf::from(at)),
+                Some("cgroup2") => hierarchies.v2 = Some(PathBuf::from(mount_point)),
                 Some("cgroup") => {
                     let options = right.nth(1).unwrap_or_default();
-                    trees.v1.push((PathBuf::from(at), options.to_owned()));
+                    hierarchies
+                        .v1
+                        .push((PathBuf::from(mount_point), options.to_owned()));
                 }
                 _ => {}
             }
         }
-        Ok(trees)
+        Ok(hierarchies)
     }
 }
 
-/// Finds the generation that limits memory here and prepares the instance's parent group `prism/<instance>`, which is claimed
-/// until the driver is dropped.
+/// Detects which cgroup version has the memory controller and prepares the parent cgroup
+/// `prism/<instance>`. The parent stays locked until the driver is dropped.
 ///
 /// # Errors
-/// Why there is none that may be written.
+/// Fails if no suitable hierarchy is writable.
 pub fn detect(instance: &str) -> Result<Box<dyn Driver>, String> {
     let CgroupMounts { v1, v2 } = CgroupMounts::read().map_err(|e| e.to_string())?;
     if let Some(root) = v2 {
@@ -303,16 +300,17 @@ pub fn detect(instance: &str) -> Result<Box<dyn Driver>, String> {
     V1::prepare(&v1, instance).map(|driver| Box::new(driver) as Box<dyn Driver>)
 }
 
-/// The parent group that an instance has in cgroup v2, if its supervisor was begun from here.
+/// An instance's parent cgroup in v2, if its supervisor was started under the same base cgroup as this process.
 pub fn parent_of_v2(instance: &str) -> Option<PathBuf> {
     let base = base::find(&CgroupMounts::read().ok()?.v2?).ok()?;
     Some(base.join(base::OURS).join(instance)).filter(|parent| parent.is_dir())
 }
 
-/// Clears away what an earlier supervisor of this instance left behind, and the groups of instances that have none any more.
-pub fn clear_away(driver: &dyn Driver) {
+/// Removes the cgroups left by an earlier supervisor of this instance, and those of instances that
+/// no longer have a supervisor.
+pub fn remove_stale(driver: &dyn Driver) {
     sweep(driver);
-    claim::clear(driver);
+    claim::remove_abandoned(driver);
 }
 
 /// Kills and removes every group of an instance that an earlier supervisor left behind. Bounded in time.
@@ -331,17 +329,18 @@ fn sweep(driver: &dyn Driver) {
             }
         }
         if busy {
-            // Killed processes need a moment to be gone; nothing tells when.
+            // Killed processes take a moment to exit, and there is no notification to wait for.
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 }
 
-/// What is lost without sets of processors.
-const NO_SETS: &str = "tasks that saturate their CPU limit are not pinned to separate CPUs";
+/// The consequence of a missing cpuset controller, for the capability report.
+const NO_CPUSET_IMPACT: &str =
+    "tasks that saturate their CPU limit are not pinned to separate CPUs";
 
-/// Processors, in order, as the kernel lists them: `0,2-4`.
-fn list(cpus: &[usize]) -> String {
+/// Formats sorted CPU numbers in the kernel's list format, such as `0,2-4`.
+fn format_cpu_list(cpus: &[usize]) -> String {
     let runs = cpus.chunk_by(|a, b| a + 1 == *b);
     let text = |run: &[usize]| match run {
         [one] => one.to_string(),
@@ -351,11 +350,11 @@ fn list(cpus: &[usize]) -> String {
     runs.map(text).collect::<Vec<_>>().join(",")
 }
 
-/// Quota and period, in microseconds, of thousandths of a processor. The period is short, so that a run that takes its whole
-/// share at once on all processors holds its neighbours up for a moment only; the kernel's least quota is a millisecond.
+/// Converts millicores to a CFS quota and period, in microseconds. The period is short so that a
+/// run bursting on all CPUs delays its neighbours only briefly. The kernel's minimum quota is 1 ms.
 ///
-/// Not so for whole processors. The kernel charges by ticks and slices of some milliseconds, and with a short period it holds back a
-/// single thread that has a processor to itself, for 7 % of its time.
+/// Whole CPUs use a long period. The kernel accounts in ticks and slices of several milliseconds,
+/// so a short period throttles a single thread with a dedicated CPU for 7% of the time.
 fn quota(milli: u64) -> (u64, u64) {
     let period = if milli < 100 || milli.is_multiple_of(1_000) {
         100_000
@@ -373,18 +372,18 @@ fn read_number(path: &Path) -> Option<u64> {
     read(path)?.trim().parse().ok()
 }
 
-/// Counts of `memory.stat`.
+/// Counters from `memory.stat`.
 #[derive(Clone, Copy, Debug)]
 pub struct PagingStats {
-    /// Bytes that no file on a disk holds.
+    /// Bytes of memory not backed by a file on disk.
     pub unreclaimable: u64,
-    /// Pages that were waited for, ever.
+    /// Total number of major page faults.
     pub major_faults: u64,
 }
 
 impl PagingStats {
-    /// `anonymous` is what this version of control groups calls the memory of programs.
-    fn of(group: &Path, anonymous: &str) -> Option<Self> {
+    /// Reads `memory.stat`. `anonymous` is this cgroup version's key for anonymous memory.
+    fn read(group: &Path, anonymous: &str) -> Option<Self> {
         let text = read(&group.join("memory.stat"))?;
         Some(Self {
             unreclaimable: field(&text, anonymous)? + field(&text, "shmem")?,
@@ -393,7 +392,7 @@ impl PagingStats {
     }
 }
 
-/// The value of `key` in text of lines `key value`.
+/// Finds the value of `key` in lines of the form `key value`.
 fn field(text: &str, key: &str) -> Option<u64> {
     text.lines()
         .find_map(|l| l.strip_prefix(key)?.strip_prefix(' ')?.trim().parse().ok())
@@ -424,7 +423,7 @@ fn subdirectories(path: &Path) -> Vec<String> {
         .collect()
 }
 
-/// The block devices that a bandwidth limit is for, as `major:minor`: every whole disk.
+/// Lists the devices that I/O limits apply to (every whole disk), as `major:minor`.
 fn disks() -> Vec<String> {
     let Ok(entries) = fs::read_dir("/sys/block") else {
         return Vec::new();
@@ -441,8 +440,8 @@ fn disks() -> Vec<String> {
         .collect()
 }
 
-/// The instances in the directory of `parent` but for it.
-fn instances_beside(parent: &Path) -> Vec<String> {
+/// Names of the other instances in the directory that contains `parent`.
+fn sibling_instances(parent: &Path) -> Vec<String> {
     let mut names = parent.parent().map(subdirectories).unwrap_or_default();
     names.retain(|name| parent.file_name().is_none_or(|own| own != name.as_str()));
     names
@@ -468,17 +467,17 @@ fn capability(controller: &str, found: &Path, works: bool, lost: &str) -> Capabi
 
 #[cfg(test)]
 mod tests {
-    use super::list;
+    use super::format_cpu_list;
 
     #[test]
-    fn processors_are_listed_as_the_kernel_does() {
+    fn cpu_lists_use_the_kernel_format() {
         for (cpus, text) in [
             (&[3][..], "3"),
             (&[0, 1], "0-1"),
             (&[0, 2, 3, 4, 7], "0,2-4,7"),
             (&[], ""),
         ] {
-            assert_eq!(list(cpus), text);
+            assert_eq!(format_cpu_list(cpus), text);
         }
     }
 }

@@ -12,24 +12,24 @@ use prism_runtime::{Capability, Limits, Usage};
 use crate::procfs;
 
 use super::claim::{self, CgroupLock};
-use super::{AppliedLimits, CgroupOutcome, Driver, Freezer, Group, wanted};
+use super::{AppliedLimits, CgroupOutcome, Driver, Freezer, Group, to_applied_limits};
 
-/// Order of a group's open files.
+/// Indexes into `Group::files`.
 const MEMORY_JOIN: usize = 0;
 const PIDS_JOIN: usize = 1;
 const PEAK: usize = 2;
 const OOM: usize = 3;
-const REFUSED: usize = 4;
-const PRESENT: usize = 5;
+const PIDS_EVENTS: usize = 4;
+const PIDS_CURRENT: usize = 5;
 
-/// Through this file a thread moves itself without stopping the forks and exits of the whole host, as `cgroup.procs` does for a
-/// grace period of the kernel; those that join here have one thread.
-const JOIN: &str = "tasks";
+/// Joining through `tasks` moves one thread. Unlike `cgroup.procs`, it does not block every fork
+/// and exit on the host for an RCU grace period. The joining processes are single-threaded.
+const JOIN_FILE: &str = "tasks";
 
-/// How often the processes of a group are looked for that are to be held.
-const HOLD_ROUNDS: usize = 8;
+/// Maximum number of passes over a cgroup's processes when pinning them.
+const PIN_PASSES_MAX: usize = 8;
 
-/// The controllers' parent groups; memory and pids are the least that is any use.
+/// The instance's parent cgroup in each hierarchy. Only memory and pids are required.
 #[derive(Debug)]
 pub struct V1 {
     memory: PathBuf,
@@ -40,30 +40,31 @@ pub struct V1 {
     freezer: Option<PathBuf>,
     swap: bool,
     disks: Vec<String>,
-    /// Kept for the driver's life.
-    _claim: CgroupLock,
+    /// Held for the driver's lifetime.
+    _lock: CgroupLock,
 }
 
 impl V1 {
-    /// Makes `prism/<instance>` in each tree, and claims it.
+    /// Creates `prism/<instance>` in each hierarchy and locks it.
     ///
     /// # Errors
-    /// Why memory and pids cannot be limited.
+    /// Fails if the memory or pids controller is unusable.
     pub fn prepare(mounts: &[(PathBuf, String)], instance: &str) -> Result<Self, String> {
-        let (made, claim) = claim::made(|| Self::make_trees(mounts, instance), |v1| &v1.memory)?;
+        let (driver, claim) =
+            claim::create_locked(|| Self::create_parents(mounts, instance), |v1| &v1.memory)?;
         Ok(Self {
-            _claim: claim,
-            ..made
+            _lock: claim,
+            ..driver
         })
     }
 
-    fn make_trees(mounts: &[(PathBuf, String)], instance: &str) -> Result<Self, String> {
+    fn create_parents(mounts: &[(PathBuf, String)], instance: &str) -> Result<Self, String> {
         let tree = |controller: &str| -> Result<PathBuf, String> {
-            let (at, _) = mounts
+            let (path, _) = mounts
                 .iter()
                 .find(|(_, options)| options.split(',').any(|o| o == controller))
                 .ok_or_else(|| format!("no cgroup controller {controller:?} is mounted"))?;
-            let dir = at.join("prism").join(instance);
+            let dir = path.join("prism").join(instance);
             fs::create_dir_all(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
             Ok(dir)
         };
@@ -73,16 +74,16 @@ impl V1 {
             cpu: tree("cpu").ok(),
             io: tree("blkio").ok(),
             freezer: tree("freezer").ok(),
-            cpuset: tree("cpuset").ok().filter(|dir| open_set(dir)),
+            cpuset: tree("cpuset").ok().filter(|dir| init_cpuset(dir)),
             swap: memory.join("memory.memsw.limit_in_bytes").exists(),
             memory,
             disks: super::disks(),
-            _claim: None,
+            _lock: None,
         })
     }
 
-    /// Another instance's, in the same trees.
-    fn of(&self, instance: &str) -> Self {
+    /// Returns a driver for another instance in the same hierarchies.
+    fn for_instance(&self, instance: &str) -> Self {
         let renamed = |tree: &PathBuf| tree.with_file_name(instance);
         Self {
             memory: renamed(&self.memory),
@@ -93,11 +94,11 @@ impl V1 {
             freezer: self.freezer.as_ref().map(renamed),
             swap: self.swap,
             disks: Vec::new(),
-            _claim: None,
+            _lock: None,
         }
     }
 
-    fn trees(&self) -> impl Iterator<Item = &PathBuf> {
+    fn hierarchies(&self) -> impl Iterator<Item = &PathBuf> {
         [&self.memory, &self.pids]
             .into_iter()
             .chain(self.cpu.iter())
@@ -106,9 +107,9 @@ impl V1 {
             .chain(self.freezer.iter())
     }
 
-    /// Directories of a group that are made and joined only where there is a limit, since each join costs and they are rarely
-    /// asked for.
-    fn wanted_trees(&self, group: &Group) -> impl Iterator<Item = PathBuf> {
+    /// The cgroup's directories in the optional hierarchies. They are created and joined only on
+    /// demand, because each join takes time and they are rarely needed.
+    fn optional_dirs(&self, group: &Group) -> impl Iterator<Item = PathBuf> {
         let (cpu, io) = group.applied.map_or((0, 0), |a| (a.0, a.3));
         let cpu = self.cpu.as_ref().filter(|_| cpu > 0);
         let io = self.io.as_ref().filter(|_| io > 0);
@@ -123,13 +124,13 @@ impl V1 {
         dirs.into_iter()
     }
 
-    /// A group's processes that are not in its set of processors.
-    fn outside(&self, name: &str, set: &Path) -> Vec<i32> {
-        let within: HashSet<i32> = super::read_processes(&set.join("cgroup.procs"))
+    /// The cgroup's processes that are not yet in its cpuset.
+    fn unpinned_pids(&self, name: &str, set: &Path) -> Vec<i32> {
+        let pinned: HashSet<i32> = super::read_processes(&set.join("cgroup.procs"))
             .into_iter()
             .collect();
         let mut all = self.processes(name);
-        all.retain(|pid| !within.contains(pid));
+        all.retain(|pid| !pinned.contains(pid));
         all
     }
 
@@ -140,16 +141,17 @@ impl V1 {
             bytes.to_string()
         };
         let ram = dir.join("memory.limit_in_bytes");
-        let both = dir.join("memory.memsw.limit_in_bytes");
+        let ram_and_swap = dir.join("memory.memsw.limit_in_bytes");
         if !self.swap {
             write(&dir.join("memory.swappiness"), "0")?;
             return write(&ram, &value);
         }
-        // The kernel wants memory <= memory+swap at every step: which goes first depends on the direction.
+        // The kernel requires memory <= memory+swap after each write, so the order depends on
+        // whether the limit grows or shrinks.
         if write(&ram, &value).is_ok() {
-            return write(&both, &value);
+            return write(&ram_and_swap, &value);
         }
-        write(&both, &value)?;
+        write(&ram_and_swap, &value)?;
         write(&ram, &value)
     }
 
@@ -158,7 +160,7 @@ impl V1 {
             return Err("this host has no cgroup controller \"cpu\"".into());
         };
         let dir = cpu.join(name);
-        make_dir(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
+        ensure_dir(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
         let (quota, period) = super::quota(milli);
         // Each write makes the kernel walk all CPU cgroups of the host.
         if super::read_number(&dir.join("cpu.cfs_period_us")) != Some(period) {
@@ -172,7 +174,7 @@ impl V1 {
             return Err("this host has no cgroup controller \"blkio\"".into());
         };
         let dir = io.join(name);
-        make_dir(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
+        ensure_dir(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
         for disk in &self.disks {
             for file in [
                 "blkio.throttle.read_bps_device",
@@ -195,7 +197,7 @@ impl V1 {
             self.set_memory(&self.memory.join(name), memory)?;
         }
         if old.is_none_or(|o| o.2 != pids) {
-            // One more for the sandbox's own first process, one for a helper on its way in.
+            // Allow for the sandbox's init process and for one helper entering the sandbox.
             let max = if pids == 0 {
                 "max".to_owned()
             } else {
@@ -213,15 +215,15 @@ impl V1 {
     }
 }
 
-/// Gives a new set of processors, and the one above it, all that those above have; until then nothing can be in it. Says whether it
-/// has any.
-fn open_set(dir: &Path) -> bool {
-    let above = dir.parent().into_iter();
-    above.chain([dir]).all(|dir| {
+/// Initialises a new cpuset and its parent with their ancestors' CPUs and memory nodes, since no
+/// process can join an empty cpuset. Returns whether the cpuset is usable.
+fn init_cpuset(dir: &Path) -> bool {
+    let parent = dir.parent().into_iter();
+    parent.chain([dir]).all(|dir| {
         ["cpuset.cpus", "cpuset.mems"].iter().all(|file| {
             let from = dir.parent().and_then(|up| super::read(&up.join(file)));
-            let has = |text: String| !text.trim().is_empty();
-            super::read(&dir.join(file)).is_some_and(has)
+            let is_set = |text: String| !text.trim().is_empty();
+            super::read(&dir.join(file)).is_some_and(is_set)
                 || from.is_some_and(|value| write(&dir.join(file), value.trim()).is_ok())
         })
     })
@@ -235,7 +237,7 @@ fn write(path: &Path, value: &str) -> Result<(), String> {
         .map_err(|e| format!("write {value:?} to {}: {e}", path.display()))
 }
 
-fn make_dir(dir: &Path) -> io::Result<()> {
+fn ensure_dir(dir: &Path) -> io::Result<()> {
     match fs::create_dir(dir) {
         Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(e),
         _ => Ok(()),
@@ -257,13 +259,13 @@ fn open(path: &Path, write: bool) -> io::Result<OwnedFd> {
 }
 
 impl Driver for V1 {
-    fn make(&self, name: &str) -> io::Result<Group> {
+    fn create(&self, name: &str) -> io::Result<Group> {
         let memory = self.memory.join(name);
-        make_dir(&memory)?;
-        make_dir(&self.pids.join(name))?;
+        ensure_dir(&memory)?;
+        ensure_dir(&self.pids.join(name))?;
         let files = vec![
-            open(&memory.join(JOIN), true)?,
-            open(&self.pids.join(name).join(JOIN), true)?,
+            open(&memory.join(JOIN_FILE), true)?,
+            open(&self.pids.join(name).join(JOIN_FILE), true)?,
             open(&memory.join("memory.max_usage_in_bytes"), true)?,
             open(&memory.join("memory.oom_control"), false)?,
             open(&self.pids.join(name).join("pids.events"), false)?,
@@ -272,34 +274,34 @@ impl Driver for V1 {
         Ok(Group {
             name: name.to_owned(),
             files,
-            joins: Vec::new(),
+            join_files: Vec::new(),
             applied: None,
-            held: 0,
-            kills_before: 0,
+            inherited_bytes: 0,
+            oom_kills_before: 0,
             ooms_before: 0,
-            refused_before: 0,
+            pids_rejected_before: 0,
             joins_freezer: false,
         })
     }
 
     fn apply(&self, group: &mut Group, limits: &Limits) -> Result<(), String> {
-        let new = wanted(limits);
+        let new = to_applied_limits(limits);
         if group.applied != Some(new) {
             let old = group.applied.take();
             self.write_limits(&group.name, old, new)?;
             group.applied = Some(new);
-            self.open_joins(group)
+            self.open_join_files(group)
                 .map_err(|e| format!("open cgroup {}: {e}", group.name))?;
         }
         if let Some(peak) = group.files.get(PEAK) {
-            // Reset, it is what is charged now.
+            // After a reset, the peak equals the current usage.
             let _ = rustix::io::pwrite(peak, b"0", 0);
-            group.held = read_at_start(peak.as_fd())
+            group.inherited_bytes = read_at_start(peak.as_fd())
                 .and_then(|text| text.trim().parse().ok())
                 .unwrap_or(0);
         }
-        group.kills_before = self.kills(group);
-        group.refused_before = self.refused(group);
+        group.oom_kills_before = self.oom_kills(group);
+        group.pids_rejected_before = self.pids_rejected(group);
         Ok(())
     }
 
@@ -307,21 +309,21 @@ impl Driver for V1 {
         None
     }
 
-    fn joins<'a>(&self, group: &'a Group) -> Vec<BorrowedFd<'a>> {
+    fn join_files<'a>(&self, group: &'a Group) -> Vec<BorrowedFd<'a>> {
         let always = [MEMORY_JOIN, PIDS_JOIN];
         let always = always.iter().filter_map(|i| group.files.get(*i));
-        always.chain(&group.joins).map(AsFd::as_fd).collect()
+        always.chain(&group.join_files).map(AsFd::as_fd).collect()
     }
 
-    fn open_joins(&self, group: &mut Group) -> io::Result<()> {
-        let dirs = self.wanted_trees(group);
-        group.joins = dirs
-            .map(|dir| open(&dir.join(JOIN), true))
+    fn open_join_files(&self, group: &mut Group) -> io::Result<()> {
+        let dirs = self.optional_dirs(group);
+        group.join_files = dirs
+            .map(|dir| open(&dir.join(JOIN_FILE), true))
             .collect::<io::Result<_>>()?;
         Ok(())
     }
 
-    fn kills(&self, group: &Group) -> u64 {
+    fn oom_kills(&self, group: &Group) -> u64 {
         let text = match group.files.get(OOM) {
             Some(file) => read_at_start(file.as_fd()),
             None => super::read(&self.memory.join(&group.name).join("memory.oom_control")),
@@ -329,8 +331,8 @@ impl Driver for V1 {
         text.and_then(|t| super::field(&t, "oom_kill")).unwrap_or(0)
     }
 
-    fn refused(&self, group: &Group) -> u64 {
-        let text = match group.files.get(REFUSED) {
+    fn pids_rejected(&self, group: &Group) -> u64 {
+        let text = match group.files.get(PIDS_EVENTS) {
             Some(file) => read_at_start(file.as_fd()),
             None => super::read(&self.pids.join(&group.name).join("pids.events")),
         };
@@ -350,10 +352,12 @@ impl Driver for V1 {
         let limit = group.applied.map_or(0, |(_, memory, ..)| memory);
         CgroupOutcome {
             peak,
-            inherited: group.held,
-            out_of_memory: self.has_killed(group),
+            inherited: group.inherited_bytes,
+            out_of_memory: self.was_oom_killed(group),
             within_limit: peak.is_some_and(|peak| peak < limit - limit / 20),
-            pids_refused: self.refused(group).saturating_sub(group.refused_before),
+            pids_refused: self
+                .pids_rejected(group)
+                .saturating_sub(group.pids_rejected_before),
         }
     }
 
@@ -368,62 +372,62 @@ impl Driver for V1 {
     }
 
     fn paging(&self, name: &str) -> Option<super::PagingStats> {
-        super::PagingStats::of(&self.memory.join(name), "rss")
+        super::PagingStats::read(&self.memory.join(name), "rss")
     }
 
-    fn can_hold(&self) -> bool {
+    fn can_pin(&self) -> bool {
         self.cpu.is_some() && self.cpuset.is_some()
     }
 
-    fn used(&self, name: &str) -> Option<Duration> {
+    fn cpu_time(&self, name: &str) -> Option<Duration> {
         let dir = self.cpu.as_ref()?.join(name);
         if let Some(ns) = super::read_number(&dir.join("cpuacct.usage")) {
             return Some(Duration::from_nanos(ns));
         }
-        // The two controllers are not mounted together.
-        let each = self.processes(name).into_iter();
-        let each = each.map(|pid| procfs::usage(pid.cast_unsigned()).0);
-        Some(Duration::from_micros(each.sum()))
+        // The cpu and cpuacct controllers are not mounted together.
+        let per_process = self.processes(name).into_iter();
+        let per_process = per_process.map(|pid| procfs::usage(pid.cast_unsigned()).0);
+        Some(Duration::from_micros(per_process.sum()))
     }
 
-    fn hold(&self, name: &str, cpus: &[usize]) -> io::Result<()> {
+    fn pin(&self, name: &str, cpus: &[usize]) -> io::Result<()> {
         let Some(set) = &self.cpuset else {
             return Err(io::ErrorKind::Unsupported.into());
         };
         let dir = set.join(name);
-        make_dir(&dir)?;
+        ensure_dir(&dir)?;
         let mems = fs::read_to_string(set.join("cpuset.mems"))?;
         fs::write(dir.join("cpuset.mems"), mems.trim())?;
-        fs::write(dir.join("cpuset.cpus"), super::list(cpus))?;
-        // Children are born where their parents are; what is forked while the list is read is found in the next round.
-        for _ in 0..HOLD_ROUNDS {
-            let outside = self.outside(name, &dir);
-            if outside.is_empty() {
+        fs::write(dir.join("cpuset.cpus"), super::format_cpu_list(cpus))?;
+        // Children inherit their parent's cpuset. A process forked while the list is read is caught in the next pass.
+        for _ in 0..PIN_PASSES_MAX {
+            let unpinned_pids = self.unpinned_pids(name, &dir);
+            if unpinned_pids.is_empty() {
                 break;
             }
-            for pid in outside {
-                // It may be gone.
+            for pid in unpinned_pids {
+                // The process may have exited.
                 let _ = fs::write(dir.join("cgroup.procs"), pid.to_string());
             }
         }
         Ok(())
     }
 
-    fn is_held(&self, name: &str, cpus: &[usize]) -> bool {
+    fn is_pinned(&self, name: &str, cpus: &[usize]) -> bool {
         let Some(dir) = self.cpuset.as_ref().map(|set| set.join(name)) else {
             return true;
         };
         let set = super::read(&dir.join("cpuset.cpus"));
-        set.is_some_and(|set| set.trim() == super::list(cpus))
-            && self.outside(name, &dir).is_empty()
+        set.is_some_and(|set| set.trim() == super::format_cpu_list(cpus))
+            && self.unpinned_pids(name, &dir).is_empty()
     }
 
-    fn let_go(&self, name: &str) {
+    fn unpin(&self, name: &str) {
         let Some(set) = &self.cpuset else {
             return;
         };
         let dir = set.join(name);
-        // With nothing left in it, it can go.
+        // An empty cpuset can be removed. Otherwise, give it all CPUs again.
         if fs::remove_dir(&dir).is_err()
             && let Some(all) = super::read(&set.join("cpuset.cpus"))
         {
@@ -438,7 +442,7 @@ impl Driver for V1 {
     fn is_empty(&self, group: &Group) -> bool {
         group
             .files
-            .get(PRESENT)
+            .get(PIDS_CURRENT)
             .and_then(|file| read_at_start(file.as_fd()))
             .is_some_and(|text| text.trim() == "0")
     }
@@ -448,9 +452,9 @@ impl Driver for V1 {
         if let Some(tree) = &self.freezer
             && group.joins_freezer != freezable
         {
-            group.joins_freezer = freezable && make_dir(&tree.join(&group.name)).is_ok();
+            group.joins_freezer = freezable && ensure_dir(&tree.join(&group.name)).is_ok();
             // Without applied limits, the next run opens the files again.
-            self.open_joins(group)
+            self.open_join_files(group)
                 .inspect_err(|_| group.applied = None)?;
         }
         Ok(())
@@ -474,21 +478,21 @@ impl Driver for V1 {
             super::kill_all(&found);
             if let Some(tree) = &self.freezer {
                 // A supervisor may have died while the group was frozen.
-                let _usually_absent = Freezer::V1(tree.join(name)).set(false);
+                let _ = Freezer::V1(tree.join(name)).set(false);
             }
         }
         false
     }
 
     fn remove(&self, name: &str) {
-        for tree in self.trees() {
+        for tree in self.hierarchies() {
             let _ = fs::remove_dir(tree.join(name));
         }
     }
 
     fn names(&self) -> Vec<String> {
         let mut names: Vec<String> = self
-            .trees()
+            .hierarchies()
             .flat_map(|tree| super::subdirectories(tree))
             .collect();
         names.sort_unstable();
@@ -500,26 +504,26 @@ impl Driver for V1 {
         &self.memory
     }
 
-    fn others(&self) -> Vec<Box<dyn Driver>> {
-        let names = super::instances_beside(&self.memory).into_iter();
+    fn other_instances(&self) -> Vec<Box<dyn Driver>> {
+        let names = super::sibling_instances(&self.memory).into_iter();
         names
-            .map(|name| Box::new(self.of(&name)) as Box<dyn Driver>)
+            .map(|name| Box::new(self.for_instance(&name)) as Box<dyn Driver>)
             .collect()
     }
 
     fn remove_parent(&self) {
-        // The one that is claimed goes last, so that what is left of an instance can be claimed.
-        let mut trees: Vec<&PathBuf> = self.trees().collect();
-        trees.reverse();
-        for tree in trees {
+        // Remove the memory cgroup last. It carries the lock that is needed to clean up the rest of the instance.
+        let mut hierarchies: Vec<&PathBuf> = self.hierarchies().collect();
+        hierarchies.reverse();
+        for tree in hierarchies {
             let _ = fs::remove_dir(tree);
         }
     }
 
     fn capabilities(&self) -> Vec<Capability> {
         let none = PathBuf::new();
-        let line = |name: &str, at: Option<&PathBuf>, lost: &str| {
-            super::capability(name, at.unwrap_or(&none), at.is_some(), lost)
+        let line = |name: &str, path: Option<&PathBuf>, lost: &str| {
+            super::capability(name, path.unwrap_or(&none), path.is_some(), lost)
         };
         vec![
             line("memory", Some(&self.memory), ""),
@@ -532,7 +536,7 @@ impl Driver for V1 {
             line(
                 "cpuset",
                 self.cpuset.as_ref(),
-                &format!("{}; mount the cpuset controller", super::NO_SETS),
+                &format!("{}; mount the cpuset controller", super::NO_CPUSET_IMPACT),
             ),
             line(
                 "io",

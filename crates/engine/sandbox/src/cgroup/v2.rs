@@ -11,39 +11,40 @@ use prism_runtime::{Capability, Limits, Usage};
 use prism_sys::process;
 
 use super::claim::{self, CgroupLock};
-use super::{CgroupOutcome, Driver, Freezer, Group, base, wanted};
+use super::{CgroupOutcome, Driver, Freezer, Group, base, to_applied_limits};
 
-const HAND_DOWN: &str = "delegate the controller: for non-root users, run `sudo systemctl edit user@.service` and add Delegate=yes under [Service]";
+const DELEGATION_HINT: &str = "delegate the controller: for non-root users, run `sudo systemctl edit user@.service` and add Delegate=yes under [Service]";
 
-/// Order of a group's open files.
+/// Indexes into `Group::files`.
 const DIRECTORY: usize = 0;
 const JOIN: usize = 1;
 
-/// The parent group and the controllers that its groups have.
+/// The instance's parent cgroup and the controllers enabled for its children.
 #[derive(Debug)]
 pub struct V2 {
     parent: PathBuf,
     controllers: Vec<String>,
-    /// Whether processes can be born in a group; else they join it.
-    births: bool,
-    /// Kept for the driver's life.
-    _claim: CgroupLock,
+    /// Whether `CLONE_INTO_CGROUP` works. If not, processes join through `cgroup.procs`.
+    can_clone_into: bool,
+    /// Held for the driver's lifetime.
+    _lock: CgroupLock,
 }
 
 impl V2 {
-    /// Makes `prism/<instance>` in the tree, or in the part of it that was given to this user, and claims it.
+    /// Creates and locks `prism/<instance>` under the cgroup root, or under the subtree delegated to this user.
     ///
     /// # Errors
-    /// Why memory and pids cannot be limited.
+    /// Fails if the memory or pids controller is unusable.
     pub fn prepare(root: &Path, instance: &str) -> Result<Self, String> {
-        let (made, claim) = claim::made(|| Self::make_parent(root, instance), |v2| &v2.parent)?;
+        let (driver, claim) =
+            claim::create_locked(|| Self::create_parent(root, instance), |v2| &v2.parent)?;
         Ok(Self {
-            _claim: claim,
-            ..made
+            _lock: claim,
+            ..driver
         })
     }
 
-    fn make_parent(root: &Path, instance: &str) -> Result<Self, String> {
+    fn create_parent(root: &Path, instance: &str) -> Result<Self, String> {
         let parent = base::make_parent(root, instance)?;
         let controllers = fs::read_to_string(parent.join("cgroup.subtree_control"))
             .map_err(|e| e.to_string())?
@@ -53,10 +54,13 @@ impl V2 {
         let driver = Self {
             parent,
             controllers,
-            births: process::can_be_born_in_groups(),
-            _claim: None,
+            can_clone_into: process::can_clone_into_cgroup(),
+            _lock: None,
         };
-        match ["memory", "pids"].iter().find(|c| !driver.has(c)) {
+        match ["memory", "pids"]
+            .iter()
+            .find(|c| !driver.has_controller(c))
+        {
             None => Ok(driver),
             Some(missing) => {
                 driver.remove_parent();
@@ -65,11 +69,11 @@ impl V2 {
         }
     }
 
-    fn has(&self, controller: &str) -> bool {
+    fn has_controller(&self, controller: &str) -> bool {
         self.controllers.iter().any(|c| c == controller)
     }
 
-    /// How often the kernel has killed in a group for memory, and how often the group's own limit left no room.
+    /// Returns the cgroup's number of OOM kills and of OOM events caused by its own limit.
     fn kills_and_ooms(&self, name: &str) -> [u64; 2] {
         let events = super::read(&self.parent.join(name).join("memory.events")).unwrap_or_default();
         ["oom_kill", "oom"].map(|count| super::field(&events, count).unwrap_or(0))
@@ -84,12 +88,12 @@ fn write(path: &Path, value: &str) -> Result<(), String> {
         .map_err(|e| format!("write {value:?} to {}: {e}", path.display()))
 }
 
-/// Limits what is read from and written to each disk that is there now.
+/// Limits the read and write bandwidth of every disk currently attached.
 fn limit_disks(file: &Path, bytes: u64) -> Result<(), String> {
     let bps = or_max(bytes);
     for disk in super::disks() {
         match fs::write(file, format!("{disk} rbps={bps} wbps={bps}")) {
-            // It went meanwhile, or is none that can be limited.
+            // The disk was just removed or does not support limits.
             Err(e) if matches!(e.raw_os_error(), Some(libc::ENODEV | libc::ENXIO)) => {}
             written => written.map_err(|e| format!("limit disk {disk}: {e}"))?,
         }
@@ -106,14 +110,14 @@ fn or_max(value: u64) -> String {
 }
 
 impl Driver for V2 {
-    fn make(&self, name: &str) -> io::Result<Group> {
+    fn create(&self, name: &str) -> io::Result<Group> {
         let dir = self.parent.join(name);
         match fs::create_dir(&dir) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
             _ => {}
         }
         let mut files = vec![OwnedFd::from(fs::File::open(&dir)?)];
-        if !self.births {
+        if !self.can_clone_into {
             let join = fs::OpenOptions::new()
                 .write(true)
                 .open(dir.join("cgroup.procs"))?;
@@ -122,18 +126,18 @@ impl Driver for V2 {
         Ok(Group {
             name: name.to_owned(),
             files,
-            joins: Vec::new(),
+            join_files: Vec::new(),
             applied: None,
-            held: 0,
-            kills_before: 0,
+            inherited_bytes: 0,
+            oom_kills_before: 0,
             ooms_before: 0,
-            refused_before: 0,
+            pids_rejected_before: 0,
             joins_freezer: false,
         })
     }
 
     fn apply(&self, group: &mut Group, limits: &Limits) -> Result<(), String> {
-        let new = wanted(limits);
+        let new = to_applied_limits(limits);
         let (cpu, memory, pids, io) = new;
         if group.applied != Some(new) {
             let before = group.applied.take();
@@ -146,14 +150,14 @@ impl Driver for V2 {
             }
             let pids = if pids == 0 { 0 } else { u64::from(pids) + 2 };
             write(&dir.join("pids.max"), &or_max(pids))?;
-            if self.has("cpu") {
+            if self.has_controller("cpu") {
                 let (quota, period) = match cpu {
                     0 => (0, 100_000),
                     cpu => super::quota(cpu),
                 };
                 write(&dir.join("cpu.max"), &format!("{} {period}", or_max(quota)))?;
             }
-            if io != 0 && !self.has("io") {
+            if io != 0 && !self.has_controller("io") {
                 return Err("the cgroup controller \"io\" is not delegated on this host".into());
             }
             if io != 0 || before.is_some_and(|old| old.3 != 0) {
@@ -162,9 +166,9 @@ impl Driver for V2 {
             group.applied = Some(new);
         }
         let current = self.parent.join(&group.name).join("memory.current");
-        group.held = super::read_number(&current).unwrap_or(0);
-        [group.kills_before, group.ooms_before] = self.kills_and_ooms(&group.name);
-        group.refused_before = self.refused(group);
+        group.inherited_bytes = super::read_number(&current).unwrap_or(0);
+        [group.oom_kills_before, group.ooms_before] = self.kills_and_ooms(&group.name);
+        group.pids_rejected_before = self.pids_rejected(group);
         Ok(())
     }
 
@@ -172,42 +176,44 @@ impl Driver for V2 {
         group
             .files
             .get(DIRECTORY)
-            .filter(|_| self.births)
+            .filter(|_| self.can_clone_into)
             .map(AsFd::as_fd)
     }
 
-    fn joins<'a>(&self, group: &'a Group) -> Vec<BorrowedFd<'a>> {
+    fn join_files<'a>(&self, group: &'a Group) -> Vec<BorrowedFd<'a>> {
         group.files.get(JOIN).map(AsFd::as_fd).into_iter().collect()
     }
 
-    fn open_joins(&self, _group: &mut Group) -> io::Result<()> {
+    fn open_join_files(&self, _group: &mut Group) -> io::Result<()> {
         Ok(())
     }
 
-    fn kills(&self, group: &Group) -> u64 {
+    fn oom_kills(&self, group: &Group) -> u64 {
         self.kills_and_ooms(&group.name)[0]
     }
 
-    fn refused(&self, group: &Group) -> u64 {
+    fn pids_rejected(&self, group: &Group) -> u64 {
         let events = self.parent.join(&group.name).join("pids.events");
         let text = super::read(&events).unwrap_or_default();
         super::field(&text, "max").unwrap_or(0)
     }
 
-    fn ooms(&self, group: &Group) -> Option<u64> {
+    fn oom_events(&self, group: &Group) -> Option<u64> {
         Some(self.kills_and_ooms(&group.name)[1])
     }
 
     fn outcome(&self, group: &Group) -> CgroupOutcome {
         let [kills, ooms] = self.kills_and_ooms(&group.name);
         CgroupOutcome {
-            // The kernel's peak is of the group's whole life; a pooled group lives through many runs, so the caller's own
-            // count of the run is used instead.
+            // `memory.peak` covers the cgroup's whole lifetime, and a pooled cgroup serves many
+            // runs. The caller uses its own per-run measurement instead.
             peak: None,
             inherited: 0,
-            out_of_memory: kills > group.kills_before,
+            out_of_memory: kills > group.oom_kills_before,
             within_limit: ooms == group.ooms_before,
-            pids_refused: self.refused(group).saturating_sub(group.refused_before),
+            pids_refused: self
+                .pids_rejected(group)
+                .saturating_sub(group.pids_rejected_before),
         }
     }
 
@@ -222,33 +228,33 @@ impl Driver for V2 {
     }
 
     fn paging(&self, name: &str) -> Option<super::PagingStats> {
-        super::PagingStats::of(&self.parent.join(name), "anon")
+        super::PagingStats::read(&self.parent.join(name), "anon")
     }
 
-    fn can_hold(&self) -> bool {
-        self.has("cpu") && self.has("cpuset")
+    fn can_pin(&self) -> bool {
+        self.has_controller("cpu") && self.has_controller("cpuset")
     }
 
-    fn used(&self, name: &str) -> Option<Duration> {
-        let counted = super::read(&self.parent.join(name).join("cpu.stat"))?;
-        super::field(&counted, "usage_usec").map(Duration::from_micros)
+    fn cpu_time(&self, name: &str) -> Option<Duration> {
+        let stat = super::read(&self.parent.join(name).join("cpu.stat"))?;
+        super::field(&stat, "usage_usec").map(Duration::from_micros)
     }
 
-    fn hold(&self, name: &str, cpus: &[usize]) -> io::Result<()> {
+    fn pin(&self, name: &str, cpus: &[usize]) -> io::Result<()> {
         fs::write(
             self.parent.join(name).join("cpuset.cpus"),
-            super::list(cpus),
+            super::format_cpu_list(cpus),
         )
     }
 
-    fn is_held(&self, name: &str, cpus: &[usize]) -> bool {
+    fn is_pinned(&self, name: &str, cpus: &[usize]) -> bool {
         let set = super::read(&self.parent.join(name).join("cpuset.cpus"));
-        set.is_some_and(|set| set.trim() == super::list(cpus))
+        set.is_some_and(|set| set.trim() == super::format_cpu_list(cpus))
     }
 
-    fn let_go(&self, name: &str) {
+    fn unpin(&self, name: &str) {
         let set = self.parent.join(name).join("cpuset.cpus");
-        // Empty, it is as if it had never been written, which the kernel refuses while processes are in the group.
+        // An empty value restores the default, but the kernel rejects it while the cgroup has processes.
         if fs::write(&set, "\n").is_err() {
             let all = super::read(&self.parent.join("cpuset.cpus.effective"));
             let _ = fs::write(set, all.unwrap_or_default());
@@ -296,16 +302,16 @@ impl Driver for V2 {
         &self.parent
     }
 
-    fn others(&self) -> Vec<Box<dyn Driver>> {
-        let of = |instance: String| Self {
+    fn other_instances(&self) -> Vec<Box<dyn Driver>> {
+        let for_instance = |instance: String| Self {
             parent: self.parent.with_file_name(instance),
             controllers: self.controllers.clone(),
-            births: self.births,
-            _claim: None,
+            can_clone_into: self.can_clone_into,
+            _lock: None,
         };
-        let names = super::instances_beside(&self.parent).into_iter();
+        let names = super::sibling_instances(&self.parent).into_iter();
         names
-            .map(|name| Box::new(of(name)) as Box<dyn Driver>)
+            .map(|name| Box::new(for_instance(name)) as Box<dyn Driver>)
             .collect()
     }
 
@@ -318,11 +324,13 @@ impl Driver for V2 {
             .iter()
             .map(|c| {
                 let lost = match *c {
-                    "cpuset" => format!("{}; {HAND_DOWN}", super::NO_SETS),
-                    "cpu" => format!("CPU limits are not enforced; {HAND_DOWN}"),
-                    c => format!("tasks and sandboxes with {c} limits are rejected; {HAND_DOWN}"),
+                    "cpuset" => format!("{}; {DELEGATION_HINT}", super::NO_CPUSET_IMPACT),
+                    "cpu" => format!("CPU limits are not enforced; {DELEGATION_HINT}"),
+                    c => format!(
+                        "tasks and sandboxes with {c} limits are rejected; {DELEGATION_HINT}"
+                    ),
                 };
-                super::capability(c, &self.parent, self.has(c), &lost)
+                super::capability(c, &self.parent, self.has_controller(c), &lost)
             })
             .collect()
     }

@@ -61,7 +61,7 @@ fn enter(order: &AgentRequest) -> io::Result<u64> {
     let proof = SingleThread::prove()?;
     let init = process::pidfd(order.init)?;
     // The sandbox's mounts and network belong to the users of its supervisor.
-    let supervisor = procfs::family(order.init)
+    let supervisor = procfs::stat(order.init)
         .ok_or(io::ErrorKind::NotFound)?
         .parent;
     let users = format!("/proc/{supervisor}/ns/user");
@@ -70,17 +70,17 @@ fn enter(order: &AgentRequest) -> io::Result<u64> {
     }
     let room = match order.to {
         Endpoint::Unpack(_) | Endpoint::Files(SessionKind::Write) => {
-            supervisor::room_in(&order.disk.0, order.disk.1)
+            supervisor::available_bytes(&order.disk.0, order.disk.1)
         }
         _ => 0,
     };
-    creds::limit(creds::Resource::Data, MEMORY_MAX)?;
+    creds::set_limit(creds::Resource::Data, MEMORY_MAX)?;
     process::set_dumpable(false);
     process::join(proof, init.as_fd(), libc::CLONE_NEWNS | libc::CLONE_NEWNET)?;
     process::join(proof, init.as_fd(), libc::CLONE_NEWUSER)?;
     creds::become_root_inside(false)?;
     process::set_dumpable(false);
-    creds::keep_capabilities(creds::OVER_OWN_USERS)?;
+    creds::keep_capabilities(creds::NAMESPACE_ROOT_CAPS)?;
     creds::no_new_privs()?;
     creds::umask(0o022);
     filter::load(&seccomp::program())?;

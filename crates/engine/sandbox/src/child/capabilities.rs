@@ -1,12 +1,12 @@
 //! Selects a workload's capabilities. They apply only within the sandbox's user namespace.
 
 use prism_runtime::ProcessSettings;
-use prism_sys::creds::OVER_OWN_USERS;
+use prism_sys::creds::NAMESPACE_ROOT_CAPS;
 use rustix::thread::CapabilitySet;
 
 /// Entrypoints need `SETPCAP` to drop privileges with `setpriv`.
 const DEFAULT: u64 =
-    OVER_OWN_USERS | CapabilitySet::SETPCAP.bits() | CapabilitySet::NET_BIND_SERVICE.bits();
+    NAMESPACE_ROOT_CAPS | CapabilitySet::SETPCAP.bits() | CapabilitySet::NET_BIND_SERVICE.bits();
 
 /// Docker's default set without `MKNOD`, `NET_RAW` and `SYS_CHROOT`, which cannot work in a sandbox.
 const AVAILABLE: u64 = DEFAULT | CapabilitySet::AUDIT_WRITE.bits() | CapabilitySet::SETFCAP.bits();

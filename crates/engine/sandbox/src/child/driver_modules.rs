@@ -10,7 +10,7 @@ use prism_runtime::Launch;
 use prism_sys::mounts;
 
 use super::mount_points::remount_read_only;
-use super::root::NO_POWERS;
+use super::root::NOSUID_NODEV;
 
 const MODULES: [&str; 6] = [
     "nvidia",
@@ -48,7 +48,7 @@ impl DriverModules {
     }
 
     pub fn mount(&self, at: &Path) -> io::Result<()> {
-        mounts::mount("tmpfs", at, "tmpfs", NO_POWERS, "size=2m,mode=755")?;
+        mounts::mount("tmpfs", at, "tmpfs", NOSUID_NODEV, "size=2m,mode=755")?;
         for (module, name, content) in &self.0 {
             let dir = at.join(module);
             DirBuilder::new().recursive(true).mode(0o755).create(&dir)?;

@@ -47,14 +47,14 @@ impl GuestProgram<'_> {
         if let (Some(user), Some(files)) = (&user, self.main) {
             user.claim(files)?;
         }
-        program::enter(Some(&program), &[])?;
+        program::enter_working_dir(Some(&program), &[])?;
         if self.main.is_some() && self.workload.is_some_and(|it| it.container.read_only) {
             mount_points::remount_read_only(Path::new("/")).step("make the root read-only")?;
         }
         let mut plan = program::plan(&program)?;
         plan.leads_session = login.is_none() || plan.terminal;
         for (number, fd) in (0..).zip(&self.stdio) {
-            stdio::place(fd.as_fd(), number).step("redirect a standard stream")?;
+            stdio::dup_to(fd.as_fd(), number).step("redirect a standard stream")?;
         }
         if self.nofile != 0 {
             let limit = u64::from(self.nofile);
@@ -68,7 +68,10 @@ impl GuestProgram<'_> {
             (None, Some(user)) => user.take()?,
             (None, None) => {}
         }
-        Err(program::why_here(&program, &process::exec(proof, &plan)))
+        Err(program::explain_spawn_error(
+            &program,
+            &process::exec(proof, &plan),
+        ))
     }
 }
 

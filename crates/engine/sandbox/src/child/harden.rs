@@ -44,8 +44,8 @@ impl ProcessRole {
 pub fn lock(ctx: &Context<'_>, who: ProcessRole) -> SetupResult<()> {
     let kept = match who {
         ProcessRole::Idle => 0,
-        ProcessRole::BoundTask => creds::OVER_OWN_USERS & !creds::DAC_OVERRIDE,
-        ProcessRole::Task | ProcessRole::Program => creds::OVER_OWN_USERS,
+        ProcessRole::BoundTask => creds::NAMESPACE_ROOT_CAPS & !creds::DAC_OVERRIDE,
+        ProcessRole::Task | ProcessRole::Program => creds::NAMESPACE_ROOT_CAPS,
     };
     creds::keep_capabilities(kept).step("drop capabilities")?;
     restrict(ctx, who)
@@ -84,7 +84,7 @@ fn restrict(ctx: &Context<'_>, who: ProcessRole) -> SetupResult<()> {
 /// capabilities back, which `no_new_privs` would forbid. It can bring no others: they are out of the bounding set, and every mount is `nosuid`.
 pub fn lock_as(ctx: &Context<'_>, user: &User) -> SetupResult<()> {
     load_filter(ctx)?;
-    creds::keep_capabilities(creds::OVER_OWN_USERS).step("drop capabilities")?;
+    creds::keep_capabilities(creds::NAMESPACE_ROOT_CAPS).step("drop capabilities")?;
     creds::umask(0o022);
     user.take()
 }

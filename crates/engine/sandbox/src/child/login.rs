@@ -148,7 +148,7 @@ pub(super) fn prepare(asked: &Program) -> SetupResult<Option<Program>> {
         program.env.set_default("LOGNAME", name);
     }
     program.argv = with_user((!is_root).then(|| who.to_owned()), argv.to_vec());
-    let directory = program::directory(&program).into_owned();
+    let directory = program::working_dir(&program).into_owned();
     if login == Login::ExistingDirectory && !Path::new(&directory).is_dir() {
         let message = format!("working directory {directory} does not exist");
         return Err(StartError::new(StartErrorKind::DirectoryMissing, message));

@@ -46,67 +46,68 @@ use workload::MainProgram;
 
 use crate::cgroup;
 use crate::slots::Slot;
-use crate::supervisor::BEYOND;
+use crate::supervisor::FILE_SIZE_MARGIN;
 use crate::template::Template;
 
 pub use plain::plain;
-pub use program::{DEFAULT_DIRECTORY, path_of, plan, why};
+pub use program::{DEFAULT_DIRECTORY, explain_exec_error, plan, search_path};
 
 /// What every child needs from the supervisor.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
-    /// Proof that forking was sound.
+    /// Proof that the process is single-threaded, which makes forking sound.
     pub proof: SingleThread,
-    /// The shared parts of a root.
+    /// The parts of the root file system that all sandboxes share.
     pub template: &'a Template,
-    /// The seccomp filter; empty where the kernel has none.
+    /// The seccomp filter. Empty if the kernel lacks seccomp.
     pub filter: &'a [Instruction],
-    /// Landlock's version; 0 for none.
+    /// The Landlock ABI version, or 0 if unavailable.
     pub landlock: u32,
     /// Wakes the supervisor.
     pub wake: WakeChannel<'a>,
-    /// Where to tell what became of it.
+    /// The shared-memory entry in which the child reports its status.
     pub entry: &'static Entry,
-    /// Whether cgroups limit what runs.
-    pub grouped: bool,
-    /// Set when the supervisor is root of a user namespace only: the real user and group.
+    /// Whether cgroups enforce the resource limits.
+    pub has_cgroups: bool,
+    /// The real UID and GID, if the supervisor is root only within a user namespace.
     pub user: Option<(u32, u32)>,
 }
 
-/// How a child wakes the supervisor when its program has begun or ended.
+/// How a child wakes the supervisor when its program starts or exits.
 #[derive(Clone, Copy, Debug)]
 pub enum WakeChannel<'a> {
-    /// Only that.
+    /// An eventfd, which carries no further information.
     Event(BorrowedFd<'a>),
-    /// By a record of this name in a pipe; a waiting first process adds that of the end.
-    News(BorrowedFd<'a>, [u8; first::TAG]),
+    /// A pipe for records with this tag. An init process that waits for the program also writes an exit record.
+    Records(BorrowedFd<'a>, [u8; first::TAG_LEN]),
 }
 
 impl<'a> WakeChannel<'a> {
     fn fd(self) -> BorrowedFd<'a> {
         match self {
-            Self::Event(fd) | Self::News(fd, _) => fd,
+            Self::Event(fd) | Self::Records(fd, _) => fd,
         }
     }
 
-    /// Does it, through the descriptor at [`WAKE`]. A failure only delays the news until the exit.
+    /// Wakes the supervisor through descriptor [`WAKE_FD`]. If this fails, the supervisor only sees
+    /// the new status when the child exits.
     fn write(self) {
         match self {
-            Self::Event(_) => prism_sys::stdio::write_to(WAKE, &1u64.to_ne_bytes()),
-            Self::News(_, tag) => {
-                prism_sys::stdio::write_to(WAKE, &first::Record::begun(tag));
+            Self::Event(_) => prism_sys::stdio::write_to(WAKE_FD, &1u64.to_ne_bytes()),
+            Self::Records(_, tag) => {
+                prism_sys::stdio::write_to(WAKE_FD, &first::Record::started(tag));
             }
         }
     }
 }
 
-/// What a sandbox's first process takes of its slot.
+/// The slot's resources that a sandbox's init process needs.
 #[derive(Debug)]
 pub struct SlotHandles<'a> {
-    /// Cgroup files to join by; see [`crate::cgroup::Driver::joins`].
-    pub joins: Vec<BorrowedFd<'a>>,
-    /// The id outside that is 0 inside; 0 when they are the same.
-    pub base: u32,
+    /// Files for joining the cgroup. See [`crate::cgroup::Driver::join_files`].
+    pub join_files: Vec<BorrowedFd<'a>>,
+    /// The host ID that maps to root in the sandbox, or 0 if IDs are not shifted.
+    pub host_id_base: u32,
     /// Its network namespace.
     pub net: Option<BorrowedFd<'a>>,
     /// Its user namespace.
@@ -114,19 +115,20 @@ pub struct SlotHandles<'a> {
 }
 
 impl<'a> SlotHandles<'a> {
-    /// That of a slot.
+    /// Borrows the handles of `slot`.
     pub fn of(driver: Option<&dyn cgroup::Driver>, slot: &'a Slot) -> Self {
-        let grouped = driver.zip(slot.group.as_ref());
+        let has_cgroups = driver.zip(slot.group.as_ref());
         Self {
-            joins: grouped.map_or_else(Vec::new, |(driver, group)| driver.joins(group)),
-            base: slot.base,
+            join_files: has_cgroups
+                .map_or_else(Vec::new, |(driver, group)| driver.join_files(group)),
+            host_id_base: slot.base,
             net: slot.net.as_ref().map(AsFd::as_fd),
             user: slot.user.as_ref().map(AsFd::as_fd),
         }
     }
 }
 
-/// The program's ends of its streams; what is missing is `/dev/null`.
+/// The program's ends of its standard streams. Missing streams become `/dev/null`.
 #[derive(Debug, Default)]
 pub struct Stdio {
     /// Standard input.
@@ -135,22 +137,22 @@ pub struct Stdio {
     pub output: Option<OwnedFd>,
     /// Standard error.
     pub error: Option<OwnedFd>,
-    /// Where to send the master of a new terminal to, which then takes the place of all three.
+    /// Socket on which to send the master of a new terminal. The terminal then replaces all three streams.
     pub terminal: Option<OwnedFd>,
-    /// For a plain run: closes, by the exec itself, when the program begins.
-    pub begun: Option<OwnedFd>,
+    /// For an unsandboxed process: a close-on-exec descriptor whose closing signals that the program has started.
+    pub exec_notifier: Option<OwnedFd>,
 }
 
-/// The mask for new files that the supervisor was started with: that of a person, or of a service.
+/// The umask that the supervisor inherited from the user or service that started it.
 static UMASK: OnceLock<u32> = OnceLock::new();
 
-/// Keeps it for [`own_umask`].
-pub fn keep_umask(mask: u32) {
+/// Saves the inherited umask for [`inherited_umask`].
+pub fn save_umask(mask: u32) {
     let _ = UMASK.set(mask);
 }
 
-/// The mask of what writes where the machine's people do.
-pub fn own_umask() -> u32 {
+/// The umask for programs that write to directories shared with the host's users.
+pub fn inherited_umask() -> u32 {
     *UMASK.get().unwrap_or(&0o022)
 }
 
@@ -174,16 +176,16 @@ fn unshare(ctx: &Context<'_>, kinds: i32) -> SetupResult<()> {
         .map_err(|e| StartError::new(StartErrorKind::Namespaces, format!("make namespaces: {e}")))
 }
 
-/// Runs the life of a child, and tells if it fails.
-fn live(entry: &Entry, life: impl FnOnce() -> SetupResult<()>) -> ! {
-    or_tell(entry, life);
+/// Runs the body of a child process, reports any failure in `entry` and exits.
+fn run_and_exit(entry: &Entry, body: impl FnOnce() -> SetupResult<()>) -> ! {
+    run_or_exit(entry, body);
     process::exit(0)
 }
 
-/// Runs a part of it; if that fails, tells why and ends.
-fn or_tell<T>(entry: &Entry, part: impl FnOnce() -> SetupResult<T>) -> T {
+/// Runs one phase of a child process. On failure, reports the error in `entry` and exits.
+fn run_or_exit<T>(entry: &Entry, phase: impl FnOnce() -> SetupResult<T>) -> T {
     // A panic must not unwind into the supervisor's loop, of which this process is a copy.
-    match std::panic::catch_unwind(std::panic::AssertUnwindSafe(part)) {
+    match std::panic::catch_unwind(std::panic::AssertUnwindSafe(phase)) {
         Ok(Ok(done)) => return done,
         Ok(Err(why)) => entry.failed_with(&why),
         Err(_) => entry.failed("internal error: a panic while preparing the sandbox"),
@@ -191,68 +193,73 @@ fn or_tell<T>(entry: &Entry, part: impl FnOnce() -> SetupResult<T>) -> T {
     process::exit(1)
 }
 
-const UNSHARED: i32 =
+const UNSHARED_NAMESPACES: i32 =
     libc::CLONE_NEWNS | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
 
-/// The first process of a sandbox (pid 1 inside), forked: builds it, starts the program, reaps what is left to it, and tells how
-/// the program ended. It executes the minimal init `keep` where it can. Without a program it lives until it is killed.
+/// Entry point of a forked sandbox init process (PID 1). Builds the sandbox, starts the program,
+/// reaps orphans and reports the program's exit status. Executes the minimal init `keep` if
+/// possible. Without a program, runs until it is killed.
 pub fn init(
     ctx: &Context<'_>,
-    place: &SlotHandles<'_>,
+    slot: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
     keep: Option<BorrowedFd<'_>>,
 ) -> ! {
-    live(ctx.entry, || {
-        let Some(pid) = begin(ctx, place, launch, stdio, keep)? else {
+    run_and_exit(ctx.entry, || {
+        let Some(pid) = build_and_start(ctx, slot, launch, stdio, keep)? else {
             if keep.is_some() {
-                // Where it cannot, it stays what it is.
-                let _ = first::become_it(ctx.proof, program::KEPT, None);
+                // If the exec fails, this process continues as init.
+                let _ = first::exec_init(ctx.proof, program::KEPT_FD, None);
             }
-            process::reap_for_ever()
+            process::reap_forever()
         };
-        if let WakeChannel::News(_, tag) = ctx.wake {
+        if let WakeChannel::Records(_, tag) = ctx.wake {
             let awaited = first::AwaitedChild { tag, pid };
-            let error = first::become_it(ctx.proof, program::KEPT, Some(awaited));
+            let error = first::exec_init(ctx.proof, program::KEPT_FD, Some(awaited));
             return Err(error).step("execute the sandbox's init process");
         }
-        wait_for(ctx, launch, pid, || false).map(drop)
+        wait_for_program(ctx, launch, pid, || false).map(drop)
     })
 }
 
-/// The same in a maker's memory: what it becomes instead of staying. `program` is the one for a launch of its kind.
+/// Like [`init`], for a child that shares a spawner's memory and so must exec. Returns the program
+/// to execute. `program` is the init binary for this kind of launch.
 pub fn first(
     ctx: &Context<'_>,
-    place: &SlotHandles<'_>,
+    slot: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
     program: BorrowedFd<'_>,
 ) -> SetupResult<NextProgram> {
-    let awaited = match (begin(ctx, place, launch, stdio, Some(program))?, ctx.wake) {
-        (Some(pid), WakeChannel::News(_, tag)) => Some(first::AwaitedChild { tag, pid }),
+    let awaited = match (
+        build_and_start(ctx, slot, launch, stdio, Some(program))?,
+        ctx.wake,
+    ) {
+        (Some(pid), WakeChannel::Records(_, tag)) => Some(first::AwaitedChild { tag, pid }),
         _ => None,
     };
     Ok(NextProgram {
-        program: program::KEPT,
+        program: program::KEPT_FD,
         awaited,
     })
 }
 
-/// Builds the sandbox around this process and starts its program, if it has one, whose number it answers. `keep` is what is to
-/// be at [`program::KEPT`] afterwards. All else that this process had open is closed.
-fn begin(
+/// Builds the sandbox around this process, starts the launch's program, if any, and returns its
+/// PID. Moves `keep` to [`program::KEPT`] and closes the other inherited descriptors.
+fn build_and_start(
     ctx: &Context<'_>,
-    place: &SlotHandles<'_>,
+    slot: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
     keep: Option<BorrowedFd<'_>>,
 ) -> SetupResult<Option<u32>> {
-    arrive(ctx, place)?;
+    prepare_init(ctx, slot)?;
     if let Some(task) = launch.id.as_task() {
         pids::begin_apart(task);
     }
-    let user_files = enter(ctx, place, launch)?;
-    let each = move_in(ctx, place, launch, &launch.files)?;
+    let user_files = enter_namespaces(ctx, slot, launch)?;
+    let rlimits = switch_root(ctx, slot, launch, &launch.files)?;
     let options = launch.workload.as_ref();
     let main = launch
         .program
@@ -262,18 +269,18 @@ fn begin(
         .transpose()?;
     drop(user_files);
     let Some(program) = &launch.program else {
-        program::place(ctx.wake.fd(), Stdio::default(), None, keep, false)?;
-        each.set_open_files()?;
+        program::arrange_descriptors(ctx.wake.fd(), Stdio::default(), None, keep, false)?;
+        rlimits.set_open_files()?;
         harden::lock(ctx, ProcessRole::Idle)?;
-        ctx.entry.running(0);
+        ctx.entry.set_running(0);
         ctx.wake.write();
         return Ok(None);
     };
     let program = main.as_ref().map_or(program, |main| &main.program);
     let mut plan = program::plan(program)?;
     plan.entry = Some(ctx.entry);
-    program::place(ctx.wake.fd(), stdio, program.tty, keep, true)?;
-    each.set_open_files()?;
+    program::arrange_descriptors(ctx.wake.fd(), stdio, program.tty, keep, true)?;
+    rlimits.set_open_files()?;
     let role = ProcessRole::task(ctx, launch);
     match &main {
         Some(main) => main.lock(ctx, role)?,
@@ -284,53 +291,55 @@ fn begin(
     if let Some(main) = &main {
         main.enter(ctx, &plan)?;
     }
-    let pid = process::spawn(ctx.proof, &plan).map_err(|e| program::why_here(program, &e))?;
-    ctx.entry.running(pid);
-    if !is_silent(launch) {
+    let pid =
+        process::spawn(ctx.proof, &plan).map_err(|e| program::explain_spawn_error(program, &e))?;
+    ctx.entry.set_running(pid);
+    if !skips_start_wakeup(launch) {
         ctx.wake.write();
     }
-    // Streams held here would keep their readers waiting.
+    // Readers would not see EOF while this process holds the streams.
     prism_sys::stdio::close_range(0, 2).step("close the streams")?;
     Ok(Some(pid))
 }
 
-/// The first steps of a first process.
-fn arrive(ctx: &Context<'_>, place: &SlotHandles<'_>) -> SetupResult<()> {
+/// Sets the parent-death signal, clears the umask and joins the cgroup.
+fn prepare_init(ctx: &Context<'_>, slot: &SlotHandles<'_>) -> SetupResult<()> {
     process::die_with_parent();
     creds::umask(0);
-    join_group(ctx.grouped, &place.joins)
+    join_cgroup(ctx.has_cgroups, &slot.join_files)
 }
 
-/// Becomes root inside of what [`enter`] has made, in the working directory with these files. Answers its limits.
-fn move_in(
+/// Switches to the root built by [`enter_working_dir`], becomes the sandbox's root user, writes `files` and
+/// enters the working directory. Returns the process's rlimits.
+fn switch_root(
     ctx: &Context<'_>,
-    place: &SlotHandles<'_>,
+    slot: &SlotHandles<'_>,
     launch: &Launch,
     files: &[InlineFile],
 ) -> SetupResult<ProcessLimits> {
-    root::change()?;
-    let mut each = ProcessLimits::of(&launch.limits).with_files_of(disk_of(launch));
+    root::switch_to_new_root()?;
+    let mut rlimits = ProcessLimits::of(&launch.limits).with_disk_size(file_size_limit(launch));
     if launch.monitor.is_some() {
         // RLIMIT_DATA counts the untouched stacks of a monitor's I/O threads, which would abort it.
         // The guest's memory has a fixed size anyway.
-        each.memory = 0;
+        rlimits.memory = 0;
     }
     if let Some(container) = launch.container() {
-        each = ulimits::prepare(&container.process.ulimits, each, ctx.grouped)?;
+        rlimits = ulimits::prepare(&container.process.ulimits, rlimits, ctx.has_cgroups)?;
     }
-    each.set(ctx.grouped)?;
-    let user = place.user.as_ref().ok_or("no user namespace")?;
+    rlimits.set(ctx.has_cgroups)?;
+    let user = slot.user.as_ref().ok_or("no user namespace")?;
     process::join(ctx.proof, user.as_fd(), libc::CLONE_NEWUSER).step("join the user namespace")?;
     creds::become_root_inside(ctx.user.is_some() && uses_host_files(launch))
         .step("become root in the sandbox")?;
-    root::finish(launch);
+    root::add_missing_tools(launch);
     if !files.is_empty() {
-        program::enter(None, files)?;
+        program::enter_working_dir(None, files)?;
     }
-    program::enter(launch.program.as_ref(), &[])?;
+    program::enter_working_dir(launch.program.as_ref(), &[])?;
     process::die_with_parent();
     process::set_dumpable(false);
-    Ok(each)
+    Ok(rlimits)
 }
 
 /// Whether a launch has volumes or devices. An ordinary account's processes then keep its groups,
@@ -339,24 +348,26 @@ pub fn uses_host_files(launch: &Launch) -> bool {
     !launch.volumes.is_empty() || !launch.devices.is_empty()
 }
 
-/// The mask for a task's new files.
+/// The umask for a task.
 fn umask_of(launch: &Launch) -> u32 {
     if launch.workload.is_some() && launch.image != Image::Host {
         return 0o022;
     }
-    launch.volumes.first().map_or(0o022, |_| own_umask())
+    launch.volumes.first().map_or(0o022, |_| inherited_umask())
 }
 
-/// Puts this process under the limits of its run, or where it has no group, before the server among those that the kernel may kill.
-fn join_group(grouped: bool, joins: &[BorrowedFd<'_>]) -> SetupResult<()> {
-    if !grouped {
+/// Joins the run's cgroup. Without cgroups, raises the OOM score so that the kernel kills this
+/// process before the server.
+fn join_cgroup(has_cgroups: bool, join_files: &[BorrowedFd<'_>]) -> SetupResult<()> {
+    if !has_cgroups {
         crate::oom_score::raise();
     }
-    cgroup::join(joins).step("join the cgroup")
+    cgroup::join(join_files).step("join the cgroup")
 }
 
-/// Bytes that one file of it may have; 0 for no such limit, as the kernel's would be for those in the machine's own folders too.
-fn disk_of(launch: &Launch) -> u64 {
+/// The launch's limit on file size in bytes, or 0 for none. Launches with volumes have none,
+/// because `RLIMIT_FSIZE` would also apply to files in host directories.
+fn file_size_limit(launch: &Launch) -> u64 {
     match &launch.scratch {
         Scratch::Disk { bytes, .. } if launch.volumes.is_empty() => bytes.0,
         Scratch::Disk { .. } => 0,
@@ -364,24 +375,26 @@ fn disk_of(launch: &Launch) -> u64 {
     }
 }
 
-/// Whether it does not tell that its program has begun: one of a job's many tasks, which the supervisor looks at a moment later.
-pub fn is_silent(launch: &Launch) -> bool {
+/// Whether to skip waking the supervisor when the program starts. This applies to the tasks of
+/// large jobs, which the supervisor polls shortly afterwards.
+pub fn skips_start_wakeup(launch: &Launch) -> bool {
     launch.lanes > 0 && launch.program.is_some() && launch.isolation == Isolation::Sandboxed
 }
 
-/// Makes and enters everything that separates it but the users; its root is only built. Returns the result of [`root::build`].
-fn enter(
+/// Creates and enters every namespace except the user namespace, and builds the root without
+/// switching to it. Returns the result of [`root::build`].
+fn enter_namespaces(
     ctx: &Context<'_>,
-    place: &SlotHandles<'_>,
+    slot: &SlotHandles<'_>,
     launch: &Launch,
 ) -> SetupResult<user_files::UserFiles> {
-    let sources = root::open(ctx, place, launch)?;
-    let (address, relay) = network::enter(ctx, place, launch)?;
+    let sources = root::open(ctx, slot, launch)?;
+    let (address, relay) = network::enter(ctx, slot, launch)?;
     let template = ctx.template.namespace.as_fd();
     process::join(ctx.proof, template, libc::CLONE_NEWNS)
         .step("join the template mount namespace")?;
-    unshare(ctx, UNSHARED)?;
-    let user_files = root::build(ctx, place, launch, &sources, address)?;
+    unshare(ctx, UNSHARED_NAMESPACES)?;
+    let user_files = root::build(ctx, slot, launch, &sources, address)?;
     if let Some(relay) = relay {
         relay.wait().step("network")?;
     }
@@ -394,25 +407,24 @@ fn enter(
 }
 
 /// Number of the supervisor's wake-up descriptor once the streams are in place.
-const WAKE: i32 = 3;
+const WAKE_FD: i32 = 3;
 
-/// Pid 1 with a program: waits for its end, and for that of what it has left. After a good and clean end it asks whether it `may_stay` for
-/// another program, and answers that.
-fn wait_for(
+/// Waits, as PID 1, for the program and its orphans to exit. Returns whether the sandbox can run
+/// another program. That requires exit status 0, no leftover processes and approval by `can_reuse`.
+fn wait_for_program(
     ctx: &Context<'_>,
     launch: &Launch,
     pid: u32,
-    may_stay: impl FnOnce() -> bool,
+    can_reuse: impl FnOnce() -> bool,
 ) -> SetupResult<bool> {
-    // Of everything reaped here, not only of the program.
-    let used = Cell::new((0, 0));
-    let reap =
-        |blocks| {
-            let end = process::reap(None, blocks).step("wait for the program")?;
-            SetupResult::Ok(end.inspect(|end| {
-                used.update(|(cpu_us, peak)| (cpu_us + end.cpu_us, end.peak.max(peak)))
-            }))
-        };
+    // Usage of every process reaped here, not only of the program.
+    let usage = Cell::new((0, 0));
+    let reap = |blocks| {
+        let end = process::reap(None, blocks).step("wait for the program")?;
+        SetupResult::Ok(end.inspect(|end| {
+            usage.update(|(cpu_us, peak)| (cpu_us + end.cpu_us, end.peak.max(peak)))
+        }))
+    };
     let status = loop {
         let forwards = launch.workload.is_some();
         let end = reap(!forwards)?;
@@ -426,34 +438,35 @@ fn wait_for(
         }
     };
     while reap(false)?.is_some() {}
-    let has_left = process::has_children();
-    if has_left {
-        let (cpu_us, peak) = used.get();
-        ctx.entry.left(status, cpu_us, peak);
+    let has_orphans = process::has_children();
+    if has_orphans {
+        let (cpu_us, peak) = usage.get();
+        ctx.entry.set_exited_with_orphans(status, cpu_us, peak);
         ctx.wake.write();
         while reap(true)?.is_some() {}
     }
-    ctx.entry.keep_room(root::room_left(launch));
-    let stays = status == 0 && !has_left && is_alone() && may_stay();
-    if stays {
-        ctx.entry.stay();
+    ctx.entry.set_fs_stats(root::scratch_stats(launch));
+    let reusable = status == 0 && !has_orphans && has_no_children() && can_reuse();
+    if reusable {
+        ctx.entry.mark_reusable();
     }
-    let (cpu_us, peak) = used.get();
-    ctx.entry.ended(status, cpu_us, peak);
-    // The next program need not wait until the kernel has taken this sandbox apart.
+    let (cpu_us, peak) = usage.get();
+    ctx.entry.set_exited(status, cpu_us, peak);
+    // Report now, so that the next program need not wait for the kernel to tear down this sandbox.
     ctx.wake.write();
-    Ok(stays)
+    Ok(reusable)
 }
 
-/// Whether pid 1 has no child of any kind, and so nothing else lives in its namespace: `wait` passes over those that end without SIGCHLD.
-fn is_alone() -> bool {
+/// Whether PID 1 has no children, and is therefore the only process in its namespace. Uses `__WALL`
+/// because a normal `wait` ignores children whose exit signal is not SIGCHLD.
+fn has_no_children() -> bool {
     use rustix::process::{WaitId, WaitIdOptions as Options, waitid};
     let any_kind = Options::from_bits_retain(libc::__WALL.cast_unsigned());
-    let look = Options::EXITED | Options::NOHANG | Options::NOWAIT | any_kind;
-    waitid(WaitId::All, look).is_err_and(|e| e == rustix::io::Errno::CHILD)
+    let options = Options::EXITED | Options::NOHANG | Options::NOWAIT | any_kind;
+    waitid(WaitId::All, options).is_err_and(|e| e == rustix::io::Errno::CHILD)
 }
 
-/// Limits that are each process's own, beneath those of the cgroup; 0 for none.
+/// Per-process rlimits, applied in addition to the cgroup's limits. Zero means no limit.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ProcessLimits {
     nofile: u32,
@@ -461,40 +474,40 @@ pub struct ProcessLimits {
     memory: u64,
     locked: u64,
     file: u64,
-    /// The soft limit beneath `file`.
+    /// The soft limit on file size, in bytes. `file` is the hard limit.
     writes: Option<u64>,
     allows_core: bool,
 }
 
-/// What the kernel lets a user lock unless told otherwise. systemd gives root an eighth of the machine.
-const LOCKED: u64 = 8 << 20;
+/// The kernel's default `RLIMIT_MEMLOCK`, in bytes. systemd gives root an eighth of the host's memory instead.
+const MEMLOCK_BYTES: u64 = 8 << 20;
 
 impl ProcessLimits {
-    /// Those of a launch.
+    /// Derives the rlimits from a launch's limits.
     pub fn of(limits: &Limits) -> Self {
         Self {
             nofile: limits.nofile,
             pids: limits.pids,
             memory: limits.memory.0,
-            locked: LOCKED,
+            locked: MEMLOCK_BYTES,
             file: 0,
             writes: None,
             allows_core: false,
         }
     }
 
-    /// The same, with files on a disk of so many bytes, or without end for 0. Shared memory is files too, which may take what memory
-    /// there is.
-    pub fn with_files_of(self, disk: u64) -> Self {
+    /// Limits file sizes to suit a disk of `disk` bytes, or not at all for 0. The limit is never
+    /// below the memory limit, because shared memory also consists of files.
+    pub fn with_disk_size(self, disk: u64) -> Self {
         let file = match disk {
             0 => 0,
-            bytes => bytes.saturating_add(BEYOND).max(self.memory),
+            bytes => bytes.saturating_add(FILE_SIZE_MARGIN).max(self.memory),
         };
         Self { file, ..self }
     }
 
-    /// The same for a command whose writes fail beyond so many bytes of a file.
-    pub fn writing(self, bytes: u64) -> Self {
+    /// Sets the soft limit on file size, so that writes beyond `bytes` fail.
+    pub fn with_soft_file_limit(self, bytes: u64) -> Self {
         Self {
             writes: Some(bytes),
             ..self
@@ -506,9 +519,9 @@ impl ProcessLimits {
         (self.writes.unwrap_or(self.file), self.file)
     }
 
-    /// Those of a plain launch. Its processes count together with all others of its user, so their number is the cgroup's to
-    /// limit.
-    pub fn plain(limits: &Limits) -> Self {
+    /// The rlimits of an unsandboxed process. `RLIMIT_NPROC` would count all of the user's
+    /// processes, so only the cgroup limits their number.
+    pub fn unsandboxed(limits: &Limits) -> Self {
         Self {
             pids: 0,
             locked: 0,
@@ -516,15 +529,15 @@ impl ProcessLimits {
         }
     }
 
-    /// Each with its value. Memory is limited here only where no cgroup does it better.
-    pub fn list(self, grouped: bool) -> Vec<(creds::Resource, u64)> {
-        // Where a cgroup counts processes, that is the one to be hit, as it says so; this one is behind it.
-        let behind = if grouped { 32 } else { 0 };
+    /// Lists the rlimits to set. Memory is included only if no cgroup limits it.
+    pub fn list(self, has_cgroups: bool) -> Vec<(creds::Resource, u64)> {
+        // Leave headroom so that the cgroup's PID limit is hit first, because only the cgroup reports it.
+        let headroom = if has_cgroups { 32 } else { 0 };
         let pids = match self.pids {
             0 => 0,
-            n => u64::from(n) + 2 + behind,
+            n => u64::from(n) + 2 + headroom,
         };
-        let memory = if grouped { 0 } else { self.memory };
+        let memory = if has_cgroups { 0 } else { self.memory };
         let given = [
             (creds::Resource::Files, u64::from(self.nofile)),
             (creds::Resource::Processes, pids),
@@ -539,10 +552,10 @@ impl ProcessLimits {
             .collect()
     }
 
-    /// Sets them for this process and its children, all but that of open files.
-    fn set(self, grouped: bool) -> SetupResult<()> {
+    /// Applies every limit except `RLIMIT_NOFILE` to this process and its children.
+    fn set(self, has_cgroups: bool) -> SetupResult<()> {
         let open_files_later = Self { nofile: 0, ..self };
-        limit(&open_files_later.list(grouped))?;
+        set_rlimits(&open_files_later.list(has_cgroups))?;
         let Some(writes) = self.writes else {
             return Ok(());
         };
@@ -551,25 +564,26 @@ impl ProcessLimits {
         rustix::process::setrlimit(rustix::process::Resource::Fsize, sizes).step("limit file sizes")
     }
 
-    /// Sets that of open files, once what the supervisor had open is closed: that can be more.
+    /// Applies `RLIMIT_NOFILE`. Call this after closing the descriptors inherited from the
+    /// supervisor, which may exceed the limit.
     fn set_open_files(self) -> SetupResult<()> {
         match self.nofile {
             0 => Ok(()),
-            n => limit(&[(creds::Resource::Files, u64::from(n))]),
+            n => set_rlimits(&[(creds::Resource::Files, u64::from(n))]),
         }
     }
 }
 
-fn limit(to: &[(creds::Resource, u64)]) -> SetupResult<()> {
-    to.iter().try_for_each(|(resource, value)| {
-        creds::limit(*resource, *value).step(format_args!("limit {}", resource.name()))
+fn set_rlimits(limits: &[(creds::Resource, u64)]) -> SetupResult<()> {
+    limits.iter().try_for_each(|(resource, value)| {
+        creds::set_limit(*resource, *value).step(format_args!("limit {}", resource.name()))
     })
 }
 
 /// The sandbox that a command joins.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ExecTarget {
-    /// Host PID of its first process.
+    /// Host PID of the sandbox's init process.
     pub init: u32,
     /// Limits for the command.
     pub limits: ProcessLimits,
@@ -579,42 +593,42 @@ pub struct ExecTarget {
     pub uses_host_files: bool,
 }
 
-/// Starts a program in a sandbox, as a child of the supervisor, and ends.
+/// Starts a program in an existing sandbox as a child of the supervisor, then exits.
 pub fn exec(
     ctx: &Context<'_>,
-    inside: &ExecTarget,
-    joins: &[BorrowedFd<'_>],
+    target: &ExecTarget,
+    join_files: &[BorrowedFd<'_>],
     program: &Program,
     stdio: Stdio,
 ) -> ! {
-    live(ctx.entry, || {
-        enter_sandbox(ctx, inside, joins, program, stdio)
+    run_and_exit(ctx.entry, || {
+        enter_sandbox(ctx, target, join_files, program, stdio)
     })
 }
 
-/// The same in a maker's memory.
+/// Like [`exec`], but returns, for use in a child that shares a spawner's memory.
 pub fn enter_sandbox(
     ctx: &Context<'_>,
-    inside: &ExecTarget,
-    joins: &[BorrowedFd<'_>],
+    target: &ExecTarget,
+    join_files: &[BorrowedFd<'_>],
     program: &Program,
     stdio: Stdio,
 ) -> SetupResult<()> {
     creds::umask(0);
-    join_group(ctx.grouped, joins)?;
-    let each = match &inside.workload {
-        Some(settings) => ulimits::prepare(&settings.ulimits, inside.limits, ctx.grouped)?,
-        None => inside.limits,
+    join_cgroup(ctx.has_cgroups, join_files)?;
+    let rlimits = match &target.workload {
+        Some(settings) => ulimits::prepare(&settings.ulimits, target.limits, ctx.has_cgroups)?,
+        None => target.limits,
     };
-    join_sandbox(ctx, inside.init)?;
-    creds::become_root_inside(ctx.user.is_some() && inside.uses_host_files)
+    join_sandbox(ctx, target.init)?;
+    creds::become_root_inside(ctx.user.is_some() && target.uses_host_files)
         .step("become root in the sandbox")?;
     std::env::set_current_dir("/").step("enter the root")?;
     let login = login::prepare(program)?;
-    let (user, program) = &user::of(login.as_ref().unwrap_or(program), inside.workload.is_some())?;
-    program::enter(Some(program), &[])?;
+    let (user, program) = &user::of(login.as_ref().unwrap_or(program), target.workload.is_some())?;
+    program::enter_working_dir(Some(program), &[])?;
     process::set_dumpable(false);
-    each.set(ctx.grouped)?;
+    rlimits.set(ctx.has_cgroups)?;
     let mut plan = program::plan(program)?;
     plan.entry = Some(ctx.entry);
     plan.sibling = true;
@@ -624,32 +638,34 @@ pub fn enter_sandbox(
         ctx.entry
             .set_session(session.as_raw_nonzero().get().cast_unsigned());
     }
-    // Where a full disk is to be expected, it is an error of the write and not the end of the program.
-    plan.outlives_full_disk = each.writes == Some(0)
+    // Where a full disk is expected, make the write fail instead of killing the program.
+    plan.ignores_sigxfsz = rlimits.writes == Some(0)
         || program
             .env
             .iter()
             .any(|(name, _)| name == prism_types::DISK_VARIABLE);
     plan.die_with_parent = true;
-    program::place(ctx.wake.fd(), stdio, program.tty, None, true)?;
-    each.set_open_files()?;
-    match (&inside.workload, user.as_ref()) {
+    program::arrange_descriptors(ctx.wake.fd(), stdio, program.tty, None, true)?;
+    rlimits.set_open_files()?;
+    match (&target.workload, user.as_ref()) {
         (Some(settings), user) => harden::lock_workload(ctx, ProcessRole::Program, settings, user)?,
         (None, Some(user)) => harden::lock_as(ctx, user)?,
         (None, None) => harden::lock(ctx, ProcessRole::Program)?,
     }
-    let pid = process::spawn(ctx.proof, &plan).map_err(|e| program::why_here(program, &e))?;
-    ctx.entry.running(pid);
+    let pid =
+        process::spawn(ctx.proof, &plan).map_err(|e| program::explain_spawn_error(program, &e))?;
+    ctx.entry.set_running(pid);
     ctx.wake.write();
     Ok(())
 }
 
 fn join_sandbox(ctx: &Context<'_>, init: u32) -> SetupResult<()> {
     let target = process::pidfd(init).step("find the sandbox")?;
-    let kinds = UNSHARED & !libc::CLONE_NEWCGROUP | libc::CLONE_NEWPID | libc::CLONE_NEWNET;
+    let kinds =
+        UNSHARED_NAMESPACES & !libc::CLONE_NEWCGROUP | libc::CLONE_NEWPID | libc::CLONE_NEWNET;
     process::join(ctx.proof, target.as_fd(), kinds).step("join the sandbox")?;
-    // The sandbox's own was made before its cgroup: the path in it would tell of the host.
+    // The sandbox's cgroup namespace predates its cgroup, so joining it would reveal the host's cgroup path.
     process::unshare(ctx.proof, libc::CLONE_NEWCGROUP).step("hide the cgroup's path")?;
-    root::add_terminals()?;
+    root::ensure_devpts()?;
     process::join(ctx.proof, target.as_fd(), libc::CLONE_NEWUSER).step("join the user namespace")
 }

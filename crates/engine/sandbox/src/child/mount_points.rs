@@ -11,7 +11,7 @@ use prism_sys::mounts;
 use rustix::fs::{CWD, readlinkat};
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, move_mount, open_tree};
 
-use super::root::NO_POWERS;
+use super::root::NOSUID_NODEV;
 
 /// Each entry of a mirrored directory costs one mount.
 const MAX_MIRRORED: usize = 1024;
@@ -96,7 +96,7 @@ fn mirror(dir: &Path) -> io::Result<()> {
     }
     let meta = original.metadata()?;
     let options = format!("mode={:o}", meta.mode() & 0o7777);
-    mounts::mount("tmpfs", dir, "tmpfs", NO_POWERS, &options)?;
+    mounts::mount("tmpfs", dir, "tmpfs", NOSUID_NODEV, &options)?;
     let _owner_may_be_unmapped = lchown(dir, Some(meta.uid()), Some(meta.gid()));
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
@@ -124,6 +124,6 @@ fn mirror(dir: &Path) -> io::Result<()> {
 
 /// Makes one mount read-only. Mounts beneath it are not affected.
 pub fn remount_read_only(at: &Path) -> io::Result<()> {
-    let flags = libc::MS_REMOUNT | libc::MS_BIND | libc::MS_RDONLY | NO_POWERS;
+    let flags = libc::MS_REMOUNT | libc::MS_BIND | libc::MS_RDONLY | NOSUID_NODEV;
     mounts::mount("none", at, "none", flags, "")
 }

@@ -79,7 +79,7 @@ pub fn enter(
         }
         let link = GuestLink {
             tap: guest_net::TAP,
-            owner: place.base,
+            owner: place.host_id_base,
             gateway: guest_net::GATEWAY,
             gateway_mac: guest_net::GATEWAY_MAC,
             guest: guest_net::GUEST,

@@ -14,7 +14,7 @@ use crate::work_paths::{is_in, is_in_machines_work, moved, work_paths};
 /// Makes it beneath `scratch`, fills it and enters it. Answers the program as it is there: where it was told of `/work`, it is told of this.
 pub fn enter(scratch: &Path, launch: &Launch, program: &Program) -> SetupResult<Program> {
     let program = make(scratch, launch, program)?;
-    program::enter(Some(&program), &launch.files)?;
+    program::enter_working_dir(Some(&program), &launch.files)?;
     Ok(program)
 }
 

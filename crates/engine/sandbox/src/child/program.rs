@@ -14,15 +14,15 @@ use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_sys::{process, stdio};
 use prism_types::MessageMarker;
 
-use super::{SetupResult, Stdio, StepContext, WAKE};
+use super::{SetupResult, Stdio, StepContext, WAKE_FD};
 use crate::hints;
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Where a program works unless it says otherwise.
+/// The default working directory.
 pub const DEFAULT_DIRECTORY: &str = "/work";
 
-/// Where a program is to work, with its home in place of `~`.
-pub fn directory(program: &Program) -> Cow<'_, str> {
+/// The program's working directory, with `~` expanded to its `HOME`.
+pub fn working_dir(program: &Program) -> Cow<'_, str> {
     let home = program.env.get("HOME");
     match program.cwd.strip_prefix('~').zip(home) {
         Some((rest, home)) => format!("{home}{rest}").into(),
@@ -31,10 +31,10 @@ pub fn directory(program: &Program) -> Cow<'_, str> {
     }
 }
 
-/// Makes and enters the working directory and writes the files into it. Inside a sandbox this happens after the change of root,
-/// as root inside, so no link in an image leads anywhere else.
-pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> SetupResult<()> {
-    let dir = &*program.map_or(DEFAULT_DIRECTORY.into(), directory);
+/// Creates and enters the working directory and writes `files` into it. In a sandbox, this runs as
+/// the sandbox's root user after the root has changed, so symlinks in an image cannot escape.
+pub fn enter_working_dir(program: Option<&Program>, files: &[InlineFile]) -> SetupResult<()> {
+    let dir = &*program.map_or(DEFAULT_DIRECTORY.into(), working_dir);
     if !dir.starts_with('/') {
         return Err(format!("working directory {dir:?} is not absolute").into());
     }
@@ -46,7 +46,7 @@ pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> SetupResult<()>
             .step(format_args!("create working directory {dir}"))?;
         std::env::set_current_dir(dir).step(format_args!("enter working directory {dir}"))?;
     }
-    // A directory that is not beneath the root any more has no name (CVE-2024-21626).
+    // A directory outside the root has no absolute path (CVE-2024-21626).
     let name = std::env::current_dir().step("get the working directory")?;
     if !name.is_absolute() {
         return Err("the working directory is outside the root".into());
@@ -56,8 +56,8 @@ pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> SetupResult<()>
 
 fn write_file(file: &InlineFile) -> SetupResult<()> {
     let path = Path::new(&file.path);
-    let plain = path.components().all(|c| matches!(c, Component::Normal(_)));
-    if !plain || file.path.is_empty() {
+    let is_contained = path.components().all(|c| matches!(c, Component::Normal(_)));
+    if !is_contained || file.path.is_empty() {
         return Err(format!("file {:?} is outside the working directory", file.path).into());
     }
     if let Some(parent) = path.parent().filter(|p| !p.as_os_str().is_empty()) {
@@ -74,23 +74,23 @@ fn write_file(file: &InlineFile) -> SetupResult<()> {
         .step(format_args!("write file {:?}", file.path))
 }
 
-/// The folders in which a program is looked for.
-pub fn path_of(program: &Program) -> &str {
+/// The program's `PATH`, or the default.
+pub fn search_path(program: &Program) -> &str {
     program.env.get("PATH").unwrap_or(DEFAULT_PATH)
 }
 
-/// Everything that the exec needs, allocated.
+/// Allocates everything that the exec needs in advance.
 pub fn plan(program: &Program) -> SetupResult<process::SpawnPlan> {
     let name = program.argv.first().ok_or("the program name is empty")?;
     let paths: Vec<String> = if name.contains('/') {
         vec![name.clone()]
     } else {
-        // A command of one line is run by `sh`, whatever its job has made of the path.
-        let last = (name == "sh").then_some("/bin");
-        path_of(program)
+        // Shell commands need `sh` even if the job overrides `PATH`.
+        let fallback = (name == "sh").then_some("/bin");
+        search_path(program)
             .split(':')
             .filter(|dir| !dir.is_empty())
-            .chain(last)
+            .chain(fallback)
             .map(|dir| format!("{dir}/{name}"))
             .collect()
     };
@@ -100,14 +100,15 @@ pub fn plan(program: &Program) -> SetupResult<process::SpawnPlan> {
     Ok(plan)
 }
 
-/// [`why`], in the process that tried it.
-pub fn why_here(program: &Program, error: &io::Error) -> StartError {
+/// Calls [`explain_exec_error`] from the process that tried to start the program.
+pub fn explain_spawn_error(program: &Program, error: &io::Error) -> StartError {
     let name = program.argv.first().map_or("", String::as_str);
-    why((name, path_of(program)), Path::new(""), error)
+    explain_exec_error((name, search_path(program)), Path::new(""), error)
 }
 
-/// Why a program could not be started, for people. Relative names are from `dir`; if that is empty, from where this process is.
-pub fn why((name, path): (&str, &str), dir: &Path, error: &io::Error) -> StartError {
+/// Explains to the user why a program could not start. Relative paths are resolved against `dir`,
+/// or against the current directory if `dir` is empty.
+pub fn explain_exec_error((name, path): (&str, &str), dir: &Path, error: &io::Error) -> StartError {
     let message = match error.raw_os_error() {
         Some(libc::ENOENT) => return missing(name, path, dir),
         Some(libc::EACCES) if hints::is_noexec(&dir.join(name)) => {
@@ -118,7 +119,7 @@ pub fn why((name, path): (&str, &str), dir: &Path, error: &io::Error) -> StartEr
             );
             return StartError::new(StartErrorKind::NoexecMount, message);
         }
-        Some(libc::EACCES) if is_closed_to_others(name, path, dir) => format!(
+        Some(libc::EACCES) if denies_other_users(name, path, dir) => format!(
             "program is not executable: {name} must be accessible to all users to run in a sandbox: run chmod -R o+rX on its installation directory"
         ),
         Some(libc::EACCES) => format!("program is not executable: {name}"),
@@ -128,17 +129,18 @@ pub fn why((name, path): (&str, &str), dir: &Path, error: &io::Error) -> StartEr
     message.into()
 }
 
-/// Whether a program is a stranger's, who alone may run it or enter its folder, as after an installation under umask 027.
-fn is_closed_to_others(name: &str, path: &str, from: &Path) -> bool {
-    const STRANGER: u32 = 65_534;
+/// Whether the program, or a directory above it, belongs to an unmapped user and denies execute
+/// permission to others. This is typical after installing with umask 027.
+fn denies_other_users(name: &str, path: &str, from: &Path) -> bool {
+    const OVERFLOW_UID: u32 = 65_534;
     let is_closed = |at: &Path| {
-        fs::metadata(at).is_ok_and(|m| m.uid() == STRANGER && m.mode() & 0o101 == 0o100)
+        fs::metadata(at).is_ok_and(|m| m.uid() == OVERFLOW_UID && m.mode() & 0o101 == 0o100)
     };
-    places(name, path, from).any(|place| place.ancestors().any(is_closed))
+    candidate_paths(name, path, from).any(|candidate| candidate.ancestors().any(is_closed))
 }
 
-/// Where a program may be.
-fn places<'a>(
+/// The paths at which the program is searched for.
+fn candidate_paths<'a>(
     name: &'a str,
     path: &'a str,
     from: &'a Path,
@@ -150,37 +152,40 @@ fn places<'a>(
     dirs.split(':').map(move |dir| from.join(dir).join(name))
 }
 
-/// The reason of a program that is not there.
+/// The error message for a missing program.
 fn not_found(name: &str) -> String {
     format!("{missing}{name}", missing = MessageMarker::ProgramNotFound)
 }
 
-/// What was not found: the program, or what it needs to be started.
+/// Explains `ENOENT`, which can refer to the program, its symlink target, its interpreter or its dynamic loader.
 fn missing(name: &str, path: &str, from: &Path) -> StartError {
     let unresolved = |message| StartError::new(StartErrorKind::ProgramUnresolved, message);
-    let found = |path| places(name, path, from).find(|at| at.symlink_metadata().is_ok());
-    let Some(place) = found(path) else {
-        let Some(usual) = found(DEFAULT_PATH) else {
+    let found = |path| candidate_paths(name, path, from).find(|at| at.symlink_metadata().is_ok());
+    let Some(candidate) = found(path) else {
+        let Some(default_location) = found(DEFAULT_PATH) else {
             return StartError::new(StartErrorKind::ProgramAbsent, not_found(name));
         };
         let unexpanded = match path.contains('$') {
             true => " (`$` is not expanded in environment variables)",
             false => "",
         };
-        let folder = usual.parent().unwrap_or(&usual).display();
+        let dir = default_location
+            .parent()
+            .unwrap_or(&default_location)
+            .display();
         return unresolved(format!(
-            "{}; the configured PATH does not include {folder}{unexpanded}",
+            "{}; the configured PATH does not include {dir}{unexpanded}",
             not_found(name)
         ));
     };
-    let mut first = Vec::new();
-    match fs::File::open(&place) {
-        Ok(file) => drop(file.take(256).read_to_end(&mut first)),
+    let mut head = Vec::new();
+    match fs::File::open(&candidate) {
+        Ok(file) => drop(file.take(256).read_to_end(&mut head)),
         Err(_) => {
-            // As many as the kernel follows.
+            // The kernel follows at most 40 symlinks.
             let next =
                 |link: &std::path::PathBuf| Some(link.parent()?.join(fs::read_link(link).ok()?));
-            let target = std::iter::successors(next(&place), next)
+            let target = std::iter::successors(next(&candidate), next)
                 .take(40)
                 .last()
                 .unwrap_or_default();
@@ -191,7 +196,7 @@ fn missing(name: &str, path: &str, from: &Path) -> StartError {
             ));
         }
     }
-    let line = first.split(|b| *b == b'\n').next().unwrap_or_default();
+    let line = head.split(|b| *b == b'\n').next().unwrap_or_default();
     let Some(interpreter) = line.strip_prefix(b"#!") else {
         return format!("{name} was built for another system: its dynamic loader is missing")
             .into();
@@ -210,16 +215,17 @@ fn missing(name: &str, path: &str, from: &Path) -> StartError {
 }
 
 /// Number of a descriptor that is kept until the exec.
-pub const KEPT: u32 = 4;
+pub const KEPT_FD: u32 = 4;
 
-/// Puts the streams at 0 to 2 and the wake-up descriptor at 3, and closes everything else that was inherited but `keep`, if it is
-/// given, which goes to [`KEPT`] until an exec; so long does the wake-up descriptor stay unless it is `for_long`.
-pub fn place(
+/// Moves the streams to descriptors 0 to 2, `wake` to 3 and `keep`, if given, to [`KEPT_FD`]. Closes
+/// all other descriptors. With `keep`, both it and `wake` are close-on-exec, unless
+/// `wake_survives_exec` exempts `wake`.
+pub fn arrange_descriptors(
     wake: BorrowedFd<'_>,
     stdio: Stdio,
     tty: Option<(u16, u16)>,
     keep: Option<BorrowedFd<'_>>,
-    for_long: bool,
+    wake_survives_exec: bool,
 ) -> SetupResult<()> {
     let keep = keep
         .map(|fd| stdio::copy_above(fd, 10).step("keep a descriptor"))
@@ -228,7 +234,7 @@ pub fn place(
     let mut ends: [Option<OwnedFd>; 3] = [stdio.input, stdio.output, stdio.error];
     if let (Some((rows, columns)), Some(socket)) = (tty, stdio.terminal) {
         let (master, slave) = stdio::open_terminal(rows, columns).step("open a terminal")?;
-        // Backspace is to erase a character, not a byte.
+        // Make backspace erase a whole UTF-8 character.
         if let Ok(mut modes) = rustix::termios::tcgetattr(&slave) {
             modes.input_modes |= rustix::termios::InputModes::IUTF8;
             let _ =
@@ -243,7 +249,7 @@ pub fn place(
             Some(copy(slave.as_fd())?),
         ];
     }
-    // First away from the low numbers, so that placing one does not close another.
+    // Copy to high descriptor numbers first, so that placing one stream cannot close another.
     let mut high = Vec::with_capacity(3);
     for end in ends {
         let fd = match end {
@@ -258,20 +264,20 @@ pub fn place(
         high.push(stdio::copy_above(fd.as_fd(), 10).step("move a stream")?);
     }
     for (number, fd) in (0..).zip(&high) {
-        stdio::place(fd.as_fd(), number).step("redirect a standard stream")?;
+        stdio::dup_to(fd.as_fd(), number).step("redirect a standard stream")?;
     }
-    stdio::place(wake.as_fd(), WAKE.unsigned_abs()).step("duplicate the wake-up descriptor")?;
-    let mut first = WAKE.unsigned_abs() + 1;
+    stdio::dup_to(wake.as_fd(), WAKE_FD.unsigned_abs()).step("duplicate the wake-up descriptor")?;
+    let mut first = WAKE_FD.unsigned_abs() + 1;
     if let Some(keep) = keep {
-        stdio::place(keep.as_fd(), KEPT).step("duplicate a descriptor")?;
-        stdio::close_on_exec(KEPT.cast_signed()).step("set close-on-exec")?;
-        if !for_long {
-            stdio::close_on_exec(WAKE).step("set close-on-exec")?;
+        stdio::dup_to(keep.as_fd(), KEPT_FD).step("duplicate a descriptor")?;
+        stdio::close_on_exec(KEPT_FD.cast_signed()).step("set close-on-exec")?;
+        if !wake_survives_exec {
+            stdio::close_on_exec(WAKE_FD).step("set close-on-exec")?;
         }
         std::mem::forget(keep);
-        first = KEPT + 1;
+        first = KEPT_FD + 1;
     }
-    // Their numbers are closed by the range below, together with all that the supervisor had open.
+    // `close_range` below closes these along with the supervisor's descriptors.
     high.into_iter().for_each(std::mem::forget);
     std::mem::forget(wake);
     stdio::close_range(first, u32::MAX).step("close inherited descriptors")

@@ -25,12 +25,12 @@ use crate::template::MAX_LAYERS;
 /// Where the merged root is mounted, seen from the scratch directory.
 const MERGED: &str = "../m";
 
-/// The upper layer, until the change of root.
+/// Path of the upper layer before the root is changed.
 pub const UPPER: &str = "/b/upper";
 
-pub(super) const NO_POWERS: libc::c_ulong = libc::MS_NOSUID | libc::MS_NODEV;
+pub(super) const NOSUID_NODEV: libc::c_ulong = libc::MS_NOSUID | libc::MS_NODEV;
 
-/// What a root takes from the host, as detached mounts.
+/// The host directories and devices that a root needs, as detached mounts.
 pub struct RootMounts {
     layers: Vec<DetachedMount>,
     scratch: Option<DetachedMount>,
@@ -38,51 +38,47 @@ pub struct RootMounts {
     volumes: Vec<volumes::Source>,
 }
 
-/// Opens what the launch names, while the host's tree is still there.
-pub fn open(
-    ctx: &Context<'_>,
-    place: &SlotHandles<'_>,
-    launch: &Launch,
-) -> SetupResult<RootMounts> {
+/// Opens the launch's mount sources while the host's file system is still reachable.
+pub fn open(ctx: &Context<'_>, slot: &SlotHandles<'_>, launch: &Launch) -> SetupResult<RootMounts> {
     let image = match &launch.image {
         Image::Host => &[][..],
         Image::Layers(layers) => layers,
     };
     let count = launch.layers.len() + image.len();
-    // One more is kept for the skeleton.
+    // One layer is reserved for the skeleton.
     if count >= MAX_LAYERS {
         return Err(format!("{count} layers exceed the limit of {}", MAX_LAYERS - 1).into());
     }
     let layers = launch.layers.iter().chain(image).map(|layer| {
-        detach(ctx, layer, true, place).step(format_args!("mount layer {}", layer.display()))
+        detach(ctx, layer, true, slot).step(format_args!("mount layer {}", layer.display()))
     });
-    let scratch = match &launch.scratch {
+    let scratch_mount = match &launch.scratch {
         Scratch::Memory { .. } => None,
         Scratch::Disk { dir, .. } => {
-            Some(detach(ctx, dir, false, place).step("mount the scratch directory")?)
+            Some(detach(ctx, dir, false, slot).step("mount the scratch directory")?)
         }
     };
     Ok(RootMounts {
         layers: layers.collect::<SetupResult<_>>()?,
-        scratch,
+        scratch: scratch_mount,
         devices: devices::open(launch)?,
-        volumes: volumes::open(ctx, place, launch)?,
+        volumes: volumes::open(ctx, slot, launch)?,
     })
 }
 
-/// A private copy of a directory's mount: without devices or set-user-id, and what is in it belongs to the sandbox's ids.
+/// Clones a directory as a detached `nodev,nosuid` mount whose files belong to the sandbox's IDs.
 fn detach(
     ctx: &Context<'_>,
     from: &Path,
     read_only: bool,
-    place: &SlotHandles<'_>,
+    slot: &SlotHandles<'_>,
 ) -> io::Result<DetachedMount> {
-    let shown = match ctx.template.owners {
+    let idmap = match ctx.template.owners {
         OwnershipMode::Same => None,
         OwnershipMode::Shown { .. } => {
-            // Unless a kernel that could not show them had them given away, nothing is done.
+            // A no-op, unless the files were chowned earlier under a kernel without idmapped mounts.
             owners::give(from, 0)?;
-            place.user
+            slot.user
         }
         OwnershipMode::Given(base) => {
             owners::give(from, base)?;
@@ -90,38 +86,39 @@ fn detach(
         }
     };
     let mut tree = mounts::clone_tree(from, false)?;
-    tree.restrict(read_only, shown)?;
+    tree.restrict(read_only, idmap)?;
     Ok(tree)
 }
 
 /// Builds the root, in a new copy of the template's mount namespace.
 pub fn build(
     ctx: &Context<'_>,
-    place: &SlotHandles<'_>,
+    slot: &SlotHandles<'_>,
     launch: &Launch,
     sources: &RootMounts,
     address: Option<Ipv4Addr>,
 ) -> SetupResult<UserFiles> {
     sources.devices.add().step("mount the devices")?;
-    // What is made from here on belongs to root inside; mounting still needs the powers of root outside.
-    creds::act_on_files_as(place.base, place.base)
+    // Files created from here on belong to the sandbox's root user. Mounting still needs the host's
+    // root capabilities.
+    creds::set_fs_ids(slot.host_id_base, slot.host_id_base)
         .step("access files as the sandbox's root user")?;
-    scratch(place, launch, sources)?;
-    upper(launch)?;
+    scratch(slot, launch, sources)?;
+    create_upper_dirs(launch)?;
     let workload = launch.workload.as_ref();
     hosts::write(Path::new("upper/etc"), &launch.hostname, workload, address)
         .step("write /etc/hosts")?;
-    overlay(ctx, place, launch, sources)?;
+    mount_overlay(ctx, slot, launch, sources)?;
     if launch.image == Image::Host {
         for dir in &ctx.template.host_dirs {
-            real_directory(dir)?;
-            relocate(&format!("../{dir}"), &format!("{MERGED}/{dir}"))?;
+            require_real_dir(dir)?;
+            move_mount(&format!("../{dir}"), &format!("{MERGED}/{dir}"))?;
         }
     }
-    sys_dir(launch, sources)?;
-    proc_dir(ctx, launch)?;
-    dev(launch)?;
-    shared_memory(place, launch)?;
+    mount_sys(launch, sources)?;
+    mount_proc(ctx, launch)?;
+    mount_dev(launch)?;
+    mount_shm(slot, launch)?;
     let paths = MountPaths {
         root: Path::new(MERGED),
         follow_links: launch.workload.is_some() && launch.image != Image::Host,
@@ -147,7 +144,7 @@ pub fn build(
                 .step("open the image's volume directories")?;
         }
     }
-    volumes::show(place, launch, &sources.volumes, paths, &mut seeder)?;
+    volumes::show(slot, launch, &sources.volumes, paths, &mut seeder)?;
     if launch.container().is_some_and(|it| it.read_only) {
         make_read_only(launch)?;
         user_files.read_only_root = true;
@@ -157,19 +154,19 @@ pub fn build(
 }
 
 /// Mounts the skeleton's `/sys` into an image, and adds what a GPU's driver reads there.
-fn sys_dir(launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
-    if launch.image != Image::Host && real_directory("sys").is_ok() {
+fn mount_sys(launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
+    if launch.image != Image::Host && require_real_dir("sys").is_ok() {
         let mut tree = mounts::clone_tree(Path::new("/skel/sys"), false).step("open /sys")?;
         tree.restrict(true, None)
             .and_then(|()| tree.attach(&Path::new(MERGED).join("sys")))
             .step("mount /sys")?;
     }
     if let Some(sys) = &sources.devices.sys {
-        real_directory("sys")?;
+        require_real_dir("sys")?;
         sys.attach(&Path::new(MERGED).join("sys"))
             .step("mount /sys")?;
     } else if let Some(modules) = &sources.devices.modules
-        && real_directory("sys/module").is_ok()
+        && require_real_dir("sys/module").is_ok()
     {
         modules
             .mount(&Path::new(MERGED).join("sys/module"))
@@ -181,7 +178,7 @@ fn sys_dir(launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
 /// Creates the working directory first, since that is impossible afterwards.
 fn make_read_only(launch: &Launch) -> SetupResult<()> {
     let root = Path::new(MERGED);
-    if let Some(dir) = launch.program.as_ref().map(program::directory)
+    if let Some(dir) = launch.program.as_ref().map(program::working_dir)
         && dir.starts_with('/')
     {
         let paths = MountPaths {
@@ -200,13 +197,13 @@ fn layer_path(index: usize) -> String {
     format!("../l/{index}")
 }
 
-/// The directories that [`upper`] creates hide the owners and modes that the image gives them.
+/// The directories that [`create_upper_dirs`] creates hide the owners and modes that the image gives them.
 fn restore_owners(image: &[PathBuf]) -> io::Result<()> {
     for name in ["etc", "run", "work"] {
         let found = image
             .iter()
             .find_map(|layer| layer.join(name).symlink_metadata().ok());
-        if let Some(meta) = found.filter(|meta| meta.is_dir() && real_directory(name).is_ok()) {
+        if let Some(meta) = found.filter(|meta| meta.is_dir() && require_real_dir(name).is_ok()) {
             let path = Path::new(MERGED).join(name);
             lchown(&path, Some(meta.uid()), Some(meta.gid()))?;
             fs::set_permissions(&path, meta.permissions())?;
@@ -215,15 +212,15 @@ fn restore_owners(image: &[PathBuf]) -> io::Result<()> {
     Ok(())
 }
 
-/// Moves into what [`build`] has made.
-pub fn change() -> SetupResult<()> {
+/// Switches to the root created by [`build`].
+pub fn switch_to_new_root() -> SetupResult<()> {
     std::env::set_current_dir(MERGED).step("enter the new root")?;
-    mounts::cover_root_with_here().step("change the root")
+    mounts::switch_root_to_cwd().step("change the root")
 }
 
 /// Mounts the scratch space at `b` and enters it.
-fn scratch(place: &SlotHandles<'_>, launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
-    let at = Path::new("/b");
+fn scratch(slot: &SlotHandles<'_>, launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
+    let target = Path::new("/b");
     match (&launch.scratch, &sources.scratch) {
         (Scratch::Memory { bytes }, _) => {
             let size = match (bytes.0, launch.limits.memory.0) {
@@ -231,25 +228,27 @@ fn scratch(place: &SlotHandles<'_>, launch: &Launch, sources: &RootMounts) -> Se
                 (0, memory) => memory,
                 (size, _) => size,
             };
-            let inodes = crate::supervisor::files(size);
-            let base = place.base;
+            let inodes = crate::supervisor::file_count_limit(size);
+            let base = slot.host_id_base;
             let options = format!("size={size},nr_inodes={inodes},mode=755,uid={base},gid={base}");
-            mounts::mount("tmpfs", at, "tmpfs", NO_POWERS, &options).step("mount scratch space")?;
+            mounts::mount("tmpfs", target, "tmpfs", NOSUID_NODEV, &options)
+                .step("mount scratch space")?;
         }
         (Scratch::Disk { .. }, Some(tree)) => {
-            tree.attach(at).step("mount the scratch directory")?;
+            tree.attach(target).step("mount the scratch directory")?;
         }
         (Scratch::Disk { .. }, None) => return Err("the scratch directory was not opened".into()),
     }
-    std::env::set_current_dir(at).step("enter the scratch space")
+    std::env::set_current_dir(target).step("enter the scratch space")
 }
 
-/// Directories at the top: real ones, whatever an image has in their place.
-fn upper(launch: &Launch) -> SetupResult<()> {
+/// Creates the top-level directories in the upper layer, so that they are real directories whatever
+/// the image contains.
+fn create_upper_dirs(launch: &Launch) -> SetupResult<()> {
     const ALWAYS: &[(&str, u32)] = &[
         ("upper", 0o755),
         ("work", 0o755),
-        // These are written to by nearly every program; here they need no copying up first.
+        // Nearly every program writes to these. Creating them here avoids a copy-up.
         ("upper/tmp", 0o1777),
         ("upper/work", 0o755),
         ("upper/etc", 0o755),
@@ -260,8 +259,8 @@ fn upper(launch: &Launch) -> SetupResult<()> {
         ("upper/run", 0o755),
     ];
     let host = launch.image == Image::Host;
-    let more = if host { &[][..] } else { IMAGE };
-    for (dir, mode) in ALWAYS.iter().chain(more) {
+    let extra = if host { &[][..] } else { IMAGE };
+    for (dir, mode) in ALWAYS.iter().chain(extra) {
         match fs::DirBuilder::new().mode(*mode).create(dir) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(format!("create {dir} in the scratch space: {e}").into());
@@ -272,60 +271,63 @@ fn upper(launch: &Launch) -> SetupResult<()> {
     Ok(())
 }
 
-fn overlay(
+fn mount_overlay(
     ctx: &Context<'_>,
-    place: &SlotHandles<'_>,
+    slot: &SlotHandles<'_>,
     launch: &Launch,
     sources: &RootMounts,
 ) -> SetupResult<()> {
     let skeleton = match launch.image {
         Image::Host => {
             let skeleton = Path::new("/skel");
-            Some(detach(ctx, skeleton, true, place).step("mount the skeleton")?)
+            Some(detach(ctx, skeleton, true, slot).step("mount the skeleton")?)
         }
         Image::Layers(_) => None,
     };
     let mut lower = Vec::with_capacity(sources.layers.len() + 1);
     for (i, tree) in sources.layers.iter().chain(&skeleton).enumerate() {
-        let at = layer_path(i);
-        tree.attach(Path::new(&at))
+        let target = layer_path(i);
+        tree.attach(Path::new(&target))
             .step(format_args!("mount layer {i}"))?;
-        lower.push(at);
+        lower.push(target);
     }
     if lower.is_empty() {
         return Err("the image has no layers".into());
     }
-    // Attributes of a normal user's own overlay live where a normal user may write them. Root's has to leave out what some
-    // distributions turn on: an upper layer that refers to those below is no snapshot. A task has none taken, and may rename the
-    // directories that were sent with it. So may a disk with shared layers, which is flattened for a snapshot.
+    // A rootless overlay needs `userxattr`. As root, disable `metacopy` and `redirect_dir`, which
+    // some distributions enable: an upper layer that refers to lower layers cannot be archived as a
+    // snapshot. Redirects stay on for tasks, which are never snapshotted and may rename uploaded
+    // directories, and for disks with shared layers, which are flattened for a snapshot.
     let is_archived = launch.is_instance() && !Path::new(prism_runtime::LAYER_LIST).exists();
-    let more = match (ctx.user, is_archived) {
+    let features = match (ctx.user, is_archived) {
         (Some(_), _) => "userxattr",
         (None, true) => "redirect_dir=off,metacopy=off",
         (None, false) => "redirect_dir=on,metacopy=off",
     };
     let options = format!(
-        "lowerdir={},upperdir=upper,workdir=work,{more}",
+        "lowerdir={},upperdir=upper,workdir=work,{features}",
         lower.join(":")
     );
     let on_disk = matches!(launch.scratch, Scratch::Disk { .. });
     let mount = |options: &str| {
-        let at = Path::new(MERGED);
-        mounts::mount("overlay", at, "overlay", NO_POWERS, options)
+        let target = Path::new(MERGED);
+        mounts::mount("overlay", target, "overlay", NOSUID_NODEV, options)
     };
-    // A task's files go with it. Without this its end waits until the whole disk is written, whoever's files are on it.
-    let brief = on_disk && !launch.is_instance();
-    let mounted = match brief.then(|| mount(&format!("{options},volatile"))) {
+    // A task's files are discarded. Without `volatile`, its exit would wait for a sync of the whole
+    // file system, including unrelated files.
+    let is_volatile = on_disk && !launch.is_instance();
+    let mounted = match is_volatile.then(|| mount(&format!("{options},volatile"))) {
         Some(Ok(())) => Ok(()),
         Some(Err(_)) => {
-            // Before Linux 5.10 there was no such option. Or the one before left its mark there, and the kernel wants that to be seen.
-            forget_the_mark();
+            // Either the kernel predates `volatile` (Linux 5.10), or a previous volatile mount left
+            // a marker that must be removed first.
+            remove_volatile_marker();
             mount(&options)
         }
         None => mount(&options),
     };
     if on_disk {
-        open_to_owner();
+        make_work_dirs_removable();
     }
     mounted.map_err(|e| match e.raw_os_error() {
         Some(libc::EINVAL) if on_disk => {
@@ -335,26 +337,27 @@ fn overlay(
     })
 }
 
-/// What a volatile overlay leaves in its own directory, which no program sees.
-const MARK: &str = "work/work/incompat/volatile";
+/// The marker that a volatile overlay leaves in its work directory. Programs cannot see it.
+const VOLATILE_MARKER: &str = "work/work/incompat/volatile";
 
-/// Lets the owner remove that directory as any other, which the kernel makes for nobody.
-fn open_to_owner() {
-    for dir in ["work/work", "work/work/incompat", MARK] {
+/// Lets the owner remove the overlay's work directories, which the kernel creates with no permissions.
+fn make_work_dirs_removable() {
+    for dir in ["work/work", "work/work/incompat", VOLATILE_MARKER] {
         let _ = fs::set_permissions(dir, fs::Permissions::from_mode(0o700));
     }
 }
 
-/// Removes the mark. There may be no `/proc` here to go by.
-fn forget_the_mark() {
-    open_to_owner();
-    let _ = fs::remove_dir_all(MARK);
+/// Removes the volatile marker. Must not rely on `/proc`, which may be missing here.
+fn remove_volatile_marker() {
+    make_work_dirs_removable();
+    let _ = fs::remove_dir_all(VOLATILE_MARKER);
 }
 
-/// An image, or a scratch directory from an archive, may have a link here that leads out of the root.
-fn real_directory(name: &str) -> SetupResult<()> {
+/// Checks that every component of `name` is a real directory. An image or a restored scratch
+/// directory may contain a symlink that escapes the root.
+fn require_real_dir(name: &str) -> SetupResult<()> {
     if let Some((parent, _)) = name.rsplit_once('/') {
-        real_directory(parent)?;
+        require_real_dir(parent)?;
     }
     let meta = fs::symlink_metadata(Path::new(MERGED).join(name))
         .step(format_args!("stat /{name} of the image"))?;
@@ -365,33 +368,34 @@ fn real_directory(name: &str) -> SetupResult<()> {
     }
 }
 
-fn relocate(from: &str, to: &str) -> SetupResult<()> {
+fn move_mount(from: &str, to: &str) -> SetupResult<()> {
     mounts::mount(from, Path::new(to), "", libc::MS_MOVE, "")
         .step(format_args!("mount /{}", from.trim_start_matches("../")))
 }
 
-/// A `/proc` of the sandbox's own processes, read-only, without what tells of the host. In a container that covers parts of its own
-/// the kernel allows no other, so it is that one.
-fn proc_dir(ctx: &Context<'_>, launch: &Launch) -> SetupResult<()> {
-    real_directory("proc")?;
+/// Mounts a read-only `/proc` for the sandbox and masks the entries that reveal host details. In a
+/// container that masks parts of its own `/proc`, the kernel forbids a new mount, so the existing
+/// one is reused.
+fn mount_proc(ctx: &Context<'_>, launch: &Launch) -> SetupResult<()> {
+    require_real_dir("proc")?;
     if ctx.template.shares_proc {
-        return relocate("/proc", &format!("{MERGED}/proc"));
+        return move_mount("/proc", &format!("{MERGED}/proc"));
     }
-    let at = Path::new(MERGED).join("proc");
-    let flags = NO_POWERS | libc::MS_NOEXEC | libc::MS_RDONLY;
+    let target = Path::new(MERGED).join("proc");
+    let flags = NOSUID_NODEV | libc::MS_NOEXEC | libc::MS_RDONLY;
     // CUDA names its threads through their files, and does not start if it cannot.
     if super::driver_modules::uses_nvidia(launch) {
-        devices::mount_proc(&at, flags).step("mount /proc")?;
-    } else if mounts::mount("proc", &at, "proc", flags & !libc::MS_RDONLY, "").is_ok() {
-        super::network::allow_low_ports(&at);
-        mounts::mount("proc", &at, "proc", flags | libc::MS_REMOUNT, "")
+        devices::mount_proc(&target, flags).step("mount /proc")?;
+    } else if mounts::mount("proc", &target, "proc", flags & !libc::MS_RDONLY, "").is_ok() {
+        super::network::allow_low_ports(&target);
+        mounts::mount("proc", &target, "proc", flags | libc::MS_REMOUNT, "")
             .step("make /proc read-only")?;
     } else {
-        mounts::mount("proc", &at, "proc", flags, "").step("mount /proc")?;
+        mounts::mount("proc", &target, "proc", flags, "").step("mount /proc")?;
     }
     for (name, is_dir) in &ctx.template.masked {
-        let over = if *is_dir { "../empty" } else { "../dev/null" };
-        mounts::mount(over, &at.join(name), "", libc::MS_BIND, "")
+        let mask = if *is_dir { "../empty" } else { "../dev/null" };
+        mounts::mount(mask, &target.join(name), "", libc::MS_BIND, "")
             .step(format_args!("mask /proc/{name}"))?;
     }
     if ctx.user.is_some() {
@@ -400,40 +404,43 @@ fn proc_dir(ctx: &Context<'_>, launch: &Launch) -> SetupResult<()> {
     Ok(())
 }
 
-fn dev(launch: &Launch) -> SetupResult<()> {
-    real_directory("dev")?;
-    relocate("../dev", &format!("{MERGED}/dev"))?;
-    // A sandbox gets its terminals with its first program: file systems are what many idle ones cost.
+fn mount_dev(launch: &Launch) -> SetupResult<()> {
+    require_real_dir("dev")?;
+    move_mount("../dev", &format!("{MERGED}/dev"))?;
+    // A sandbox mounts `/dev/pts` only for its first command, because file systems are the main
+    // cost of idle sandboxes.
     if launch.program.is_some() {
-        terminals(&Path::new(MERGED).join("dev/pts"))?;
+        mount_devpts(&Path::new(MERGED).join("dev/pts"))?;
     }
     Ok(())
 }
 
-/// What is seen at `/dev/shm` too.
+/// The directory that is bind-mounted at `/dev/shm`.
 const SHARED_MEMORY: &str = "run/shm";
 
-/// Shared memory of a task whose files are on a disk; elsewhere it is in memory as they are. Sandboxes have it among their files: file
-/// systems are what many idle ones cost.
-fn shared_memory(place: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
-    let at = Path::new(MERGED).join(SHARED_MEMORY);
-    if launch.program.is_none() && real_directory(SHARED_MEMORY).is_ok() {
-        // It is empty at each start, as after a boot.
-        for entry in fs::read_dir(&at).into_iter().flatten().flatten() {
+/// Sets up `/dev/shm`. A task with scratch space on disk gets a tmpfs; scratch space in memory
+/// needs none. Sandboxes use a directory in their root, because file systems are the main cost of
+/// idle sandboxes.
+fn mount_shm(slot: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
+    let target = Path::new(MERGED).join(SHARED_MEMORY);
+    if launch.program.is_none() && require_real_dir(SHARED_MEMORY).is_ok() {
+        // Clear shared memory on each start, as a reboot would.
+        for entry in fs::read_dir(&target).into_iter().flatten().flatten() {
             let _ = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
         }
     }
-    if launch.image != Image::Host && real_directory("run").is_ok() {
-        let _mostly_there = fs::DirBuilder::new().mode(0o1777).create(&at);
+    if launch.image != Image::Host && require_real_dir("run").is_ok() {
+        // The directory usually exists already.
+        let _ = fs::DirBuilder::new().mode(0o1777).create(&target);
     }
     let device = Path::new(MERGED).join("dev/shm");
-    if real_directory(SHARED_MEMORY).is_err() {
-        // An image may have a link to `/dev/shm` there.
-        return memory_files(place, launch, &device);
+    if require_real_dir(SHARED_MEMORY).is_err() {
+        // The image's `/run/shm` may be a symlink to `/dev/shm`.
+        return mount_shm_tmpfs(slot, launch, &device);
     }
     let on_disk = matches!(launch.scratch, Scratch::Disk { .. });
     if launch.program.is_some() && (on_disk || shm_size(launch).is_some()) {
-        memory_files(place, launch, &at)?;
+        mount_shm_tmpfs(slot, launch, &target)?;
     }
     mounts::mount(
         &format!("{MERGED}/{SHARED_MEMORY}"),
@@ -445,13 +452,13 @@ fn shared_memory(place: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
     .step("mount /dev/shm")
 }
 
-/// Mounts a folder in memory that is open to all.
-fn memory_files(place: &SlotHandles<'_>, launch: &Launch, at: &Path) -> SetupResult<()> {
+/// Mounts a world-writable tmpfs for shared memory.
+fn mount_shm_tmpfs(slot: &SlotHandles<'_>, launch: &Launch, target: &Path) -> SetupResult<()> {
     let options = MemoryMount {
         size: shm_size(launch),
         ..MemoryMount::new("/dev/shm")
     };
-    tmpfs::mount(place, launch, &options, at).step("mount /dev/shm")
+    tmpfs::mount(slot, launch, &options, target).step("mount /dev/shm")
 }
 
 fn shm_size(launch: &Launch) -> Option<prism_types::Bytes> {
@@ -459,34 +466,37 @@ fn shm_size(launch: &Launch) -> Option<prism_types::Bytes> {
 }
 
 /// Mounts a `/dev/pts`.
-fn terminals(at: &Path) -> SetupResult<()> {
+fn mount_devpts(target: &Path) -> SetupResult<()> {
     let flags = libc::MS_NOSUID | libc::MS_NOEXEC;
     let options = "newinstance,ptmxmode=0666,mode=620";
-    mounts::mount("devpts", at, "devpts", flags, options).step("mount /dev/pts")
+    mounts::mount("devpts", target, "devpts", flags, options).step("mount /dev/pts")
 }
 
-/// Blocks, those free to all, inodes, and those free of a run's space in memory, seen from inside its root. Zeroes for that on a disk, which
-/// is the host's.
-pub fn room_left(launch: &Launch) -> [u64; 4] {
+/// Returns the total blocks, available blocks, total inodes and free inodes of in-memory scratch
+/// space. Must be called inside the root. Returns zeroes for scratch space on disk, where the
+/// figures would be the host's.
+pub fn scratch_stats(launch: &Launch) -> [u64; 4] {
     match (&launch.scratch, rustix::fs::statvfs("/")) {
-        (Scratch::Memory { .. }, Ok(room)) => {
-            [room.f_blocks, room.f_bavail, room.f_files, room.f_ffree]
+        (Scratch::Memory { .. }, Ok(stats)) => {
+            [stats.f_blocks, stats.f_bavail, stats.f_files, stats.f_ffree]
         }
         _ => [0; 4],
     }
 }
 
-/// Gives a running sandbox its terminals, unless it has them. Its `/dev` is ours and read-only, so the path is what it says.
-pub fn add_terminals() -> SetupResult<()> {
+/// Mounts `/dev/pts` in a running sandbox if it is missing. The path can be trusted because Prism
+/// provides `/dev` read-only.
+pub fn ensure_devpts() -> SetupResult<()> {
     if Path::new("/dev/pts/ptmx").exists() {
         return Ok(());
     }
-    terminals(Path::new("/dev/pts"))
+    mount_devpts(Path::new("/dev/pts"))
 }
 
-/// Makes inside, where no link can lead out, what an image may lack.
-pub fn finish(launch: &Launch) {
+/// Adds the tools that an image may lack. Runs inside the new root, where symlinks cannot escape.
+pub fn add_missing_tools(launch: &Launch) {
     if launch.image != Image::Host && launch.is_instance() && launch.workload.is_none() {
-        let _there_from_an_earlier_start = super::user::add_tools(Path::new("/"));
+        // The tools may exist from an earlier start.
+        let _ = super::user::add_tools(Path::new("/"));
     }
 }

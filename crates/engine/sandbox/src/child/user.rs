@@ -87,7 +87,7 @@ pub fn of(asked: &Program, is_workload: bool) -> SetupResult<(Option<User>, Prog
     // An account of a service, such as `nobody`, is nobody's who works here.
     let is_person = account.is_none() || home.starts_with("/home/");
     if !is_workload {
-        user.make_room((home, is_person), &super::program::directory(&program));
+        user.make_room((home, is_person), &super::program::working_dir(&program));
     }
     Ok((Some(user), program))
 }

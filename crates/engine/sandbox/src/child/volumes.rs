@@ -18,7 +18,7 @@ use super::program::DEFAULT_DIRECTORY;
 use super::seed::VolumeSeeder;
 use super::{Context, SetupResult, SlotHandles, StepContext, tmpfs};
 use crate::owners::OwnershipMode;
-use crate::slots::IDS;
+use crate::slots::IDS_PER_SLOT;
 
 /// One of them, taken from the host's tree.
 pub struct Source {
@@ -109,7 +109,7 @@ pub(super) fn source_error(path: &Path, error: io::Error) -> StartError {
 
 /// The mounts beneath a volume, upper ones first, each as a volume.
 fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> SetupResult<Vec<Volume>> {
-    let mut points = mounts::beneath(top).map_err(|e| source_error(top, e))?;
+    let mut points = mounts::submounts(top).map_err(|e| source_error(top, e))?;
     points.sort();
     points.dedup();
     let mut parts = Vec::new();
@@ -164,11 +164,11 @@ fn restricted_source(
 /// What belongs to an id that a sandbox does not have, as those of a directory service do, is a stranger's even to root inside.
 fn check_owner(volume: &Volume, found: &fs::Metadata) -> SetupResult<()> {
     let id = found.uid().max(found.gid());
-    if id < IDS || (volume.read_only && is_open_to_all(found)) {
+    if id < IDS_PER_SLOT || (volume.read_only && is_open_to_all(found)) {
         return Ok(());
     }
     Err(format!(
-        "cannot mount {}: it belongs to ID {id}, and sandboxes started by root only map IDs below {IDS}: run as its owner or with `isolation: none`",
+        "cannot mount {}: it belongs to ID {id}, and sandboxes started by root only map IDs below {IDS_PER_SLOT}: run as its owner or with `isolation: none`",
         volume.path.display()
     ).into())
 }

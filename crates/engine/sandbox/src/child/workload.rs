@@ -8,7 +8,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use super::harden::{self, ProcessRole};
 use super::user::{self, User};
 use super::user_files::UserFiles;
-use super::{Context, SetupResult, StepContext, WAKE, program};
+use super::{Context, SetupResult, StepContext, WAKE_FD, program};
 
 /// A main program whose user has been looked up.
 pub struct MainProgram<'a> {
@@ -58,10 +58,10 @@ impl<'a> MainProgram<'a> {
             init::block_all_signals();
             return Ok(());
         }
-        ctx.entry.running(1);
+        ctx.entry.set_running(1);
         ctx.wake.write();
-        stdio::close_range(WAKE.unsigned_abs(), u32::MAX).step("close inherited descriptors")?;
-        Err(program::why_here(
+        stdio::close_range(WAKE_FD.unsigned_abs(), u32::MAX).step("close inherited descriptors")?;
+        Err(program::explain_spawn_error(
             &self.program,
             &process::exec(ctx.proof, plan),
         ))

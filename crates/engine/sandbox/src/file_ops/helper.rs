@@ -56,7 +56,7 @@ impl Helpers {
         users: Option<&Path>,
         op: &FileOp<'_>,
     ) -> Result<FileOutcome, RuntimeError> {
-        let new = (!super::knows_users()).then_some(Path::new(NEW_NAMESPACE));
+        let new = (!super::can_chown()).then_some(Path::new(NEW_NAMESPACE));
         self.run(users.or(new), op)
     }
 

@@ -53,7 +53,7 @@ fn carry_out(op: &LayerOp) -> io::Result<LayerReport> {
         }
         LayerOp::Inherit { layer, scratch } => {
             if !scratch.exists() {
-                crate::scratch::fresh(scratch)?;
+                crate::scratch::create_empty(scratch)?;
             }
             copy_up(
                 &layer.join(UPPER_DIR),

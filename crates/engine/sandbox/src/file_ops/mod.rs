@@ -22,83 +22,83 @@ use crate::{owners, scratch};
 pub use helper::Helpers;
 pub(crate) use helper::{WORD, serve};
 
-/// Longest file that is written through the API.
+/// Maximum size of a file written through the API, in bytes.
 const WRITE_MAX: u64 = 64 << 20;
-/// Most entries of a listing.
+/// Maximum number of entries in a directory listing.
 const LIST_MAX: usize = 100_000;
 
-/// One thing to do. `root` is that of a running sandbox, as the host sees it.
+/// A file operation. Each `root` is the host path of a running sandbox's root directory.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum FileOp<'a> {
-    /// At most `max` bytes of a file: [`FileOutcome::Data`].
+    /// Reads up to `max` bytes of a file. Returns [`FileOutcome::Data`].
     Read {
-        /// Of the sandbox.
+        /// The sandbox's root directory.
         root: PathBuf,
-        /// In it.
+        /// The file's path in the sandbox.
         path: String,
-        /// The first byte.
+        /// Offset of the first byte to read.
         offset: u64,
-        /// Most bytes.
+        /// Maximum number of bytes to read.
         max: usize,
     },
-    /// A whole new file.
+    /// Creates or replaces a file.
     Write {
-        /// Of the sandbox.
+        /// The sandbox's root directory.
         root: PathBuf,
-        /// In it.
+        /// The file's path in the sandbox.
         path: String,
-        /// Its content.
+        /// The file's contents.
         data: Cow<'a, [u8]>,
-        /// Its permissions.
+        /// The file's permission bits.
         mode: u32,
     },
-    /// How many more bytes a scratch directory with this limit may take: [`FileOutcome::Room`].
+    /// Measures the space left in a scratch directory with this limit in bytes. Returns [`FileOutcome::Room`].
     Room(PathBuf, u64),
-    /// What is in a directory: [`FileOutcome::Entries`].
+    /// Lists a directory, given the root and a path. Returns [`FileOutcome::Entries`].
     List(PathBuf, String),
-    /// What a path is: [`FileOutcome::Entries`], one.
+    /// Reads a path's metadata. Returns [`FileOutcome::Entries`] with one entry.
     Stat(PathBuf, String),
-    /// A directory with its parents.
+    /// Creates a directory and its parents.
     MakeDir(PathBuf, String),
-    /// Removes a file, or a directory with all that is in it.
+    /// Removes a file, or a directory recursively.
     Remove(PathBuf, String),
-    /// Saves what is in a scratch directory as an archive: [`FileOutcome::Saved`].
+    /// Archives a scratch directory. Returns [`FileOutcome::Saved`].
     Snapshot {
         /// The scratch directory.
         scratch: PathBuf,
-        /// The archive to make.
+        /// The archive to create.
         archive: PathBuf,
     },
-    /// Fills a new scratch directory from such an archive.
+    /// Extracts a snapshot archive into a new scratch directory.
     Restore {
         /// The archive.
         archive: PathBuf,
         /// The scratch directory.
         scratch: PathBuf,
     },
-    /// Empties a scratch directory and moves it, if it can be used again: [`FileOutcome::Recycled`].
+    /// Empties and moves a scratch directory if it is reusable. Returns [`FileOutcome::Recycled`].
     Recycle {
-        /// The directory.
+        /// The scratch directory.
         scratch: PathBuf,
-        /// Where to.
+        /// The destination path.
         to: PathBuf,
     },
-    /// Removes a scratch directory, if it is there.
+    /// Removes a scratch directory if it exists.
     Discard(PathBuf),
-    /// Loads an image into the store in a directory: [`FileOutcome::Name`].
+    /// Loads an image into an image store. Returns [`FileOutcome::Name`].
     LoadImage {
-        /// The store.
+        /// The image store's directory.
         store: PathBuf,
         /// The archive or layout directory.
         from: PathBuf,
-        /// What to call it.
+        /// The name to give the image.
         name: Option<String>,
         /// Limit on the unpacked size.
         bytes_max: u64,
     },
     /// Removes an image from the store in a directory.
     RemoveImage(PathBuf, String),
-    /// Makes all in a directory that nobody writes to any more the account's own, and readable.
+    /// Makes a directory tree owned and readable by this account. The tree must have no writers left.
     Reclaim(PathBuf),
     /// Merges image layers into an ext4 disk image. Needs [`Helpers::run_as_root`].
     PackLayers {
@@ -111,32 +111,32 @@ pub enum FileOp<'a> {
     Layer(LayerOp),
 }
 
-/// What came of it.
+/// The result of a [`FileOp`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum FileOutcome {
-    /// Nothing more to say.
+    /// Success, with no value.
     Yes,
-    /// Bytes, and whether they are the last.
+    /// The bytes read, and whether they reach the end of the file.
     Data(Vec<u8>, bool),
-    /// Bytes.
+    /// Remaining space, in bytes.
     Room(u64),
-    /// Entries, by name.
+    /// Directory entries, sorted by name.
     Entries(Vec<Entry>),
     /// The size of an archive.
     Saved(SnapshotSize),
-    /// Whether it can be used again.
+    /// Whether the scratch directory is reusable.
     Recycled(bool),
-    /// What it is called.
+    /// The loaded image's name.
     Name(String),
     /// The result of a [`LayerOp`].
     Layer(LayerReport),
 }
 
 impl FileOp<'_> {
-    /// Does it in this process.
+    /// Runs the operation in this process.
     ///
     /// # Errors
-    /// `NotFound`; `Invalid` with what is wrong; `Unavailable` when the disk fails.
+    /// `NotFound` for a missing path, `Invalid` for a bad request and `Unavailable` for a disk failure.
     pub fn run(&self) -> Result<FileOutcome, RuntimeError> {
         match self {
             Self::Read {
@@ -159,17 +159,17 @@ impl FileOp<'_> {
                 let written = open(root)?.write(OsStr::new(path), &mut &data[..], &options);
                 written.map(|_| FileOutcome::Yes).map_err(file_error)
             }
-            Self::Room(scratch, limit) => Ok(FileOutcome::Room(crate::supervisor::room_in(
-                scratch, *limit,
-            ))),
+            Self::Room(scratch, limit) => Ok(FileOutcome::Room(
+                crate::supervisor::available_bytes(scratch, *limit),
+            )),
             Self::List(root, path) => list(root, path),
             Self::Stat(root, path) => {
                 let found = open(root)?.stat(OsStr::new(path)).map_err(file_error)?;
                 Ok(FileOutcome::Entries(vec![entry(found)]))
             }
             Self::MakeDir(root, path) => {
-                let made = open(root)?.mkdir(OsStr::new(path), None);
-                made.map(|()| FileOutcome::Yes).map_err(file_error)
+                let created = open(root)?.mkdir(OsStr::new(path), None);
+                created.map(|()| FileOutcome::Yes).map_err(file_error)
             }
             Self::Remove(root, path) => {
                 let removed = open(root)?.remove(OsStr::new(path), true);
@@ -182,7 +182,7 @@ impl FileOp<'_> {
                 .map_err(|e| unavailable("empty", dir, &e)),
             Self::Discard(dir) => discard(dir)
                 .map(|()| FileOutcome::Yes)
-                .map_err(|e| not_removed(dir, &e)),
+                .map_err(|e| removal_error(dir, &e)),
             Self::RemoveImage(store, name) => remove_image(store, name).map_err(image_error),
             Self::Layer(op) => layers::run(op),
             Self::Reclaim(dir) => reclaim(dir).map_err(|e| unavailable("read", dir, &e)),
@@ -200,8 +200,8 @@ impl FileOp<'_> {
     }
 }
 
-/// Whether this process can give files to any user of a sandbox; else all are the one that it has itself.
-fn knows_users() -> bool {
+/// Whether this process can chown files to any sandbox user. If not, all files belong to its own user.
+fn can_chown() -> bool {
     rustix::process::geteuid().is_root()
 }
 
@@ -217,8 +217,8 @@ fn read(root: &Path, path: &str, offset: u64, max: usize) -> Result<FileOutcome,
     file.seek(SeekFrom::Start(offset))
         .and_then(|_| file.by_ref().take(max as u64).read_to_end(&mut data))
         .map_err(|e| RuntimeError::Invalid(format!("cannot read the file: {e}")))?;
-    let end = data.len() < max || offset + data.len() as u64 >= file.size;
-    Ok(FileOutcome::Data(data, end))
+    let eof = data.len() < max || offset + data.len() as u64 >= file.size;
+    Ok(FileOutcome::Data(data, eof))
 }
 
 fn list(root: &Path, path: &str) -> Result<FileOutcome, RuntimeError> {
@@ -237,7 +237,7 @@ fn list(root: &Path, path: &str) -> Result<FileOutcome, RuntimeError> {
 
 fn save(scratch: &Path, archive: &Path) -> Result<FileOutcome, RuntimeError> {
     let upper = scratch.join("upper");
-    let base = knows_users().then(|| owners::base_of_dir(&upper).unwrap_or(0));
+    let base = can_chown().then(|| owners::base_of_dir(&upper).unwrap_or(0));
     let saved = snapshot::snapshot(&upper, archive, base, Limits::SNAPSHOT);
     let saved = saved.map_err(snapshot_error)?;
     Ok(FileOutcome::Saved(SnapshotSize {
@@ -249,7 +249,7 @@ fn save(scratch: &Path, archive: &Path) -> Result<FileOutcome, RuntimeError> {
 fn restore(archive: &Path, scratch: &Path) -> Result<FileOutcome, RuntimeError> {
     std::fs::create_dir_all(scratch).map_err(|e| unavailable("create", scratch, &e))?;
     // A launch moves the owners to the sandbox's range.
-    let base = knows_users().then_some(0);
+    let base = can_chown().then_some(0);
     snapshot::restore(archive, &scratch.join("upper"), base, Limits::SNAPSHOT)
         .map(|_| FileOutcome::Yes)
         .map_err(snapshot_error)
@@ -271,8 +271,8 @@ fn pack_layers(layers: &[PathBuf], target: &Path) -> Result<FileOutcome, Runtime
 
 fn reclaim(top: &Path) -> io::Result<FileOutcome> {
     use std::os::unix::fs::PermissionsExt;
-    let mut left = vec![top.to_owned()];
-    while let Some(path) = left.pop() {
+    let mut pending = vec![top.to_owned()];
+    while let Some(path) = pending.pop() {
         let meta = path.symlink_metadata()?;
         if meta.is_dir() || meta.is_file() {
             std::os::unix::fs::lchown(&path, Some(rustix::process::geteuid().as_raw()), None)?;
@@ -281,7 +281,7 @@ fn reclaim(top: &Path) -> io::Result<FileOutcome> {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode))?;
         }
         if meta.is_dir() {
-            left.extend(
+            pending.extend(
                 std::fs::read_dir(&path)?
                     .flatten()
                     .map(|entry| entry.path()),
@@ -301,22 +301,22 @@ fn discard(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// `Unsupported` where it would fail again.
-fn not_removed(dir: &Path, e: &io::Error) -> RuntimeError {
+/// Explains a failed removal. Returns `Unsupported` if a retry would also fail.
+fn removal_error(dir: &Path, e: &io::Error) -> RuntimeError {
     if e.kind() != io::ErrorKind::PermissionDenied {
         return unavailable("remove", dir, e);
     }
-    let word = dir.display().to_string().replace('\'', r"'\''");
-    let is_weak_root = knows_users() && !crate::supervisor::has_powers_over_files();
-    RuntimeError::Unsupported(match is_weak_root {
+    let quoted_dir = dir.display().to_string().replace('\'', r"'\''");
+    let root_lacks_capabilities = can_chown() && !crate::supervisor::has_powers_over_files();
+    RuntimeError::Unsupported(match root_lacks_capabilities {
         true => format!(
             "{files_stay} on disk because root lacks the capabilities to \
              remove them; add those (docker run --cap-add=DAC_OVERRIDE \
-             --cap-add=FOWNER) and run: rm -r '{word}'",
+             --cap-add=FOWNER) and run: rm -r '{quoted_dir}'",
             files_stay = MessageMarker::ForeignFiles
         ),
         false => format!(
-            "files created as another user (for example with sudo) cannot be removed {by_account}; {}: sudo rm -r '{word}'",
+            "files created as another user (for example with sudo) cannot be removed {by_account}; {}: sudo rm -r '{quoted_dir}'",
             crate::hints::where_it_ran(),
             by_account = MessageMarker::ForeignOwner
         ),
@@ -327,9 +327,9 @@ fn unavailable(what: &str, path: &Path, e: &io::Error) -> RuntimeError {
     RuntimeError::Unavailable(format!("cannot {what} {}: {e}", path.display()))
 }
 
-/// An image's error for whoever asked for it.
+/// Converts an image error to a runtime error.
 pub fn image_error(e: ImageError) -> RuntimeError {
-    let text = chain(&e);
+    let text = error_chain(&e);
     match e {
         ImageError::Unreadable { .. } => RuntimeError::ImageUnreadable(text),
         _ => RuntimeError::Invalid(text),
@@ -337,19 +337,19 @@ pub fn image_error(e: ImageError) -> RuntimeError {
 }
 
 fn snapshot_error(e: SnapshotError) -> RuntimeError {
-    RuntimeError::Invalid(chain(&e))
+    RuntimeError::Invalid(error_chain(&e))
 }
 
 fn file_error(e: FileError) -> RuntimeError {
-    let text = chain(&e);
+    let text = error_chain(&e);
     match e {
         FileError::NotFound { .. } => RuntimeError::NotFound(text),
         _ => RuntimeError::Invalid(text),
     }
 }
 
-/// An error with its causes.
-fn chain(e: &dyn std::error::Error) -> String {
+/// Formats an error followed by its causes.
+fn error_chain(e: &dyn std::error::Error) -> String {
     let mut text = e.to_string();
     let mut next = e.source();
     while let Some(cause) = next {

@@ -14,23 +14,23 @@ pub enum FileError {
         /// The rule it breaks.
         why: &'static str,
     },
-    /// Nothing is there.
+    /// The path does not exist.
     #[error("{path}: no such file or directory in the sandbox")]
     NotFound {
         /// The path.
         path: String,
     },
-    /// Something is there, of a kind that the operation does not work on.
+    /// The path has the wrong file type for the operation.
     #[error("{path}: is a {kind}, expected a {expected}")]
     Kind {
         /// The path.
         path: String,
-        /// What it is.
+        /// The actual file type.
         kind: &'static str,
-        /// What the operation needs.
+        /// The required file type.
         expected: &'static str,
     },
-    /// It lies on a file system of the kernel's own, not on storage.
+    /// The path is on a virtual file system such as `/proc`.
     #[error(
         "{path}: not on a storage file system (type {magic:#x}); virtual file systems such as /proc and /sys are not accessible"
     )]
@@ -40,22 +40,22 @@ pub enum FileError {
         /// The file system's magic number.
         magic: u64,
     },
-    /// More bytes than allowed.
+    /// The file exceeds the size limit.
     #[error("{path}: larger than {max} bytes")]
     TooLarge {
         /// The path.
         path: String,
-        /// The limit.
+        /// The limit, in bytes.
         max: u64,
     },
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("{path}: {action}: {error}")]
     Io {
         /// The path.
         path: String,
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
 }

@@ -15,10 +15,10 @@ use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
 use super::error::FileError;
 
 const PATH_MAX: usize = 4096;
-/// The most entries one listing returns, whatever the caller asks for.
+/// Upper bound on the entries in a listing, regardless of the caller's limit.
 const LIST_MAX: usize = 100_000;
 
-const FUSE: u64 = 0x6573_5546;
+const FUSE_MAGIC: u64 = 0x6573_5546;
 static ALLOWS_FUSE: OnceLock<()> = OnceLock::new();
 
 /// Lets this process treat FUSE as storage. A guest's init needs that for virtiofs volumes.
@@ -26,8 +26,8 @@ pub fn allow_fuse() {
     ALLOWS_FUSE.get_or_init(|| ());
 }
 
-/// File systems that hold files rather than the kernel's controls.
-const STORAGE: [u64; 14] = [
+/// Magic numbers of file systems that store ordinary files, as opposed to kernel interfaces.
+const STORAGE_MAGICS: [u64; 14] = [
     0x794c_7630, // overlay
     0xef53,      // ext2, ext3, ext4
     0x5846_5342, // xfs
@@ -44,7 +44,7 @@ const STORAGE: [u64; 14] = [
     0x4d44,      // vfat
 ];
 
-/// What a directory entry is.
+/// The type of a directory entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileKind {
     /// A regular file.
@@ -67,7 +67,7 @@ impl FileKind {
         }
     }
 
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn label(self) -> &'static str {
         match self {
             Self::File => "file",
             Self::Directory => "directory",
@@ -77,12 +77,12 @@ impl FileKind {
     }
 }
 
-/// One entry of a directory, or the answer of [`RootDir::stat`].
+/// A directory entry, or the result of [`RootDir::stat`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// Name in its directory; `/` for the root.
     pub name: OsString,
-    /// What it is.
+    /// The file type.
     pub kind: FileKind,
     /// Size in bytes.
     pub size: u64,
@@ -99,7 +99,7 @@ pub struct Entry {
 pub struct Listing {
     /// Entries, sorted by name.
     pub entries: Vec<Entry>,
-    /// There are more than the limit let through.
+    /// Whether entries were omitted because of the limit.
     pub truncated: bool,
 }
 
@@ -132,26 +132,26 @@ pub struct RootDir {
 }
 
 impl RootDir {
-    /// Opens a root, such as `/proc/<pid>/root` of a process inside. The path is trusted.
+    /// Opens a root, such as `/proc/<pid>/root` of a sandboxed process. `path` is trusted.
     ///
     /// # Errors
-    /// When it is not there or not a directory.
+    /// Fails if `path` is missing or not a directory.
     pub fn open(path: &Path) -> Result<Self, FileError> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         match rustix::fs::open(path, flags, Mode::empty()) {
             Ok(root) => Ok(Self { root }),
-            Err(error) => Err(failed(path.as_os_str(), "cannot open the root", error)),
+            Err(error) => Err(io_error(path.as_os_str(), "cannot open the root", error)),
         }
     }
 
-    /// Reads a whole file of at most `bytes_max` bytes.
+    /// Reads a whole file.
     ///
     /// # Errors
-    /// [`FileError`]; a larger file is refused, not cut.
+    /// Fails if the file is unreadable or larger than `bytes_max`.
     pub fn read(&self, path: &OsStr, bytes_max: u64) -> Result<Vec<u8>, FileError> {
         let file = self.open_file(path)?;
         let too_large = || FileError::TooLarge {
-            path: shown(path),
+            path: display_path(path),
             max: bytes_max,
         };
         if file.size > bytes_max {
@@ -160,7 +160,7 @@ impl RootDir {
         let mut bytes = Vec::new();
         file.take(bytes_max.saturating_add(1))
             .read_to_end(&mut bytes)
-            .map_err(|error| failed(path, "cannot read", error))?;
+            .map_err(|error| io_error(path, "cannot read", error))?;
         if bytes.len() as u64 > bytes_max {
             return Err(too_large());
         }
@@ -170,12 +170,12 @@ impl RootDir {
     /// Opens a file for streaming.
     ///
     /// # Errors
-    /// [`FileError`], also for everything that is not a regular file.
+    /// Fails if `path` cannot be opened or is not a regular file.
     pub fn open_file(&self, path: &OsStr) -> Result<FileReader, FileError> {
-        let (handle, stat) = self.look(path, OFlags::empty())?;
-        expect(path, &stat, FileKind::File)?;
+        let (handle, stat) = self.open_path(path, OFlags::empty())?;
+        require_kind(path, &stat, FileKind::File)?;
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
-        let file = reopen(&handle, flags).map_err(|error| failed(path, "cannot open", error))?;
+        let file = reopen(&handle, flags).map_err(|error| io_error(path, "cannot open", error))?;
         Ok(FileReader {
             file,
             size: size(&stat),
@@ -183,34 +183,28 @@ impl RootDir {
         })
     }
 
-    /// Describes what is at `path`, without following a link in the last place.
-    ///
-    /// # Errors
-    /// [`FileError`].
+    /// Returns the metadata of `path` without following a final symlink.
     pub fn stat(&self, path: &OsStr) -> Result<Entry, FileError> {
-        let (handle, stat) = self.look(path, OFlags::NOFOLLOW)?;
+        let (handle, stat) = self.open_path(path, OFlags::NOFOLLOW)?;
         let name = Path::new(path).file_name().unwrap_or(OsStr::new("/"));
         entry(&handle, OsStr::new(""), name, &stat)
-            .map_err(|error| failed(path, "cannot stat it", error))
+            .map_err(|error| io_error(path, "cannot stat it", error))
     }
 
-    /// Lists a directory: the first `entries_max` names met, sorted.
-    ///
-    /// # Errors
-    /// [`FileError`].
+    /// Reads up to `entries_max` entries of a directory and sorts them by name.
     pub fn list(&self, path: &OsStr, entries_max: usize) -> Result<Listing, FileError> {
-        let (handle, stat) = self.look(path, OFlags::empty())?;
-        expect(path, &stat, FileKind::Directory)?;
-        let refuse = |error: io::Error| failed(path, "cannot list", error);
-        let opened = reopen(&handle, OFlags::RDONLY | OFlags::DIRECTORY).map_err(refuse)?;
+        let (handle, stat) = self.open_path(path, OFlags::empty())?;
+        require_kind(path, &stat, FileKind::Directory)?;
+        let list_error = |error: io::Error| io_error(path, "cannot list", error);
+        let opened = reopen(&handle, OFlags::RDONLY | OFlags::DIRECTORY).map_err(list_error)?;
         let entries_max = entries_max.min(LIST_MAX);
         let mut listing = Listing {
             entries: Vec::new(),
             truncated: false,
         };
-        let mut directory = Dir::new(opened).map_err(|error| refuse(error.into()))?;
+        let mut directory = Dir::new(opened).map_err(|error| list_error(error.into()))?;
         while let Some(found) = directory.read() {
-            let found = found.map_err(|error| refuse(error.into()))?;
+            let found = found.map_err(|error| list_error(error.into()))?;
             let name = OsStr::from_bytes(found.file_name().to_bytes());
             if name == "." || name == ".." {
                 continue;
@@ -221,12 +215,12 @@ impl RootDir {
             }
             match rustix::fs::statat(&handle, name, AtFlags::SYMLINK_NOFOLLOW) {
                 Ok(stat) => {
-                    let found = entry(&handle, name, name, &stat).map_err(refuse)?;
+                    let found = entry(&handle, name, name, &stat).map_err(list_error)?;
                     listing.entries.push(found);
                 }
-                // Deleted since: it is simply not there any more.
+                // The entry was deleted concurrently.
                 Err(rustix::io::Errno::NOENT) => {}
-                Err(error) => return Err(refuse(error.into())),
+                Err(error) => return Err(list_error(error.into())),
             }
         }
         listing
@@ -235,80 +229,90 @@ impl RootDir {
         Ok(listing)
     }
 
-    /// Opens `path` only to look at it, and makes sure that it lies on storage.
-    pub(super) fn look(&self, path: &OsStr, flags: OFlags) -> Result<(OwnedFd, Stat), FileError> {
-        check(path)?;
+    /// Opens `path` with `O_PATH` and checks that it is on a storage file system.
+    pub(super) fn open_path(
+        &self,
+        path: &OsStr,
+        flags: OFlags,
+    ) -> Result<(OwnedFd, Stat), FileError> {
+        validate_path(path)?;
         let handle = open_in_root(&self.root, path, OFlags::PATH | flags)
-            .map_err(|error| failed(path, "cannot open", error))?;
+            .map_err(|error| io_error(path, "cannot open", error))?;
         let stat =
-            rustix::fs::fstat(&handle).map_err(|error| failed(path, "cannot stat it", error))?;
-        storage(path, &handle)?;
+            rustix::fs::fstat(&handle).map_err(|error| io_error(path, "cannot stat it", error))?;
+        require_storage(path, &handle)?;
         Ok((handle, stat))
     }
 }
 
-/// Refuses `/proc` and everything else that is not storage.
-fn storage(path: &OsStr, handle: &OwnedFd) -> Result<(), FileError> {
+/// Rejects `/proc` and other virtual file systems.
+fn require_storage(path: &OsStr, handle: &OwnedFd) -> Result<(), FileError> {
     let statfs = rustix::fs::fstatfs(handle)
-        .map_err(|error| failed(path, "cannot stat its file system", error))?;
+        .map_err(|error| io_error(path, "cannot stat its file system", error))?;
     let magic = u64::try_from(statfs.f_type).unwrap_or_default() & 0xffff_ffff;
-    if STORAGE.contains(&magic) || magic == FUSE && ALLOWS_FUSE.get().is_some() {
+    if STORAGE_MAGICS.contains(&magic) || magic == FUSE_MAGIC && ALLOWS_FUSE.get().is_some() {
         return Ok(());
     }
     Err(FileError::NotStorage {
-        path: shown(path),
+        path: display_path(path),
         magic,
     })
 }
 
-/// The rules for a path that hold before the kernel is asked.
-pub(super) fn check(path: &OsStr) -> Result<(), FileError> {
-    let refuse = |why| {
+/// Validates a path's syntax and length without accessing the file system.
+pub(super) fn validate_path(path: &OsStr) -> Result<(), FileError> {
+    let reject = |why| {
         Err(FileError::Path {
-            path: shown(path),
+            path: display_path(path),
             why,
         })
     };
     match path.as_bytes() {
-        [] => refuse("it is empty"),
-        bytes if bytes.contains(&0) => refuse("it contains a NUL byte"),
-        bytes if bytes.len() > PATH_MAX => refuse("it is longer than 4096 bytes"),
+        [] => reject("it is empty"),
+        bytes if bytes.contains(&0) => reject("it contains a NUL byte"),
+        bytes if bytes.len() > PATH_MAX => reject("it is longer than 4096 bytes"),
         bytes
             if bytes
                 .split(|byte| *byte == b'/')
                 .any(|part| part.len() > 255) =>
         {
-            refuse("a component is longer than 255 bytes")
+            reject("a component is longer than 255 bytes")
         }
         _ => Ok(()),
     }
 }
 
-pub(super) fn expect(path: &OsStr, stat: &Stat, expected: FileKind) -> Result<(), FileError> {
+pub(super) fn require_kind(path: &OsStr, stat: &Stat, expected: FileKind) -> Result<(), FileError> {
     let kind = FileKind::of(stat);
     if kind == expected {
         return Ok(());
     }
     Err(FileError::Kind {
-        path: shown(path),
-        kind: kind.word(),
-        expected: expected.word(),
+        path: display_path(path),
+        kind: kind.label(),
+        expected: expected.label(),
     })
 }
 
-pub(super) fn failed(path: &OsStr, action: &'static str, error: impl Into<io::Error>) -> FileError {
+pub(super) fn io_error(
+    path: &OsStr,
+    action: &'static str,
+    error: impl Into<io::Error>,
+) -> FileError {
     let error = error.into();
     match error.kind() {
-        io::ErrorKind::NotFound => FileError::NotFound { path: shown(path) },
+        io::ErrorKind::NotFound => FileError::NotFound {
+            path: display_path(path),
+        },
         _ => FileError::Io {
-            path: shown(path),
+            path: display_path(path),
             action,
             error,
         },
     }
 }
 
-pub(super) fn shown(path: &OsStr) -> String {
+pub(super) fn display_path(path: &OsStr) -> String {
     prism_image::printable(path.as_bytes())
 }
 

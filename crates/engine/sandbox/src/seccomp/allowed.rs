@@ -1,15 +1,15 @@
 //! System calls allowed with any arguments. Calls not listed here or in the parent module are
 //! denied.
 
-/// From this number on calls came with Linux 5.17 or later. Of them those that are not allowed do not exist, as on an older kernel:
-/// libraries then use what they used before, which they do not after any other refusal.
+/// The first system call number added in Linux 5.17. From here on, denied calls fail with `ENOSYS`,
+/// as on an older kernel, because libraries fall back to older calls only for that error.
 pub const FIRST_NEW: u32 = 450;
 
-/// Of the new ones, which have the same number on every architecture, those that do no more than older ones that are allowed:
-/// fchmodat2, the shadow stack, futexes, mseal, and extended attributes of paths beneath a directory.
+/// Newer calls that grant nothing beyond the allowed older ones: fchmodat2, shadow stacks, futexes,
+/// mseal and the `*xattrat` family. Their numbers are the same on every architecture.
 pub const ALLOWED_NEW: &[libc::c_long] = &[452, 453, 454, 455, 456, 462, 463, 464, 465, 466];
 
-/// On every architecture.
+/// Calls allowed on every architecture.
 #[rustfmt::skip]
 pub const ALLOWED: &[libc::c_long] = &[
     libc::SYS_accept, libc::SYS_accept4, libc::SYS_bind, libc::SYS_brk, libc::SYS_capget,
@@ -72,11 +72,12 @@ pub const ALLOWED: &[libc::c_long] = &[
     libc::SYS_timerfd_settime, libc::SYS_times, libc::SYS_tkill, libc::SYS_truncate,
     libc::SYS_umask, libc::SYS_uname, libc::SYS_unlinkat, libc::SYS_utimensat, libc::SYS_vmsplice,
     libc::SYS_wait4, libc::SYS_waitid, libc::SYS_write, libc::SYS_writev,
-    // Debuggers and sanitizers. Without CAP_SYS_PTRACE they reach the sandbox's own programs only, and never its first process.
+    // For debuggers and sanitizers. Without CAP_SYS_PTRACE, these reach only the sandbox's own
+    // programs, and never its init process.
     libc::SYS_ptrace, libc::SYS_process_vm_readv, libc::SYS_process_vm_writev,
 ];
 
-/// The older forms that only x86-64 has.
+/// Legacy calls specific to x86-64.
 #[cfg(target_arch = "x86_64")]
 #[rustfmt::skip]
 pub const ALLOWED_HERE: &[libc::c_long] = &[
@@ -91,6 +92,6 @@ pub const ALLOWED_HERE: &[libc::c_long] = &[
     libc::SYS_time, libc::SYS_unlink, libc::SYS_utime, libc::SYS_utimes, libc::SYS_vfork,
 ];
 
-/// The older forms that only this architecture has.
+/// Legacy calls for other architectures.
 #[cfg(not(target_arch = "x86_64"))]
 pub const ALLOWED_HERE: &[libc::c_long] = &[libc::SYS_renameat];

@@ -5,12 +5,12 @@ mod allowed;
 
 use prism_sys::filter::Instruction;
 
-/// What happens to one system call.
+/// The filter's decision for one system call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     Allow,
     /// Fails with this errno.
-    Refuse(i32),
+    Deny(i32),
     /// Allowed unless any of these bits is set in the argument.
     UnlessBits {
         argument: u32,
@@ -26,7 +26,7 @@ enum Action {
         argument: u32,
         values: &'static [u32],
     },
-    /// `socket`: the internet and unix families, and netlink for routes.
+    /// For `socket`: allows only `AF_UNIX`, `AF_INET`, `AF_INET6` and `NETLINK_ROUTE`.
     Socket,
 }
 
@@ -45,7 +45,7 @@ const ARCHITECTURE: u32 = 0xc000_003e;
 #[cfg(target_arch = "aarch64")]
 const ARCHITECTURE: u32 = 0xc000_00b7;
 
-/// Bit of the numbers of the x32 variant of x86-64.
+/// The bit that marks system call numbers of the x32 ABI.
 #[cfg(target_arch = "x86_64")]
 const X32: u32 = 0x4000_0000;
 
@@ -60,11 +60,11 @@ fn instruction(code: u16, jump_true: u8, jump_false: u8, value: u32) -> Instruct
     }
 }
 
-fn refuse(errno: i32) -> Instruction {
+fn deny(errno: i32) -> Instruction {
     instruction(RETURN, 0, 0, RETURN_ERRNO | errno.cast_unsigned())
 }
 
-/// Loads the low half of an argument; the kernel looks at no more of the arguments that are checked here.
+/// Loads the low 32 bits of an argument. The kernel ignores the high bits of every argument checked here.
 fn load_argument(argument: u32) -> Instruction {
     instruction(LOAD, 0, 0, 16 + 8 * argument)
 }
@@ -82,11 +82,11 @@ pub fn program() -> Vec<Instruction> {
         instruction(JUMP_AT_LEAST, 0, 1, X32),
         instruction(RETURN, 0, 0, RETURN_KILL),
     ]);
-    out.extend(search(&ranges()));
+    out.extend(emit_search(&ranges()));
     out
 }
 
-/// Runs of numbers with one action: (first number, action), ascending, covering everything.
+/// Partitions all system call numbers into ranges with the same action, as ascending (first number, action) pairs.
 fn ranges() -> Vec<(u32, Action)> {
     let mut actions = std::collections::BTreeMap::new();
     let old = allowed::ALLOWED.iter().chain(allowed::ALLOWED_HERE);
@@ -94,7 +94,7 @@ fn ranges() -> Vec<(u32, Action)> {
         actions.insert(*number, Action::Allow);
     }
     actions.extend([
-        (libc::SYS_clone3, Action::Refuse(libc::ENOSYS)),
+        (libc::SYS_clone3, Action::Deny(libc::ENOSYS)),
         (
             libc::SYS_clone,
             Action::UnlessBits {
@@ -128,50 +128,51 @@ fn ranges() -> Vec<(u32, Action)> {
     for (number, action) in actions {
         let number = u32::try_from(number).expect("system call numbers are small and positive");
         if number > next {
-            refuse_from(next, number, &mut push);
+            deny_range(next, number, &mut push);
         }
         push(number, action);
         next = number + 1;
     }
-    refuse_from(next, u32::MAX, &mut push);
+    deny_range(next, u32::MAX, &mut push);
     ranges
 }
 
-/// Refuses the numbers from one to before another: those that are new as if this kernel did not have them.
-fn refuse_from(first: u32, end: u32, push: &mut impl FnMut(u32, Action)) {
+/// Denies the numbers in `first..end`, with `EPERM` for old calls and `ENOSYS` for new ones.
+fn deny_range(first: u32, end: u32, push: &mut impl FnMut(u32, Action)) {
     if first < allowed::FIRST_NEW {
-        push(first, Action::Refuse(libc::EPERM));
+        push(first, Action::Deny(libc::EPERM));
     }
     if end > allowed::FIRST_NEW {
-        push(first.max(allowed::FIRST_NEW), Action::Refuse(libc::ENOSYS));
+        push(first.max(allowed::FIRST_NEW), Action::Deny(libc::ENOSYS));
     }
 }
 
-/// The search: comparisons that lead to each other, then one block for each action. A block that many ranges share is there
-/// once, which halves what the kernel compiles.
-fn search(ranges: &[(u32, Action)]) -> Vec<Instruction> {
+/// Emits a binary search followed by one block per action. Sharing blocks between ranges halves the
+/// code that the kernel compiles.
+fn emit_search(ranges: &[(u32, Action)]) -> Vec<Instruction> {
     let mut actions: Vec<Action> = Vec::new();
     for (_, action) in ranges {
         if !actions.contains(action) {
             actions.push(*action);
         }
     }
-    // One comparison less than ranges, then the blocks.
+    // The blocks follow the comparisons, of which there is one fewer than there are ranges.
     let mut at = ranges.len() - 1;
     let mut blocks = Vec::new();
     for action in actions {
-        let block = leaf(action);
+        let block = action_block(action);
         blocks.push((action, at, block.clone()));
         at += block.len();
     }
     let mut out = Vec::with_capacity(at);
-    compare(ranges, &blocks, &mut out);
+    emit_comparisons(ranges, &blocks, &mut out);
     out.extend(blocks.into_iter().flat_map(|(.., block)| block));
     out
 }
 
-/// Adds the comparisons for these ranges, and answers where they begin: at a block if there is nothing to compare.
-fn compare(
+/// Appends the comparisons for `ranges` and returns the index of the first. For a single range,
+/// returns the index of its action block.
+fn emit_comparisons(
     ranges: &[(u32, Action)],
     blocks: &[(Action, usize, Vec<Instruction>)],
     out: &mut Vec<Instruction>,
@@ -184,26 +185,30 @@ fn compare(
     let here = out.len();
     out.push(instruction(JUMP_AT_LEAST, 0, 0, high[0].0));
     let [below, above] = [low, high].map(|half| {
-        let skip = compare(half, blocks, out) - (here + 1);
+        let skip = emit_comparisons(half, blocks, out) - (here + 1);
         u8::try_from(skip).expect("the search is shorter than a jump")
     });
     (out[here].jump_true, out[here].jump_false) = (above, below);
     here
 }
 
-fn leaf(action: Action) -> Vec<Instruction> {
+fn action_block(action: Action) -> Vec<Instruction> {
     let allow = instruction(RETURN, 0, 0, RETURN_ALLOW);
     match action {
         Action::Allow => vec![allow],
-        Action::Refuse(errno) => vec![refuse(errno)],
+        Action::Deny(errno) => vec![deny(errno)],
         Action::UnlessBits { argument, bits } => vec![
             load_argument(argument),
             instruction(JUMP_ANY_BIT, 1, 0, bits),
             allow,
-            refuse(libc::EPERM),
+            deny(libc::EPERM),
         ],
-        Action::Unless { argument, values } => choose(argument, values, refuse(libc::EPERM), allow),
-        Action::Only { argument, values } => choose(argument, values, allow, refuse(libc::EPERM)),
+        Action::Unless { argument, values } => {
+            match_argument(argument, values, deny(libc::EPERM), allow)
+        }
+        Action::Only { argument, values } => {
+            match_argument(argument, values, allow, deny(libc::EPERM))
+        }
         Action::Socket => {
             let (unix, v4, v6, netlink) = (1, 2, 10, 16);
             vec![
@@ -215,15 +220,20 @@ fn leaf(action: Action) -> Vec<Instruction> {
                 load_argument(2),
                 instruction(JUMP_EQUAL, 0, 1, 0),
                 allow,
-                // `useradd` and `su` go on without the kernel's audit only if it has none.
-                refuse(libc::EPROTONOSUPPORT),
-                refuse(libc::EPERM),
+                // `useradd` and `su` continue without auditing only if the kernel appears not to support it.
+                deny(libc::EPROTONOSUPPORT),
+                deny(libc::EPERM),
             ]
         }
     }
 }
 
-fn choose(argument: u32, values: &[u32], hit: Instruction, miss: Instruction) -> Vec<Instruction> {
+fn match_argument(
+    argument: u32,
+    values: &[u32],
+    hit: Instruction,
+    miss: Instruction,
+) -> Vec<Instruction> {
     let mut out = vec![load_argument(argument)];
     for (i, value) in values.iter().enumerate() {
         let skip = u8::try_from(values.len() - i).expect("a handful of values");
@@ -237,25 +247,25 @@ fn choose(argument: u32, values: &[u32], hit: Instruction, miss: Instruction) ->
 mod tests {
     use super::*;
 
-    /// Interprets the filter: what it says to a call.
+    /// Interprets the filter and returns its verdict for a call.
     fn run(number: i64, arguments: &[u32]) -> u32 {
         let program = program();
-        let (mut at, mut a) = (0, 0u32);
+        let (mut pc, mut accumulator) = (0, 0u32);
         for _ in 0..program.len() {
-            let i = program[at];
-            at += 1;
+            let i = program[pc];
+            pc += 1;
             let jump = |hit: bool| usize::from(if hit { i.jump_true } else { i.jump_false });
             match i.code {
                 LOAD => {
-                    a = match i.value {
+                    accumulator = match i.value {
                         0 => u32::try_from(number).unwrap(),
                         4 => ARCHITECTURE,
                         n => arguments[(n as usize - 16) / 8],
                     }
                 }
-                JUMP_EQUAL => at += jump(a == i.value),
-                JUMP_AT_LEAST => at += jump(a >= i.value),
-                JUMP_ANY_BIT => at += jump(a & i.value != 0),
+                JUMP_EQUAL => pc += jump(accumulator == i.value),
+                JUMP_AT_LEAST => pc += jump(accumulator >= i.value),
+                JUMP_ANY_BIT => pc += jump(accumulator & i.value != 0),
                 RETURN => return i.value,
                 code => panic!("code {code:#x}"),
             }
@@ -266,7 +276,7 @@ mod tests {
     const EPERM: u32 = RETURN_ERRNO | 1;
 
     #[test]
-    fn the_filter_says_what_the_list_says() {
+    fn the_filter_matches_the_allowlist() {
         for number in allowed::ALLOWED.iter().chain(allowed::ALLOWED_HERE) {
             assert_eq!(run(*number, &[0; 6]), RETURN_ALLOW, "{number}");
         }
@@ -288,7 +298,7 @@ mod tests {
         }
         let enosys = RETURN_ERRNO | libc::ENOSYS.cast_unsigned();
         assert_eq!(run(libc::SYS_clone3, &[0; 6]), enosys);
-        // fchmodat2, and what glibc falls back from only when it is told that there is no such call.
+        // fchmodat2 is allowed. Denied new calls must return ENOSYS so that glibc falls back.
         assert_eq!(run(452, &[0; 6]), RETURN_ALLOW);
         for newer in [450, 451, 457, 461, 467, 470, 471, 5000] {
             assert_eq!(run(newer, &[0; 6]), enosys, "{newer}");
@@ -296,13 +306,13 @@ mod tests {
     }
 
     #[test]
-    fn it_is_short() {
-        // What the kernel compiles at the start of each run.
+    fn the_filter_stays_short() {
+        // The kernel compiles the filter at the start of every run.
         assert!(program().len() < 160, "{} instructions", program().len());
     }
 
     #[test]
-    fn arguments_are_looked_at() {
+    fn arguments_are_checked() {
         assert_eq!(run(libc::SYS_clone, &[0x11]), RETURN_ALLOW);
         assert_eq!(run(libc::SYS_clone, &[0x1000_0011]), EPERM);
         assert_eq!(run(libc::SYS_ioctl, &[0, 0x5401]), RETURN_ALLOW);

@@ -12,21 +12,21 @@ use super::output::ReadOutcome;
 use super::state::Supervisor;
 use super::token::Token;
 
-/// After each reading one is left alone for so long: that bounds what a writer without end costs here.
-const REST: Duration = Duration::from_millis(20);
+/// Pause after each read of a stream. It bounds the CPU time that a continuous writer can cost the supervisor.
+const READ_PAUSE: Duration = Duration::from_millis(20);
 
-/// These streams.
+/// Output streams that are still open after their command has exited.
 #[derive(Debug, Default)]
 pub struct BackgroundOutput {
     sources: Vec<Option<File>>,
-    /// Those that rest, and until when.
-    resting: Vec<(usize, Instant)>,
+    /// The index of each paused stream, and when to resume it.
+    paused: Vec<(usize, Instant)>,
 }
 
 impl BackgroundOutput {
-    /// When the first of them is read again.
+    /// When the next paused stream should resume.
     pub fn due(&self) -> Option<Instant> {
-        self.resting.first().map(|(_, until)| *until)
+        self.paused.first().map(|(_, until)| *until)
     }
 
     fn add(&mut self, epoll: BorrowedFd<'_>, source: File) {
@@ -35,53 +35,65 @@ impl BackgroundOutput {
             self.sources.push(None);
             self.sources.len() - 1
         });
-        super::token::watch(epoll, source.as_fd(), Token::Unheard(n), EventFlags::IN);
+        super::token::watch(
+            epoll,
+            source.as_fd(),
+            Token::BackgroundOutput(n),
+            EventFlags::IN,
+        );
         self.sources[n] = Some(source);
     }
 }
 
 impl Supervisor {
-    /// Takes over a stream whose run is over. `flow` is what its last reading came to.
-    pub(super) fn hear_no_more(&mut self, source: File, flow: ReadOutcome) {
-        if flow != ReadOutcome::Over {
-            self.unheard.add(self.epoll.as_fd(), source);
+    /// Starts draining a finished run's stream, unless its last read reached EOF.
+    pub(super) fn drain_in_background(&mut self, source: File, last_read: ReadOutcome) {
+        if last_read != ReadOutcome::Closed {
+            self.background_output.add(self.epoll.as_fd(), source);
         }
     }
 
-    /// Throws away what has come.
-    pub(super) fn throw_away(&mut self, n: usize) {
-        let Some(source) = self.unheard.sources.get_mut(n).and_then(Option::as_mut) else {
+    /// Reads and discards pending output, then pauses the stream.
+    pub(super) fn discard_output(&mut self, n: usize) {
+        let Some(source) = self
+            .background_output
+            .sources
+            .get_mut(n)
+            .and_then(Option::as_mut)
+        else {
             return;
         };
-        let over = match source.read(&mut self.buffer) {
+        let closed = match source.read(&mut self.buffer) {
             Ok(count) => count == 0,
             Err(e) => !matches!(
                 e.kind(),
                 std::io::ErrorKind::WouldBlock | std::io::ErrorKind::Interrupted
             ),
         };
-        if over {
+        if closed {
             super::token::unwatch(self.epoll.as_fd(), source.as_fd());
-            self.unheard.sources[n] = None;
+            self.background_output.sources[n] = None;
         } else {
-            listen(self.epoll.as_fd(), source, n, EventFlags::empty());
-            self.unheard.resting.push((n, Instant::now() + REST));
+            set_interest(self.epoll.as_fd(), source, n, EventFlags::empty());
+            self.background_output
+                .paused
+                .push((n, Instant::now() + READ_PAUSE));
         }
     }
 
-    /// Reads again what has rested.
-    pub(super) fn end_unheard_rests(&mut self, now: Instant) {
-        while self.unheard.due().is_some_and(|due| due <= now) {
-            let (n, _) = self.unheard.resting.remove(0);
-            if let Some(source) = &self.unheard.sources[n] {
-                listen(self.epoll.as_fd(), source, n, EventFlags::IN);
+    /// Resumes the streams whose pause has expired.
+    pub(super) fn resume_background_output(&mut self, now: Instant) {
+        while self.background_output.due().is_some_and(|due| due <= now) {
+            let (n, _) = self.background_output.paused.remove(0);
+            if let Some(source) = &self.background_output.sources[n] {
+                set_interest(self.epoll.as_fd(), source, n, EventFlags::IN);
             }
         }
     }
 }
 
-fn listen(epoll: BorrowedFd<'_>, source: &File, n: usize, on: EventFlags) {
-    let data = epoll::EventData::new_u64(Token::Unheard(n).pack());
-    // A failure would be of memory, which a change takes none of.
-    let _ = epoll::modify(epoll, source.as_fd(), data, on);
+fn set_interest(epoll: BorrowedFd<'_>, source: &File, n: usize, events: EventFlags) {
+    let data = epoll::EventData::new_u64(Token::BackgroundOutput(n).pack());
+    // The only possible failure is lack of memory, and modifying a registration allocates none.
+    let _ = epoll::modify(epoll, source.as_fd(), data, events);
 }

@@ -18,31 +18,31 @@ use super::{holder, rights};
 use crate::subids::Mapper;
 use crate::{child, hints, launcher, slots};
 
-/// The word on the command line.
+/// The subcommand that selects supervisor mode.
 pub const COMMAND: &str = "supervise";
 
-/// What the command line says.
+/// The supervisor's command-line arguments.
 #[derive(Debug)]
 pub struct Arguments {
     /// The directory that is supervised.
     pub dir: PathBuf,
-    /// How long to stay without a daemon and without runs.
+    /// How long to wait before exiting when there is no daemon and no run.
     pub idle: Duration,
-    /// Where to tell that it is ready, in the second stage.
+    /// The inherited readiness pipe, in the second stage of startup.
     ready: Option<RawFd>,
-    /// The real user and group, where this is root of a user namespace of ours.
+    /// The real UID and GID, if this process is root in a user namespace that Prism created.
     pub user: Option<(u32, u32)>,
 }
 
 impl Arguments {
-    /// Reads what follows [`COMMAND`].
+    /// Parses the arguments after [`COMMAND`].
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns the usage message if they are invalid.
     pub fn read(mut args: impl Iterator<Item = OsString>) -> Result<Self, String> {
         let usage = || format!("usage: {COMMAND} <directory> [idle-milliseconds]");
         let dir = args.next().ok_or_else(usage)?;
-        // Only the directory may be no text.
+        // Only the directory may be invalid UTF-8.
         let mut args = args.map(|arg| arg.into_string().unwrap_or_default());
         let idle = args.next().map_or(Ok(30_000), |ms| ms.parse());
         let ready = args.next().and_then(|fd| fd.parse().ok());
@@ -57,52 +57,54 @@ impl Arguments {
     }
 }
 
-/// Tells whoever started this that it is ready, or why not.
+/// Reports the outcome of startup to the parent process.
 pub struct ReadyPipe(File);
 
 impl ReadyPipe {
-    /// Ready.
-    pub fn well(mut self) {
+    /// Reports that the supervisor is ready.
+    pub fn succeed(mut self) {
         let _ = self.0.write_all(b"ok");
     }
 
-    /// Not, and why; this process ends.
+    /// Reports a startup error and exits.
     pub fn fail(mut self, why: &str) -> ! {
         let _ = self.0.write_all(why.as_bytes());
         process::exit(1)
     }
 }
 
-/// A process that is to be a supervisor.
+/// A daemonized process that will become the supervisor.
 pub struct DetachedProcess {
     /// Proof that forking is sound.
     pub proof: SingleThread,
-    /// Who waits for it.
+    /// The pipe on which the parent waits for startup to finish.
     pub ready: ReadyPipe,
-    /// Why it has no namespaces, if it has none: then it runs plain programs only.
+    /// Why namespaces are unavailable, if they are. The supervisor then runs only unsandboxed programs.
     pub no_namespaces: Option<String>,
     /// The socket of its launcher, if it is in a user namespace of its own.
     pub launcher: Option<OwnedFd>,
 }
 
-/// Begins anew without `LD_PRELOAD` if such a library has started a thread, as allocators and profilers do: it could not fork then.
-pub fn shed_preloaded_threads() {
+/// Re-executes without `LD_PRELOAD` if a preloaded library has started a thread, as allocators and
+/// profilers do. Extra threads would make forking unsound.
+pub fn reexec_without_preload() {
     const PRELOAD: &str = "LD_PRELOAD";
     if std::env::var_os(PRELOAD).is_some() && SingleThread::prove().is_err() {
-        let mut words = std::env::args_os();
-        let mut again = std::process::Command::new("/proc/self/exe");
-        again.arg0(words.next().unwrap_or_default()).args(words);
-        let _told_at_the_fork = again.env_remove(PRELOAD).exec();
+        let mut args = std::env::args_os();
+        let mut command = std::process::Command::new("/proc/self/exe");
+        command.arg0(args.next().unwrap_or_default()).args(args);
+        // If the exec fails, `detach` reports the extra threads.
+        let _ = command.env_remove(PRELOAD).exec();
     }
 }
 
-/// First stage: forks away from whoever called, enters namespaces of its own, and comes out as the supervisor. The caller's
-/// process ends with 0 when the supervisor is ready, or with 1 after saying why not.
+/// First stage of startup: forks, enters new namespaces and returns in the child. The parent exits
+/// with status 0 once the supervisor is ready, or returns the startup error.
 pub fn detach(args: &Arguments) -> Result<DetachedProcess, String> {
     let proof = SingleThread::prove().map_err(|e| e.to_string())?;
     if let (Some(fd), Some(_)) = (args.ready, args.user) {
         // Second stage of a normal user's supervisor.
-        let ready = inherit(fd)?;
+        let ready = inherit_ready_pipe(fd)?;
         let launcher = io::stdin().as_fd().try_clone_to_owned();
         return Ok(DetachedProcess {
             proof,
@@ -111,43 +113,44 @@ pub fn detach(args: &Arguments) -> Result<DetachedProcess, String> {
             launcher: Some(launcher.map_err(|e| format!("inherit the launcher: {e}"))?),
         });
     }
-    let (mut from, to) = io::pipe().map_err(|e| e.to_string())?;
+    let (mut reader, writer) = io::pipe().map_err(|e| e.to_string())?;
     match process::fork(proof, 0, None).map_err(|e| format!("fork: {e}"))? {
         Fork::Parent(child) => {
-            drop(to);
-            let mut said = String::new();
-            let _ = from.read_to_string(&mut said);
-            if said == "ok" {
+            drop(writer);
+            let mut message = String::new();
+            let _ = reader.read_to_string(&mut message);
+            if message == "ok" {
                 process::exit(0);
             }
-            if said.is_empty() {
-                // Its pipe closes a moment before it is over. It may also live on, as the heir of what has died.
+            if message.is_empty() {
+                // The pipe closes shortly before the child exits. The child may also keep running,
+                // as the subreaper of the process that died.
                 let ended = (0..20).find_map(|_| {
                     std::thread::sleep(std::time::Duration::from_millis(10));
                     process::reap(Some(child), false).ok().flatten()
                 });
                 let how = hints::how_it_died(ended.map(|ended| ended.status));
-                said = format!("the supervisor died during startup{how}");
+                message = format!("the supervisor died during startup{how}");
             }
-            Err(said)
+            Err(message)
         }
         Fork::Child => {
-            drop(from);
-            let to = File::from(OwnedFd::from(to));
-            match leave(proof, args, &to) {
+            drop(reader);
+            let writer = File::from(OwnedFd::from(writer));
+            match detach_from_caller(proof, args, &writer) {
                 Ok(no_namespaces) => Ok(DetachedProcess {
                     proof,
-                    ready: ReadyPipe(to),
+                    ready: ReadyPipe(writer),
                     no_namespaces,
                     launcher: None,
                 }),
-                Err(why) => ReadyPipe(to).fail(&why),
+                Err(why) => ReadyPipe(writer).fail(&why),
             }
         }
     }
 }
 
-fn inherit(fd: RawFd) -> Result<File, String> {
+fn inherit_ready_pipe(fd: RawFd) -> Result<File, String> {
     let mut path = PathBuf::from("/proc/self/fd");
     path.push(fd.to_string());
     let ready = File::options()
@@ -160,58 +163,68 @@ fn inherit(fd: RawFd) -> Result<File, String> {
     Ok(ready)
 }
 
-/// Leaves the caller's session, descriptors and mount namespace; says why, if it has to stay in that.
-fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<String>, String> {
+/// Detaches from the caller's session, descriptors and mount namespace. Returns `Some` with the
+/// reason if namespaces are unavailable.
+fn detach_from_caller(
+    proof: SingleThread,
+    args: &Arguments,
+    ready: &File,
+) -> Result<Option<String>, String> {
     rustix::process::setsid().map_err(|e| format!("start a session: {e}"))?;
-    close_others(ready).map_err(|e| format!("close inherited descriptors: {e}"))?;
+    close_other_fds(ready).map_err(|e| format!("close inherited descriptors: {e}"))?;
     std::env::set_current_dir("/").map_err(|e| e.to_string())?;
     crate::oom_score::become_killable();
     let (uid, gid) = slots::own_ids();
-    // Root of a container with users of its own may make a mount namespace too, but has no ids for the slots.
-    let has_all = rights::is_full_root();
-    if has_all && let Err(e) = namespaces::users(proof, |_| Ok(())) {
-        super::orphan_reaper::appoint(proof)?;
+    // Root in a user-namespaced container can also create a mount namespace, but lacks the ID ranges for slots.
+    let is_full_root = rights::is_full_root();
+    if is_full_root && let Err(e) = namespaces::users(proof, |_| Ok(())) {
+        super::orphan_reaper::fork_subreaper(proof)?;
         return Ok(Some(hints::no_user_namespace(&e)));
     }
-    let users = if has_all { 0 } else { libc::CLONE_NEWUSER };
+    let users = if is_full_root { 0 } else { libc::CLONE_NEWUSER };
     let no_key = || rights::takes_login_key(proof, &args.dir).then(|| hints::NO_KEY.to_owned());
     if let Some(why) = rights::refused_mounts(proof, users | libc::CLONE_NEWNS).or_else(no_key) {
-        super::orphan_reaper::appoint(proof)?;
+        super::orphan_reaper::fork_subreaper(proof)?;
         return Ok(Some(why));
     }
-    if has_all && process::unshare(proof, libc::CLONE_NEWNS).is_ok() {
+    if is_full_root && process::unshare(proof, libc::CLONE_NEWNS).is_ok() {
         return Ok(None);
     }
-    super::orphan_reaper::appoint(proof)?;
+    super::orphan_reaper::fork_subreaper(proof)?;
     enter_as_user(proof, args, ready, (uid, gid)).map(Some)
 }
 
-/// Goes on as root of a user namespace, in the second stage; says why, if it can have none.
+/// Re-executes into the second stage as root of a new user namespace. Returns `Ok` only if no user
+/// namespace is available, with the reason.
 fn enter_as_user(
     proof: SingleThread,
     args: &Arguments,
     ready: &File,
     (uid, gid): (u32, u32),
 ) -> Result<String, String> {
-    // Root without its capabilities may make a namespace, and then be nobody in it. There is no way back.
-    let own = |pid: u32| slots::map_one(&pid.to_string(), (0, uid), (0, gid));
+    // Root without capabilities may be able to create a namespace but not map itself in it. Test
+    // that first, because entering is irreversible.
+    let map_ids = |pid: u32| slots::map_one(&pid.to_string(), (0, uid), (0, gid));
     if uid == 0
-        && let Err(e) = namespaces::users(proof, own)
+        && let Err(e) = namespaces::users(proof, map_ids)
     {
         return Ok(hints::no_user_namespace(&e));
     }
-    let (mut outside, socket) = launcher::start().map_err(|e| format!("start a launcher: {e}"))?;
+    let (mut launcher_child, socket) =
+        launcher::start().map_err(|e| format!("start a launcher: {e}"))?;
     let mapper = Mapper::start(proof, (uid, gid));
     let entered = process::unshare(proof, libc::CLONE_NEWUSER | libc::CLONE_NEWNS);
     let mapped = mapper.is_some_and(|mapper| mapper.finish(entered.is_ok()));
     if let Err(e) = entered {
-        let _not_needed = outside.kill().and_then(|()| outside.wait());
+        // Without a user namespace, no launcher is needed.
+        let _ = launcher_child.kill().and_then(|()| launcher_child.wait());
         return Ok(hints::no_user_namespace(&e));
     }
     if !mapped {
         slots::map_own(0, uid, 0, gid).map_err(|e| format!("map the current user: {e}"))?;
     }
-    // Anew, so that the kernel ties this program's memory to the new namespace: its owner may then look into sandboxes.
+    // Re-execute so that the kernel associates this process's memory with the new namespace. The
+    // namespace's owner can then inspect sandboxes.
     let fd = ready.as_raw_fd();
     rustix::io::fcntl_setfd(ready, rustix::io::FdFlags::empty()).map_err(|e| e.to_string())?;
     let error = std::process::Command::new("/proc/self/exe")
@@ -224,7 +237,7 @@ fn enter_as_user(
     Err(format!("re-execute inside the user namespace: {error}"))
 }
 
-fn close_others(keep: &File) -> io::Result<()> {
+fn close_other_fds(keep: &File) -> io::Result<()> {
     let keep = keep.as_raw_fd().unsigned_abs();
     if keep > 3 {
         stdio::close_range(3, keep - 1)?;
@@ -232,27 +245,27 @@ fn close_others(keep: &File) -> io::Result<()> {
     stdio::close_range(keep + 1, u32::MAX)
 }
 
-/// What a supervisor holds of its directory.
+/// The supervisor's locked directory and listening socket.
 #[derive(Debug)]
 pub struct SupervisorDir {
     /// The directory.
     pub dir: PathBuf,
     /// Where daemons connect.
     pub listener: UnixListener,
-    /// When to look whether it is still there.
-    pub due: Option<std::time::Instant>,
-    /// The same directory, wherever it is by now.
+    /// When to next check that the directory still exists.
+    pub next_check: Option<std::time::Instant>,
+    /// An open handle that stays valid if the directory is moved.
     handle: File,
-    /// Held for life: says that the directory is taken.
+    /// Held for the supervisor's lifetime to mark the directory as in use.
     _lock: File,
 }
 
 impl SupervisorDir {
-    /// Whether the directory is no more.
+    /// Whether the directory has been deleted.
     pub fn is_removed(&self) -> bool {
-        let place = fs::read_link(format!("/proc/self/fd/{}", self.handle.as_raw_fd()));
-        place.is_ok_and(|place| {
-            place
+        let target = fs::read_link(format!("/proc/self/fd/{}", self.handle.as_raw_fd()));
+        target.is_ok_and(|target| {
+            target
                 .as_os_str()
                 .as_encoded_bytes()
                 .ends_with(b" (deleted)")
@@ -260,11 +273,9 @@ impl SupervisorDir {
     }
 }
 
-/// Takes the directory, waiting for a supervisor that is just dying. `None` when a living one has it.
-///
-/// # Errors
-/// What failed.
-pub fn settle(args: &Arguments) -> Result<Option<SupervisorDir>, String> {
+/// Creates and locks the directory and binds the socket, waiting for an exiting supervisor if
+/// needed. Returns `None` if a running supervisor owns the directory.
+pub fn acquire_dir(args: &Arguments) -> Result<Option<SupervisorDir>, String> {
     let err = |what: &str, e: io::Error| format!("{what} {}: {e}", args.dir.display());
     point!("sup.home.before_make")
         .and_then(|()| {
@@ -282,7 +293,7 @@ pub fn settle(args: &Arguments) -> Result<Option<SupervisorDir>, String> {
         .mode(0o600)
         .open(dir.join(holder::LOCK))
         .map_err(|e| err("open the lock in", e))?;
-    if !take(&lock, &dir) {
+    if !acquire_lock(&lock, &dir) {
         return Ok(None);
     }
     if let Some(why) = holder::elsewhere(&lock, &dir) {
@@ -293,7 +304,7 @@ pub fn settle(args: &Arguments) -> Result<Option<SupervisorDir>, String> {
         .map_err(|e| err("lock", e))?;
     let socket = dir.join("supervisor.sock");
     let _ = fs::remove_file(&socket);
-    // A socket's path must be short; through a descriptor it always is.
+    // Unix socket paths have a short length limit, so go through the directory's descriptor.
     let handle = File::open(&dir).map_err(|e| err("open", e))?;
     let short = format!("/proc/self/fd/{}/supervisor.sock", handle.as_raw_fd());
     let listener = UnixListener::bind(short).map_err(|e| err("listen in", e))?;
@@ -305,14 +316,15 @@ pub fn settle(args: &Arguments) -> Result<Option<SupervisorDir>, String> {
     Ok(Some(SupervisorDir {
         dir,
         listener,
-        due: None,
+        next_check: None,
         handle,
         _lock: lock,
     }))
 }
 
-/// The lock belongs to a process, not to a descriptor, so no child keeps it. A holder that answers is alive.
-fn take(lock: &File, dir: &Path) -> bool {
+/// Acquires the directory lock, giving up if its holder accepts connections. An `fcntl` lock
+/// belongs to the process, so children do not inherit it.
+fn acquire_lock(lock: &File, dir: &Path) -> bool {
     use rustix::fs::{FlockOperation, fcntl_lock};
     for _ in 0..500 {
         if fcntl_lock(lock, FlockOperation::NonBlockingLockExclusive).is_ok() {
@@ -326,19 +338,16 @@ fn take(lock: &File, dir: &Path) -> bool {
     false
 }
 
-/// Own settings that last: signals, limits, standard streams, keyring, and with a mount namespace of its own (`apart`) mounts that do
-/// not reach the host.
-///
-/// # Errors
-/// What failed.
-pub fn compose(dir: &Path, apart: bool) -> Result<(), String> {
+/// Sets up the supervisor's signals, limits and standard streams. With `has_namespaces`, also
+/// creates a session keyring and stops mounts from propagating to the host.
+pub fn configure_process(dir: &Path, has_namespaces: bool) -> Result<(), String> {
     for signal in [libc::SIGPIPE, libc::SIGINT, libc::SIGHUP] {
         process::ignore(signal);
     }
-    child::keep_umask(creds::umask(0o077));
-    // Neither is needed to go on: fewer descriptors mean fewer runs, and sandboxes may not use keyrings anyway.
+    child::save_umask(creds::umask(0o077));
+    // Neither failure is fatal: fewer descriptors only mean fewer runs, and sandboxes cannot use keyrings anyway.
     let _ = creds::raise_open_files();
-    if apart {
+    if has_namespaces {
         let _ = process::new_session_keyring();
         let slave = libc::MS_REC | libc::MS_SLAVE;
         mounts::mount("none", Path::new("/"), "none", slave, "")
@@ -356,14 +365,15 @@ pub fn compose(dir: &Path, apart: bool) -> Result<(), String> {
         .open(dir.join("supervisor.log"))
         .map_err(|e| format!("open the supervisor's log: {e}"))?;
     for (number, file) in [(0, &null), (1, &null), (2, &log)] {
-        stdio::place(file.as_fd(), number)
+        stdio::dup_to(file.as_fd(), number)
             .map_err(|e| format!("redirect a standard stream: {e}"))?;
     }
     Ok(())
 }
 
-/// A short name for a directory, the same each time: names its cgroups. One that was made anew in its place has another, as the supervisor
-/// of the old one may still be there. The number goes by the place alone.
+/// Derives a stable cgroup name and an ID range seed from a directory. The name also depends on the
+/// inode, because the supervisor of a deleted directory at the same path may still be running. The
+/// seed depends only on the path.
 pub fn instance(dir: &Path) -> (String, u32) {
     use std::os::unix::ffi::OsStrExt;
     use std::os::unix::fs::MetadataExt;

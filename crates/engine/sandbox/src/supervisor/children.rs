@@ -7,43 +7,47 @@ use prism_sys::process;
 
 use super::state::Supervisor;
 
-/// With this many children or fewer, any is asked for.
-const FEW: usize = 256;
+/// With at most this many children, waiting for any child is cheap enough.
+const WAIT_ANY_MAX: usize = 256;
 
-/// How soon all are looked at when a child has ended among many: an idle sandbox's first process may have been killed by somebody.
-const ALL_AGAIN: Duration = Duration::from_millis(100);
+/// Delay before a full scan after one of many children exits. The scan finds unexpected exits, such
+/// as a killed init process of an idle sandbox.
+const FULL_SCAN_DELAY: Duration = Duration::from_millis(100);
 
-/// A record of the signal descriptor, and where in it the child's number is (`signalfd_siginfo`, `ssi_pid`).
-const RECORD: usize = 128;
-const CHILD: std::ops::Range<usize> = 12..16;
+/// Size of a `signalfd_siginfo`, in bytes. [`SIGINFO_PID`] is the position of its `ssi_pid` field.
+const SIGINFO_BYTES: usize = 128;
+const SIGINFO_PID: std::ops::Range<usize> = 12..16;
 
 impl Supervisor {
-    /// Takes every child that has ended.
+    /// Reaps exited children.
     pub(super) fn reap(&mut self) {
-        let told = self.read_signals();
-        // What children told before they ended comes first.
-        if !self.starting.is_empty() || !self.in_lanes.is_empty() {
-            self.hear_children();
+        let signalled = self.read_signals();
+        // First process the status updates that children posted before exiting.
+        if !self.starting.is_empty() || !self.job_slot_users.is_empty() {
+            self.process_child_updates();
         }
-        if self.by_pid.len() + self.helpers.len() <= FEW {
+        if self.by_pid.len() + self.helpers.len() <= WAIT_ANY_MAX {
             self.reap_any();
         } else {
-            let may_end: Vec<u32> = told.into_iter().chain(self.busy.iter().copied()).collect();
-            for pid in may_end {
+            let candidates: Vec<u32> = signalled
+                .into_iter()
+                .chain(self.may_exit_soon.iter().copied())
+                .collect();
+            for pid in candidates {
                 if let Ok(Some(ended)) = process::reap(Some(pid), false) {
-                    self.busy.remove(&pid);
+                    self.may_exit_soon.remove(&pid);
                     self.on_exit(ended);
                 }
             }
-            let soon = Instant::now() + ALL_AGAIN;
-            self.reap_all_at.get_or_insert(soon);
+            let scan_at = Instant::now() + FULL_SCAN_DELAY;
+            self.reap_all_at.get_or_insert(scan_at);
         }
         if self.helpers.is_empty() {
-            self.stray.clear();
+            self.unclaimed_exits.clear();
         }
     }
 
-    /// Looks at all children, if that is due.
+    /// Runs a full scan for exited children, if one is due.
     pub(super) fn reap_all(&mut self, now: Instant) {
         if self.reap_all_at.is_some_and(|at| at <= now) {
             self.reap_all_at = None;
@@ -53,28 +57,28 @@ impl Supervisor {
 
     fn reap_any(&mut self) {
         while let Ok(Some(ended)) = process::reap(None, false) {
-            self.busy.remove(&ended.pid);
+            self.may_exit_soon.remove(&ended.pid);
             self.on_exit(ended);
         }
     }
 
-    /// The children that signals tell of: at least one if any has ended, but not all, as signals are joined.
-    /// SIGTERM is how a machine that shuts down, or a logout, ends all work.
+    /// Drains the signalfd and returns the PIDs that it reports. Signals coalesce, so these may be
+    /// only some of the exited children. SIGTERM, sent on host shutdown or logout, stops all runs.
     fn read_signals(&mut self) -> Vec<u32> {
-        let mut told = Vec::new();
-        let mut records = [0; RECORD * 8];
+        let mut signalled = Vec::new();
+        let mut records = [0; SIGINFO_BYTES * 8];
         while let Ok(n) = rustix::io::read(&self.signals, &mut records) {
-            for record in records[..n].chunks_exact(RECORD) {
+            for record in records[..n].chunks_exact(SIGINFO_BYTES) {
                 if record.starts_with(&libc::SIGTERM.to_ne_bytes()) {
                     self.shut_down();
-                } else if let Some(Ok(pid)) = record.get(CHILD).map(<[u8; 4]>::try_from) {
-                    told.push(u32::from_ne_bytes(pid));
+                } else if let Some(Ok(pid)) = record.get(SIGINFO_PID).map(<[u8; 4]>::try_from) {
+                    signalled.push(u32::from_ne_bytes(pid));
                 }
             }
             if n < records.len() {
                 break;
             }
         }
-        told
+        signalled
     }
 }

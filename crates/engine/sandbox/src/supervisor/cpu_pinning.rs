@@ -20,333 +20,346 @@ use super::state::Supervisor;
 use crate::cgroup::Driver;
 use crate::wire::Reply;
 
-/// When a run is first looked at, after a program begins in it.
-const FIRST: Duration = Duration::from_millis(50);
+/// Delay between a program's start and the first CPU sample of its run.
+const FIRST_SAMPLE_DELAY: Duration = Duration::from_millis(50);
 
-/// Between two looks at a run that is held, and the longest between two at one that is not.
-const HELD: Duration = Duration::from_millis(500);
-const LATER: Duration = Duration::from_secs(2);
+/// Sampling interval for pinned runs. Unpinned runs back off to [`UNPINNED_INTERVAL_MAX`].
+const PINNED_INTERVAL: Duration = Duration::from_millis(500);
+const UNPINNED_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
-/// A task with processors of its own is kept on them once it computes for one in this many parts of the time.
-const BUSY: u32 = 5;
+/// A task with dedicated CPUs is confined to them once its CPU time exceeds the elapsed time divided by this.
+const BUSY_DIVISOR: u32 = 5;
 
-/// Looking takes at most one in this many parts of a processor's time, and so many looks are one round: with thousands of runs
-/// in which programs do nothing, each is looked at more seldom.
-const SHARE: u32 = 100;
-const ROUND: usize = 64;
+/// Sampling uses at most 1/N of a CPU, in rounds of [`SAMPLES_PER_ROUND`] samples. With thousands of idle runs,
+/// each is therefore sampled less often.
+const OVERHEAD_DIVISOR: u32 = 100;
+const SAMPLES_PER_ROUND: usize = 64;
 
-/// What is known of a run's turns on the processors.
+/// A run's CPU sampling and pinning state.
 #[derive(Debug, Default)]
 pub struct CpuContention {
-    /// When to look next; never while no program runs in it.
-    next: Option<Instant>,
-    wait: Duration,
-    /// The processor time that it had taken when it was looked at last.
-    last: Option<(Duration, Instant)>,
-    /// Where it is held, as places.
-    held: Option<Vec<usize>>,
-    /// Whether it began there, and so stays.
-    is_own: bool,
-    /// Whether it was seen to crowd since it has them. Then its group keeps it there, whatever its programs choose.
+    /// When to take the next sample. `None` while no program is running.
+    next_sample: Option<Instant>,
+    interval: Duration,
+    /// The run's total CPU time at the last sample, and when that was.
+    last_sample: Option<(Duration, Instant)>,
+    /// The reserved CPUs, as indexes into [`CpuReservations`].
+    reserved: Option<Vec<usize>>,
+    /// Whether the CPUs were reserved at launch. The run then keeps them until it finishes.
+    is_dedicated: bool,
+    /// Whether the run was seen saturating its reserved CPUs. Its cpuset then confines it to them,
+    /// whatever affinity its programs set.
     is_confined: bool,
-    /// For how long a task was seen to use its limit up, with threads for more.
-    pub held_back: Duration,
+    /// Total time for which the task saturated its limit while it had threads to use more.
+    pub throttled_time: Duration,
 }
 
-/// What the supervisor keeps for all.
+/// The supervisor's pinning state for all runs.
 #[derive(Debug, Default)]
 pub struct CpuPinning {
-    places: CpuReservations,
+    reservations: CpuReservations,
     due: BinaryHeap<Reverse<(Instant, usize)>>,
-    /// When the next round of looks may begin.
-    rested: Option<Instant>,
-    /// Children that move processes, and the groups they do it for.
-    movers: HashMap<u32, String>,
-    /// What we keep to ourselves, if not to all.
-    kept_to: Option<Vec<usize>>,
+    /// The earliest start of the next sampling round.
+    paused_until: Option<Instant>,
+    /// The helper processes that are pinning a cgroup: PID to cgroup name.
+    pin_helpers: HashMap<u32, String>,
+    /// The CPUs to which Prism's own processes are restricted, if any.
+    own_affinity: Option<Vec<usize>>,
 }
 
 impl CpuPinning {
-    /// With the processors that this process may use.
+    /// Manages the CPUs in this process's affinity mask.
     pub fn new() -> Self {
-        processors::programs_may_use_mine();
+        processors::save_default_affinity();
         Self {
-            places: CpuReservations::shared(processors::mine()),
+            reservations: CpuReservations::shared(processors::current_affinity()),
             ..Self::default()
         }
     }
 
-    /// When there is something to look at.
+    /// When the next sample is due.
     pub fn due(&self) -> Option<Instant> {
         let first = self.due.peek().map(|Reverse((at, _))| *at);
-        first.map(|at| self.rested.map_or(at, |rested| at.max(rested)))
+        first.map(|at| {
+            self.paused_until
+                .map_or(at, |paused_until| at.max(paused_until))
+        })
     }
 }
 
-/// What a run was found to do.
+/// A run's CPU usage relative to its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CpuBehavior {
-    /// It computes for three quarters of its limit or more.
-    Crowds,
-    /// For less than two fifths.
-    Rests,
-    Neither,
+    /// At least 75% of the limit.
+    Saturated,
+    /// Less than 40% of the limit.
+    Light,
+    Moderate,
 }
 
-fn judge(used: Duration, elapsed: Duration, milli: u64) -> CpuBehavior {
-    // In parts of the limit, hundredfold.
+fn classify(used: Duration, elapsed: Duration, milli: u64) -> CpuBehavior {
+    // Scaled so that the ratio of the two is a percentage of the limit.
     let share = used.as_micros() * 100_000;
-    let most = elapsed.as_micros() * u128::from(milli);
-    if share >= 75 * most {
-        CpuBehavior::Crowds
-    } else if share < 40 * most {
-        CpuBehavior::Rests
+    let allowance = elapsed.as_micros() * u128::from(milli);
+    if share >= 75 * allowance {
+        CpuBehavior::Saturated
+    } else if share < 40 * allowance {
+        CpuBehavior::Light
     } else {
-        CpuBehavior::Neither
+        CpuBehavior::Moderate
     }
 }
 
-/// How much of the time since the last look counts as such.
-fn held_back(pid: u32, used: Duration, elapsed: Duration, milli: u64) -> Duration {
-    let wants_more = judge(used, elapsed, milli) == CpuBehavior::Crowds
+/// Returns `elapsed` if the run saturated its limit and has more runnable threads than CPUs. Otherwise returns zero.
+fn throttled_time(pid: u32, used: Duration, elapsed: Duration, milli: u64) -> Duration {
+    let wants_more = classify(used, elapsed, milli) == CpuBehavior::Saturated
         && crate::procfs::runnable(pid) * 1_000 > milli;
     if wants_more { elapsed } else { Duration::ZERO }
 }
 
 impl Supervisor {
-    /// Sets processors aside for a task that is about to begin, if it asked for whole ones and there are so many.
-    pub(super) fn give_processors(&mut self, index: usize, cpu: MilliCpu) -> CpuContention {
+    /// Reserves CPUs for a task that is about to start, if it requests whole CPUs and enough are free.
+    pub(super) fn reserve_cpus(&mut self, index: usize, cpu: MilliCpu) -> CpuContention {
         let milli = u64::from(cpu.0);
         let is_whole = milli > 0 && milli.is_multiple_of(1_000);
-        let places = &mut self.neighbours.places;
-        let held = is_whole.then(|| places.take(milli)).flatten();
-        if let Some(held) = &held {
-            self.table[index].give_processors(&places.cpus(held));
+        let reservations = &mut self.pinning.reservations;
+        let reserved = is_whole.then(|| reservations.take(milli)).flatten();
+        if let Some(reserved) = &reserved {
+            self.table[index].set_reserved_cpus(&reservations.cpus(reserved));
         }
         CpuContention {
-            is_own: held.is_some(),
-            held,
+            is_dedicated: reserved.is_some(),
+            reserved,
             ..CpuContention::default()
         }
     }
 
-    /// Takes back those of a task that did not begin.
-    pub(super) fn take_processors_back(&mut self, unused: CpuContention, cpu: MilliCpu) {
-        let held = unused.held.unwrap_or_default();
-        self.neighbours.places.give_back(&held, u64::from(cpu.0));
+    /// Releases the CPUs of a task that failed to start.
+    pub(super) fn release_unused_cpus(&mut self, unused: CpuContention, cpu: MilliCpu) {
+        let reserved = unused.reserved.unwrap_or_default();
+        self.pinning
+            .reservations
+            .release(&reserved, u64::from(cpu.0));
     }
 
-    /// See [`CpuReservations::settle`].
-    pub(super) fn settle_places(&mut self) {
-        self.neighbours.places.settle();
+    /// See [`CpuReservations::publish_freed`].
+    pub(super) fn publish_freed_cpus(&mut self) {
+        self.pinning.reservations.publish_freed();
     }
 
-    /// A program begins in a run (or in its sandbox): looks at it soon, if it has a limit.
-    pub(super) fn watch_turns(&mut self, index: usize) {
+    /// Schedules a CPU sample for a run in which a program has started, if it has a CPU limit.
+    pub(super) fn schedule_cpu_sample(&mut self, index: usize) {
         let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
             return;
         };
         let milli = u64::from(run.limits.cpu.0);
-        let can_hold = self.driver.as_deref().is_some_and(Driver::can_hold);
-        let can = can_hold && milli > 0 && self.neighbours.places.leaves_any(milli);
-        if can && run.crowding.next.is_none() && run.slot.is_some() {
-            let at = Instant::now() + FIRST;
-            run.crowding.next = Some(at);
-            run.crowding.wait = FIRST;
-            run.crowding.last = None;
-            self.neighbours.due.push(Reverse((at, index)));
+        let can_pin = self.driver.as_deref().is_some_and(Driver::can_pin);
+        let eligible = can_pin && milli > 0 && self.pinning.reservations.leaves_spare_cpu(milli);
+        if eligible && run.pinning.next_sample.is_none() && run.slot.is_some() {
+            let at = Instant::now() + FIRST_SAMPLE_DELAY;
+            run.pinning.next_sample = Some(at);
+            run.pinning.interval = FIRST_SAMPLE_DELAY;
+            run.pinning.last_sample = None;
+            self.pinning.due.push(Reverse((at, index)));
         }
     }
 
-    /// Looks at those that are due.
-    pub(super) fn look_at_turns(&mut self, now: Instant) {
-        if self.neighbours.due().is_none_or(|at| at > now) {
+    /// Samples the runs that are due.
+    pub(super) fn sample_due_cpus(&mut self, now: Instant) {
+        if self.pinning.due().is_none_or(|at| at > now) {
             return;
         }
-        let mut looks = 0;
-        while let Some(Reverse((at, index))) = self.neighbours.due.pop() {
-            if at > now || looks == ROUND {
-                self.neighbours.due.push(Reverse((at, index)));
+        let mut samples = 0;
+        while let Some(Reverse((at, index))) = self.pinning.due.pop() {
+            if at > now || samples == SAMPLES_PER_ROUND {
+                self.pinning.due.push(Reverse((at, index)));
                 break;
             }
-            let this = self.run(index).filter(|run| run.crowding.next == Some(at));
-            if this.is_some() {
-                self.look_at_turns_of(index, now);
-                looks += 1;
+            let due_run = self
+                .run(index)
+                .filter(|run| run.pinning.next_sample == Some(at));
+            if due_run.is_some() {
+                self.sample_cpu(index, now);
+                samples += 1;
             }
         }
-        self.neighbours.rested = (looks > 0).then(|| now + now.elapsed() * SHARE);
+        self.pinning.paused_until = (samples > 0).then(|| now + now.elapsed() * OVERHEAD_DIVISOR);
     }
 
-    fn look_at_turns_of(&mut self, index: usize, now: Instant) {
+    fn sample_cpu(&mut self, index: usize, now: Instant) {
         let (Some(run), Some(driver)) = (self.runs[index].as_mut(), self.driver.as_deref()) else {
             return;
         };
-        let crowding = &mut run.crowding;
-        crowding.next = None;
+        let state = &mut run.pinning;
+        state.next_sample = None;
         let group = run.slot.as_ref().and_then(|slot| slot.group.as_ref());
         let Some(name) = group.map(|group| group.name.clone()) else {
             return;
         };
         let milli = u64::from(run.limits.cpu.0);
-        let Some(used) = driver.used(&name) else {
+        let Some(used) = driver.cpu_time(&name) else {
             return;
         };
-        let last = crowding.last.replace((used, now));
-        if let Some((before, at)) = last.filter(|_| run.kind != RunKind::Sandbox) {
-            crowding.held_back += held_back(run.pid, used.saturating_sub(before), now - at, milli);
+        let last_sample = state.last_sample.replace((used, now));
+        if let Some((before, at)) = last_sample.filter(|_| run.kind != RunKind::Sandbox) {
+            state.throttled_time +=
+                throttled_time(run.pid, used.saturating_sub(before), now - at, milli);
         }
-        let idle = run.kind == RunKind::Sandbox && run.inner.is_empty();
-        let verdict = match last {
-            _ if idle => CpuBehavior::Rests,
-            // Its programs may have bound themselves to another task's processors, and get only a part of those.
+        let idle = run.kind == RunKind::Sandbox && run.execs.is_empty();
+        let verdict = match last_sample {
+            _ if idle => CpuBehavior::Light,
+            // Its programs may have pinned themselves to another task's CPUs, where they get only part of the time.
             Some((before, at))
-                if crowding.is_own && used.saturating_sub(before) * BUSY > now - at =>
+                if state.is_dedicated && used.saturating_sub(before) * BUSY_DIVISOR > now - at =>
             {
-                CpuBehavior::Crowds
+                CpuBehavior::Saturated
             }
-            Some((before, at)) => judge(used.saturating_sub(before), now - at, milli),
-            None => CpuBehavior::Neither,
+            Some((before, at)) => classify(used.saturating_sub(before), now - at, milli),
+            None => CpuBehavior::Moderate,
         };
         match verdict {
-            CpuBehavior::Crowds if !crowding.is_confined => {
-                let places = &mut self.neighbours.places;
-                crowding.held = crowding.held.take().or_else(|| places.take(milli));
-                crowding.is_confined = crowding.held.is_some();
-                self.keep_to_the_rest();
+            CpuBehavior::Saturated if !state.is_confined => {
+                let reservations = &mut self.pinning.reservations;
+                state.reserved = state.reserved.take().or_else(|| reservations.take(milli));
+                state.is_confined = state.reserved.is_some();
+                self.update_own_affinity();
             }
-            CpuBehavior::Rests if !crowding.is_own => self.let_go(index),
-            CpuBehavior::Crowds | CpuBehavior::Rests | CpuBehavior::Neither => {}
+            CpuBehavior::Light if !state.is_dedicated => self.unpin(index),
+            CpuBehavior::Saturated | CpuBehavior::Light | CpuBehavior::Moderate => {}
         }
         let Some(run) = self.runs[index].as_mut().filter(|_| !idle) else {
             return;
         };
-        run.crowding.wait = match run.crowding.is_confined {
-            true => HELD,
-            false if last.is_none() => FIRST,
-            false => (run.crowding.wait * 2).min(LATER),
+        run.pinning.interval = match run.pinning.is_confined {
+            true => PINNED_INTERVAL,
+            false if last_sample.is_none() => FIRST_SAMPLE_DELAY,
+            false => (run.pinning.interval * 2).min(UNPINNED_INTERVAL_MAX),
         };
-        let at = now + run.crowding.wait;
-        run.crowding.next = Some(at);
-        self.neighbours.due.push(Reverse((at, index)));
-        if let Some(held) = run
-            .crowding
-            .held
+        let at = now + run.pinning.interval;
+        run.pinning.next_sample = Some(at);
+        self.pinning.due.push(Reverse((at, index)));
+        if let Some(reserved) = run
+            .pinning
+            .reserved
             .as_ref()
-            .filter(|_| run.crowding.is_confined)
+            .filter(|_| run.pinning.is_confined)
         {
-            let cpus = self.neighbours.places.cpus(held);
-            self.hold(name, &cpus);
+            let cpus = self.pinning.reservations.cpus(reserved);
+            self.pin_in_helper(name, &cpus);
         }
     }
 
-    /// Moves a group's processes, by a child: the kernel has whoever does it wait.
-    fn hold(&mut self, name: String, cpus: &[usize]) {
+    /// Pins a cgroup's processes from a helper process, because the kernel blocks the caller.
+    fn pin_in_helper(&mut self, name: String, cpus: &[usize]) {
         let Some(driver) = self.driver.as_deref() else {
             return;
         };
-        if self.neighbours.movers.values().any(|other| *other == name)
-            || driver.is_held(&name, cpus)
+        if self
+            .pinning
+            .pin_helpers
+            .values()
+            .any(|other| *other == name)
+            || driver.is_pinned(&name, cpus)
         {
             return;
         }
         match process::fork(self.proof, 0, None) {
             Ok(Fork::Child) => {
                 process::die_with_parent();
-                let held = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-                    driver.hold(&name, cpus)
+                let pinned = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+                    driver.pin(&name, cpus)
                 }));
-                process::exit(i32::from(!matches!(held, Ok(Ok(())))))
+                process::exit(i32::from(!matches!(pinned, Ok(Ok(())))))
             }
             Ok(Fork::Parent(pid)) => {
-                self.busy.insert(pid);
-                self.neighbours.movers.insert(pid, name);
+                self.may_exit_soon.insert(pid);
+                self.pinning.pin_helpers.insert(pid, name);
             }
-            // No process to be had just now; the next look tries again.
+            // The fork failed. The next sample retries.
             Err(_) => {}
         }
     }
 
-    /// Whether a child that ended was one that moves processes.
-    pub(super) fn mover_ended(&mut self, pid: u32) -> bool {
-        let Some(name) = self.neighbours.movers.remove(&pid) else {
+    /// Handles the exit of a pinning helper. Returns false if `pid` was not one.
+    pub(super) fn on_pin_helper_exit(&mut self, pid: u32) -> bool {
+        let Some(name) = self.pinning.pin_helpers.remove(&pid) else {
             return false;
         };
-        let is_it = |run: &Run| {
+        let is_still_pinned = |run: &Run| {
             let group = run.slot.as_ref().and_then(|slot| slot.group.as_ref());
-            run.crowding.is_confined && group.is_some_and(|group| group.name == name)
+            run.pinning.is_confined && group.is_some_and(|group| group.name == name)
         };
-        if !self.runs.iter().flatten().any(is_it)
+        if !self.runs.iter().flatten().any(is_still_pinned)
             && let Some(driver) = self.driver.as_deref()
         {
-            driver.let_go(&name);
+            driver.unpin(&name);
         }
         true
     }
 
-    /// Lets a run be on any processor again.
-    pub(super) fn let_go(&mut self, index: usize) {
+    /// Unpins the active run at `index`.
+    pub(super) fn unpin(&mut self, index: usize) {
         if let Some(mut run) = self.runs[index].take() {
-            self.give_place_back(&mut run);
+            self.release_cpus(&mut run);
             self.runs[index] = Some(run);
         }
     }
 
-    /// The same for one that is over.
-    pub(super) fn give_place_back(&mut self, run: &mut Run) {
-        let Some(held) = run.crowding.held.take() else {
+    /// Unpins `run` and releases its CPUs.
+    pub(super) fn release_cpus(&mut self, run: &mut Run) {
+        let Some(reserved) = run.pinning.reserved.take() else {
             return;
         };
         let milli = u64::from(run.limits.cpu.0);
-        self.neighbours.places.give_back(&held, milli);
-        let was_confined = std::mem::take(&mut run.crowding.is_confined);
+        self.pinning.reservations.release(&reserved, milli);
+        let was_confined = std::mem::take(&mut run.pinning.is_confined);
         let group = run.slot.as_ref().and_then(|slot| slot.group.as_ref());
         if let (Some(driver), Some(group), true) = (self.driver.as_deref(), group, was_confined) {
-            driver.let_go(&group.name);
+            driver.unpin(&group.name);
         }
         // Short tasks come and go without moving Prism's own processes.
-        if self.is_narrow() || was_confined {
-            self.keep_to_the_rest();
+        if self.is_affinity_restricted() || was_confined {
+            self.update_own_affinity();
         }
     }
 
-    /// Has this process, the makers and the daemons keep to the processors that are left, if that changes. Programs are told apart
-    /// from them when they begin.
-    fn keep_to_the_rest(&mut self) {
-        let rest = self.neighbours.places.rest();
-        if rest == self.neighbours.kept_to {
+    /// Restricts this process, the spawners and the daemons to the unreserved CPUs, if those have
+    /// changed. Programs reset their affinity when they start.
+    fn update_own_affinity(&mut self) {
+        let unreserved = self.pinning.reservations.unreserved();
+        if unreserved == self.pinning.own_affinity {
             return;
         }
-        let all = &self.neighbours.places.all;
-        let to = rest.clone().unwrap_or_else(|| all.clone());
-        self.neighbours.kept_to = rest;
-        if self.is_narrow() {
-            // Whoever is made from now on knows it, and so do those that are on their way.
+        let all = &self.pinning.reservations.all;
+        let cpus = unreserved.clone().unwrap_or_else(|| all.clone());
+        self.pinning.own_affinity = unreserved;
+        if self.is_affinity_restricted() {
+            // Future children get this flag at launch. Set it for those that are already starting.
             self.table[..self.runs.len()]
                 .iter()
-                .for_each(Entry::born_narrow);
+                .for_each(Entry::mark_affinity_restricted);
         }
         for pid in self.spawner_pids().chain([std::process::id()]) {
-            // One that ends just now needs no place.
-            let _ = processors::keep_to(pid, &to);
+            // The process may have just exited.
+            let _ = processors::set_affinity(pid, &cpus);
         }
-        let told = Reply::KeepTo(to);
+        let reply = Reply::KeepTo(cpus);
         for n in 0..self.peers.len() {
             let peer = self.peers[n].as_mut().filter(|peer| peer.is_greeted());
-            if peer.is_some_and(|peer| peer.send(&told).is_err()) {
+            if peer.is_some_and(|peer| peer.send(&reply).is_err()) {
                 self.drop_peer(n);
             }
         }
     }
 
-    /// Whether the processes of Prism keep to some of the processors.
-    pub(super) fn is_narrow(&self) -> bool {
-        self.neighbours.kept_to.is_some()
+    /// Whether Prism's own processes are restricted to a subset of the CPUs.
+    pub(super) fn is_affinity_restricted(&self) -> bool {
+        self.pinning.own_affinity.is_some()
     }
 
-    /// What a daemon that has just come is told.
-    pub(super) fn to_keep_to(&self) -> Option<Reply> {
-        self.neighbours.kept_to.clone().map(Reply::KeepTo)
+    /// The affinity message for a newly connected daemon.
+    pub(super) fn affinity_reply(&self) -> Option<Reply> {
+        self.pinning.own_affinity.clone().map(Reply::KeepTo)
     }
 }
 
@@ -355,18 +368,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_takes_most_of_its_limit_crowds() {
-        let judge = |used, milli| {
+    fn usage_is_classified_by_share_of_the_limit() {
+        let classify = |used, milli| {
             let elapsed = Duration::from_millis(100);
-            judge(Duration::from_millis(used), elapsed, milli)
+            classify(Duration::from_millis(used), elapsed, milli)
         };
-        assert_eq!(judge(100, 1_000), CpuBehavior::Crowds);
-        assert_eq!(judge(75, 1_000), CpuBehavior::Crowds);
-        assert_eq!(judge(74, 1_000), CpuBehavior::Neither);
-        assert_eq!(judge(40, 1_000), CpuBehavior::Neither);
-        assert_eq!(judge(39, 1_000), CpuBehavior::Rests);
-        assert_eq!(judge(39, 500), CpuBehavior::Crowds);
-        assert_eq!(judge(100, 4_000), CpuBehavior::Rests);
-        assert_eq!(judge(0, 1), CpuBehavior::Rests);
+        assert_eq!(classify(100, 1_000), CpuBehavior::Saturated);
+        assert_eq!(classify(75, 1_000), CpuBehavior::Saturated);
+        assert_eq!(classify(74, 1_000), CpuBehavior::Moderate);
+        assert_eq!(classify(40, 1_000), CpuBehavior::Moderate);
+        assert_eq!(classify(39, 1_000), CpuBehavior::Light);
+        assert_eq!(classify(39, 500), CpuBehavior::Saturated);
+        assert_eq!(classify(100, 4_000), CpuBehavior::Light);
+        assert_eq!(classify(0, 1), CpuBehavior::Light);
     }
 }

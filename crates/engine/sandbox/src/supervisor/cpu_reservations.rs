@@ -4,31 +4,31 @@ use std::cmp::Reverse;
 
 use super::claims::CpuClaims;
 
-/// What is promised of each processor to runs that are held on it.
+/// The millicores of each CPU that are reserved for pinned runs.
 #[derive(Debug, Default)]
 pub struct CpuReservations {
-    /// The processors, in order.
+    /// The available CPU numbers, in ascending order.
     pub all: Vec<usize>,
-    taken: Vec<u64>,
-    /// What other supervisors of this machine are told of it.
+    reserved: Vec<u64>,
+    /// The reservations as published to other supervisors on this host.
     claims: Option<CpuClaims>,
-    /// Places of which they are told more than is promised now.
+    /// Indexes of CPUs whose published claim may exceed the current reservation.
     freed: Vec<usize>,
 }
 
 impl CpuReservations {
-    /// All of these, none of them promised.
+    /// Starts with no reservations on `cpus`.
     pub fn new(cpus: Vec<usize>) -> Self {
-        let taken = vec![0; cpus.len()];
+        let reserved = vec![0; cpus.len()];
         Self {
             all: cpus,
-            taken,
+            reserved,
             claims: None,
             freed: Vec::new(),
         }
     }
 
-    /// The same, of processors that other supervisors hold runs on too.
+    /// Like [`Self::new`], but coordinates with other supervisors that use the same CPUs.
     pub fn shared(cpus: Vec<usize>) -> Self {
         let claims = Some(CpuClaims::default());
         Self {
@@ -37,77 +37,82 @@ impl CpuReservations {
         }
     }
 
-    /// Tells the others how much of a processor is promised; false where they have it.
-    fn claim(&mut self, place: usize, milli: u64) -> bool {
-        let cpu = self.all[place];
+    /// Publishes a CPU's reservation. Returns false if other supervisors have claimed that capacity.
+    fn claim(&mut self, index: usize, milli: u64) -> bool {
+        let cpu = self.all[index];
         let claims = self.claims.as_mut();
         claims.is_none_or(|claims| claims.set(cpu, milli))
     }
 
-    /// How many processors a limit in thousandths needs, and what it takes of each.
-    fn need(milli: u64) -> (usize, u64) {
+    /// Splits a limit in millicores into a number of CPUs and the millicores on each.
+    fn split_limit(milli: u64) -> (usize, u64) {
         let cpus = milli.div_ceil(1_000).max(1);
         let share = milli.div_ceil(cpus);
         (usize::try_from(cpus).unwrap_or(usize::MAX), share)
     }
 
-    /// Whether there is any other processor for its neighbours.
-    pub fn leaves_any(&self, milli: u64) -> bool {
-        Self::need(milli).0 < self.all.len()
+    /// Whether a reservation of this size leaves at least one CPU for other runs.
+    pub fn leaves_spare_cpu(&self, milli: u64) -> bool {
+        Self::split_limit(milli).0 < self.all.len()
     }
 
-    /// Places for a limit where there is room for it: the least taken, of these the last, as the first processors are those that
-    /// most devices interrupt.
+    /// Reserves CPUs for a limit and returns their indexes, or `None` without capacity. Prefers the
+    /// least reserved CPUs, then the highest numbers, because most device interrupts go to the
+    /// first CPUs.
     pub fn take(&mut self, milli: u64) -> Option<Vec<usize>> {
-        let (cpus, share) = Self::need(milli);
-        if !self.leaves_any(milli) {
+        let (cpus, share) = Self::split_limit(milli);
+        if !self.leaves_spare_cpu(milli) {
             return None;
         }
         let mut order: Vec<usize> = (0..self.all.len()).collect();
-        order.sort_by_key(|place| (self.taken[*place], Reverse(*place)));
+        order.sort_by_key(|index| (self.reserved[*index], Reverse(*index)));
         let mut found = Vec::with_capacity(cpus);
-        for place in order {
-            let more = self.taken[place] + share;
-            if found.len() < cpus && more <= 1_000 && self.claim(place, more) {
-                self.taken[place] = more;
-                found.push(place);
+        for index in order {
+            let total = self.reserved[index] + share;
+            if found.len() < cpus && total <= 1_000 && self.claim(index, total) {
+                self.reserved[index] = total;
+                found.push(index);
             }
         }
         if found.len() < cpus {
-            self.give_back(&found, milli);
+            self.release(&found, milli);
             return None;
         }
         found.sort_unstable();
         Some(found)
     }
 
-    /// Takes back what [`CpuReservations::take`] gave for a limit.
-    pub fn give_back(&mut self, held: &[usize], milli: u64) {
-        let (_, share) = Self::need(milli);
-        for place in held {
-            self.taken[*place] = self.taken[*place].saturating_sub(share);
-            self.freed.push(*place);
+    /// Releases a reservation made by [`CpuReservations::take`].
+    pub fn release(&mut self, indexes: &[usize], milli: u64) {
+        let (_, share) = Self::split_limit(milli);
+        for index in indexes {
+            self.reserved[*index] = self.reserved[*index].saturating_sub(share);
+            self.freed.push(*index);
         }
     }
 
-    /// Lets other supervisors have what was given back and not taken again: the next task mostly takes it at once.
-    pub fn settle(&mut self) {
-        while let Some(place) = self.freed.pop() {
-            self.claim(place, self.taken[place]);
+    /// Makes released capacity available to other supervisors. This is deferred because the next
+    /// task usually reserves it again immediately.
+    pub fn publish_freed(&mut self) {
+        while let Some(index) = self.freed.pop() {
+            self.claim(index, self.reserved[index]);
         }
     }
 
-    /// The processors that are not mostly promised, if these are at least half of all and not all.
-    pub fn rest(&self) -> Option<Vec<usize>> {
-        let all = self.all.iter().zip(&self.taken);
-        let rest = all.filter(|(_, taken)| **taken < 500).map(|(cpu, _)| *cpu);
-        let rest: Vec<usize> = rest.collect();
-        (rest.len() < self.all.len() && rest.len() * 2 >= self.all.len()).then_some(rest)
+    /// The CPUs that are less than half reserved. Returns `None` if that is all CPUs, or fewer than half of them.
+    pub fn unreserved(&self) -> Option<Vec<usize>> {
+        let all = self.all.iter().zip(&self.reserved);
+        let unreserved = all
+            .filter(|(_, reserved)| **reserved < 500)
+            .map(|(cpu, _)| *cpu);
+        let unreserved: Vec<usize> = unreserved.collect();
+        (unreserved.len() < self.all.len() && unreserved.len() * 2 >= self.all.len())
+            .then_some(unreserved)
     }
 
-    /// The processors of some places.
-    pub fn cpus(&self, held: &[usize]) -> Vec<usize> {
-        held.iter().map(|place| self.all[*place]).collect()
+    /// Converts indexes to CPU numbers.
+    pub fn cpus(&self, indexes: &[usize]) -> Vec<usize> {
+        indexes.iter().map(|index| self.all[*index]).collect()
     }
 }
 
@@ -116,45 +121,54 @@ mod tests {
     use super::*;
 
     #[test]
-    fn held_runs_get_places_of_their_own_while_there_are_any() {
-        let mut places = CpuReservations::new(vec![0, 1, 4, 5]);
-        let first = places.take(1_000).unwrap();
-        assert_eq!(places.cpus(&first), [5]);
-        let wide = places.take(1_500).unwrap();
-        assert_eq!(places.cpus(&wide), [1, 4]);
-        let small = places.take(300).unwrap();
-        assert_eq!(places.cpus(&small), [0]);
-        // 700 are left of processor 0, 250 of 1 and of 4.
-        assert_eq!(places.take(1_000), None);
-        assert_eq!(places.take(700).map(|p| places.cpus(&p)), Some(vec![0]));
-        assert_eq!(places.take(250).map(|p| places.cpus(&p)), Some(vec![4]));
-        places.give_back(&wide, 1_500);
-        assert_eq!(places.take(1_000).map(|p| places.cpus(&p)), Some(vec![1]));
+    fn runs_get_separate_cpus_while_any_are_free() {
+        let mut reservations = CpuReservations::new(vec![0, 1, 4, 5]);
+        let first = reservations.take(1_000).unwrap();
+        assert_eq!(reservations.cpus(&first), [5]);
+        let wide = reservations.take(1_500).unwrap();
+        assert_eq!(reservations.cpus(&wide), [1, 4]);
+        let small = reservations.take(300).unwrap();
+        assert_eq!(reservations.cpus(&small), [0]);
+        // CPU 0 has 700 millicores left. CPUs 1 and 4 have 250 each.
+        assert_eq!(reservations.take(1_000), None);
+        assert_eq!(
+            reservations.take(700).map(|p| reservations.cpus(&p)),
+            Some(vec![0])
+        );
+        assert_eq!(
+            reservations.take(250).map(|p| reservations.cpus(&p)),
+            Some(vec![4])
+        );
+        reservations.release(&wide, 1_500);
+        assert_eq!(
+            reservations.take(1_000).map(|p| reservations.cpus(&p)),
+            Some(vec![1])
+        );
     }
 
     #[test]
-    fn the_rest_is_what_is_not_promised() {
-        let mut places = CpuReservations::new(vec![0, 1, 2, 3]);
-        assert_eq!(places.rest(), None);
-        let small = places.take(300).unwrap();
-        assert_eq!(places.rest(), None, "most of it is free");
-        let first = places.take(1_000).unwrap();
-        assert_eq!(places.rest(), Some(vec![0, 1, 3]));
-        places.take(500).unwrap();
-        assert_eq!(places.rest(), Some(vec![0, 3]));
-        places.take(1_000).unwrap();
-        assert_eq!(places.rest(), None, "one is too few for us");
-        places.give_back(&first, 1_000);
-        places.give_back(&small, 300);
-        assert_eq!(places.rest(), Some(vec![2, 3]));
+    fn unreserved_excludes_mostly_reserved_cpus() {
+        let mut reservations = CpuReservations::new(vec![0, 1, 2, 3]);
+        assert_eq!(reservations.unreserved(), None);
+        let small = reservations.take(300).unwrap();
+        assert_eq!(reservations.unreserved(), None, "most of it is free");
+        let first = reservations.take(1_000).unwrap();
+        assert_eq!(reservations.unreserved(), Some(vec![0, 1, 3]));
+        reservations.take(500).unwrap();
+        assert_eq!(reservations.unreserved(), Some(vec![0, 3]));
+        reservations.take(1_000).unwrap();
+        assert_eq!(reservations.unreserved(), None, "one is too few for us");
+        reservations.release(&first, 1_000);
+        reservations.release(&small, 300);
+        assert_eq!(reservations.unreserved(), Some(vec![2, 3]));
     }
 
     #[test]
-    fn what_takes_all_processors_is_not_held() {
-        let mut places = CpuReservations::new(vec![0, 1]);
-        assert!(places.leaves_any(1_000));
+    fn a_run_that_needs_all_cpus_is_not_pinned() {
+        let mut reservations = CpuReservations::new(vec![0, 1]);
+        assert!(reservations.leaves_spare_cpu(1_000));
         for milli in [1_001, 2_000, 64_000, u64::from(u32::MAX)] {
-            assert_eq!(places.take(milli), None);
+            assert_eq!(reservations.take(milli), None);
         }
         assert_eq!(CpuReservations::new(vec![0]).take(1), None);
         assert_eq!(CpuReservations::default().take(1), None);

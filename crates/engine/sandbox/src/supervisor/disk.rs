@@ -1,6 +1,6 @@
 //! Enforces disk limits by measuring usage in a child about once a second. Tasks over the limit are
 //! stopped; sandboxes first have writes blocked. Usage can overshoot between scans, but no single
-//! file by more than [`BEYOND`].
+//! file by more than [`FILE_SIZE_MARGIN`].
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,73 +15,74 @@ use prism_sys::table::{self, Entry, State};
 use prism_types::{Millis, RunId, RunNotes, StopCause};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, statat};
 
-use super::limits::size;
+use super::limits::format_size;
 use super::run::RunKind;
 use super::state::{MAX_RUNS, Supervisor};
 use super::write_blocking::{self, DiskFullPhase};
 use crate::procfs;
 
-/// Between two counts of a run that is writing.
-const SOON: Duration = Duration::from_secs(1);
+/// Scan interval for a run that is writing.
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest between two counts of a run with a program that does not seem to write, and of one without.
-const LATER: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
+/// Maximum scan interval when usage is unchanged: with a running program, and without one.
+const IDLE_SCAN_INTERVALS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
 
-/// Counting takes at most one in this many parts of a processor's time.
-const SHARE: u32 = 20;
+/// Scanning uses at most 1/N of a CPU.
+const OVERHEAD_DIVISOR: u32 = 20;
 
 /// With more active runs than this, scans are batched, because each one forks the supervisor.
 const BATCH_ABOVE: usize = 256;
 /// The longest pause between two batches.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
-/// Directories in directories; a tree that is deeper counts as too large, as it would hide what is in it.
+/// Maximum directory depth. A deeper tree counts as over the limit, since it could hide files from the scan.
 const MAX_DEPTH: usize = 1_000;
 
-/// Stands for a tree that is too deep, in the place of a count of files.
+/// Sentinel file count for a tree that is too deep.
 const TOO_DEEP: u64 = u64::MAX;
 
-/// How much larger than the limit one file may become. A program whose write is refused there ends, and the shell that began it goes on
-/// with half a file: so it is more than is written between two counts, which end the run and say why.
-pub(crate) const BEYOND: u64 = 4 << 30;
+/// How far one file may exceed the disk limit before `RLIMIT_FSIZE` applies, in bytes. That kills
+/// only the writer, and its shell continues with a partial file. The margin exceeds what is written
+/// between two scans, so that a scan stops the run first and reports why.
+pub(crate) const FILE_SIZE_MARGIN: u64 = 4 << 30;
 
-/// What to do about it.
-const RAISE: &str = "raise `resources.disk` if you need more";
+/// The advice in disk limit errors.
+const RAISE_LIMIT_HINT: &str = "raise `resources.disk` if you need more";
 
-/// Files that are looked at when a run is over, to see whether its disk was full.
-const LOOKED_AT: u64 = 2_000;
+/// Maximum number of files in a quick scan, such as the one that checks whether a finished run filled its disk.
+const QUICK_SCAN_FILES: u64 = 2_000;
 
-/// Descriptors of a run that are looked at for files that are deleted and still open.
-const MAX_OPEN: usize = 20_000;
+/// Maximum number of descriptors per run to check for deleted but open files.
+const SCANNED_FDS_MAX: usize = 20_000;
 
-/// The disk account of a run.
+/// A run's disk limits and measured usage.
 #[derive(Clone, Debug)]
 pub struct DiskAccount {
     dir: PathBuf,
     bytes: u64,
-    files: u64,
-    /// Where folders of the machine lie inside, which have no limit.
+    max_files: u64,
+    /// Mount points of host volumes in the sandbox. The limit does not apply to them.
     volumes: Vec<PathBuf>,
-    /// What the last count found: bytes and files.
-    found: (u64, u64),
-    /// When to count next; never before a program ran in it.
-    next: Option<Instant>,
-    wait: Duration,
-    /// Of a sandbox that is refused writes.
+    /// The bytes and files found by the last scan.
+    last_usage: (u64, u64),
+    /// When to scan next. `None` until a program has run.
+    next_scan: Option<Instant>,
+    interval: Duration,
+    /// Set while the sandbox's writes are blocked.
     pub(super) full: Option<DiskFullPhase>,
 }
 
 impl DiskAccount {
-    /// That of a launch, if its disk is limited.
+    /// Creates the account for a launch. Returns `None` if it has no disk limit.
     pub fn of(launch: &Launch) -> Option<Self> {
         match &launch.scratch {
             Scratch::Disk { dir, bytes } if bytes.0 != 0 => Some(Self {
                 dir: dir.clone(),
                 bytes: bytes.0,
-                files: files(bytes.0),
+                max_files: file_count_limit(bytes.0),
                 volumes: launch.volumes.iter().map(|it| it.at.clone()).collect(),
-                found: (0, 0),
-                next: None,
-                wait: SOON,
+                last_usage: (0, 0),
+                next_scan: None,
+                interval: SCAN_INTERVAL,
                 full: None,
             }),
             _ => None,
@@ -90,262 +91,271 @@ impl DiskAccount {
 }
 
 impl DiskAccount {
-    /// The limit.
+    /// The disk limit, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether it is within its limits, if that is quickly seen.
-    pub(super) fn has_room(&self) -> Option<bool> {
-        let (bytes, files) = count(&self.dir, (self.bytes, LOOKED_AT));
-        (files <= LOOKED_AT).then_some(bytes <= self.bytes && files <= self.files)
+    /// Whether usage is within the limits, or `None` if there are too many files for a quick scan.
+    pub(super) fn is_within_limits(&self) -> Option<bool> {
+        let (bytes, file_count) = scan_tree(&self.dir, (self.bytes, QUICK_SCAN_FILES));
+        (file_count <= QUICK_SCAN_FILES)
+            .then_some(bytes <= self.bytes && file_count <= self.max_files)
     }
 
-    /// What a run has hit that was ended for the size of a file, which may be mostly holes.
-    pub fn too_long(&self) -> String {
+    /// Explains a kill for exceeding the file size limit, which a sparse file can also cause.
+    pub fn file_size_message(&self) -> String {
         format!(
-            "limit {}, which also applies to the apparent size of sparse files; {RAISE}",
-            size(self.bytes)
+            "limit {}, which also applies to the apparent size of sparse files; {RAISE_LIMIT_HINT}",
+            format_size(self.bytes)
         )
     }
 
-    /// What a run that is over has hit, if it was this limit. Not each tells: who is refused a write for the size of a file may end with
-    /// any code, and so does the shell that started it.
-    pub fn over(&self) -> Option<String> {
-        let (bytes, _) = count(&self.dir, (self.bytes, LOOKED_AT));
-        (bytes > self.bytes).then(|| format!("limit {}; {RAISE}", size(self.bytes)))
+    /// Returns a message if a finished run is over its disk limit. The exit status cannot show
+    /// this: after a rejected write, a program or its shell may exit with any code.
+    pub fn exceeded_message(&self) -> Option<String> {
+        let (bytes, _) = scan_tree(&self.dir, (self.bytes, QUICK_SCAN_FILES));
+        (bytes > self.bytes)
+            .then(|| format!("limit {}; {RAISE_LIMIT_HINT}", format_size(self.bytes)))
     }
 }
 
-/// Bytes that a scratch directory with this limit still takes.
-/// A limit of 0 means unlimited.
-pub fn room_in(dir: &Path, bytes: u64) -> u64 {
+/// Bytes still available in a scratch directory with this limit. A limit of 0 means unlimited.
+pub fn available_bytes(dir: &Path, bytes: u64) -> u64 {
     if bytes == 0 {
         return u64::MAX;
     }
-    match count(dir, (bytes, files(bytes))) {
-        (_, count) if count > files(bytes) => 0,
+    match scan_tree(dir, (bytes, file_count_limit(bytes))) {
+        (_, count) if count > file_count_limit(bytes) => 0,
         (used, _) => bytes.saturating_sub(used),
     }
 }
 
-/// Files that a limit in bytes allows.
-pub fn files(bytes: u64) -> u64 {
+/// The file count limit that corresponds to a limit in bytes.
+pub fn file_count_limit(bytes: u64) -> u64 {
     (bytes / 4096).clamp(1_024, 1 << 20)
 }
 
-/// The counting child.
+/// A running scanner process and the runs that it covers.
 struct DiskScanner {
     pid: u32,
-    whom: Vec<(usize, RunId)>,
+    runs: Vec<(usize, RunId)>,
 }
 
-/// What the supervisor keeps for all accounts.
+/// The supervisor's disk accounting state for all runs.
 pub struct DiskAccounting {
-    /// Where the counting child tells what it found.
+    /// The shared table in which the scanner reports usage.
     results: &'static [Entry],
-    counter: Option<DiskScanner>,
-    /// When to look whose time has come; `None` while no run has a limit.
+    scanner: Option<DiskScanner>,
+    /// When the next scan of any run is due. `None` while no run has a limit.
     due: Option<Instant>,
     /// The earliest start of the next scan.
     paused_until: Instant,
 }
 
 impl DiskAccounting {
-    /// # Errors
-    /// The kernel's, of memory.
+    /// Maps the shared table for scan results.
     pub fn new() -> Result<Self, String> {
         Ok(Self {
             results: table::map(MAX_RUNS).map_err(|e| format!("map the disk usage table: {e}"))?,
-            counter: None,
+            scanner: None,
             paused_until: Instant::now(),
             due: None,
         })
     }
 
-    /// When there is something to do.
+    /// When the next scan should start.
     pub fn due(&self) -> Option<Instant> {
         self.due
-            .filter(|_| self.counter.is_none())
+            .filter(|_| self.scanner.is_none())
             .map(|due| due.max(self.paused_until))
     }
 
-    /// Whether a child that ended was the counting one.
-    pub fn is_counter(&self, pid: u32) -> bool {
-        self.counter.as_ref().is_some_and(|c| c.pid == pid)
+    /// Whether `pid` is the scanner process.
+    pub fn is_scanner(&self, pid: u32) -> bool {
+        self.scanner.as_ref().is_some_and(|c| c.pid == pid)
     }
 }
 
-/// One run to count.
-struct Job {
+/// One run to scan.
+struct ScanJob {
     index: usize,
     dir: PathBuf,
     limit: (u64, u64),
     volumes: Vec<PathBuf>,
-    /// The roots of its trees of processes.
+    /// The root PIDs of the run's process trees.
     roots: Vec<u32>,
 }
 
 impl Supervisor {
-    /// A program begins in a run (or in its sandbox): counts it soon.
-    pub(super) fn watch_disk(&mut self, index: usize) {
-        let soon = Instant::now() + SOON;
-        let Some(account) = self.run(index).and_then(|run| run.account.as_mut()) else {
+    /// Schedules a scan for a run in which a program has started.
+    pub(super) fn schedule_disk_scan(&mut self, index: usize) {
+        let soon = Instant::now() + SCAN_INTERVAL;
+        let Some(account) = self.run(index).and_then(|run| run.disk.as_mut()) else {
             return;
         };
-        account.wait = SOON;
-        account.next = Some(account.next.map_or(soon, |next| next.min(soon)));
-        self.accounts.due = Some(self.accounts.due.map_or(soon, |due| due.min(soon)));
+        account.interval = SCAN_INTERVAL;
+        account.next_scan = Some(
+            account
+                .next_scan
+                .map_or(soon, |next_scan| next_scan.min(soon)),
+        );
+        self.disks.due = Some(self.disks.due.map_or(soon, |due| due.min(soon)));
     }
 
-    /// Begins to count what is due.
-    pub(super) fn count_disks(&mut self, now: Instant) {
-        if self.accounts.due().is_none_or(|due| due > now) {
+    /// Forks a scanner for the runs that are due.
+    pub(super) fn start_disk_scan(&mut self, now: Instant) {
+        if self.disks.due().is_none_or(|due| due > now) {
             return;
         }
 
         let mut batch = Vec::new();
-        let mut next: Option<Instant> = None;
+        let mut next_scan: Option<Instant> = None;
         for (index, run) in self.runs.iter().enumerate() {
-            let Some((run, account)) = run.as_ref().and_then(|r| Some((r, r.account.as_ref()?)))
+            let Some((run, account)) = run.as_ref().and_then(|r| Some((r, r.disk.as_ref()?)))
             else {
                 continue;
             };
-            let Some(at) = account.next else {
+            let Some(at) = account.next_scan else {
                 continue;
             };
             if at > now || run.pid == 0 {
-                next = Some(next.map_or(at, |n: Instant| n.min(at)));
+                next_scan = Some(next_scan.map_or(at, |n: Instant| n.min(at)));
                 continue;
             }
             let programs = self
-                .inner(index)
+                .commands_in(index)
                 .filter_map(|exec| Some(self.runs[exec].as_ref()?.pid));
             let roots = programs.chain([run.pid]).filter(|pid| *pid != 0);
-            batch.push(Job {
+            batch.push(ScanJob {
                 index,
                 dir: account.dir.clone(),
                 limit: match run.kind {
                     RunKind::Sandbox => write_blocking::COUNTED,
-                    _ => (account.bytes, account.files),
+                    _ => (account.bytes, account.max_files),
                 },
                 volumes: account.volumes.clone(),
                 roots: roots.collect(),
             });
         }
-        self.accounts.due = next;
+        self.disks.due = next_scan;
         if batch.is_empty() {
             return;
         }
         for job in &batch {
-            self.accounts.results[job.index].reset();
+            self.disks.results[job.index].reset();
         }
         match process::fork(self.proof, 0, None) {
             Ok(Fork::Child) => {
                 process::die_with_parent();
-                let results = self.accounts.results;
-                let counted = std::panic::catch_unwind(|| count_all(&batch, results));
-                process::exit(i32::from(counted.is_err()))
+                let results = self.disks.results;
+                let scanned = std::panic::catch_unwind(|| scan_all(&batch, results));
+                process::exit(i32::from(scanned.is_err()))
             }
             Ok(Fork::Parent(pid)) => {
-                self.busy.insert(pid);
-                let whom = |job: &Job| Some((job.index, self.runs[job.index].as_ref()?.id.clone()));
-                let whom = batch.iter().filter_map(whom).collect();
-                self.accounts.counter = Some(DiskScanner { pid, whom });
+                self.may_exit_soon.insert(pid);
+                let runs =
+                    |job: &ScanJob| Some((job.index, self.runs[job.index].as_ref()?.id.clone()));
+                let runs = batch.iter().filter_map(runs).collect();
+                self.disks.scanner = Some(DiskScanner { pid, runs });
             }
-            // No process to be had just now; the next round tries again.
-            Err(_) => self.accounts.due = Some(now + SOON),
+            // The fork failed. Retry in the next round.
+            Err(_) => self.disks.due = Some(now + SCAN_INTERVAL),
         }
     }
 
-    /// The counting child is done; it took so much of a processor.
-    pub(super) fn disks_are_counted(&mut self, cpu_us: u64) {
-        let Some(DiskScanner { whom, .. }) = self.accounts.counter.take() else {
+    /// Applies the results of a finished scanner, which used `cpu_us` of CPU time.
+    pub(super) fn on_disk_scan_done(&mut self, cpu_us: u64) {
+        let Some(DiskScanner { runs, .. }) = self.disks.scanner.take() else {
             return;
         };
         let now = Instant::now();
 
-        let rest = Duration::from_micros(cpu_us) * SHARE;
+        let cooldown = Duration::from_micros(cpu_us) * OVERHEAD_DIVISOR;
         if self.by_id.len() > BATCH_ABOVE {
-            self.accounts.paused_until = now + rest.clamp(SOON, MAX_PAUSE);
+            self.disks.paused_until = now + cooldown.clamp(SCAN_INTERVAL, MAX_PAUSE);
         }
-        for (index, id) in whom {
-            let result = self.accounts.results[index].state();
-            let busy = self.inner(index).next().is_some();
+        for (index, id) in runs {
+            let result = self.disks.results[index].state();
+            let busy = self.commands_in(index).next().is_some();
             let Some(run) = self.run(index).filter(|run| run.id == id) else {
                 continue;
             };
-            let most = if busy || run.kind == RunKind::Task {
-                LATER.0
+            let max_interval = if busy || run.kind == RunKind::Task {
+                IDLE_SCAN_INTERVALS.0
             } else {
-                LATER.1
+                IDLE_SCAN_INTERVALS.1
             };
-            let Some(account) = run.account.as_mut() else {
+            let Some(account) = run.disk.as_mut() else {
                 continue;
             };
             let (bytes, count) = match result {
-                State::Ended { cpu_us, peak, .. } => (cpu_us, peak),
-                _ => account.found,
+                State::Exited { cpu_us, peak, .. } => (cpu_us, peak),
+                _ => account.last_usage,
             };
-            account.wait = if (bytes, count) == account.found {
-                (account.wait * 2).min(most)
+            account.interval = if (bytes, count) == account.last_usage {
+                (account.interval * 2).min(max_interval)
             } else {
-                SOON
+                SCAN_INTERVAL
             };
-            account.found = (bytes, count);
-            let over = if count == TOO_DEEP {
+            account.last_usage = (bytes, count);
+            let violation = if count == TOO_DEEP {
                 Some(format!(
                     "directories are nested more than {MAX_DEPTH} levels deep"
                 ))
             } else if bytes > account.bytes {
-                let (found, limit) = (size(bytes), size(account.bytes));
+                let (found, limit) = (format_size(bytes), format_size(account.bytes));
                 Some(format!(
-                    "limit {limit}, found {found} in {count} files; {RAISE}"
+                    "limit {limit}, found {found} in {count} files; {RAISE_LIMIT_HINT}"
                 ))
             } else {
-                (count > account.files)
-                    .then(|| format!("limit {} files, found {count}; {RAISE}", account.files))
+                (count > account.max_files).then(|| {
+                    format!(
+                        "limit {} files, found {count}; {RAISE_LIMIT_HINT}",
+                        account.max_files
+                    )
+                })
             };
-            let wait = if over.is_some() && busy {
+            let interval = if violation.is_some() && busy {
                 write_blocking::AGAIN
             } else {
-                account.wait
+                account.interval
             };
-            let due = now + wait.max(rest);
-            account.next = Some(due);
-            self.accounts.due = Some(self.accounts.due.map_or(due, |d| d.min(due)));
-            match over {
+            let due = now + interval.max(cooldown);
+            account.next_scan = Some(due);
+            self.disks.due = Some(self.disks.due.map_or(due, |d| d.min(due)));
+            match violation {
                 None => self.allow_writes(index),
                 Some(_) if self.refuse_writes(index, (bytes, count)) => {}
-                Some(over) => self.end_for_disk(index, &over),
+                Some(violation) => self.stop_for_disk(index, &violation),
             }
         }
     }
 
-    fn end_for_disk(&mut self, index: usize, over: &str) {
-        for each in self.inner(index).chain([index]).collect::<Vec<_>>() {
-            if let Some(run) = self.run(each) {
-                run.ending.get_or_insert(StopCause::DiskExceeded);
-                run.trouble = Some((RunNotes::NONE, over.to_owned()));
+    fn stop_for_disk(&mut self, index: usize, violation: &str) {
+        for target in self.commands_in(index).chain([index]).collect::<Vec<_>>() {
+            if let Some(run) = self.run(target) {
+                run.stop_cause.get_or_insert(StopCause::DiskExceeded);
+                run.problem = Some((RunNotes::NONE, violation.to_owned()));
             }
         }
-        self.end(index, StopCause::DiskExceeded, Millis(0));
+        self.stop_run(index, StopCause::DiskExceeded, Millis(0));
     }
 }
 
-/// The life of the counting child.
-fn count_all(batch: &[Job], results: &[Entry]) {
+/// The body of the scanner process.
+fn scan_all(batch: &[ScanJob], results: &[Entry]) {
     for job in batch {
-        let (mut bytes, files) = count(&job.dir, job.limit);
+        let (mut bytes, files) = scan_tree(&job.dir, job.limit);
         if bytes <= job.limit.0 {
-            bytes += deleted(&job.roots, &job.volumes);
+            bytes += deleted_open_bytes(&job.roots, &job.volumes);
         }
-        results[job.index].ended(0, bytes, files);
+        results[job.index].set_exited(0, bytes, files);
     }
 }
 
-/// Room that a directory's tree takes on disk, and how many files it has; stops at the limit.
-fn count(dir: &Path, (max_bytes, max_files): (u64, u64)) -> (u64, u64) {
+/// Returns a directory tree's disk usage in bytes and its file count. Stops once either limit is exceeded.
+fn scan_tree(dir: &Path, (max_bytes, max_files): (u64, u64)) -> (u64, u64) {
     let (mut bytes, mut files) = (0, 0);
     let mut stack: Vec<Dir> = open(CWD, dir).into_iter().collect();
     loop {
@@ -369,13 +379,14 @@ fn count(dir: &Path, (max_bytes, max_files): (u64, u64)) -> (u64, u64) {
             continue;
         };
         files += 1;
-        let taken = u64::try_from(stat.st_blocks).unwrap_or(0) * 512;
+        let allocated = u64::try_from(stat.st_blocks).unwrap_or(0) * 512;
         let is_dir = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
-        // A file with several names is counted once in all.
-        bytes += taken / if is_dir { 1 } else { stat.st_nlink.max(1) };
-        // The kernel stopped it there; not every file system counts at once what was written.
+        // Split a file's size between its hard links, so that it is counted once.
+        bytes += allocated / if is_dir { 1 } else { stat.st_nlink.max(1) };
+        // A file of exactly this length hit `RLIMIT_FSIZE`. Use its length, because some file
+        // systems update block counts late.
         let length = u64::try_from(stat.st_size).unwrap_or(0);
-        if length == max_bytes.saturating_add(BEYOND) {
+        if length == max_bytes.saturating_add(FILE_SIZE_MARGIN) {
             bytes = bytes.max(length);
         }
         if bytes > max_bytes || files > max_files {
@@ -398,11 +409,11 @@ fn open(at: impl std::os::fd::AsFd, name: impl rustix::path::Arg) -> Option<Dir>
     Dir::new(fd).ok()
 }
 
-/// Room of files that are deleted and still open in these trees of processes, but for those in `volumes`.
-fn deleted(roots: &[u32], volumes: &[PathBuf]) -> u64 {
+/// Bytes used by deleted files that are still open in these process trees, excluding files in `volumes`.
+fn deleted_open_bytes(roots: &[u32], volumes: &[PathBuf]) -> u64 {
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
-    let mut looked = 0;
+    let mut checked = 0;
     let processes = roots
         .iter()
         .flat_map(|root| std::iter::once(*root).chain(procfs::descendants(*root)));
@@ -411,8 +422,8 @@ fn deleted(roots: &[u32], volumes: &[PathBuf]) -> u64 {
             continue;
         };
         for descriptor in descriptors.flatten() {
-            looked += 1;
-            if looked > MAX_OPEN {
+            checked += 1;
+            if checked > SCANNED_FDS_MAX {
                 return bytes;
             }
             let at = descriptor.path();
@@ -420,12 +431,12 @@ fn deleted(roots: &[u32], volumes: &[PathBuf]) -> u64 {
                 continue;
             };
             let name = target.as_os_str().as_encoded_bytes();
-            // Memory that has a descriptor counts as memory.
+            // Memory-backed files count against the memory limit instead.
             let in_memory = [&b"/memfd:"[..], b"/dev/shm/", b"/run/shm/"]
                 .iter()
                 .any(|at| name.starts_with(at));
-            let elsewhere = volumes.iter().any(|volume| target.starts_with(volume));
-            if !name.ends_with(b" (deleted)") || in_memory || elsewhere {
+            let in_volume = volumes.iter().any(|volume| target.starts_with(volume));
+            if !name.ends_with(b" (deleted)") || in_memory || in_volume {
                 continue;
             }
             if let Ok(meta) = fs::metadata(&at)
@@ -445,7 +456,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tree_is_counted_as_the_disk_holds_it() {
+    fn usage_counts_allocated_blocks_once() {
         let dir = tempfile::tempdir().unwrap();
         let at = dir.path().join("one/two");
         fs::create_dir_all(&at).unwrap();
@@ -454,18 +465,18 @@ mod tests {
         let sparse = fs::File::create(at.join("sparse")).unwrap();
         sparse.set_len(1 << 40).unwrap();
         std::os::unix::fs::symlink("/", at.join("out")).unwrap();
-        // Some file systems find room only when they write back.
+        // Some file systems allocate blocks only during writeback.
         rustix::fs::sync();
-        let (bytes, files) = count(dir.path(), (u64::MAX, u64::MAX));
+        let (bytes, files) = scan_tree(dir.path(), (u64::MAX, u64::MAX));
         assert_eq!(files, 6);
         assert!((1 << 20..2 << 20).contains(&bytes), "{bytes}");
-        let (bytes, _) = count(dir.path(), (1 << 16, u64::MAX));
+        let (bytes, _) = scan_tree(dir.path(), (1 << 16, u64::MAX));
         assert!(bytes > 1 << 16);
-        assert_eq!(count(dir.path(), (u64::MAX, 2)).1, 3);
+        assert_eq!(scan_tree(dir.path(), (u64::MAX, 2)).1, 3);
     }
 
     #[test]
-    fn a_tree_without_end_is_too_deep() {
+    fn excessive_nesting_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let mut at = open(CWD, dir.path()).unwrap();
         for _ in 0..MAX_DEPTH + 5 {
@@ -473,7 +484,7 @@ mod tests {
             rustix::fs::mkdirat(fd, "d", Mode::RWXU).unwrap();
             at = open(fd, "d").unwrap();
         }
-        assert_eq!(count(dir.path(), (u64::MAX, u64::MAX)).1, TOO_DEEP);
+        assert_eq!(scan_tree(dir.path(), (u64::MAX, u64::MAX)).1, TOO_DEEP);
         drop(at);
         let (parent, name) = (
             dir.path().parent().unwrap(),

@@ -8,63 +8,65 @@ use super::run::Run;
 use super::state::Supervisor;
 use crate::wire::Reply;
 
-/// How long news of tasks are held back while more of their job wait here.
-const HOLD: Duration = Duration::from_millis(200);
+/// Maximum delay of task events while more tasks of their job are queued here.
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(200);
 
-/// News that are held back for each task that waits. A task has two, so the daemon sends more when a fifth is left.
-const HOLD_EACH: usize = 8;
+/// Number of events that may be batched per queued task. Each task has two events, so the daemon
+/// refills the queue when a fifth of its tasks remain.
+const EVENTS_PER_QUEUED_TASK: usize = 8;
 
-/// How soon a journal that could not be written is tried again.
-const JOURNAL_AGAIN: Duration = Duration::from_millis(200);
+/// Delay before retrying a failed journal write.
+const JOURNAL_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Most news that are held back.
-const HOLD_EVENTS: usize = 256;
+/// Maximum number of batched events.
+const BATCH_EVENTS_MAX: usize = 256;
 
 impl Supervisor {
-    /// Whether news of tasks can wait a little, because more of the same comes without the daemon: until then they are not told.
-    fn may_hold(&mut self) -> bool {
-        let more_comes = self.events.len() < HOLD_EVENTS
+    /// Whether the pending events can be delayed, because enough tasks are queued to continue without the daemon.
+    fn can_defer_events(&mut self) -> bool {
+        let more_queued = self.events.len() < BATCH_EVENTS_MAX
             && self.events.iter().all(|event| match event {
                 RunEvent::Started { id, .. } | RunEvent::Exited { id, .. } => {
-                    self.events.len() < HOLD_EACH * self.queue.behind(id)
+                    self.events.len() < EVENTS_PER_QUEUED_TASK * self.queue.backlog_len(id)
                 }
                 RunEvent::Restarted | RunEvent::Returned { .. } => false,
             });
-        if !more_comes || self.stopping {
-            self.held_since = None;
+        if !more_queued || self.stopping {
+            self.batch_started = None;
             return false;
         }
-        let since = *self.held_since.get_or_insert_with(Instant::now);
-        if since.elapsed() < HOLD {
+        let since = *self.batch_started.get_or_insert_with(Instant::now);
+        if since.elapsed() < BATCH_DELAY_MAX {
             return true;
         }
-        self.held_since = None;
+        self.batch_started = None;
         false
     }
 
-    /// When news that are held back must go out.
-    pub(super) fn held_until(&self) -> Option<Instant> {
-        self.held_since.map(|since| since + HOLD)
+    /// When the batched events must be sent.
+    pub(super) fn event_flush_due(&self) -> Option<Instant> {
+        self.batch_started.map(|since| since + BATCH_DELAY_MAX)
     }
 
-    /// Writes the journal. When the disk does not take it, everything goes on and it is tried again: only whoever comes after
-    /// this supervisor would know less.
+    /// Flushes the journal. A failed write is retried while work continues, since only a
+    /// replacement supervisor needs the journal.
     fn write_journal(&mut self) {
         let mut written = self.journal.flush();
         if written.is_ok() && self.journal.is_stale() {
-            let live: Vec<RunObservation> = self.runs.iter().flatten().map(Run::observed).collect();
-            written = self.journal.rewrite(self.ended.values().chain(&live));
+            let active: Vec<RunObservation> =
+                self.runs.iter().flatten().map(Run::observed).collect();
+            written = self.journal.rewrite(self.finished.values().chain(&active));
         }
         match written {
             Ok(()) => {
-                if self.journal_again.take().is_some() {
-                    super::say("journal writes have resumed");
+                if self.journal_retry_at.take().is_some() {
+                    super::log_line("journal writes have resumed");
                 }
             }
             Err(e) => {
-                let again = Instant::now() + JOURNAL_AGAIN;
-                if self.journal_again.replace(again).is_none() {
-                    super::say(&format!(
+                let retry_at = Instant::now() + JOURNAL_RETRY_DELAY;
+                if self.journal_retry_at.replace(retry_at).is_none() {
+                    super::log_line(&format!(
                         "cannot write the journal: {e}; running work continues and the write will be retried"
                     ));
                 }
@@ -72,10 +74,10 @@ impl Supervisor {
         }
     }
 
-    /// Writes what happened: the journal first, then the daemons.
-    pub(super) fn tell(&mut self) {
-        if !self.events.is_empty() && self.may_hold() {
-            // What is over must not be taken for lost if this process is killed meanwhile.
+    /// Writes pending events to the journal, then sends them to the daemons.
+    pub(super) fn flush_events(&mut self) {
+        if !self.events.is_empty() && self.can_defer_events() {
+            // Journal exits immediately, so that finished runs are not considered lost if this process is killed.
             if matches!(self.events.last(), Some(RunEvent::Exited { .. })) {
                 self.write_journal();
             }
@@ -99,11 +101,11 @@ impl Supervisor {
         let needed = self.peers.iter().any(Option::is_some)
             || !self.by_id.is_empty()
             || !self.queue.is_empty()
-            || self.unsaved.due().is_some();
+            || self.backlog.due().is_some();
         if needed {
-            self.unneeded_since = None;
-        } else if self.unneeded_since.is_none() {
-            self.unneeded_since = Some(Instant::now());
+            self.idle_since = None;
+        } else if self.idle_since.is_none() {
+            self.idle_since = Some(Instant::now());
         }
     }
 }

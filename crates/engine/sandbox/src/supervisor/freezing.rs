@@ -37,7 +37,7 @@ impl Supervisor {
                 .is_some_and(|it| it.phase == RunPhase::Starting)
         };
         // A process that is starting may not have joined the run yet.
-        if self.inner(index).chain([index]).any(is_starting) {
+        if self.commands_in(index).chain([index]).any(is_starting) {
             return Ok(false);
         }
         let group = run.slot.as_ref().and_then(|slot| slot.group.as_ref());
@@ -80,7 +80,7 @@ impl Supervisor {
             return Ok(true);
         }
         let was_frozen = self.end_freeze(index);
-        self.exec_early(id.clone());
+        self.start_deferred_execs(id.clone());
         Ok(was_frozen)
     }
 
@@ -123,7 +123,7 @@ impl Supervisor {
             FreezeMethod::Cgroup(freezer) => {
                 let was_frozen = freezer.is_frozen();
                 if let Err(e) = freezer.set(false) {
-                    super::say(&format!("cannot thaw {freezer:?}: {e}"));
+                    super::log_line(&format!("cannot thaw {freezer:?}: {e}"));
                 }
                 was_frozen
             }
@@ -163,10 +163,12 @@ impl Supervisor {
             Some(run) => vec![run.pid],
             None => Vec::new(),
         };
-        let execs = self.inner(index).filter_map(|i| self.runs[i].as_ref());
+        let execs = self
+            .commands_in(index)
+            .filter_map(|i| self.runs[i].as_ref());
         roots.extend(
             execs
-                .filter(|exec| exec.over.is_none())
+                .filter(|exec| exec.program_exit.is_none())
                 .map(|exec| exec.pid),
         );
         roots.retain(|pid| *pid != 0);

@@ -6,7 +6,7 @@ use prism_runtime::{Exec, Limits};
 use prism_sys::process::{self, Fork};
 use prism_types::{Bytes, MilliCpu, RunId, RunReport, StopCause};
 
-use super::launch::{check_program, fresh};
+use super::launch::{check_program, new_run};
 use super::run::{RunKind, RunPhase};
 use super::shortage::{NOT_STARTED, PendingStart};
 use super::state::{Supervisor, now};
@@ -16,17 +16,17 @@ use crate::child::{self, ExecTarget};
 use crate::slots::{Slot, group_name};
 use crate::spawner::{SpawnFds, SpawnWork};
 
-/// So long the output of a command is kept whole for whoever asked for it and is about to read it.
-pub(super) const READER_COMES: Duration = Duration::from_secs(5);
+/// How long a command's output is retained in full while waiting for its client to start reading.
+pub(super) const READER_WAIT: Duration = Duration::from_secs(5);
 
 impl Supervisor {
-    /// Takes in a program for a sandbox, which may be starting or frozen.
+    /// Accepts a command, deferring it if its sandbox is queued, starting or frozen.
     pub(super) fn accept_exec(&mut self, exec: Exec) {
-        if self.early.iter().any(|e| e.id == exec.id) {
+        if self.deferred_execs.iter().any(|e| e.id == exec.id) {
             return;
         }
         if self.knows(&exec.id) {
-            self.tell_again(&exec.id);
+            self.replay_event(&exec.id);
             return;
         }
         let must_wait = match self.by_id.get(&exec.inside) {
@@ -36,43 +36,43 @@ impl Supervisor {
             None => self.queue.contains(&exec.inside),
         };
         if must_wait {
-            self.early.push(exec);
+            self.deferred_execs.push(exec);
         } else {
             match self.exec(&exec) {
-                Ok(refused) => self
-                    .shortage
-                    .keep(exec.id.clone(), PendingStart::Exec(exec, refused)),
+                Ok(pids_rejected) => self
+                    .start_retries
+                    .keep(exec.id.clone(), PendingStart::Exec(exec, pids_rejected)),
                 Err(why) => self.not_executed(exec, why),
             }
         }
     }
 
-    /// Begins the programs that waited for this sandbox (or tells that it is not there).
-    pub(super) fn exec_early(&mut self, inside: RunId) {
-        let (now_possible, later) = std::mem::take(&mut self.early)
+    /// Starts the commands deferred for this sandbox, or fails them if it is gone.
+    pub(super) fn start_deferred_execs(&mut self, sandbox: RunId) {
+        let (ready, later) = std::mem::take(&mut self.deferred_execs)
             .into_iter()
-            .partition(|e| e.inside == inside);
-        self.early = later;
-        let now_possible: Vec<Exec> = now_possible;
-        now_possible.into_iter().for_each(|e| self.accept_exec(e));
+            .partition(|e| e.inside == sandbox);
+        self.deferred_execs = later;
+        let ready: Vec<Exec> = ready;
+        ready.into_iter().for_each(|e| self.accept_exec(e));
     }
 
-    /// Stops programs that wait for their sandbox, or for room.
-    pub(super) fn stop_early(&mut self, ids: &[RunId]) {
-        let waiting = std::mem::take(&mut self.early).into_iter();
+    /// Cancels commands that are waiting for their sandbox or for capacity.
+    pub(super) fn cancel_deferred_execs(&mut self, ids: &[RunId]) {
+        let waiting = std::mem::take(&mut self.deferred_execs).into_iter();
         let (stopped, others) = waiting.partition(|exec| ids.contains(&exec.id));
-        self.early = others;
+        self.deferred_execs = others;
         let stopped: Vec<Exec> = stopped;
         for exec in stopped {
             let report = RunReport {
                 cause: StopCause::Requested,
                 ..RunReport::not_started(now(), NOT_STARTED)
             };
-            self.refuse(exec.id, exec.logs, report);
+            self.reject(exec.id, exec.logs, report);
         }
     }
 
-    /// Answers how many processes the sandbox was refused before.
+    /// Starts a command. Returns the number of forks that the sandbox's PID limit had rejected beforehand.
     fn exec(&mut self, exec: &Exec) -> Result<u64, String> {
         check_program(&exec.program)?;
         let parent = *self
@@ -84,11 +84,11 @@ impl Supervisor {
             .as_ref()
             .ok_or("the sandbox no longer exists")?;
         // A main program that exits at once can be reaped before its start is announced.
-        let has_ended = sandbox.ending.is_some() || !self.by_pid.contains_key(&sandbox.pid);
+        let has_ended = sandbox.stop_cause.is_some() || !self.by_pid.contains_key(&sandbox.pid);
         if !matches!(sandbox.kind, RunKind::Sandbox | RunKind::Task) || has_ended {
             return Err(format!("{} is not a running sandbox", exec.inside));
         }
-        let inside = ExecTarget {
+        let target = ExecTarget {
             init: sandbox.pid,
             limits: super::write_blocking::limits_in(sandbox),
             workload: sandbox.process_settings.clone(),
@@ -97,84 +97,86 @@ impl Supervisor {
         let driver = self.driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());
         let open = open.filter(|group| group.is_open());
-        let made = match driver.zip(sandbox.slot.as_ref()) {
+        let opened_group = match driver.zip(sandbox.slot.as_ref()) {
             Some((driver, slot)) if open.is_none() => {
-                Some(enter_group(driver, slot, &sandbox.limits)?)
+                Some(open_cgroup(driver, slot, &sandbox.limits)?)
             }
             _ => None,
         };
-        let grouped = driver.zip(made.as_ref().or(open));
-        let kills = grouped.map_or(0, |(d, g)| d.kills(g));
-        let ooms = grouped.and_then(|(d, g)| d.ooms(g));
-        let refused = grouped.map_or(0, |(d, g)| d.refused(g));
+        let cgroup = driver.zip(opened_group.as_ref().or(open));
+        let kills = cgroup.map_or(0, |(d, g)| d.oom_kills(g));
+        let ooms = cgroup.and_then(|(d, g)| d.oom_events(g));
+        let pids_rejected = cgroup.map_or(0, |(d, g)| d.pids_rejected(g));
         let index = self
-            .place()
+            .allocate_index()
             .ok_or("too many tasks and sandboxes are running on this node")?;
-        let begun = self.start_inside((index, parent), &inside, made.as_ref(), exec);
-        let (ends, pid) = match begun {
-            Ok(begun) => begun,
+        let started = self.spawn_command((index, parent), &target, opened_group.as_ref(), exec);
+        let (ends, pid) = match started {
+            Ok(started) => started,
             Err(e) => {
-                self.free.push(index);
+                self.free_indexes.push(index);
                 return Err(format!("start a process: {e}"));
             }
         };
-        self.keep_group(parent, made);
+        self.store_cgroup(parent, opened_group);
         if let Some(sandbox) = self.run(parent) {
-            sandbox.inner.push(index);
+            sandbox.execs.push(index);
         }
         let limits = Limits {
             timeout: exec.timeout,
             ..no_limits(exec.log_bytes)
         };
         let (id, kind) = (exec.id.clone(), RunKind::Exec(parent));
-        let mut run = fresh(id, kind, ends, &exec.logs, &limits);
-        run.kills_before = kills;
+        let mut run = new_run(id, kind, ends, &exec.logs, &limits);
+        run.oom_kills_before = kills;
         run.ooms_before = ooms.unwrap_or(0);
-        run.refused_before = refused;
-        self.adopt(index, run, pid, exec.timeout);
-        Ok(refused)
+        run.pids_rejected_before = pids_rejected;
+        self.register_run(index, run, pid, exec.timeout);
+        Ok(pids_rejected)
     }
 
-    /// Makes the streams of a program in a sandbox, and the helper that starts it: by a maker, or by a fork. `made` is the
-    /// sandbox's cgroup if this program is its first.
-    fn start_inside(
+    /// Creates a command's streams and the helper that starts it, using a spawner or a fork.
+    /// `opened_group` is the sandbox's cgroup if it was opened for this command.
+    fn spawn_command(
         &mut self,
         (index, parent): (usize, usize),
-        inside: &ExecTarget,
-        made: Option<&Group>,
+        target: &ExecTarget,
+        opened_group: Option<&Group>,
         exec: &Exec,
     ) -> std::io::Result<(StreamEnds, u32)> {
         let (mut ends, stdio) = streams(Some(&exec.program), &exec.logs, exec.log_bytes)?;
         self.leave_files(&stdio)?;
-        let soon = Instant::now() + READER_COMES;
+        let reader_deadline = Instant::now() + READER_WAIT;
         for stream in ends.streams.iter_mut().flatten() {
-            stream.expect_reader(soon);
+            stream.expect_reader(reader_deadline);
         }
         let spawner = self.free_spawner();
         let slot = self.runs[parent].as_ref().and_then(|run| run.slot.as_ref());
-        let group = made.or_else(|| slot.and_then(|slot| slot.group.as_ref()));
-        let grouped = self.driver.as_deref().zip(group);
-        let brought = SpawnFds {
+        let group = opened_group.or_else(|| slot.and_then(|slot| slot.group.as_ref()));
+        let cgroup = self.driver.as_deref().zip(group);
+        let spawn_fds = SpawnFds {
             net: None,
             user: None,
-            into: grouped.and_then(|(driver, group)| driver.clone_into(group)),
-            joins: grouped.map_or_else(Vec::new, |(driver, group)| driver.joins(group)),
+            into: cgroup.and_then(|(driver, group)| driver.clone_into(group)),
+            joins: cgroup.map_or_else(Vec::new, |(driver, group)| driver.join_files(group)),
         };
-        let work = SpawnWork::Exec(inside, &exec.program);
-        if let Some(n) = spawner.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
-            self.ordered(n, index, &exec.id);
+        let work = SpawnWork::Exec(target, &exec.program);
+        if let Some(n) =
+            spawner.filter(|n| self.send_to_spawner(*n, index, work, &spawn_fds, &stdio))
+        {
+            self.record_spawn_request(n, index, &exec.id);
             return Ok((ends, 0));
         }
-        // What the child needs is named here: runs are not there after a fork.
+        // Collect what the child needs now, because `self.runs` is not available after a fork.
         let ctx = self.context(index);
-        match process::fork(self.proof, 0, brought.into)? {
+        match process::fork(self.proof, 0, spawn_fds.into)? {
             Fork::Parent(pid) => Ok((ends, pid)),
-            Fork::Child => child::exec(&ctx, inside, &brought.joins, &exec.program, stdio),
+            Fork::Child => child::exec(&ctx, target, &spawn_fds.joins, &exec.program, stdio),
         }
     }
 
-    /// A sandbox's first program made its cgroup.
-    fn keep_group(&mut self, sandbox: usize, group: Option<Group>) {
+    /// Stores the cgroup created for a sandbox's first command.
+    fn store_cgroup(&mut self, sandbox: usize, group: Option<Group>) {
         let slot = self.run(sandbox).and_then(|run| run.slot.as_mut());
         if let (Some(slot), Some(mut group)) = (slot, group)
             && slot.group.is_none()
@@ -185,17 +187,17 @@ impl Supervisor {
     }
 }
 
-/// The cgroup of a sandbox, open for a program to join; made, with its limits, if this is the first.
-fn enter_group(driver: &dyn Driver, slot: &Slot, limits: &Limits) -> Result<Group, String> {
+/// Opens a sandbox's cgroup for a command to join. For the first command, creates it and applies the limits.
+fn open_cgroup(driver: &dyn Driver, slot: &Slot, limits: &Limits) -> Result<Group, String> {
     let name = group_name(slot.index);
     let mut group = driver
-        .make(&name)
+        .create(&name)
         .map_err(|e| format!("open the sandbox's cgroup: {e}"))?;
     match &slot.group {
         Some(known) => {
-            group.take_limits(known);
+            group.copy_limits_from(known);
             driver
-                .open_joins(&mut group)
+                .open_join_files(&mut group)
                 .map_err(|e| format!("open the sandbox's cgroup: {e}"))?;
         }
         None => driver.apply(&mut group, limits)?,

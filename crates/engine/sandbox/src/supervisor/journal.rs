@@ -8,105 +8,105 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use prism_faults::point;
-use prism_runtime::{RunObservation, sealed};
+use prism_runtime::{RunObservation, checksummed};
 use prism_types::{RunId, named};
 use serde::{Deserialize, Serialize};
 
 /// A journal entry. Legacy records depend on the order of the variants.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Record {
-    /// A run, as it began or as it ended.
+    /// A run that has started or finished.
     Run(RunObservation),
-    /// Runs that need not be remembered.
+    /// Runs that can be dropped from the journal.
     Forgotten(Vec<RunId>),
 }
 
-/// The file, open for appending.
+/// The journal file, open for appending.
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
     file: File,
     pending: Vec<u8>,
     bytes: u64,
-    /// Size after the last rewriting.
-    base: u64,
-    /// More waited than is kept: only writing it anew helps.
-    behind: bool,
+    /// File size after the last rewrite, in bytes.
+    compacted_bytes: u64,
+    /// Set when the pending buffer overflowed. Only a rewrite can bring the file up to date.
+    overflowed: bool,
 }
 
-/// What such a file begins with.
+/// The magic bytes at the start of the file.
 const MAGIC: &[u8; 8] = b"prismsj2";
 
-/// The magic, the boot of the machine that it is of, and a checksum of both.
-const START: usize = 8 + 36 + 4;
+/// Size of the file header: the magic, the boot ID and a checksum of both.
+const FILE_HEADER_BYTES: usize = 8 + 36 + 4;
 
-/// Length of a body, checksum of the body, checksum of these two; each four bytes, little-endian.
-const HEAD: usize = 12;
+/// Size of a record header: body length, body checksum and a checksum of those two, each a little-endian `u32`.
+const RECORD_HEADER_BYTES: usize = 12;
 
-/// Below this size it is never rewritten.
-const SMALL: u64 = 4 << 20;
+/// Size in bytes below which the journal is not compacted.
+const COMPACT_MIN_BYTES: u64 = 4 << 20;
 
-/// Most that waits for a disk that takes nothing, bytes.
+/// Maximum number of bytes buffered while writes are failing.
 const MAX_PENDING: usize = 16 << 20;
 
 impl Journal {
-    /// Reads what an earlier supervisor left, and goes on from there. A torn last record is dropped.
+    /// Replays the previous supervisor's journal and opens it for appending. A torn final record is dropped.
     ///
     /// # Errors
-    /// When the file cannot be read; `InvalidData`, naming the byte, when something else than its end is damaged. It is left as it
-    /// is then.
+    /// Fails if the file is unreadable. Other corruption returns `InvalidData` with the byte offset
+    /// and leaves the file unchanged.
     pub fn open(path: &Path) -> io::Result<(Self, BTreeMap<RunId, RunObservation>)> {
         let old = match fs::read(path) {
             Ok(bytes) => bytes,
             Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(e) => return Err(e),
         };
-        let (runs, whole) = match replay(&old) {
-            (_, whole, Some(what)) if !is_of_earlier_boot(&old) => {
-                let what = format!(
-                    "{what}; nothing was started; remove the file to continue; tasks whose results were not yet recorded will run again"
+        let (runs, valid_len) = match replay(&old) {
+            (_, valid_len, Some(problem)) if !is_from_earlier_boot(&old) => {
+                let problem = format!(
+                    "{problem}; nothing was started; remove the file to continue; tasks whose results were not yet recorded will run again"
                 );
-                return Err(sealed::damaged(path, whole, &what));
+                return Err(checksummed::damaged(path, valid_len, &problem));
             }
-            (runs, whole, _) => (runs, whole),
+            (runs, valid_len, _) => (runs, valid_len),
         };
         let mut journal = Self {
             path: path.to_owned(),
             file: File::options().create(true).append(true).open(path)?,
             pending: Vec::new(),
-            bytes: whole as u64,
-            base: 0,
-            behind: false,
+            bytes: valid_len as u64,
+            compacted_bytes: 0,
+            overflowed: false,
         };
         if let Err(e) = journal.rewrite(runs.values()) {
-            super::say(&format!(
+            super::log_line(&format!(
                 "cannot rewrite the run journal: {e}; continuing with the existing file"
             ));
-            // It serves as well, without what is not whole.
+            // The existing file is usable once its torn tail is truncated.
             journal.file.set_len(journal.bytes)?;
             if journal.bytes == 0 {
-                journal.pending.extend(start());
+                journal.pending.extend(file_header());
             }
         }
         Ok((journal, runs))
     }
 
-    /// Notes a record; it is written by the next [`Journal::flush`].
-    pub fn note(&mut self, record: &Record) {
-        if self.behind {
+    /// Buffers a record for the next [`Journal::flush`].
+    pub fn push(&mut self, record: &Record) {
+        if self.overflowed {
             return;
         }
         append(&mut self.pending, record);
         if self.pending.len() > MAX_PENDING {
             self.pending = Vec::new();
-            self.behind = true;
+            self.overflowed = true;
         }
     }
 
-    /// Writes what was noted, in one call.
+    /// Writes all buffered records at once.
     ///
     /// # Errors
-    /// The disk's; it is written by a later call then.
+    /// On an I/O error, the records stay buffered for the next call.
     pub fn flush(&mut self) -> io::Result<()> {
         if self.pending.is_empty() {
             return Ok(());
@@ -115,7 +115,7 @@ impl Journal {
             .and_then(|()| self.file.write_all(&self.pending))
             .and_then(|()| point!("sup.journal.after_append"));
         if written.is_err() {
-            // Half a record must not stand before the next one.
+            // Remove any partial record before more are appended.
             self.file.set_len(self.bytes)?;
             return written;
         }
@@ -124,56 +124,56 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether most of it is of forgotten runs.
+    /// Whether the file needs a rewrite, because records were dropped or it is mostly obsolete.
     pub fn is_stale(&self) -> bool {
-        self.behind || self.bytes > SMALL && self.bytes > 4 * self.base
+        self.overflowed || self.bytes > COMPACT_MIN_BYTES && self.bytes > 4 * self.compacted_bytes
     }
 
-    /// Writes it anew with only these runs.
+    /// Atomically replaces the journal with one that contains only `runs`.
     ///
     /// # Errors
-    /// The disk's; the old file stays then.
+    /// On an I/O error, the old file remains in use.
     pub fn rewrite<'a>(
         &mut self,
         runs: impl Iterator<Item = &'a RunObservation>,
     ) -> io::Result<()> {
-        let mut bytes = start();
+        let mut bytes = file_header();
         for run in runs {
             append(&mut bytes, &Record::Run(run.clone()));
         }
         let new = self.path.with_extension("new");
         point!("sup.journal.before_rewrite")?;
-        let put = || {
+        let replace = || {
             fs::write(&new, &bytes)?;
-            // Open before it takes its place: from then on nothing may be written to the old one.
+            // Open before the rename, because nothing may be written to the old file afterwards.
             let file = File::options().append(true).open(&new)?;
             point!("sup.journal.before_rename")?;
             fs::rename(&new, &self.path)?;
             Ok(file)
         };
-        self.file = put().inspect_err(|_: &io::Error| {
-            // What could not be put in place is of no use; if it stays, the next one is written over it.
-            let _gone = fs::remove_file(&new);
+        self.file = replace().inspect_err(|_: &io::Error| {
+            // If this removal fails, the next rewrite overwrites the temporary file.
+            let _ = fs::remove_file(&new);
         })?;
         self.pending.clear();
-        self.behind = false;
+        self.overflowed = false;
         self.bytes = bytes.len() as u64;
-        self.base = self.bytes;
+        self.compacted_bytes = self.bytes;
         point!("sup.journal.after_rename")
     }
 }
 
 fn append(out: &mut Vec<u8>, record: &Record) {
-    let at = out.len();
-    out.extend([0; HEAD]);
+    let offset = out.len();
+    out.extend([0; RECORD_HEADER_BYTES]);
     *out = named::append(record, std::mem::take(out)).expect("paths in requests are UTF-8");
-    let (head, body) = out[at..].split_at_mut(HEAD);
+    let (head, body) = out[offset..].split_at_mut(RECORD_HEADER_BYTES);
     head.copy_from_slice(&header(body));
 }
 
-fn header(body: &[u8]) -> [u8; HEAD] {
+fn header(body: &[u8]) -> [u8; RECORD_HEADER_BYTES] {
     let length = u32::try_from(body.len()).expect("a record is small");
-    let mut head = [0; HEAD];
+    let mut head = [0; RECORD_HEADER_BYTES];
     head[..4].copy_from_slice(&length.to_le_bytes());
     head[4..8].copy_from_slice(&checksum(body).to_le_bytes());
     let sum = checksum(&head[..8]);
@@ -207,37 +207,40 @@ mod legacy {
     }
 }
 
-/// FNV-1a: tells a torn record from a whole one.
+/// FNV-1a, used to detect torn records.
 fn checksum(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |sum: u32, b| {
         (sum ^ u32::from(*b)).wrapping_mul(0x0100_0193)
     })
 }
 
-/// The runs, how many bytes are whole, and what is wrong behind them if that is more than an unfinished write.
+/// Returns the runs, the length of the valid prefix, and a description of any corruption other than
+/// a torn final write.
 fn replay(bytes: &[u8]) -> (BTreeMap<RunId, RunObservation>, usize, Option<&'static str>) {
     let mut runs = BTreeMap::new();
-    if bytes.len() < START && MAGIC.starts_with(bytes.get(..MAGIC.len()).unwrap_or(bytes)) {
+    if bytes.len() < FILE_HEADER_BYTES
+        && MAGIC.starts_with(bytes.get(..MAGIC.len()).unwrap_or(bytes))
+    {
         return (runs, 0, None);
     }
-    if boot_of(bytes).is_none() {
+    if header_boot_id(bytes).is_none() {
         return (runs, 0, Some("the file header is invalid"));
     }
-    let mut at = START;
-    while let Some(head) = bytes[at..].first_chunk::<HEAD>() {
+    let mut offset = FILE_HEADER_BYTES;
+    while let Some(head) = bytes[offset..].first_chunk::<RECORD_HEADER_BYTES>() {
         let number = |n: usize| {
             let four = head[4 * n..][..4].first_chunk();
             u32::from_le_bytes(*four.expect("four of twelve bytes"))
         };
         if checksum(&head[..8]) != number(2) {
-            let what = "a record header does not match its checksum";
-            return (runs, at, Some(what));
+            let problem = "a record header does not match its checksum";
+            return (runs, offset, Some(problem));
         }
-        let Some(body) = bytes[at + HEAD..].get(..number(0) as usize) else {
+        let Some(body) = bytes[offset + RECORD_HEADER_BYTES..].get(..number(0) as usize) else {
             break;
         };
         if checksum(body) != number(1) {
-            return (runs, at, Some("a record does not match its checksum"));
+            return (runs, offset, Some("a record does not match its checksum"));
         }
         match decode(body) {
             Some(Record::Run(run)) => {
@@ -246,35 +249,35 @@ fn replay(bytes: &[u8]) -> (BTreeMap<RunId, RunObservation>, usize, Option<&'sta
             Some(Record::Forgotten(ids)) => ids.iter().for_each(|id| {
                 runs.remove(id);
             }),
-            None => return (runs, at, Some("a record cannot be read")),
+            None => return (runs, offset, Some("a record cannot be read")),
         }
-        at += HEAD + body.len();
+        offset += RECORD_HEADER_BYTES + body.len();
     }
-    (runs, at, None)
+    (runs, offset, None)
 }
 
-/// Whether a file is of a time before this machine was started: a power loss may leave anything at its end.
-fn is_of_earlier_boot(bytes: &[u8]) -> bool {
-    boot_of(bytes).is_some_and(|boot| boot != this_boot())
+/// Whether the file is from an earlier boot. A power loss may then have left garbage at its end.
+fn is_from_earlier_boot(bytes: &[u8]) -> bool {
+    header_boot_id(bytes).is_some_and(|boot| boot != current_boot_id())
 }
 
-/// What a file of this boot begins with.
-fn start() -> Vec<u8> {
+/// The file header for the current boot.
+fn file_header() -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
-    bytes.extend(this_boot());
+    bytes.extend(current_boot_id());
     bytes.extend(checksum(&bytes).to_le_bytes());
     bytes
 }
 
-/// The boot that a file is of, if it begins as it must.
-fn boot_of(bytes: &[u8]) -> Option<&[u8]> {
-    let (head, sum) = bytes.get(..START)?.split_last_chunk::<4>()?;
+/// The boot ID in a file's header, or `None` if the header is invalid.
+fn header_boot_id(bytes: &[u8]) -> Option<&[u8]> {
+    let (head, sum) = bytes.get(..FILE_HEADER_BYTES)?.split_last_chunk::<4>()?;
     let boot = head.strip_prefix(MAGIC)?;
     (checksum(head) == u32::from_le_bytes(*sum)).then_some(boot)
 }
 
-/// A name for the time since the machine was started, from the kernel: times of day may be wrong.
-fn this_boot() -> [u8; 36] {
+/// The kernel's boot ID. Unlike a timestamp, it does not depend on a correct clock.
+fn current_boot_id() -> [u8; 36] {
     let mut name = [b'-'; 36];
     let read = fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     if let Some(read) = read.get(..name.len()) {
@@ -299,21 +302,21 @@ mod tests {
     }
 
     #[test]
-    fn what_was_noted_is_there_again_up_to_a_torn_end() {
+    fn replay_drops_only_a_torn_final_record() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("journal");
         let (mut journal, runs) = Journal::open(&path).unwrap();
         assert!(runs.is_empty());
         for n in 0..3 {
-            journal.note(&Record::Run(run(n)));
+            journal.push(&Record::Run(run(n)));
         }
-        journal.note(&Record::Forgotten(vec![run(1).id]));
+        journal.push(&Record::Forgotten(vec![run(1).id]));
         journal.flush().unwrap();
-        let whole = fs::read(&path).unwrap();
-        journal.note(&Record::Run(run(5)));
+        let intact = fs::read(&path).unwrap();
+        journal.push(&Record::Run(run(5)));
         journal.flush().unwrap();
         let longer = fs::read(&path).unwrap();
-        for cut in whole.len()..longer.len() {
+        for cut in intact.len()..longer.len() {
             fs::write(&path, &longer[..cut]).unwrap();
             let (_, runs) = Journal::open(&path).unwrap();
             assert_eq!(
@@ -325,37 +328,37 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_anywhere_is_refused_with_its_place() {
+    fn any_bit_flip_is_reported_with_its_offset() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("journal");
         let (mut journal, _) = Journal::open(&path).unwrap();
         for n in 0..3 {
-            journal.note(&Record::Run(run(n)));
+            journal.push(&Record::Run(run(n)));
         }
         journal.flush().unwrap();
-        let whole = fs::read(&path).unwrap();
-        for at in 0..whole.len() {
-            let mut bytes = whole.clone();
-            bytes[at] ^= 1 << (at % 8);
+        let intact = fs::read(&path).unwrap();
+        for offset in 0..intact.len() {
+            let mut bytes = intact.clone();
+            bytes[offset] ^= 1 << (offset % 8);
             fs::write(&path, &bytes).unwrap();
             let error = Journal::open(&path).unwrap_err().to_string();
             assert!(
                 error.contains("journal is damaged at byte "),
-                "{at}: {error}"
+                "{offset}: {error}"
             );
             assert_eq!(fs::read(&path).unwrap(), bytes, "left as it is");
         }
     }
 
     #[test]
-    fn what_the_disk_does_not_take_is_written_when_it_does() {
+    fn a_failed_write_is_retried_by_the_next_flush() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("journal");
         let (mut journal, _) = Journal::open(&path).unwrap();
         journal.file = File::open(&path).unwrap();
-        journal.note(&Record::Run(run(1)));
+        journal.push(&Record::Run(run(1)));
         assert!(journal.flush().is_err());
-        journal.note(&Record::Run(run(2)));
+        journal.push(&Record::Run(run(2)));
         journal.file = File::options().append(true).open(&path).unwrap();
         journal.flush().unwrap();
         let (_, runs) = Journal::open(&path).unwrap();
@@ -369,14 +372,14 @@ mod tests {
             b"\x00\x02r2\x07\x09\x05/logs\x00",
             b"\x01\x01\x02r1",
         ];
-        let mut bytes = start();
+        let mut bytes = file_header();
         for body in old {
             bytes.extend(header(body));
             bytes.extend(body);
         }
         append(&mut bytes, &Record::Run(run(3)));
-        let (runs, whole, damage) = replay(&bytes);
-        assert_eq!((whole, damage), (bytes.len(), None));
+        let (runs, valid_len, damage) = replay(&bytes);
+        assert_eq!((valid_len, damage), (bytes.len(), None));
         assert_eq!(runs.into_values().collect::<Vec<_>>(), [run(2), run(3)]);
     }
 }

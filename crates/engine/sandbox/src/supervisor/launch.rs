@@ -20,7 +20,7 @@ use super::plain::VforkChild;
 use super::reuse::ReusableSandbox;
 use super::run::{Run, RunKind, RunPhase};
 use super::shortage::PendingStart;
-use super::start_polling::{LOOK, SELDOM};
+use super::start_polling::{START_POLL_MAX, START_POLL_MIN};
 use super::state::{Supervisor, TimerAction, now};
 use super::streams::{StreamEnds, streams};
 use super::token::{Token, watch};
@@ -28,54 +28,55 @@ use crate::child::{self, Context, SlotHandles, Stdio, WakeChannel};
 use crate::slots::{Slot, SlotNeeds};
 use crate::spawner::{SpawnFds, SpawnWork};
 
-/// Most launches that wait.
+/// Maximum number of queued launches.
 const MAX_QUEUED: usize = 200_000;
 
-/// How many children are prepared at once: enough to keep the processors busy while some wait for the kernel's grace periods.
-pub(super) fn preparing_at_once() -> usize {
+/// Number of children to set up concurrently: enough to keep the CPUs busy while some wait for RCU grace periods.
+pub(super) fn setup_concurrency() -> usize {
     static N: OnceLock<usize> = OnceLock::new();
     *N.get_or_init(|| std::thread::available_parallelism().map_or(4, |n| 4 * n.get()))
 }
 
-/// A run on its way: our ends, its ends, and its process.
+/// A newly forked run: the supervisor's stream ends, the child's stream ends and the process.
 struct StartingRun {
     ends: StreamEnds,
     stdio: Stdio,
-    side: Fork,
-    apart: Option<VforkChild>,
+    fork: Fork,
+    vfork_child: Option<VforkChild>,
 }
 
 impl Supervisor {
-    /// Takes in a batch.
+    /// Queues a batch of launches.
     pub(super) fn accept_launches(&mut self, batch: Vec<Launch>) {
-        self.renew_template();
+        self.refresh_template();
         for launch in batch {
             if self.knows(&launch.id) {
-                self.tell_again(&launch.id);
+                self.replay_event(&launch.id);
                 continue;
             }
-            // No fault of the run: the daemon takes it for lost when this process has ended.
+            // Do not fail the run. The daemon treats it as lost once this process has exited.
             if self.stopping {
                 continue;
             }
             if self.queue.len() >= MAX_QUEUED {
                 let why = "too many tasks are queued on this node; try again later";
-                self.refuse(launch.id, launch.logs, RunReport::not_started(now(), why));
+                self.reject(launch.id, launch.logs, RunReport::not_started(now(), why));
                 continue;
             }
             let lease = launch.lease;
-            if lease.is_some_and(|until| !self.lease(&launch.id, until)) {
-                self.refuse(launch.id, launch.logs, leases::too_late());
+            if lease.is_some_and(|until| !self.try_grant_lease(&launch.id, until)) {
+                self.reject(launch.id, launch.logs, leases::expired_report());
                 continue;
             }
             self.queue.push(launch);
-            self.release();
+            self.release_held_tasks();
         }
     }
 
-    /// Answers for a run that is asked for anew: whoever asks may have come after what was told of it.
-    pub(super) fn tell_again(&mut self, id: &RunId) {
-        if let Some(ended) = self.ended.get(id) {
+    /// Re-emits the latest event of a run that is launched again, since the requester may have
+    /// connected after the original event.
+    pub(super) fn replay_event(&mut self, id: &RunId) {
+        if let Some(ended) = self.finished.get(id) {
             let exited = ended.exited.clone().map(|report| RunEvent::Exited {
                 id: id.clone(),
                 report,
@@ -94,14 +95,14 @@ impl Supervisor {
         }
     }
 
-    /// Begins as many queued runs as can be prepared at once; true when more could begin right away.
+    /// Starts queued runs up to the setup concurrency limit. Returns true if more could start immediately.
     pub(super) fn launch_queued(&mut self) -> bool {
-        for _ in 0..preparing_at_once() {
-            if self.prepares_enough() {
-                // Some may have begun long ago.
-                self.look_at_all();
+        for _ in 0..setup_concurrency() {
+            if self.is_setup_saturated() {
+                // Refresh the statuses, since some runs may have finished setup long ago.
+                self.poll_all_starts();
             }
-            if self.prepares_enough() {
+            if self.is_setup_saturated() {
                 return false;
             }
             if !self.queue.is_ready() || !self.may_begin() {
@@ -112,7 +113,7 @@ impl Supervisor {
             };
             match self.launch(&launch, held) {
                 Ok(()) => self
-                    .shortage
+                    .start_retries
                     .keep(launch.id.clone(), PendingStart::Launch(launch)),
                 Err(why) => self.not_launched(launch, held, why),
             }
@@ -120,45 +121,45 @@ impl Supervisor {
         self.queue.is_ready()
     }
 
-    fn prepares_enough(&self) -> bool {
-        self.starting.len() - self.queue.held() >= preparing_at_once()
+    fn is_setup_saturated(&self) -> bool {
+        self.starting.len() - self.queue.held() >= setup_concurrency()
     }
 
-    /// Lets those go on that were held and have a lane now; their time runs from here.
-    pub(super) fn release(&mut self) {
+    /// Starts the prepared tasks that have now been given a concurrency slot. Their clock starts here.
+    pub(super) fn release_held_tasks(&mut self) {
         for id in self.queue.take_released() {
-            if self.shortage.is_returned(&id) {
+            if self.start_retries.is_returned(&id) {
                 continue;
             }
             let Some(index) = self.by_id.get(&id).copied() else {
                 continue;
             };
-            let look = if self.queue.prints_much(&id) {
-                LOOK
+            let poll_delay = if self.queue.may_fill_pipes(&id) {
+                START_POLL_MIN
             } else {
-                SELDOM
+                START_POLL_MAX
             };
             let Some(run) = self.run(index) else {
                 continue;
             };
             (run.started, run.since) = (now(), Instant::now());
-            run.look = run.silent.then_some(run.since + look);
+            run.next_poll = run.needs_start_poll.then_some(run.since + poll_delay);
             let cpu = run.limits.cpu;
             if let Some(Millis(ms)) = run.limits.timeout {
-                self.alarm(id, Duration::from_millis(ms), TimerAction::Timeout);
+                self.set_timer(id, Duration::from_millis(ms), TimerAction::Timeout);
             }
-            self.let_go(index);
-            let crowding = self.give_processors(index, cpu);
+            self.unpin(index);
+            let pinning = self.reserve_cpus(index, cpu);
             self.table[index].release();
             if let Some(run) = self.run(index) {
-                run.crowding = crowding;
+                run.pinning = pinning;
             }
-            self.watch_turns(index);
+            self.schedule_cpu_sample(index);
         }
     }
 
     fn launch(&mut self, launch: &Launch, held: bool) -> Result<(), String> {
-        check(launch)?;
+        check_launch(launch)?;
         let sandboxed = launch.isolation == Isolation::Sandboxed;
         if let Some(why) = self.no_namespaces.as_ref().filter(|_| sandboxed) {
             return Err(format!(
@@ -166,76 +167,76 @@ impl Supervisor {
             ));
         }
         let index = self
-            .place()
+            .allocate_index()
             .ok_or("too many tasks and sandboxes are running on this node")?;
         if held {
             self.table[index].hold();
         }
-        let found = self.slot_for(launch);
-        let (slot, mut reusable) = found.inspect_err(|_| self.free.push(index))?;
-        let crowding = match held || launch.is_instance() {
+        let found = self.acquire_slot(launch);
+        let (slot, mut reusable) = found.inspect_err(|_| self.free_indexes.push(index))?;
+        let pinning = match held || launch.is_instance() {
             true => CpuContention::default(),
-            false => self.give_processors(index, launch.limits.cpu),
+            false => self.reserve_cpus(index, launch.limits.cpu),
         };
         let StartingRun {
             ends,
             stdio,
-            side,
-            apart,
+            fork,
+            vfork_child,
         } = match self.start(index, launch, &slot, &mut reusable) {
-            Ok(begun) => begun,
+            Ok(starting) => starting,
             Err(e) => {
-                self.take_processors_back(crowding, launch.limits.cpu);
-                self.free.push(index);
+                self.release_unused_cpus(pinning, launch.limits.cpu);
+                self.free_indexes.push(index);
                 if let Some(sandbox) = reusable {
-                    // It may have been killed while it waited, which is no fault of this task.
+                    // The idle sandbox may have been killed. That is not this task's fault, so retry.
                     self.retire(&sandbox, slot);
                     return self.launch(launch, held);
                 }
-                self.slots.give_back(slot, self.driver.as_deref());
+                self.slots.release(slot, self.driver.as_deref());
                 return Err(format!("start a process: {e}"));
             }
         };
-        let Fork::Parent(pid) = side else {
-            self.child(index, launch, &slot, stdio)
+        let Fork::Parent(pid) = fork else {
+            self.run_child(index, launch, &slot, stdio)
         };
         drop(stdio);
         let (id, kind) = (launch.id.clone(), kind_of(launch));
-        let mut run = fresh(id, kind, ends, &launch.logs, &launch.limits);
+        let mut run = new_run(id, kind, ends, &launch.logs, &launch.limits);
         if let Some(program) = &launch.program {
             run.grace = grace_of(&program.env);
         }
-        (run.slot, run.reusable, run.crowding) = (Some(slot), reusable, crowding);
-        run.account = DiskAccount::of(launch);
+        (run.slot, run.reusable, run.pinning) = (Some(slot), reusable, pinning);
+        run.disk = DiskAccount::of(launch);
         if let prism_runtime::Scratch::Disk { dir, .. } = &launch.scratch {
             run.scratch = Some(dir.clone());
         }
-        run.apart = apart;
+        run.vfork_child = vfork_child;
         run.uses_host_files = child::uses_host_files(launch);
         run.stop_signal = launch.stop_signal();
         run.relations = launch.workload.as_ref().and_then(|w| w.relations.clone());
         run.process_settings = launch.container().map(|it| Box::new(it.process.clone()));
         if launch.lanes > 0 && run.kind == RunKind::Task {
-            self.in_lanes.push(index);
+            self.job_slot_users.push(index);
         }
-        run.silent = run.apart.is_some() || child::is_silent(launch);
-        if run.silent && !held {
-            run.look = Some(Instant::now() + LOOK);
+        run.needs_start_poll = run.vfork_child.is_some() || child::skips_start_wakeup(launch);
+        if run.needs_start_poll && !held {
+            run.next_poll = Some(Instant::now() + START_POLL_MIN);
         }
         let timeout = launch.limits.timeout.filter(|_| !held);
-        self.adopt(index, run, pid, timeout);
+        self.register_run(index, run, pid, timeout);
         Ok(())
     }
 
-    /// A slot, with the sandbox in it if an earlier task has left one.
-    fn slot_for(
+    /// Acquires a slot, together with a reusable sandbox if an earlier task left one.
+    fn acquire_slot(
         &mut self,
         launch: &Launch,
     ) -> Result<(Slot, Option<Box<ReusableSandbox>>), String> {
         if self.may_reuse(launch)
             && let Some((sandbox, slot)) = self.take_reusable(launch)
         {
-            self.queue.note_reused(&launch.id);
+            self.queue.record_reuse(&launch.id);
             return Ok((slot, Some(sandbox)));
         }
         if launch.workload.is_some() {
@@ -252,13 +253,13 @@ impl Supervisor {
         if let Some((cgroups, group)) = driver.zip(slot.group.as_mut())
             && let Err(e) = cgroups.set_freezable(group, freezable)
         {
-            self.slots.give_back(slot, driver);
+            self.slots.release(slot, driver);
             return Err(format!("open the run's cgroup: {e}"));
         }
         Ok((slot, None))
     }
 
-    /// Makes the streams and the process of a run: in a sandbox that is used again, by a maker, without a fork, or by one.
+    /// Creates a run's streams and process, using a reusable sandbox, a spawner, a vfork or a fork.
     fn start(
         &mut self,
         index: usize,
@@ -267,8 +268,8 @@ impl Supervisor {
         reusable: &mut Option<Box<ReusableSandbox>>,
     ) -> std::io::Result<StartingRun> {
         let sandboxed = launch.isolation == Isolation::Sandboxed;
-        let keep = launch.limits.log_bytes;
-        let (mut ends, mut stdio) = streams(launch.program.as_ref(), &launch.logs, keep)?;
+        let log_bytes = launch.limits.log_bytes;
+        let (mut ends, mut stdio) = streams(launch.program.as_ref(), &launch.logs, log_bytes)?;
         self.leave_files(&stdio)?;
         if launch.is_instance() {
             for stream in ends.streams.iter_mut().flatten() {
@@ -278,10 +279,10 @@ impl Supervisor {
         if let Some(dir) = launch.network.as_deref().filter(|_| sandboxed) {
             self.relays.start(dir, &launch.id)?;
         }
-        let mut apart = None;
-        let side = if let Some(sandbox) = reusable {
+        let mut vfork_child = None;
+        let fork = if let Some(sandbox) = reusable {
             Fork::Parent(sandbox.order(index, launch, &stdio)?)
-        } else if self.may_reuse(launch) && self.queue.bets_on_reuse(&launch.id) {
+        } else if self.may_reuse(launch) && self.queue.should_build_reusable(&launch.id) {
             let (sandbox, pid) = self.build_reusable((index, launch), slot, &stdio)?;
             *reusable = Some(sandbox);
             Fork::Parent(pid)
@@ -289,83 +290,83 @@ impl Supervisor {
             // A program that replaces the first process would leak its arguments in a spawner.
             let has_init = launch.workload.as_ref().is_none_or(|options| options.init);
             let spawner = has_init.then(|| self.free_spawner()).flatten();
-            let brought = SpawnFds::of(self.driver.as_deref(), slot);
+            let spawn_fds = SpawnFds::of(self.driver.as_deref(), slot);
             let work = SpawnWork::First(slot.base, launch);
-            match spawner.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
+            match spawner.filter(|n| self.send_to_spawner(*n, index, work, &spawn_fds, &stdio)) {
                 Some(n) => {
-                    self.ordered(n, index, &launch.id);
-                    // Its number comes with its first news.
+                    self.record_spawn_request(n, index, &launch.id);
+                    // The PID arrives with the child's first status update.
                     Fork::Parent(0)
                 }
                 None => {
                     let flags = u64::from(libc::CLONE_NEWPID.cast_unsigned());
-                    process::fork(self.proof, flags, brought.into)?
+                    process::fork(self.proof, flags, spawn_fds.into)?
                 }
             }
         } else {
             let entry = &self.table[index];
-            // An emulator makes no process that shares memory.
+            // Emulators cannot create a process that shares memory, so fall back to a fork.
             let is_invalid = |e: &std::io::Error| e.raw_os_error() == Some(libc::EINVAL);
-            let started = self.start_apart(entry, launch, slot, &stdio);
+            let started = self.start_with_vfork(entry, launch, slot, &stdio);
             if let Some(started) = started.filter(|s| !s.as_ref().is_err_and(is_invalid)) {
                 let (started, pid) = started?;
-                apart = Some(started);
+                vfork_child = Some(started);
                 Fork::Parent(pid)
             } else {
-                let (ours, theirs) = pipe_with(PipeFlags::CLOEXEC)?;
-                (ends.beginning, stdio.begun) = (Some(ours), Some(theirs));
-                self.fork_plain((index, launch), slot, &stdio)?
+                let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
+                (ends.exec_pipe, stdio.exec_notifier) = (Some(reader), Some(writer));
+                self.fork_unsandboxed((index, launch), slot, &stdio)?
             }
         };
         Ok(StartingRun {
             ends,
             stdio,
-            side,
-            apart,
+            fork,
+            vfork_child,
         })
     }
 
-    /// Forks for a plain run, or has the launcher do it.
-    fn fork_plain(
+    /// Forks an unsandboxed run, through the launcher if there is one.
+    fn fork_unsandboxed(
         &self,
         run: (usize, &Launch),
         slot: &Slot,
         stdio: &Stdio,
     ) -> std::io::Result<Fork> {
-        let brought = SpawnFds::of(self.driver.as_deref(), slot);
+        let spawn_fds = SpawnFds::of(self.driver.as_deref(), slot);
         match &self.launcher {
             Some(launcher) => launcher
-                .launch(run, self.driver.is_some(), &brought, stdio)
+                .launch(run, self.driver.is_some(), &spawn_fds, stdio)
                 .map(Fork::Parent),
-            None => process::fork(self.proof, 0, brought.into),
+            None => process::fork(self.proof, 0, spawn_fds.into),
         }
     }
 
-    /// The life of a forked child.
-    fn child(&self, index: usize, launch: &Launch, slot: &Slot, stdio: Stdio) -> ! {
-        let (mut ctx, place) = (
+    /// Entry point of a forked child.
+    fn run_child(&self, index: usize, launch: &Launch, slot: &Slot, stdio: Stdio) -> ! {
+        let (mut ctx, handles) = (
             self.context(index),
             SlotHandles::of(self.driver.as_deref(), slot),
         );
         if launch.isolation == Isolation::Plain {
             child::plain(
-                (ctx.proof, ctx.entry, ctx.grouped),
-                &place.joins,
+                (ctx.proof, ctx.entry, ctx.has_cgroups),
+                &handles.join_files,
                 launch,
                 stdio,
             )
         }
-        let init = match (&self.programs, u32::try_from(index)) {
+        let init = match (&self.init_binaries, u32::try_from(index)) {
             (Some([idle, _]), _) if launch.program.is_none() => Some(idle.as_fd()),
             (Some([_, waiting]), Ok(index)) if launch.workload.is_some() => {
                 let in_memory = matches!(launch.scratch, Scratch::Memory { .. });
                 let tag = crate::spawner::tag(index, in_memory);
-                ctx.wake = WakeChannel::News(self.news[1].as_fd(), tag);
+                ctx.wake = WakeChannel::Records(self.init_records[1].as_fd(), tag);
                 Some(waiting.as_fd())
             }
             _ => None,
         };
-        child::init(&ctx, &place, launch, stdio, init)
+        child::init(&ctx, &handles, launch, stdio, init)
     }
 
     pub(super) fn context(&self, index: usize) -> Context<'_> {
@@ -374,19 +375,25 @@ impl Supervisor {
             template: &self.template,
             filter: &self.filter,
             landlock: self.landlock,
-            wake: WakeChannel::Event(self.wake.as_fd()),
+            wake: WakeChannel::Event(self.wake_fd.as_fd()),
             entry: &self.table[index],
-            grouped: self.driver.is_some(),
+            has_cgroups: self.driver.is_some(),
             user: self.user,
         }
     }
 
-    /// Enters a run whose first child was just made.
-    pub(super) fn adopt(&mut self, index: usize, mut run: Run, pid: u32, timeout: Option<Millis>) {
+    /// Registers a run whose first process has just been created.
+    pub(super) fn register_run(
+        &mut self,
+        index: usize,
+        mut run: Run,
+        pid: u32,
+        timeout: Option<Millis>,
+    ) {
         match run.kind {
-            // A maker's process, whose number is not known yet.
+            // Created by a spawner, so the PID is not known yet.
             _ if pid == 0 => {}
-            RunKind::Task | RunKind::Sandbox | RunKind::Plain => {
+            RunKind::Task | RunKind::Sandbox | RunKind::Unsandboxed => {
                 run.pid = pid;
                 self.by_pid.insert(pid, index);
             }
@@ -396,61 +403,61 @@ impl Supervisor {
             }
         }
         if pid != 0 {
-            self.busy.insert(pid);
+            self.may_exit_soon.insert(pid);
         }
         if let Some(Millis(ms)) = timeout {
-            self.alarm(
+            self.set_timer(
                 run.id.clone(),
                 Duration::from_millis(ms),
                 TimerAction::Timeout,
             );
         }
-        if let Some(pipe) = &run.beginning {
-            let token = Token::Beginning(index);
+        if let Some(pipe) = &run.exec_pipe {
+            let token = Token::ExecPipe(index);
             watch(self.epoll.as_fd(), pipe.as_fd(), token, EventFlags::IN);
         }
         if let Some(socket) = &run.terminal_socket {
-            let on = EventFlags::IN;
+            let events = EventFlags::IN;
             watch(
                 self.epoll.as_fd(),
                 socket.as_fd(),
                 Token::Terminal(index),
-                on,
+                events,
             );
         }
         self.note_shared_hits();
         self.by_id.insert(run.id.clone(), index);
         self.starting.push(index);
-        if matches!(run.kind, RunKind::Task | RunKind::Plain) {
+        if matches!(run.kind, RunKind::Task | RunKind::Unsandboxed) {
             self.watch_kills();
         }
         let watched = match run.kind {
-            RunKind::Task | RunKind::Plain => index,
+            RunKind::Task | RunKind::Unsandboxed => index,
             RunKind::Exec(sandbox) => sandbox,
             RunKind::Sandbox => usize::MAX,
         };
         self.runs[index] = Some(run);
-        self.watch_disk(watched);
-        self.watch_turns(watched);
+        self.schedule_disk_scan(watched);
+        self.schedule_cpu_sample(watched);
     }
 
     /// Sets a timer.
-    pub(super) fn alarm(&mut self, id: RunId, after: Duration, what: TimerAction) {
+    pub(super) fn set_timer(&mut self, id: RunId, after: Duration, action: TimerAction) {
         if let Some(at) = Instant::now().checked_add(after) {
-            self.timers.push(Reverse((at, id, what)));
+            self.timers.push(Reverse((at, id, action)));
         }
     }
 }
 
 fn kind_of(launch: &Launch) -> RunKind {
     match (launch.isolation, &launch.program) {
-        (Isolation::Plain, _) => RunKind::Plain,
+        (Isolation::Plain, _) => RunKind::Unsandboxed,
         (_, Some(_)) => RunKind::Task,
         (_, None) => RunKind::Sandbox,
     }
 }
 
-pub(super) fn fresh(
+pub(super) fn new_run(
     id: RunId,
     kind: RunKind,
     ends: StreamEnds,
@@ -464,12 +471,12 @@ pub(super) fn fresh(
         pid: 0,
         inner_pid: None,
         helper: None,
-        beginning: ends.beginning,
-        apart: None,
-        silent: false,
-        look: None,
+        exec_pipe: ends.exec_pipe,
+        vfork_child: None,
+        needs_start_poll: false,
+        next_poll: None,
         watched: false,
-        lane_given: false,
+        job_slot_released: false,
         left: None,
         started: now(),
         since: Instant::now(),
@@ -483,39 +490,39 @@ pub(super) fn fresh(
         terminal: None,
         logs: logs.to_owned(),
         log_bytes: limits.log_bytes,
-        ending: None,
+        stop_cause: None,
         grace: GRACE,
-        saves: false,
+        terminating: false,
         outlived_grace: false,
-        cpu_us_when_ended: 0,
-        over: None,
+        cpu_us_at_stop: 0,
+        program_exit: None,
         sessions: std::collections::BTreeSet::new(),
         limits: limits.clone(),
-        inner: Vec::new(),
+        execs: Vec::new(),
         stop_signal: None,
         relations: None,
         process_settings: None,
         uses_host_files: false,
-        inner_cpu_us: 0,
-        inner_peak: 0,
-        account: None,
+        exec_cpu_us: 0,
+        exec_peak: 0,
+        disk: None,
         scratch: None,
-        crowding: CpuContention::default(),
-        cut: [None, None],
-        trouble: None,
+        pinning: CpuContention::default(),
+        truncation_notes: [None, None],
+        problem: None,
         has_survivors: false,
         freeze: None,
         hold: None,
-        had_all_pids: false,
-        kills_before: 0,
+        hit_pid_limit: false,
+        oom_kills_before: 0,
         ooms_before: 0,
-        refused_before: 0,
+        pids_rejected_before: 0,
         hits: super::shared_limits::LimitHits::default(),
         thrashing: super::thrashing::ThrashingState::default(),
     }
 }
 
-fn check(launch: &Launch) -> Result<(), String> {
+fn check_launch(launch: &Launch) -> Result<(), String> {
     if launch.isolation == Isolation::MicroVm {
         return Err("`isolation: microvm` needs the microVM driver".into());
     }

@@ -13,102 +13,106 @@ use rustix::time::{
 
 use super::state::{Supervisor, now};
 
-/// The moment now.
+/// The current `CLOCK_BOOTTIME`.
 pub(super) fn boot_now() -> BootMs {
     let now = clock_gettime(ClockId::Boottime);
-    BootMs::of(now.tv_sec, now.tv_nsec)
+    BootMs::from_timespec(now.tv_sec, now.tv_nsec)
 }
 
-/// Which runs end when: by run, and in the order of their ends, as the next one is asked for in every round of the loop.
+/// Lease deadlines, indexed by run and by time, because every loop iteration needs the earliest one.
 #[derive(Debug, Default)]
 struct LeaseDeadlines {
-    of: BTreeMap<RunId, BootMs>,
-    order: BTreeSet<(BootMs, RunId)>,
+    by_run: BTreeMap<RunId, BootMs>,
+    by_deadline: BTreeSet<(BootMs, RunId)>,
 }
 
 impl LeaseDeadlines {
-    /// A run has an end, in place of the one that it had.
+    /// Sets or replaces a run's deadline.
     fn set(&mut self, id: RunId, until: BootMs) {
         self.remove(&id);
-        self.order.insert((until, id.clone()));
-        self.of.insert(id, until);
+        self.by_deadline.insert((until, id.clone()));
+        self.by_run.insert(id, until);
     }
 
     fn remove(&mut self, id: &RunId) {
-        if let Some((id, end)) = self.of.remove_entry(id) {
-            self.order.remove(&(end, id));
+        if let Some((id, deadline)) = self.by_run.remove_entry(id) {
+            self.by_deadline.remove(&(deadline, id));
         }
     }
 
-    /// Moves the end of a run that has one; never to an earlier moment.
+    /// Extends an existing deadline. Never shortens it.
     fn renew(&mut self, id: &RunId, until: BootMs) {
-        if self.of.get(id).is_some_and(|end| *end < until) {
+        if self
+            .by_run
+            .get(id)
+            .is_some_and(|deadline| *deadline < until)
+        {
             self.set(id.clone(), until);
         }
     }
 
-    /// Takes out those whose end has come, the earliest first.
+    /// Removes and returns the expired runs, earliest first.
     fn take_due(&mut self, now: BootMs) -> Vec<RunId> {
         let mut due = Vec::new();
-        while self.next().is_some_and(|end| end <= now)
-            && let Some((_, id)) = self.order.pop_first()
+        while self.next().is_some_and(|deadline| deadline <= now)
+            && let Some((_, id)) = self.by_deadline.pop_first()
         {
-            self.of.remove(&id);
+            self.by_run.remove(&id);
             due.push(id);
         }
         due
     }
 
     fn next(&self) -> Option<BootMs> {
-        self.order.first().map(|(end, _)| *end)
+        self.by_deadline.first().map(|(deadline, _)| *deadline)
     }
 }
 
-/// The leases of a supervisor's runs, and the timer that wakes it for the next end.
+/// The leases of a supervisor's runs, and a timer for the next expiry.
 #[derive(Debug)]
 pub struct Leases {
-    ends: LeaseDeadlines,
+    deadlines: LeaseDeadlines,
     timer: OwnedFd,
     armed: Option<BootMs>,
 }
 
 impl Leases {
-    /// None yet.
+    /// Creates an empty set of leases.
     ///
     /// # Errors
-    /// When the kernel gives no timer.
+    /// Fails if the timerfd cannot be created.
     pub fn new() -> std::io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         Ok(Self {
-            ends: LeaseDeadlines::default(),
+            deadlines: LeaseDeadlines::default(),
             timer: timerfd_create(TimerfdClockId::Boottime, flags)?,
             armed: None,
         })
     }
 
-    /// What is readable when an end has come.
+    /// The timerfd, which becomes readable when a lease expires.
     pub fn timer(&self) -> BorrowedFd<'_> {
         self.timer.as_fd()
     }
 
-    /// A run has a lease.
+    /// Records a run's lease.
     pub fn grant(&mut self, id: RunId, until: BootMs) {
-        self.ends.set(id, until);
+        self.deadlines.set(id, until);
     }
 
-    /// Whether the lease of a run goes on.
-    pub fn has(&self, id: &RunId) -> bool {
-        self.ends.of.contains_key(id)
+    /// Whether a run holds a lease.
+    pub fn contains(&self, id: &RunId) -> bool {
+        self.deadlines.by_run.contains_key(id)
     }
 
-    /// A run is over.
-    pub fn over(&mut self, id: &RunId) {
-        self.ends.remove(id);
+    /// Drops the lease of a finished run.
+    pub fn remove(&mut self, id: &RunId) {
+        self.deadlines.remove(id);
     }
 
-    /// Sets the timer to the next end.
+    /// Arms the timer for the earliest deadline.
     pub fn arm(&mut self) {
-        let next = self.ends.next();
+        let next = self.deadlines.next();
         if next == self.armed {
             return;
         }
@@ -128,29 +132,29 @@ impl Leases {
         };
         match timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &timer) {
             Ok(_) => self.armed = next,
-            // No moment that can be said is refused; if one is, it is tried again in the next round.
-            Err(e) => super::say(&format!("cannot set the lease timer: {e}")),
+            // The kernel should accept every representable time. If not, the next iteration retries.
+            Err(e) => super::log_line(&format!("cannot set the lease timer: {e}")),
         }
     }
 }
 
-/// The report of a run whose lease was over before it began.
-pub fn too_late() -> RunReport {
+/// The report for a run whose lease expired before it started.
+pub fn expired_report() -> RunReport {
     RunReport {
         cause: StopCause::LeaseExpired,
-        ..RunReport::not_started(now(), why())
+        ..RunReport::not_started(now(), expiry_message())
     }
 }
 
-fn why() -> String {
+fn expiry_message() -> String {
     format!(
         "the node could not reach a leader for {LEASE_KILL}, so the task was killed to keep it from running on two nodes at once; it will be rescheduled without using a retry"
     )
 }
 
 impl Supervisor {
-    /// Whether what is asked for with this lease may begin; notes the lease.
-    pub(super) fn lease(&mut self, id: &RunId, until: BootMs) -> bool {
+    /// Records a new run's lease. Returns false if it has already expired.
+    pub(super) fn try_grant_lease(&mut self, id: &RunId, until: BootMs) -> bool {
         let in_time = boot_now() < until;
         if in_time {
             self.leases.grant(id.clone(), until);
@@ -158,36 +162,37 @@ impl Supervisor {
         in_time
     }
 
-    /// Moves the ends of runs that are not being ended.
+    /// Extends the leases of the runs that are not being stopped.
     pub(super) fn renew(&mut self, ids: &[RunId], until: BootMs) {
         for id in ids {
             let index = self.by_id.get(id).copied();
-            let ending = index.and_then(|i| self.run(i)?.ending);
-            if ending.is_none() {
-                self.leases.ends.renew(id, until);
+            let stop_cause = index.and_then(|i| self.run(i)?.stop_cause);
+            if stop_cause.is_none() {
+                self.leases.deadlines.renew(id, until);
             }
         }
     }
 
-    /// Ends what is at the end of its lease.
-    pub(super) fn end_leases(&mut self) {
-        let _all_are_looked_at = rustix::io::read(self.leases.timer(), &mut [0_u8; 8]);
-        // Fired, it is set no more.
+    /// Kills the runs whose lease has expired.
+    pub(super) fn expire_leases(&mut self) {
+        // Only clears the timer. All deadlines are checked below.
+        let _ = rustix::io::read(self.leases.timer(), &mut [0_u8; 8]);
+        // The timer is disarmed once it has fired.
         self.leases.armed = None;
-        for id in self.leases.ends.take_due(boot_now()) {
-            for launch in self.queue.take_out(std::slice::from_ref(&id)) {
-                self.refuse(launch.id, launch.logs, too_late());
+        for id in self.leases.deadlines.take_due(boot_now()) {
+            for launch in self.queue.remove(std::slice::from_ref(&id)) {
+                self.reject(launch.id, launch.logs, expired_report());
             }
-            self.release();
+            self.release_held_tasks();
             let Some(index) = self.by_id.get(&id).copied() else {
                 continue;
             };
             if let Some(run) = self.run(index)
-                && run.ending.is_none()
+                && run.stop_cause.is_none()
             {
-                run.trouble = Some((RunNotes::NONE, why()));
+                run.problem = Some((RunNotes::NONE, expiry_message()));
             }
-            self.end(index, StopCause::LeaseExpired, Millis(0));
+            self.stop_run(index, StopCause::LeaseExpired, Millis(0));
         }
     }
 }
@@ -201,74 +206,78 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_moved_forward_only_and_comes_once() {
-        let mut ends = LeaseDeadlines::default();
-        ends.set(id(1), BootMs(10));
-        ends.set(id(2), BootMs(20));
-        ends.renew(&id(1), BootMs(5));
-        assert_eq!(ends.next(), Some(BootMs(10)));
-        ends.renew(&id(1), BootMs(30));
-        ends.renew(&id(3), BootMs(1));
+    fn deadlines_only_extend_and_expire_once() {
+        let mut deadlines = LeaseDeadlines::default();
+        deadlines.set(id(1), BootMs(10));
+        deadlines.set(id(2), BootMs(20));
+        deadlines.renew(&id(1), BootMs(5));
+        assert_eq!(deadlines.next(), Some(BootMs(10)));
+        deadlines.renew(&id(1), BootMs(30));
+        deadlines.renew(&id(3), BootMs(1));
         assert_eq!(
-            ends.next(),
+            deadlines.next(),
             Some(BootMs(20)),
             "one without a lease gets none"
         );
-        assert!(ends.take_due(BootMs(19)).is_empty());
-        assert_eq!(ends.take_due(BootMs(20)), [id(2)]);
-        assert!(ends.take_due(BootMs(29)).is_empty());
-        assert_eq!(ends.take_due(BootMs(40)), [id(1)]);
-        assert_eq!(ends.next(), None);
+        assert!(deadlines.take_due(BootMs(19)).is_empty());
+        assert_eq!(deadlines.take_due(BootMs(20)), [id(2)]);
+        assert!(deadlines.take_due(BootMs(29)).is_empty());
+        assert_eq!(deadlines.take_due(BootMs(40)), [id(1)]);
+        assert_eq!(deadlines.next(), None);
     }
 
-    /// Whatever is done to them, in any order, they are as a plain map of runs to ends is.
+    /// Compares random operation sequences with a simple map from run to deadline.
     #[test]
-    fn the_order_of_ends_is_that_of_a_plain_map() {
+    fn deadlines_match_a_reference_model() {
         let mut seed = 1_u64;
         let mut draw = |below: u64| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (seed >> 33) % below
         };
-        let (mut ends, mut plain) = (LeaseDeadlines::default(), BTreeMap::new());
+        let (mut deadlines, mut model) = (LeaseDeadlines::default(), BTreeMap::new());
         for _ in 0..20_000 {
             let run = id(u32::try_from(draw(20)).unwrap());
             let at = BootMs(draw(100));
             match draw(4) {
                 0 => {
-                    ends.set(run.clone(), at);
-                    plain.insert(run, at);
+                    deadlines.set(run.clone(), at);
+                    model.insert(run, at);
                 }
                 1 => {
-                    ends.renew(&run, at);
-                    plain.entry(run).and_modify(|end| *end = at.max(*end));
+                    deadlines.renew(&run, at);
+                    model
+                        .entry(run)
+                        .and_modify(|deadline| *deadline = at.max(*deadline));
                 }
                 2 => {
-                    ends.remove(&run);
-                    plain.remove(&run);
+                    deadlines.remove(&run);
+                    model.remove(&run);
                 }
                 _ => {
                     let now = BootMs(draw(30));
-                    let mut due: Vec<_> = plain.extract_if(.., |_, end| *end <= now).collect();
-                    due.sort_by_key(|(run, end)| (*end, run.clone()));
+                    let mut due: Vec<_> = model
+                        .extract_if(.., |_, deadline| *deadline <= now)
+                        .collect();
+                    due.sort_by_key(|(run, deadline)| (*deadline, run.clone()));
                     let due: Vec<RunId> = due.into_iter().map(|(run, _)| run).collect();
-                    assert_eq!(ends.take_due(now), due);
+                    assert_eq!(deadlines.take_due(now), due);
                 }
             }
-            assert_eq!(ends.next(), plain.values().min().copied());
-            assert_eq!(ends.of, plain);
-            assert_eq!(ends.order.len(), plain.len());
+            assert_eq!(deadlines.next(), model.values().min().copied());
+            assert_eq!(deadlines.by_run, model);
+            assert_eq!(deadlines.by_deadline.len(), model.len());
         }
     }
 
     #[test]
-    fn the_timer_fires_at_an_end_that_is_past() {
+    fn the_timer_fires_for_a_past_deadline() {
         let mut leases = Leases::new().unwrap();
         let mut count = [0; 8];
         assert!(rustix::io::read(leases.timer(), &mut count).is_err());
         leases.grant(id(1), BootMs(boot_now().0.saturating_sub(1)));
         leases.arm();
         assert!(rustix::io::read(leases.timer(), &mut count).is_ok());
-        leases.over(&id(1));
+        leases.remove(&id(1));
         leases.arm();
         assert!(rustix::io::read(leases.timer(), &mut count).is_err());
     }

@@ -22,7 +22,7 @@ impl Supervisor {
     /// A task's program is over, and others live that it has left.
     pub(super) fn note_left(&mut self, index: usize) {
         // From now on its output is read: what waits for its reader would never end.
-        self.begin(index, 0);
+        self.on_started(index, 0);
         let pid = self.run(index).map_or(0, |run| run.pid);
         let is_reaped = !self.by_pid.contains_key(&pid);
         let Some(run) = self.run(index) else {
@@ -31,31 +31,31 @@ impl Supervisor {
         if let Some(signal) = run.stop_signal.filter(|_| run.left.is_none() && !is_reaped) {
             run.left = Some(Instant::now());
             let rest = procfs::descendants(run.pid);
-            if run.saves {
+            if run.terminating {
                 // A wrapper script died of the stop signal; its children get the remaining grace.
                 self.signal_all(&rest, signal);
                 return;
             }
             if !rest.is_empty() {
-                run.trouble
+                run.problem
                     .get_or_insert((RunNote::LeftRunning.into(), told(&rest)));
             }
             self.kill(index);
-        } else if run.ending.is_none() && run.left.is_none() {
+        } else if run.stop_cause.is_none() && run.left.is_none() {
             run.left = Some(Instant::now());
             let id = run.id.clone();
-            self.alarm(id, QUIET, TimerAction::Left);
+            self.set_timer(id, QUIET, TimerAction::Leftovers);
         }
     }
 
     /// Looks for them in tasks whose first processes may be forks, which tell nothing but that there is news.
     pub(super) fn look_for_left(&mut self) {
-        let tasks = match self.programs {
-            Some(_) => self.in_lanes.clone(),
+        let tasks = match self.init_binaries {
+            Some(_) => self.job_slot_users.clone(),
             None => self.by_pid.values().copied().collect(),
         };
         for index in tasks {
-            if matches!(self.table[index].state(), State::Left { .. }) {
+            if matches!(self.table[index].state(), State::ExitedWithOrphans { .. }) {
                 self.note_left(index);
             }
         }
@@ -66,16 +66,16 @@ impl Supervisor {
         let Some(run) = self.run(index) else {
             return;
         };
-        let Some(since) = run.left.filter(|_| run.ending.is_none()) else {
+        let Some(since) = run.left.filter(|_| run.stop_cause.is_none()) else {
             return;
         };
         let (id, grace) = (run.id.clone(), Duration::from_millis(run.grace.0));
         let left = grace.saturating_sub(since.elapsed());
         if run.streams.iter().any(Option::is_some) && !left.is_zero() {
-            self.alarm(id, left.min(QUIET), TimerAction::Left);
+            self.set_timer(id, left.min(QUIET), TimerAction::Leftovers);
             return;
         }
-        let (pid, plain) = (run.pid, run.kind == RunKind::Plain);
+        let (pid, plain) = (run.pid, run.kind == RunKind::Unsandboxed);
         let rest = match plain {
             true => {
                 // Its number may be another's by now; that of its process group is not while somebody is in it.
@@ -89,16 +89,16 @@ impl Supervisor {
         if rest.is_empty() {
             // What only its control group holds ends with that.
             if plain {
-                self.alarm(id, grace, TimerAction::Kill);
+                self.set_timer(id, grace, TimerAction::Kill);
             }
             return;
         }
-        run.trouble
+        run.problem
             .get_or_insert((RunNote::LeftRunning.into(), told(&rest)));
         for pid in rest {
             let _ = process::kill(pid.cast_signed(), libc::SIGTERM);
         }
-        self.alarm(id, grace, TimerAction::Kill);
+        self.set_timer(id, grace, TimerAction::Kill);
     }
 }
 

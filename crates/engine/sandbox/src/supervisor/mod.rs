@@ -61,7 +61,7 @@ pub use rights::is_full_root;
 pub use survivors::take_survivors;
 
 pub(crate) use bootstrap::{COMMAND, instance};
-pub(crate) use disk::{BEYOND, files, room_in};
+pub(crate) use disk::{FILE_SIZE_MARGIN, available_bytes, file_count_limit};
 pub use holder::{moved_from, shared_service, still_runs};
 pub(crate) use rights::has_powers_over_files;
 pub(crate) use state::now;
@@ -77,9 +77,8 @@ use self::state::Supervisor;
 use self::token::Token;
 use crate::file_ops;
 
-/// Writes a line to the supervisor's log. One that cannot be written, because the disk is full, must not be what ends it, as
-/// `eprintln` would.
-fn say(line: &str) {
+/// Writes a line to the supervisor's log. Unlike `eprintln`, does not panic if the disk is full.
+fn log_line(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
@@ -89,14 +88,14 @@ fn say(line: &str) {
 pub fn maybe_supervise() {
     let mut args = std::env::args_os().skip(1);
     if args.next().is_some_and(|arg| arg == bootstrap::COMMAND) {
-        bootstrap::shed_preloaded_threads();
+        bootstrap::reexec_without_preload();
         supervisor_main(args);
     }
-    // Any other will start one, and wait for it.
+    // Other commands will start a supervisor and must be able to wait for it.
     prism_sys::process::reset_inherited_signals();
 }
 
-/// The supervisor itself, with the arguments that follow `supervise`. Returns to nobody.
+/// Entry point of the supervisor and its helpers. `args` are the arguments after `supervise`.
 pub fn supervisor_main(args: impl Iterator<Item = OsString>) -> ! {
     let mut args = args.peekable();
     if args.peek().is_some_and(|a| a == "--probe") {
@@ -108,25 +107,25 @@ pub fn supervisor_main(args: impl Iterator<Item = OsString>) -> ! {
     if args.next_if(|a| a == crate::channel::WORD).is_some() {
         crate::channel::serve();
     }
-    if args.next_if(|a| a == crate::launcher::WORD).is_some() {
+    if args.next_if(|a| a == crate::launcher::FLAG).is_some() {
         crate::launcher::serve();
     }
-    if args.next_if(|a| a == orphan_reaper::WORD).is_some() {
+    if args.next_if(|a| a == orphan_reaper::FLAG).is_some() {
         let supervisor = args.next().and_then(|pid| pid.to_str()?.parse().ok());
         match supervisor {
-            Some(supervisor) => orphan_reaper::inherit(supervisor),
+            Some(supervisor) => orphan_reaper::reap_orphans(supervisor),
             None => prism_sys::process::exit(1),
         }
     }
-    prism_sys::process::heed_signals();
-    let why = match bootstrap::Arguments::read(args) {
+    prism_sys::process::restore_default_signals();
+    let error = match bootstrap::Arguments::read(args) {
         Ok(args) => match bootstrap::detach(&args) {
             Ok(detached) => serve(detached, &args),
-            Err(why) => why,
+            Err(error) => error,
         },
-        Err(why) => why,
+        Err(error) => error,
     };
-    say(&why);
+    log_line(&error);
     prism_sys::process::exit(1)
 }
 
@@ -137,56 +136,57 @@ fn serve(detached: bootstrap::DetachedProcess, args: &bootstrap::Arguments) -> !
         no_namespaces,
         launcher,
     } = detached;
-    let home = match bootstrap::settle(args) {
+    let home = match bootstrap::acquire_dir(args) {
         Ok(Some(home)) => home,
-        // Another one was quicker, which serves as well.
+        // Another supervisor started first, which the caller can use instead.
         Ok(None) => {
-            ready.well();
+            ready.succeed();
             prism_sys::process::exit(0)
         }
-        Err(why) => ready.fail(&why),
+        Err(error) => ready.fail(&error),
     };
-    // Without it (before Linux 5.3) only the rare child of a supervisor that dies at once is missed.
-    let _ = prism_sys::process::will_fork();
-    let made = bootstrap::compose(&home.dir, no_namespaces.is_none())
+    // This fails before Linux 5.3. A child can then miss the supervisor's death, but only if it
+    // dies right after the fork.
+    let _ = prism_sys::process::init_parent_pidfd();
+    let created = bootstrap::configure_process(&home.dir, no_namespaces.is_none())
         .and_then(|()| Supervisor::new(proof, home, args, no_namespaces, launcher));
-    match made {
+    match created {
         Ok(mut supervisor) => {
-            ready.well();
-            match supervisor.work() {
+            ready.succeed();
+            match supervisor.run_event_loop() {
                 Ok(()) => prism_sys::process::exit(0),
-                Err(why) => {
-                    say(&format!("the supervisor is stopping: {why}"));
+                Err(error) => {
+                    log_line(&format!("the supervisor is stopping: {error}"));
                     prism_sys::process::exit(1)
                 }
             }
         }
-        Err(why) => {
-            say(&format!("the supervisor cannot start: {why}"));
-            ready.fail(&why)
+        Err(error) => {
+            log_line(&format!("the supervisor cannot start: {error}"));
+            ready.fail(&error)
         }
     }
 }
 
-/// Events taken from epoll in one round.
-const ROUND: usize = 256;
+/// Maximum number of epoll events per iteration.
+const EPOLL_EVENTS_MAX: usize = 256;
 
-/// How soon processes that are being killed are looked at again.
-const DRAIN_AGAIN: Duration = Duration::from_millis(3);
+/// Poll interval for slots whose processes are being killed.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(3);
 
-/// How long nothing must happen before a slot is prepared ahead.
-const QUIET: Duration = Duration::from_millis(1);
+/// Idle time after which a slot is prewarmed.
+const PREWARM_IDLE_DELAY: Duration = Duration::from_millis(1);
 
 impl Supervisor {
-    /// The loop. Returns after a shutdown, or when nobody has needed it for a while.
-    fn work(&mut self) -> Result<(), String> {
-        let mut events = Vec::with_capacity(ROUND);
+    /// The event loop. Returns after a shutdown or the idle timeout.
+    fn run_event_loop(&mut self) -> Result<(), String> {
+        let mut events = Vec::with_capacity(EPOLL_EVENTS_MAX);
         loop {
-            let untold = self.events.len();
+            let events_before = self.events.len();
             self.try_again();
             self.return_stuck();
-            // What is refused here is told at the end of the round, which nothing else may bring about.
-            let more = self.launch_queued() || self.events.len() > untold;
+            // Rejected launches add events that are sent at the end of the iteration, so epoll must not block.
+            let more = self.launch_queued() || self.events.len() > events_before;
             let draining = self.slots.drain(self.driver.as_deref());
             let wait = self.wait_time(more, draining);
             events.clear();
@@ -200,16 +200,16 @@ impl Supervisor {
                 Err(e) => return Err(format!("wait for events: {e}")),
             }
             if events.is_empty() && !more && !draining && self.is_quiet() {
-                self.slots.warm(self.driver.as_deref());
+                self.slots.prewarm(self.driver.as_deref());
             }
             for event in &events {
                 self.on_event(Token::unpack(event.data.u64()));
             }
-            self.end_rests(Instant::now());
-            self.end_unheard_rests(Instant::now());
+            self.resume_throttled(Instant::now());
+            self.resume_background_output(Instant::now());
             self.save_more(Instant::now());
-            self.end_if_removed(Instant::now());
-            self.look(Instant::now());
+            self.stop_if_dir_removed(Instant::now());
+            self.poll_due_starts(Instant::now());
             self.fire_timers(Instant::now());
             self.leases.arm();
             self.reap_all(Instant::now());
@@ -218,14 +218,14 @@ impl Supervisor {
             self.retire_idle(Instant::now());
             self.slots
                 .remove_surplus(self.driver.as_deref(), Instant::now());
-            self.count_disks(Instant::now());
-            self.look_at_turns(Instant::now());
-            self.settle_places();
+            self.start_disk_scan(Instant::now());
+            self.sample_due_cpus(Instant::now());
+            self.publish_freed_cpus();
             self.look_for_kills(Instant::now());
             self.stop_next_services();
-            self.tell();
-            if self.is_done() {
-                self.leave();
+            self.flush_events();
+            if self.should_exit() {
+                self.clean_up();
                 return Ok(());
             }
         }
@@ -237,66 +237,66 @@ impl Supervisor {
         }
         let mut at = self.next_timer();
         let now = Instant::now();
-        let mut sooner = |t: Instant| at = Some(at.map_or(t, |a| a.min(t)));
-        if let Some(look) = self.next_look() {
-            sooner(look);
+        let mut wake_by = |t: Instant| at = Some(at.map_or(t, |a| a.min(t)));
+        if let Some(poll_at) = self.next_start_poll() {
+            wake_by(poll_at);
         }
         if draining {
-            sooner(now + DRAIN_AGAIN);
+            wake_by(now + DRAIN_POLL_INTERVAL);
         }
         if self.is_quiet() && self.slots.is_cold() {
-            sooner(now + QUIET);
+            wake_by(now + PREWARM_IDLE_DELAY);
         }
-        if let Some(since) = self.unneeded_since {
-            sooner(since + self.idle);
+        if let Some(since) = self.idle_since {
+            wake_by(since + self.idle_timeout);
         }
         if let Some(due) = self.slots.surplus_due() {
-            sooner(due);
+            wake_by(due);
         }
         if let Some(due) = self.relays.due() {
-            sooner(due);
+            wake_by(due);
         }
-        if let Some(due) = self.accounts.due() {
-            sooner(due);
+        if let Some(due) = self.disks.due() {
+            wake_by(due);
         }
         if let Some(due) = self.reusable.due() {
-            sooner(due);
+            wake_by(due);
         }
-        if let Some(due) = self.floods.due() {
-            sooner(due);
+        if let Some(due) = self.throttle.due() {
+            wake_by(due);
         }
-        if let Some(due) = self.unheard.due() {
-            sooner(due);
+        if let Some(due) = self.background_output.due() {
+            wake_by(due);
         }
-        if let Some(due) = self.unsaved.due() {
-            sooner(due);
+        if let Some(due) = self.backlog.due() {
+            wake_by(due);
         }
-        if let Some(due) = self.home.due {
-            sooner(due);
+        if let Some(due) = self.home.next_check {
+            wake_by(due);
         }
-        if let Some(due) = self.neighbours.due() {
-            sooner(due);
+        if let Some(due) = self.pinning.due() {
+            wake_by(due);
         }
-        if let Some(due) = self.kills_due {
-            sooner(due);
+        if let Some(due) = self.oom_check_due {
+            wake_by(due);
         }
-        if let Some(held) = self.held_until() {
-            sooner(held);
+        if let Some(flush_at) = self.event_flush_due() {
+            wake_by(flush_at);
         }
-        if let Some(again) = self.journal_again {
-            sooner(again);
+        if let Some(retry_at) = self.journal_retry_at {
+            wake_by(retry_at);
         }
         if let Some(at) = self.queue.stuck_at().filter(|_| !self.stopping) {
-            sooner(at);
+            wake_by(at);
         }
-        if let Some(due) = self.shortage.due() {
-            sooner(due);
+        if let Some(due) = self.start_retries.due() {
+            wake_by(due);
         }
         if let Some(at) = self.reap_all_at {
-            sooner(at);
+            wake_by(at);
         }
         if let Some(due) = self.spawners.due().filter(|_| self.starting.is_empty()) {
-            sooner(due);
+            wake_by(due);
         }
         at.map(|t| t.saturating_duration_since(now))
     }
@@ -305,14 +305,14 @@ impl Supervisor {
         match token {
             Token::Listener => self.accept(),
             Token::Signals => self.reap(),
-            Token::Wake | Token::News => self.hear_children(),
+            Token::Wake | Token::InitRecords => self.process_child_updates(),
             Token::Peer(n) => self.serve_peer(n),
             Token::Stream(index, n) => self.pump(index, n),
             Token::Input(index) => self.push_input(index),
-            Token::Terminal(index) => self.take_terminal(index),
-            Token::Beginning(index) => self.hear_beginning(index),
-            Token::Lease => self.end_leases(),
-            Token::Unheard(n) => self.throw_away(n),
+            Token::Terminal(index) => self.receive_terminal(index),
+            Token::ExecPipe(index) => self.on_unsandboxed_exec(index),
+            Token::Lease => self.expire_leases(),
+            Token::BackgroundOutput(n) => self.discard_output(n),
         }
     }
 }

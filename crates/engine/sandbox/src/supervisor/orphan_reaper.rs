@@ -8,48 +8,48 @@ use prism_sys::process::{self, Fork, SingleThread};
 use prism_sys::stdio;
 
 use super::bootstrap::COMMAND;
-use super::killing::is_refused;
+use super::killing::signal_denied;
 use crate::procfs;
 
-/// The word on the command line, before the supervisor's number.
-pub const WORD: &str = "--heir";
+/// The command-line flag for subreaper mode. The supervisor's PID follows it.
+pub const FLAG: &str = "--heir";
 
-/// Makes two of this process: the one that comes back supervises, the other is its heir.
-///
-/// # Errors
-/// The kernel's, when there can be no other process.
-pub fn appoint(proof: SingleThread) -> Result<(), String> {
+/// Forks. The child returns and becomes the supervisor, and the parent becomes its subreaper.
+pub fn fork_subreaper(proof: SingleThread) -> Result<(), String> {
     process::adopt_orphans();
-    let side = process::fork(proof, 0, None).map_err(|e| format!("start the subreaper: {e}"))?;
-    let Fork::Parent(supervisor) = side else {
+    let fork = process::fork(proof, 0, None).map_err(|e| format!("start the subreaper: {e}"))?;
+    let Fork::Parent(supervisor) = fork else {
         return Ok(());
     };
-    // Anew, so that whoever looks for a supervisor does not take it for one. Its streams and the pipe of the news of the start are
-    // the caller's, who waits until they are closed.
-    let _why_not = Command::new("/proc/self/exe")
-        .args([COMMAND, WORD, &supervisor.to_string()])
+    // Re-execute with a distinct command line, so that this process is not mistaken for a
+    // supervisor. Also drop the standard streams and the readiness pipe, because the caller waits
+    // for them to close.
+    let _exec_error = Command::new("/proc/self/exe")
+        .args([COMMAND, FLAG, &supervisor.to_string()])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .exec();
     let _ = stdio::close_range(0, u32::MAX);
-    inherit(supervisor)
+    reap_orphans(supervisor)
 }
 
-/// Waits for the supervisor's end, then ends what is left of its runs.
-pub fn inherit(supervisor: u32) -> ! {
+/// Waits for the supervisor to exit, then kills the remaining processes of its runs.
+pub fn reap_orphans(supervisor: u32) -> ! {
     for signal in [libc::SIGPIPE, libc::SIGINT, libc::SIGHUP] {
         process::ignore(signal);
     }
-    // Meanwhile what plain programs have left behind, which comes here too, goes on.
+    // Until then, reap orphans of unsandboxed programs without killing them.
     while process::reap(None, true).is_ok_and(|ended| ended.is_some_and(|e| e.pid != supervisor)) {}
     loop {
-        // Its own children only: nobody else reaps them, so their numbers are theirs. With each that ends come those beneath it.
+        // Kill only direct children: nobody else reaps them, so their PIDs cannot be reused. As
+        // each dies, its children are reparented here.
         let mut children = procfs::children(std::process::id());
-        let had_some = !children.is_empty();
-        // What has become root by `sudo` is not waited for.
-        children.retain(|pid| !is_refused(*pid, libc::SIGKILL));
-        if had_some && children.is_empty() || !matches!(process::reap(None, true), Ok(Some(_))) {
+        let had_children = !children.is_empty();
+        // Do not wait for processes that cannot be killed, such as those started with `sudo`.
+        children.retain(|pid| !signal_denied(*pid, libc::SIGKILL));
+        if had_children && children.is_empty() || !matches!(process::reap(None, true), Ok(Some(_)))
+        {
             process::exit(0);
         }
         while matches!(process::reap(None, false), Ok(Some(_))) {}

@@ -13,24 +13,24 @@ use prism_types::MessageMarker;
 
 use super::leases::boot_now;
 
-/// Most that is read from one stream before the others get their turn.
-const TURN: usize = 256 << 10;
+/// Maximum number of bytes read from one stream before yielding to others.
+const READ_BUDGET: usize = 256 << 10;
 
-/// So much of a stream waits in memory for room on the disk before its writer waits.
-const HELD_MAX: usize = 64 << 10;
+/// Number of bytes that a stream buffers while the disk is full, before its writer is blocked.
+const BUFFERED_MAX: usize = 64 << 10;
 
 const SMALLEST_SEGMENT: u64 = 64 << 10;
 const UNLIMITED_SEGMENT: u64 = 4 << 20;
 
-/// What came of reading a stream.
+/// The result of a non-blocking transfer on a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadOutcome {
-    /// Nothing more now.
-    Dry,
-    /// There may be more; it was another's turn.
+    /// No more data is available now.
+    Drained,
+    /// The transfer stopped early, and more data may be pending.
     More,
-    /// Every writer is gone.
-    Over,
+    /// The other end is closed.
+    Closed,
 }
 
 /// One stream of a run.
@@ -41,12 +41,12 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// `source` is the reading end, which must not block. Files are named `<name>.<offset>` in `dir`, which is made at the first
-    /// byte; `keep` is how many bytes are kept (0 for all).
-    pub fn new(source: OwnedFd, dir: &Path, name: &'static str, keep: u64) -> Self {
+    /// `source` is the non-blocking read end. Segments are named `<name>.<offset>` in `dir`, which
+    /// is created on the first write. The newest `retain_bytes` are retained, or all for 0.
+    pub fn new(source: OwnedFd, dir: &Path, name: &'static str, retain_bytes: u64) -> Self {
         Self {
             source: source.into(),
-            segments: Segments::new(dir, name, keep),
+            segments: Segments::new(dir, name, retain_bytes),
         }
     }
 
@@ -55,7 +55,7 @@ impl Stream {
         self.segments.must_resume = true;
     }
 
-    /// Until then output is kept for a reader that is about to come: of a command that somebody has asked for just now.
+    /// Retains all output until `until`, for a client that has just started a command and is about to read.
     pub fn expect_reader(&mut self, until: Instant) {
         self.segments.expect_reader(until);
     }
@@ -65,7 +65,7 @@ impl Stream {
         self.segments.must_reopen |= self.segments.file.take().is_some();
     }
 
-    /// Whether it is stuck because a reader has not got yet what would have to be dropped.
+    /// Whether writing is blocked because a reader still needs a segment that would be deleted.
     pub fn waits_for_reader(&self) -> bool {
         self.segments.waits_for_reader
     }
@@ -75,12 +75,13 @@ impl Stream {
         self.source.as_fd()
     }
 
-    /// Takes what is there, up to one turn's worth. While the disk is full a writer soon waits, as for any full pipe.
+    /// Reads the available output, up to the per-turn budget. While the disk is full, reading stops
+    /// and the writer blocks on its pipe.
     pub fn pump(&mut self, buffer: &mut [u8]) -> ReadOutcome {
-        if self.is_stuck() && !self.segments.save() {
-            return ReadOutcome::Dry;
+        if self.is_blocked() && !self.segments.flush() {
+            return ReadOutcome::Drained;
         }
-        self.take(buffer)
+        self.read_available(buffer)
     }
 
     /// Whether some process still holds the other end.
@@ -91,54 +92,54 @@ impl Stream {
             && !source[0].revents().contains(PollFlags::HUP)
     }
 
-    /// Whether something waits to be written.
-    pub fn holds(&self) -> bool {
-        !self.segments.held.is_empty()
+    /// Whether any output is buffered in memory.
+    pub fn has_buffered(&self) -> bool {
+        !self.segments.buffered.is_empty()
     }
 
-    /// Writes what waits, as far as that is possible by now; whether that is all.
-    pub fn save(&mut self) -> bool {
-        self.segments.save()
+    /// Writes as much buffered output as possible. Returns true if none remains.
+    pub fn flush(&mut self) -> bool {
+        self.segments.flush()
     }
 
-    /// Whether so much waits for room on the disk that no more is read.
-    pub fn is_stuck(&self) -> bool {
-        self.segments.held.len() >= HELD_MAX
+    /// Whether the buffer is full, so that reading must pause.
+    pub fn is_blocked(&self) -> bool {
+        self.segments.buffered.len() >= BUFFERED_MAX
     }
 
-    fn take(&mut self, buffer: &mut [u8]) -> ReadOutcome {
-        let mut taken = 0;
-        while taken < TURN {
+    fn read_available(&mut self, buffer: &mut [u8]) -> ReadOutcome {
+        let mut total = 0;
+        while total < READ_BUDGET {
             match self.source.read(buffer) {
-                Ok(0) => return ReadOutcome::Over,
+                Ok(0) => return ReadOutcome::Closed,
                 Ok(n) => {
                     self.segments.write(&buffer[..n]);
-                    taken += n;
+                    total += n;
                 }
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return ReadOutcome::Dry,
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return ReadOutcome::Drained,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                // A terminal whose last user is gone says EIO.
-                Err(_) => return ReadOutcome::Over,
+                // A terminal returns EIO once its last slave descriptor is closed.
+                Err(_) => return ReadOutcome::Closed,
             }
         }
         ReadOutcome::More
     }
 
-    /// Takes all that is there. Only for streams without living writers, or whose writers do not count any more.
+    /// Reads all available output. Use only if the writers have exited or no longer matter.
     pub fn drain(&mut self, buffer: &mut [u8]) -> ReadOutcome {
-        // A pipe holds at most a mebibyte; a writer that goes on regardless is cut off.
+        // A pipe holds at most 1 MiB. The bound cuts off a process that keeps writing.
         for _ in 0..16 {
-            let flow = self.take(buffer);
-            if flow != ReadOutcome::More {
-                return flow;
+            let outcome = self.read_available(buffer);
+            if outcome != ReadOutcome::More {
+                return outcome;
             }
         }
         ReadOutcome::More
     }
 
-    /// The reading end, and the files if something still waits for room in them.
+    /// Returns the read end, and the segments if they still have unwritten output.
     pub fn into_parts(mut self) -> (File, Option<Segments>) {
-        let saved = self.segments.held.is_empty() || self.segments.save();
+        let saved = self.segments.buffered.is_empty() || self.segments.flush();
         (self.source, (!saved).then_some(self.segments))
     }
 
@@ -147,42 +148,43 @@ impl Stream {
         self.segments.name
     }
 
-    /// Bytes that came and are not kept any more.
+    /// Number of bytes deleted to stay within the size limit.
     pub fn dropped(&self) -> u64 {
         let oldest = self.segments.starts.front().copied().unwrap_or(0);
         oldest.saturating_sub(self.segments.first_offset)
     }
 
-    /// Bytes that came so far.
+    /// Total number of bytes received.
     pub fn bytes(&self) -> u64 {
-        self.segments.offset - self.segments.first_offset + self.segments.held.len() as u64
+        self.segments.offset - self.segments.first_offset + self.segments.buffered.len() as u64
     }
 
-    /// Why output was not kept, if that happened.
-    pub fn trouble(&self) -> Option<&str> {
-        self.segments.trouble.as_deref()
+    /// The first error that caused output to be lost, if any.
+    pub fn write_error(&self) -> Option<&str> {
+        self.segments.write_error.as_deref()
     }
 }
 
-/// Whether there may be room later: on the disk, or for another open file.
-fn is_full(error: &io::Error) -> bool {
-    let of_files = [libc::EMFILE, libc::ENFILE, libc::ENOMEM].map(Some);
-    of_files.contains(&error.raw_os_error())
+/// Whether the error is temporary, such as a lack of disk space or descriptors.
+fn is_transient(error: &io::Error) -> bool {
+    let resource_errors = [libc::EMFILE, libc::ENFILE, libc::ENOMEM].map(Some);
+    resource_errors.contains(&error.raw_os_error())
         || matches!(
             error.kind(),
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::WouldBlock
         )
 }
 
-/// Makes a directory for output, and those above it that are of the same run. Where more is missing the data was moved, or its disk is not
-/// there: output waits until it is back, and begins no other tree beside it.
-fn make_last(dir: &Path) -> io::Result<()> {
-    const OWN: usize = 3;
+/// Creates a log directory and those parents that belong to the same run. If more levels are
+/// missing, the data directory was moved or unmounted. Output is then buffered until it returns, to
+/// avoid creating a second tree.
+fn create_log_dir(dir: &Path) -> io::Result<()> {
+    const RUN_DIR_LEVELS: usize = 3;
     if fs::create_dir(dir).is_ok() {
         return Ok(());
     }
     let missing = dir.ancestors().take_while(|at| !at.exists()).count();
-    match missing > OWN {
+    match missing > RUN_DIR_LEVELS {
         true => Err(io::Error::new(
             io::ErrorKind::StorageFull,
             format!("{} does not exist", dir.display()),
@@ -191,12 +193,12 @@ fn make_last(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// The files of a stream, and what waits for room in them.
+/// A stream's segment files, and the output not yet written to them.
 #[derive(Debug)]
 pub struct Segments {
     dir: PathBuf,
     name: &'static str,
-    keep: u64,
+    retain_bytes: u64,
     file: Option<File>,
     offset: u64,
     /// Offset of this run's first byte. Earlier launches wrote the bytes before it.
@@ -206,37 +208,37 @@ pub struct Segments {
     /// Whether the newest segment was closed to save a descriptor.
     must_reopen: bool,
     starts: VecDeque<u64>,
-    held: Vec<u8>,
-    trouble: Option<String>,
-    reader_comes: Option<Instant>,
+    buffered: Vec<u8>,
+    write_error: Option<String>,
+    reader_deadline: Option<Instant>,
     waits_for_reader: bool,
 }
 
 impl Segments {
-    fn new(dir: &Path, name: &'static str, keep: u64) -> Self {
+    fn new(dir: &Path, name: &'static str, retain_bytes: u64) -> Self {
         Self {
             dir: dir.to_owned(),
             name,
-            keep,
+            retain_bytes,
             file: None,
             offset: 0,
             first_offset: 0,
             must_resume: false,
             must_reopen: false,
             starts: VecDeque::new(),
-            held: Vec::new(),
-            trouble: None,
-            reader_comes: None,
+            buffered: Vec::new(),
+            write_error: None,
+            reader_deadline: None,
             waits_for_reader: false,
         }
     }
 
-    /// Opens the stream `name` in `dir` for appending. It retains `keep` bytes, or all for 0.
+    /// Opens the stream `name` in `dir` for appending. Retains the newest `retain_bytes`, or all for 0.
     ///
     /// # Errors
-    /// The existing segments cannot be opened.
-    pub fn open(dir: &Path, name: &'static str, keep: u64) -> io::Result<Self> {
-        let mut segments = Self::new(dir, name, keep);
+    /// Fails if the existing segments cannot be opened.
+    pub fn open(dir: &Path, name: &'static str, retain_bytes: u64) -> io::Result<Self> {
+        let mut segments = Self::new(dir, name, retain_bytes);
         if dir.exists() {
             segments.resume()?;
         }
@@ -245,23 +247,23 @@ impl Segments {
 
     /// The offset of the next byte.
     pub fn end(&self) -> u64 {
-        self.offset + self.held.len() as u64
+        self.offset + self.buffered.len() as u64
     }
 
     /// Retains all output until `until`, for a reader that has not registered yet.
     pub fn expect_reader(&mut self, until: Instant) {
-        self.reader_comes = Some(until);
+        self.reader_deadline = Some(until);
     }
 
-    /// Whether what is held waits for a reader, and not for the disk.
+    /// Whether buffered output is waiting for a reader rather than for disk space.
     pub fn waits_for_reader(&self) -> bool {
         self.waits_for_reader
     }
 
-    fn size(&self) -> u64 {
-        match self.keep {
+    fn segment_size(&self) -> u64 {
+        match self.retain_bytes {
             0 => UNLIMITED_SEGMENT,
-            keep => (keep / 4).max(SMALLEST_SEGMENT),
+            retain_bytes => (retain_bytes / 4).max(SMALLEST_SEGMENT),
         }
     }
 
@@ -269,74 +271,75 @@ impl Segments {
         self.dir.join(format!("{}.{start:020}", self.name))
     }
 
-    /// Keeps output. While the disk is full it stays in memory; what cannot be written for another reason is counted and dropped.
+    /// Appends output, buffering it while the disk is full. On other errors, the output is dropped
+    /// but still advances the offset.
     pub fn write(&mut self, bytes: &[u8]) {
-        if !self.held.is_empty() {
-            self.held.extend_from_slice(bytes);
-            self.save();
+        if !self.buffered.is_empty() {
+            self.buffered.extend_from_slice(bytes);
+            self.flush();
             return;
         }
-        let done = self.put(bytes);
-        self.held.extend_from_slice(&bytes[done..]);
+        let done = self.write_segments(bytes);
+        self.buffered.extend_from_slice(&bytes[done..]);
     }
 
-    /// Writes what is held, as far as there is room by now; whether that is all.
-    pub fn save(&mut self) -> bool {
-        let held = std::mem::take(&mut self.held);
-        let done = self.put(&held);
-        self.held = held;
-        self.held.drain(..done);
-        self.held.is_empty()
+    /// Writes as much buffered output as possible. Returns true if none remains.
+    pub fn flush(&mut self) -> bool {
+        let buffered = std::mem::take(&mut self.buffered);
+        let done = self.write_segments(&buffered);
+        self.buffered = buffered;
+        self.buffered.drain(..done);
+        self.buffered.is_empty()
     }
 
-    /// How much of it is dealt with: less than all when the disk is full.
-    fn put(&mut self, bytes: &[u8]) -> usize {
+    /// Returns the number of bytes written or dropped. The rest hit a temporary error, such as a full disk.
+    fn write_segments(&mut self, bytes: &[u8]) -> usize {
         let mut done = 0;
         while done < bytes.len() {
             let start = self.starts.back().copied().unwrap_or(0);
-            let room = (start + self.size()).saturating_sub(self.offset);
-            if self.file.is_none() || room == 0 {
+            let space = (start + self.segment_size()).saturating_sub(self.offset);
+            if self.file.is_none() || space == 0 {
                 match self.next_segment() {
                     Ok(()) => continue,
-                    Err(e) if is_full(&e) => return done,
+                    Err(e) if is_transient(&e) => return done,
                     Err(e) => {
-                        self.fail(&e);
+                        self.record_error(&e);
                         self.offset += (bytes.len() - done) as u64;
                         return bytes.len();
                     }
                 }
             }
-            let most = (bytes.len() - done).min(usize::try_from(room).unwrap_or(usize::MAX));
-            let taken = match self.put_some(&bytes[done..done + most]) {
-                Ok(taken) => taken,
-                Err(e) if is_full(&e) => return done,
+            let chunk_len = (bytes.len() - done).min(usize::try_from(space).unwrap_or(usize::MAX));
+            let written = match self.write_chunk(&bytes[done..done + chunk_len]) {
+                Ok(written) => written,
+                Err(e) if is_transient(&e) => return done,
                 Err(e) => {
-                    self.fail(&e);
-                    most
+                    self.record_error(&e);
+                    chunk_len
                 }
             };
-            self.offset += taken as u64;
-            done += taken;
+            self.offset += written as u64;
+            done += written;
         }
         done
     }
 
-    fn put_some(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    fn write_chunk(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(file) = &mut self.file else {
             return Ok(0);
         };
         point!("sup.output.before_write")?;
-        let taken = loop {
+        let written = loop {
             match file.write(bytes) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                taken => break taken?,
+                written => break written?,
             }
         };
         if let Err(e) = point!("sup.output.after_write") {
-            self.fail(&e);
+            self.record_error(&e);
         }
-        Ok(taken)
+        Ok(written)
     }
 
     /// Loads the existing segments and reopens the newest. Changes nothing on failure.
@@ -362,7 +365,7 @@ impl Segments {
 
     fn next_segment(&mut self) -> io::Result<()> {
         if self.starts.is_empty() {
-            make_last(&self.dir)?;
+            create_log_dir(&self.dir)?;
         }
         if self.must_resume {
             return self.resume();
@@ -375,8 +378,8 @@ impl Segments {
             self.must_reopen = false;
             return Ok(());
         }
-        let drops = self.to_drop();
-        self.waits_for_reader = drops > 0 && self.wants_before(self.end_of(drops - 1));
+        let drops = self.excess_segments();
+        self.waits_for_reader = drops > 0 && self.reader_needs_before(self.end_of(drops - 1));
         if self.waits_for_reader {
             return Err(io::ErrorKind::WouldBlock.into());
         }
@@ -393,74 +396,74 @@ impl Segments {
         Ok(())
     }
 
-    /// How many of the oldest files are one too many beside another one that begins now, whose room counts as used.
-    fn to_drop(&self) -> usize {
-        let most = self.keep.max(2 * SMALLEST_SEGMENT);
-        let is_too_old = |start: &&u64| self.offset + self.size() - **start > most;
-        match self.keep {
+    /// Number of old segments to delete before starting a new one, which counts at its full size.
+    fn excess_segments(&self) -> usize {
+        let limit = self.retain_bytes.max(2 * SMALLEST_SEGMENT);
+        let is_too_old = |start: &&u64| self.offset + self.segment_size() - **start > limit;
+        match self.retain_bytes {
             0 => 0,
             _ => self.starts.iter().take_while(is_too_old).count(),
         }
     }
 
-    /// Offset behind one of the files.
+    /// The end offset of the segment at index `file`.
     fn end_of(&self, file: usize) -> u64 {
         self.starts.get(file + 1).copied().unwrap_or(self.offset)
     }
 
-    /// Whether a reader still wants something from before an offset.
-    fn wants_before(&self, offset: u64) -> bool {
+    /// Whether a reader still needs output before `offset`.
+    fn reader_needs_before(&self, offset: u64) -> bool {
         let text = fs::read_to_string(self.dir.join(readers_file(self.name)));
         match text {
             Ok(text) => first_wanted(&text, boot_now()).is_some_and(|first| first < offset),
             Err(_) => self
-                .reader_comes
+                .reader_deadline
                 .is_some_and(|until| Instant::now() < until),
         }
     }
 
-    fn fail(&mut self, error: &io::Error) {
-        if self.trouble.is_none() {
+    fn record_error(&mut self, error: &io::Error) {
+        if self.write_error.is_none() {
             let (name, dir) = (self.name, self.dir.display());
-            let trouble = format!(
+            let message = format!(
                 "some of {name} {not_saved} in {dir}: {error}",
                 not_saved = MessageMarker::NotSaved
             );
-            super::say(&trouble);
-            self.trouble = Some(trouble);
+            super::log_line(&message);
+            self.write_error = Some(message);
         }
     }
 }
 
-/// Bytes on their way into a run.
+/// A run's buffered standard input.
 #[derive(Debug)]
 pub struct Input {
     sink: File,
-    waiting: VecDeque<u8>,
+    pending: VecDeque<u8>,
     closing: bool,
-    /// Of a terminal, which cannot be closed: whether a line is begun.
+    /// For a terminal, which gets Ctrl-D instead of being closed: whether the current line is incomplete.
     within_line: Option<bool>,
 }
 
 /// Ctrl-D.
 const END_OF_FILE: u8 = 4;
 
-/// Most that waits for a run to read it.
-const MAX_WAITING: usize = 1 << 20;
+/// Maximum number of input bytes buffered for a run.
+const INPUT_BUFFER_MAX: usize = 1 << 20;
 
 impl Input {
     /// `sink` is the writing end, which must not block.
     pub fn new(sink: OwnedFd) -> Self {
         Self {
             sink: sink.into(),
-            waiting: VecDeque::new(),
+            pending: VecDeque::new(),
             closing: false,
             within_line: None,
         }
     }
 
-    /// The same for the master of a terminal.
-    pub fn of_terminal(master: OwnedFd) -> Self {
+    /// Creates the input for a terminal's master.
+    pub fn for_terminal(master: OwnedFd) -> Self {
         Self {
             within_line: Some(false),
             ..Self::new(master)
@@ -472,23 +475,23 @@ impl Input {
         self.sink.as_fd()
     }
 
-    /// Adds bytes.
+    /// Queues bytes for the run.
     ///
     /// # Errors
-    /// When it is closed, or so much waits already that this has to wait too.
+    /// `Invalid` if the input is closed, or `Busy` if the buffer is full.
     pub fn add(&mut self, bytes: &[u8], eof: bool) -> Result<(), RuntimeError> {
         if self.closing {
             let closed = "standard input is already closed";
             return Err(RuntimeError::Invalid(closed.into()));
         }
-        // What is larger by itself would never fit.
-        if !self.waiting.is_empty() && self.waiting.len() + bytes.len() > MAX_WAITING {
+        // An empty buffer accepts any size, or an oversized write could never succeed.
+        if !self.pending.is_empty() && self.pending.len() + bytes.len() > INPUT_BUFFER_MAX {
             return Err(RuntimeError::Busy(format!(
                 "{} bytes of standard input are still unread; send the rest later",
-                self.waiting.len()
+                self.pending.len()
             )));
         }
-        self.waiting.extend(bytes);
+        self.pending.extend(bytes);
         let Some(within_line) = &mut self.within_line else {
             self.closing = eof;
             return Ok(());
@@ -497,28 +500,28 @@ impl Input {
             ![b'\n', b'\r', END_OF_FILE].contains(last)
         });
         if eof {
-            // Within a line the first one only passes that on.
+            // In the middle of a line, the first Ctrl-D only flushes that line.
             let times = 1 + usize::from(std::mem::take(within_line));
-            self.waiting.extend(std::iter::repeat_n(END_OF_FILE, times));
+            self.pending.extend(std::iter::repeat_n(END_OF_FILE, times));
         }
         Ok(())
     }
 
-    /// Writes what fits; `Over` when it can be dropped.
+    /// Writes as much as possible without blocking. Returns [`ReadOutcome::Closed`] when the input can be dropped.
     pub fn push(&mut self) -> ReadOutcome {
-        while !self.waiting.is_empty() {
-            let (bytes, _) = self.waiting.as_slices();
+        while !self.pending.is_empty() {
+            let (bytes, _) = self.pending.as_slices();
             match self.sink.write(bytes) {
-                Ok(n) => drop(self.waiting.drain(..n)),
+                Ok(n) => drop(self.pending.drain(..n)),
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => return ReadOutcome::More,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => return ReadOutcome::Over,
+                Err(_) => return ReadOutcome::Closed,
             }
         }
         if self.closing {
-            ReadOutcome::Over
+            ReadOutcome::Closed
         } else {
-            ReadOutcome::Dry
+            ReadOutcome::Drained
         }
     }
 }
@@ -529,8 +532,8 @@ mod tests {
 
     use super::*;
 
-    fn segments(dir: &Path, keep: u64) -> Segments {
-        Segments::new(&dir.join("logs"), "stdout", keep)
+    fn segments(dir: &Path, retain_bytes: u64) -> Segments {
+        Segments::new(&dir.join("logs"), "stdout", retain_bytes)
     }
 
     #[test]
@@ -546,24 +549,24 @@ mod tests {
     }
 
     #[test]
-    fn what_a_reader_has_not_got_is_kept() {
+    fn unread_output_is_retained_for_a_registered_reader() {
         let dir = tempfile::tempdir().unwrap();
         let mut s = segments(dir.path(), 256 << 10);
         s.write(&vec![0; 200_000]);
         let readers = s.dir.join(readers_file("stdout"));
-        let wanted = |offset, until| {
+        let register_reader = |offset, until| {
             let text = prism_runtime::readers_text([(offset, until)]);
             fs::write(&readers, text).unwrap();
         };
-        let ever = BootMs(u64::MAX);
-        wanted(10, ever);
+        let no_expiry = BootMs(u64::MAX);
+        register_reader(10, no_expiry);
         s.write(&vec![1; 100_000]);
         assert!(s.waits_for_reader() && s.starts[0] == 0);
-        wanted(65_536, ever);
-        assert!(s.save() && !s.waits_for_reader());
+        register_reader(65_536, no_expiry);
+        assert!(s.flush() && !s.waits_for_reader());
         assert_eq!((s.starts[0], s.offset), (65_536, 300_000));
-        // One that has not been heard of for long.
-        wanted(65_536, BootMs(1));
+        // A reader whose registration has expired.
+        register_reader(65_536, BootMs(1));
         s.write(&vec![1; 100_000]);
         assert!(!s.waits_for_reader() && s.starts[0] > 65_536);
     }
@@ -592,7 +595,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_made_for_no_output() {
+    fn no_directory_is_created_without_output() {
         let dir = tempfile::tempdir().unwrap();
         let s = segments(dir.path(), 0);
         assert!(!s.dir.exists());

@@ -69,8 +69,8 @@ pub(super) fn make_room(run: &Run) {
         _ if run.is_instance() => &[],
         RunKind::Task => &["upper"],
         // What it has put in the place of a volume is yet to be copied.
-        RunKind::Plain if dir.join(Volume::LINKS).exists() => &["tmp"],
-        RunKind::Plain => &["tmp", "work"],
+        RunKind::Unsandboxed if dir.join(Volume::LINKS).exists() => &["tmp"],
+        RunKind::Unsandboxed => &["tmp", "work"],
         _ => &[],
     };
     for name in own {
@@ -91,48 +91,48 @@ impl Supervisor {
             return;
         };
         if unsaved.is_empty() {
-            return self.remember(run);
+            return self.record_exit(run);
         }
         let for_reader = unsaved.iter().any(Segments::waits_for_reader);
         if !for_reader {
-            super::say(&format!(
+            super::log_line(&format!(
                 "{}: output is waiting for free disk space",
                 run.id
             ));
         }
-        self.unsaved.over.push((run, unsaved));
-        self.unsaved.look_again(for_reader);
+        self.backlog.over.push((run, unsaved));
+        self.backlog.look_again(for_reader);
     }
 
     /// Tries again to write what waits.
     pub(super) fn save_more(&mut self, now: Instant) {
-        if self.unsaved.due.is_none_or(|due| due > now) {
+        if self.backlog.due.is_none_or(|due| due > now) {
             return;
         }
-        self.unsaved.due = None;
-        for (mut run, mut segments) in std::mem::take(&mut self.unsaved.over) {
-            segments.retain_mut(|segments| !segments.save());
+        self.backlog.due = None;
+        for (mut run, mut segments) in std::mem::take(&mut self.backlog.over) {
+            segments.retain_mut(|segments| !segments.flush());
             if segments.is_empty() {
-                self.remember(run);
+                self.record_exit(run);
             } else {
                 run.pid = 0;
                 let for_reader = segments.iter().any(Segments::waits_for_reader);
-                self.unsaved.over.push((run, segments));
-                self.unsaved.look_again(for_reader);
+                self.backlog.over.push((run, segments));
+                self.backlog.look_again(for_reader);
             }
         }
-        for (index, n) in std::mem::take(&mut self.unsaved.stuck) {
+        for (index, n) in std::mem::take(&mut self.backlog.stuck) {
             let run = self.runs[index].as_mut();
             let Some(stream) = run.and_then(|run| run.streams[n].as_mut()) else {
                 continue;
             };
-            let saved = stream.save();
-            let (stuck, for_reader) = (stream.is_stuck(), stream.waits_for_reader());
+            let saved = stream.flush();
+            let (stuck, for_reader) = (stream.is_blocked(), stream.waits_for_reader());
             if !saved {
-                self.unsaved.wait((index, n), for_reader);
+                self.backlog.wait((index, n), for_reader);
             }
             if !stuck {
-                self.watch_again((index, n), EventFlags::IN);
+                self.resume_stream((index, n), EventFlags::IN);
             }
         }
     }

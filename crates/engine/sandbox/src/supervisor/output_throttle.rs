@@ -10,100 +10,100 @@ use super::output::{ReadOutcome, Stream};
 use super::state::Supervisor;
 use super::token::Token;
 
-/// Of each window, floods have this share.
+/// High-volume streams together get [`WINDOW_BUDGET`] of reading time in each window.
 const WINDOW: Duration = Duration::from_millis(5);
-const SHARE: Duration = Duration::from_millis(1);
+const WINDOW_BUDGET: Duration = Duration::from_millis(1);
 
-/// What a stream brings at once that is no flood.
-const LITTLE: u64 = 32 << 10;
+/// Reads of up to this many bytes are not throttled.
+const UNTHROTTLED_BYTES: u64 = 32 << 10;
 
-/// What floods have taken of the present window.
+/// Time spent on high-volume streams in the current window.
 #[derive(Debug, Default)]
 pub struct OutputThrottle {
     spent: Duration,
-    until: Option<Instant>,
-    /// Streams that are not read until it is over.
-    resting: Vec<(usize, usize)>,
+    window_end: Option<Instant>,
+    /// Streams paused until the window ends, as (run index, stream index).
+    paused: Vec<(usize, usize)>,
 }
 
 impl OutputThrottle {
-    /// When those that rest are read again.
+    /// When the paused streams should resume.
     pub fn due(&self) -> Option<Instant> {
-        self.until.filter(|_| !self.resting.is_empty())
+        self.window_end.filter(|_| !self.paused.is_empty())
     }
 
-    /// Notes that reading took so long, until now; whether the share is used up.
+    /// Charges the duration of a read that has just finished. Returns whether the budget is exhausted.
     fn spend(&mut self, took: Duration, now: Instant) -> bool {
-        if self.until.is_none_or(|until| until <= now) && self.resting.is_empty() {
-            self.until = Some(now + WINDOW);
+        if self.window_end.is_none_or(|window_end| window_end <= now) && self.paused.is_empty() {
+            self.window_end = Some(now + WINDOW);
             self.spent = Duration::ZERO;
         }
         self.spent += took;
-        self.spent >= SHARE
+        self.spent >= WINDOW_BUDGET
     }
 }
 
 impl Supervisor {
-    /// Reads a stream, and has it rest if it is a flood whose time is up.
+    /// Reads a stream, and pauses it if it is high-volume and the budget is exhausted.
     pub(super) fn read(&mut self, index: usize, n: usize) -> Option<ReadOutcome> {
         let since = Instant::now();
         let run = self.runs.get_mut(index).and_then(Option::as_mut)?;
         let stream = run.streams[n].as_mut()?;
         let before = stream.bytes();
-        let flow = stream.pump(&mut self.buffer);
+        let outcome = stream.pump(&mut self.buffer);
         if self.by_id.len() > super::started::PARK_ABOVE {
             stream.close_file();
         }
-        let brought = stream.bytes() - before;
-        let stuck = stream.is_stuck();
-        if stuck {
-            watch_for(self.epoll.as_fd(), stream, (index, n), EventFlags::empty());
+        let bytes_read = stream.bytes() - before;
+        let blocked = stream.is_blocked();
+        if blocked {
+            set_interest(self.epoll.as_fd(), stream, (index, n), EventFlags::empty());
         }
-        if stream.holds() {
-            self.unsaved.wait((index, n), stream.waits_for_reader());
+        if stream.has_buffered() {
+            self.backlog.wait((index, n), stream.waits_for_reader());
         }
-        if stuck {
-            return Some(flow);
+        if blocked {
+            return Some(outcome);
         }
-        if brought > LITTLE && flow != ReadOutcome::Over {
+        if bytes_read > UNTHROTTLED_BYTES && outcome != ReadOutcome::Closed {
             let now = Instant::now();
-            if self.floods.spend(now - since, now) {
-                watch_for(self.epoll.as_fd(), stream, (index, n), EventFlags::empty());
-                self.floods.resting.push((index, n));
+            if self.throttle.spend(now - since, now) {
+                set_interest(self.epoll.as_fd(), stream, (index, n), EventFlags::empty());
+                self.throttle.paused.push((index, n));
             }
         }
-        Some(flow)
+        Some(outcome)
     }
 
-    /// Reads again what has rested.
-    pub(super) fn end_rests(&mut self, now: Instant) {
-        if self.floods.due().is_none_or(|due| due > now) {
+    /// Resumes throttled streams once the window has ended.
+    pub(super) fn resume_throttled(&mut self, now: Instant) {
+        if self.throttle.due().is_none_or(|due| due > now) {
             return;
         }
-        for of in std::mem::take(&mut self.floods.resting) {
-            self.watch_again(of, EventFlags::IN);
+        for key in std::mem::take(&mut self.throttle.paused) {
+            self.resume_stream(key, EventFlags::IN);
         }
     }
 
-    /// Watches a stream that has rested.
-    pub(super) fn watch_again(&self, (index, n): (usize, usize), on: EventFlags) {
-        // The run may be over, and another's stream be in its place: that one is watched already.
+    /// Restores a paused stream's epoll interest.
+    pub(super) fn resume_stream(&self, (index, n): (usize, usize), events: EventFlags) {
+        // Another run may have reused the index. Its stream is already watched, so this is harmless.
         let run = self.runs[index].as_ref().filter(|run| run.watched);
         if let Some(stream) = run.and_then(|run| run.streams[n].as_ref()) {
-            watch_for(self.epoll.as_fd(), stream, (index, n), on);
+            set_interest(self.epoll.as_fd(), stream, (index, n), events);
         }
     }
 }
 
-fn watch_for(
+fn set_interest(
     epoll: std::os::fd::BorrowedFd<'_>,
     stream: &Stream,
     (index, n): (usize, usize),
-    on: EventFlags,
+    events: EventFlags,
 ) {
     let data = epoll::EventData::new_u64(Token::Stream(index, n).pack());
-    // A failure would be of memory, which a change takes none of.
-    let _ = epoll::modify(epoll, stream.fd(), data, on);
+    // The only possible failure is lack of memory, and modifying a registration allocates none.
+    let _ = epoll::modify(epoll, stream.fd(), data, events);
 }
 
 #[cfg(test)]
@@ -111,18 +111,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn floods_have_their_share_of_each_window() {
-        let mut floods = OutputThrottle::default();
+    fn the_budget_resets_with_each_window() {
+        let mut throttle = OutputThrottle::default();
         let start = Instant::now();
         let ms = Duration::from_millis;
-        assert!(!floods.spend(ms(1) / 2, start));
-        assert!(floods.spend(ms(1) / 2, start + ms(1)));
-        assert_eq!(floods.due(), None, "nobody rests yet");
-        floods.resting.push((0, 0));
-        assert_eq!(floods.due(), Some(start + WINDOW));
-        // Another one, before it is over: its share is used up.
-        assert!(floods.spend(ms(0), start + ms(4)));
-        floods.resting.clear();
-        assert!(!floods.spend(ms(1) / 2, start + WINDOW));
+        assert!(!throttle.spend(ms(1) / 2, start));
+        assert!(throttle.spend(ms(1) / 2, start + ms(1)));
+        assert_eq!(throttle.due(), None, "nobody rests yet");
+        throttle.paused.push((0, 0));
+        assert_eq!(throttle.due(), Some(start + WINDOW));
+        // The budget stays exhausted for the rest of the window.
+        assert!(throttle.spend(ms(0), start + ms(4)));
+        throttle.paused.clear();
+        assert!(!throttle.spend(ms(1) / 2, start + WINDOW));
     }
 }

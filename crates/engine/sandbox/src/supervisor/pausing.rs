@@ -20,7 +20,7 @@ impl Supervisor {
         let had_freeze = run.freeze.is_some();
         if !held {
             self.release_hold(index);
-            self.exec_early(id.clone());
+            self.start_deferred_execs(id.clone());
         } else if run.hold.is_none() {
             let hold = self.stop_timers(index);
             if let Some(run) = self.run(index) {
@@ -31,7 +31,9 @@ impl Supervisor {
     }
 
     fn stop_timers(&mut self, index: usize) -> RunHold {
-        let execs = self.inner(index).filter_map(|i| self.runs[i].as_ref());
+        let execs = self
+            .commands_in(index)
+            .filter_map(|i| self.runs[i].as_ref());
         let execs: BTreeSet<RunId> = execs.map(|exec| exec.id.clone()).collect();
         let (now, mut stopped) = (Instant::now(), Vec::new());
         self.timers.retain(|Reverse((at, id, action))| {
@@ -50,7 +52,7 @@ impl Supervisor {
             return;
         };
         for (id, left, action) in hold.0 {
-            self.alarm(id, left, action);
+            self.set_timer(id, left, action);
         }
         let freeze = self.run(index).and_then(|run| run.freeze.as_ref());
         if freeze.is_some_and(|freeze| freeze.peer.is_none()) {

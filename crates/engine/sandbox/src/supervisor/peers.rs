@@ -8,13 +8,14 @@ use prism_types::named;
 
 use crate::wire::{self, ProtocolVersion, Reply, Request};
 
-/// What waits for a daemon that does not read; past it the daemon is cut off, and is told everything when it comes back.
-const MAX_WAITING: usize = 128 << 20;
+/// Maximum number of unsent bytes per daemon. Beyond this the daemon is disconnected, and gets the
+/// full state when it reconnects.
+const SEND_BUFFER_MAX: usize = 128 << 20;
 
-/// Most bytes that are read in one turn.
-const TURN: usize = 4 << 20;
+/// Maximum number of bytes read from one daemon before yielding.
+const READ_BUDGET: usize = 4 << 20;
 
-/// One daemon.
+/// A connection to one daemon.
 #[derive(Debug)]
 pub struct Peer {
     socket: UnixStream,
@@ -22,15 +23,12 @@ pub struct Peer {
     outgoing: Vec<u8>,
     sent: usize,
     greeted: bool,
-    /// Whether epoll tells when it can be written to again.
-    pub waits: bool,
+    /// Whether the socket is registered for `EPOLLOUT`.
+    pub wants_write: bool,
 }
 
 impl Peer {
-    /// Greets it.
-    ///
-    /// # Errors
-    /// The socket's.
+    /// Wraps a new connection and queues the protocol greeting.
     pub fn new(socket: UnixStream) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         Ok(Self {
@@ -39,7 +37,7 @@ impl Peer {
             outgoing: ProtocolVersion::Current.greeting().to_vec(),
             sent: 0,
             greeted: false,
-            waits: false,
+            wants_write: false,
         })
     }
 
@@ -48,34 +46,34 @@ impl Peer {
         self.socket.as_fd()
     }
 
-    /// Whether it has said that it speaks our version.
+    /// Whether the daemon has sent a greeting with our protocol version.
     pub fn is_greeted(&self) -> bool {
         self.greeted
     }
 
-    /// Reads what is there and takes whole requests out of it.
+    /// Reads the available bytes and returns the complete requests.
     ///
     /// # Errors
-    /// When it went away or speaks another language.
+    /// Fails if the daemon has disconnected or violates the protocol.
     pub fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Vec<Request>> {
-        let mut taken = 0;
-        while taken < TURN {
+        let mut total = 0;
+        while total < READ_BUDGET {
             match self.socket.read(buffer) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(n) => {
                     self.incoming.extend_from_slice(&buffer[..n]);
-                    taken += n;
+                    total += n;
                 }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) => return Err(e),
             }
         }
-        self.requests()
+        self.parse_requests()
     }
 
-    fn requests(&mut self) -> io::Result<Vec<Request>> {
-        let mut at = 0;
+    fn parse_requests(&mut self) -> io::Result<Vec<Request>> {
+        let mut offset = 0;
         let mut out = Vec::new();
         if !self.greeted {
             let Some(greeting) = self.incoming.first_chunk::<8>() else {
@@ -85,17 +83,17 @@ impl Peer {
                 return Err(io::Error::other("the daemon uses another protocol version"));
             }
             self.greeted = true;
-            at = 8;
+            offset = 8;
         }
-        while let Some(head) = self.incoming[at..].first_chunk::<4>() {
+        while let Some(head) = self.incoming[offset..].first_chunk::<4>() {
             let length = wire::length(*head)?;
-            let Some(body) = self.incoming.get(at + 4..at + 4 + length) else {
+            let Some(body) = self.incoming.get(offset + 4..offset + 4 + length) else {
                 break;
             };
             out.push(named::decode(body).map_err(io::Error::other)?);
-            at += 4 + length;
+            offset += 4 + length;
         }
-        self.incoming.drain(..at);
+        self.incoming.drain(..offset);
         if self.incoming.is_empty() {
             // A large batch must not keep its memory for ever.
             self.incoming = Vec::new();
@@ -103,12 +101,12 @@ impl Peer {
         Ok(out)
     }
 
-    /// Puts a frame in its queue.
+    /// Queues a reply.
     ///
     /// # Errors
-    /// When too much waits already.
+    /// Fails if the send buffer is full.
     pub fn send(&mut self, reply: &Reply) -> io::Result<()> {
-        if self.outgoing.len() - self.sent > MAX_WAITING {
+        if self.outgoing.len() - self.sent > SEND_BUFFER_MAX {
             return Err(io::Error::other(
                 "the daemon is not reading from its socket",
             ));
@@ -117,10 +115,10 @@ impl Peer {
         Ok(())
     }
 
-    /// Writes what fits; true when something still waits.
+    /// Writes without blocking. Returns true if unsent data remains.
     ///
     /// # Errors
-    /// When it went away.
+    /// Fails if the daemon has disconnected.
     pub fn flush(&mut self) -> io::Result<bool> {
         while self.sent < self.outgoing.len() {
             match self.socket.write(&self.outgoing[self.sent..]) {

@@ -16,49 +16,50 @@ use super::state::Supervisor;
 use crate::child::{self, ProcessLimits, Stdio, own_directory};
 use crate::slots::Slot;
 
-/// Memory that the kernel may take in the group for a process that has not yet left this one's memory, beside its arguments.
-/// Were it killed for want of it, this process would be killed with it.
-const SPARE: u64 = 1 << 20;
+/// Headroom in bytes, beyond the arguments, for what the kernel charges to the cgroup before the
+/// child execs. An OOM kill before then would also kill the supervisor, whose memory the child
+/// shares.
+const EXEC_HEADROOM: u64 = 1 << 20;
 
-/// A program that shares this process's memory until it begins.
+/// A child that shares this process's memory until it execs.
 #[derive(Debug)]
 pub struct VforkChild {
-    start: VforkHandle,
+    handle: VforkHandle,
     name: String,
-    /// Where it is looked for.
+    /// The `PATH` used to find the program.
     path: String,
     /// Its working directory.
     dir: String,
 }
 
 impl VforkChild {
-    /// Whether its program has begun, or it is over.
-    pub fn has_left(&self) -> bool {
-        self.start.has_left()
+    /// Whether the child has executed its program or exited.
+    pub fn has_execed_or_exited(&self) -> bool {
+        self.handle.has_execed_or_exited()
     }
 
-    /// Why it could not begin, if so.
+    /// The error that prevented the program from starting, if any.
     pub fn failure(&self) -> Option<StartError> {
-        let (step, error) = self.start.failure()?;
-        let what = match step {
+        let (step, error) = self.handle.failure()?;
+        let action = match step {
             VforkStep::Join => "join the cgroup",
             VforkStep::Limit => "set resource limits",
             VforkStep::Directory => "enter working directory",
             VforkStep::Streams => "redirect a standard stream",
             VforkStep::Exec => {
-                return Some(child::why(
+                return Some(child::explain_exec_error(
                     (&self.name, &self.path),
                     Path::new(&self.dir),
                     &error,
                 ));
             }
         };
-        Some(format!("{what}: {error}").into())
+        Some(format!("{action}: {error}").into())
     }
 }
 
-/// Its working directory, if it can just be entered.
-fn directory(program: &Program) -> Option<File> {
+/// Opens the program's working directory, if it is absolute and already exists.
+fn open_working_dir(program: &Program) -> Option<File> {
     let dir = Path::new(&program.cwd);
     let flags = libc::O_PATH | libc::O_DIRECTORY;
     dir.is_absolute()
@@ -67,8 +68,8 @@ fn directory(program: &Program) -> Option<File> {
 }
 
 impl Supervisor {
-    /// Starts a plain program this way; `None` where it has to be forked.
-    pub(super) fn start_apart(
+    /// Starts an unsandboxed program with vfork. Returns `None` if it needs a full fork.
+    pub(super) fn start_with_vfork(
         &self,
         entry: &'static Entry,
         launch: &Launch,
@@ -76,58 +77,58 @@ impl Supervisor {
         stdio: &Stdio,
     ) -> Option<std::io::Result<(VforkChild, u32)>> {
         let program = launch.program.as_ref()?;
-        let is_sent =
+        let needs_files =
             !launch.files.is_empty() || !launch.layers.is_empty() || !launch.volumes.is_empty();
-        if self.launcher.is_some() || program.tty.is_some() || is_sent {
+        if self.launcher.is_some() || program.tty.is_some() || needs_files {
             return None;
         }
-        // It has to be killed for memory before the server is, and processes that share memory have one score for that.
+        // The program needs a higher OOM score than the server, but processes that share memory share one score.
         if self.driver.is_none() && crate::oom_score::of_work().is_some() {
             return None;
         }
-        let own;
+        let relocated;
         let program = match &launch.scratch {
             Scratch::Memory { .. } => program,
             Scratch::Disk {
                 dir,
                 bytes: Bytes(0),
             } => {
-                own = own_directory::make(dir, launch, program).ok()?;
-                &own
+                relocated = own_directory::make(dir, launch, program).ok()?;
+                &relocated
             }
             Scratch::Disk { .. } => return None,
         };
-        let directory = directory(program)?;
+        let work_dir = open_working_dir(program)?;
         let plan = child::plan(program).ok()?;
-        let grouped = self.driver.as_deref().zip(slot.group.as_ref());
+        let cgroup = self.driver.as_deref().zip(slot.group.as_ref());
         let (mut joins, mut into) = (Vec::new(), None);
-        if let Some((driver, group)) = grouped {
-            let needed = group.held() + plan.bytes() as u64 + SPARE;
+        if let Some((driver, group)) = cgroup {
+            let needed = group.inherited_bytes() + plan.bytes() as u64 + EXEC_HEADROOM;
             if launch.limits.memory.0 != 0 && launch.limits.memory.0 < needed {
                 return None;
             }
             into = driver.clone_into(group);
-            joins = driver.joins(group);
+            joins = driver.join_files(group);
         }
         let null = self.null.as_fd();
         let end = |end| Option::as_ref(end).map_or(null, OwnedFd::as_fd);
         let setup = Setup {
             joins,
             into,
-            limits: ProcessLimits::plain(&launch.limits).list(self.driver.is_some()),
-            directory: directory.as_fd(),
+            limits: ProcessLimits::unsandboxed(&launch.limits).list(self.driver.is_some()),
+            directory: work_dir.as_fd(),
             streams: [end(&stdio.input), end(&stdio.output), end(&stdio.error)],
-            umask: child::own_umask(),
-            // Without a control group, what it has started is known by that.
-            own_session: grouped.is_none(),
+            umask: child::inherited_umask(),
+            // Without a cgroup, the session identifies the program's descendants.
+            own_session: cgroup.is_none(),
         };
         let name = program.argv.first().cloned().unwrap_or_default();
-        let (path, dir) = (child::path_of(program).to_owned(), program.cwd.clone());
-        let begun = VforkHandle::begin(self.proof, plan, &setup, entry);
-        Some(begun.map(|(start, pid)| {
+        let (path, dir) = (child::search_path(program).to_owned(), program.cwd.clone());
+        let started = VforkHandle::spawn(self.proof, plan, &setup, entry);
+        Some(started.map(|(handle, pid)| {
             (
                 VforkChild {
-                    start,
+                    handle,
                     name,
                     path,
                     dir,

@@ -47,7 +47,7 @@ impl Supervisor {
         };
         let id = run.id.clone();
         if !rest.is_zero() {
-            self.alarm(id, rest, TimerAction::Timeout);
+            self.set_timer(id, rest, TimerAction::Timeout);
         }
         !rest.is_zero()
     }

@@ -18,14 +18,14 @@ impl Supervisor {
     pub(super) fn report(&self, index: usize, run: &mut Run, ended: ChildExit) -> RunReport {
         let told = self.table[index].state();
         let (outcome, limit) = (self.outcome(run), run.limits.memory.0);
-        let (notes, detail) = run.trouble.take().unwrap_or_default();
+        let (notes, detail) = run.problem.take().unwrap_or_default();
         let mut report = RunReport {
             exit: exit_status(ended.status),
-            cause: run.ending.unwrap_or(StopCause::None),
+            cause: run.stop_cause.unwrap_or(StopCause::None),
             started: run.started,
             wall: Millis(u64::try_from(run.since.elapsed().as_millis()).unwrap_or(u64::MAX)),
-            cpu_us: ended.cpu_us.max(run.cpu_us_when_ended) + run.inner_cpu_us,
-            memory_peak: own_peak(outcome, ended.peak.max(run.inner_peak), limit),
+            cpu_us: ended.cpu_us.max(run.cpu_us_at_stop) + run.exec_cpu_us,
+            memory_peak: own_peak(outcome, ended.peak.max(run.exec_peak), limit),
             stdout_bytes: run.stream_bytes[0],
             stderr_bytes: run.stream_bytes[1],
             detail,
@@ -33,18 +33,18 @@ impl Supervisor {
         };
         let mut largest = 0;
         match told {
-            State::Ended {
+            State::Exited {
                 status,
                 cpu_us,
                 peak,
             }
-            | State::Left {
+            | State::ExitedWithOrphans {
                 status,
                 cpu_us,
                 peak,
             } => {
                 report.exit = exit_status(status);
-                report.cpu_us = cpu_us + run.inner_cpu_us;
+                report.cpu_us = cpu_us + run.exec_cpu_us;
                 report.memory_peak = own_peak(outcome, peak, limit);
                 largest = peak;
             }
@@ -64,13 +64,13 @@ impl Supervisor {
             _ => run,
         };
         let (memory, pids) = (within.limits.memory.0, within.limits.pids);
-        let mut files = TmpfsUsage::of(self.table[index].room(), largest);
+        let mut files = TmpfsUsage::new(self.table[index].fs_stats(), largest);
         files.in_memory |= run.kind == RunKind::Task && run.scratch.is_none();
-        if report.cause == StopCause::None && !unhappy && files.refused() {
+        if report.cause == StopCause::None && !unhappy && files.is_full() {
             // A shell that outlives a program without room for its files ends well, with half of them.
             report.cause = StopCause::OutOfMemory;
         }
-        limits::name_them(
+        limits::add_limit_notes(
             &mut report,
             run,
             outcome,
@@ -97,7 +97,7 @@ impl Supervisor {
         }
         if report.cause == StopCause::None
             && (unhappy || own)
-            && let Some(over) = run.account.as_ref().and_then(DiskAccount::over)
+            && let Some(over) = run.disk.as_ref().and_then(DiskAccount::exceeded_message)
         {
             report.cause = StopCause::DiskExceeded;
             report.replace_detail(over);
@@ -110,13 +110,13 @@ impl Supervisor {
             && run.kind == RunKind::Task
             && ends.contains(&report.exit)
             && getrlimit(Resource::Fsize).current.is_none()
-            && let Some(account) = &run.account
+            && let Some(account) = &run.disk
         {
             report.cause = StopCause::DiskExceeded;
-            report.replace_detail(account.too_long());
+            report.replace_detail(account.file_size_message());
         }
 
-        if run.kind == RunKind::Plain
+        if run.kind == RunKind::Unsandboxed
             && report.detail.is_empty()
             && let Some(why) = hints::of_status(report.exit, &self.home.dir)
         {
@@ -148,14 +148,14 @@ impl Supervisor {
             return CgroupOutcome {
                 peak: None,
                 inherited: 0,
-                out_of_memory: group.is_some_and(|g| driver.kills(g) > run.kills_before),
-                within_limit: group.is_some_and(|g| match driver.ooms(g) {
+                out_of_memory: group.is_some_and(|g| driver.oom_kills(g) > run.oom_kills_before),
+                within_limit: group.is_some_and(|g| match driver.oom_events(g) {
                     Some(ooms) => ooms == run.ooms_before,
                     None => driver.outcome(g).within_limit,
                 }),
                 pids_refused: group
-                    .map_or(0, |g| driver.refused(g))
-                    .saturating_sub(run.refused_before),
+                    .map_or(0, |g| driver.pids_rejected(g))
+                    .saturating_sub(run.pids_rejected_before),
             };
         }
         run.slot

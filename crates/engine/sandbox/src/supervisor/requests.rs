@@ -16,11 +16,11 @@ use super::token::{Token, unwatch, watch};
 use crate::procfs;
 use crate::wire::{QueryResponse, Reply, Request, SupervisorQuery};
 
-/// Daemons that may be connected; one is usual.
+/// Maximum number of connected daemons. Normally there is one.
 const MAX_PEERS: usize = 16;
 
 impl Supervisor {
-    /// Lets daemons in.
+    /// Accepts pending daemon connections.
     pub(super) fn accept(&mut self) {
         while let Ok((socket, _)) = self.home.listener.accept() {
             let free = self.peers.iter().position(Option::is_none);
@@ -55,49 +55,49 @@ impl Supervisor {
             return;
         };
         match peer.flush() {
-            Ok(waits) => {
-                let mut on = EventFlags::IN;
-                if waits {
-                    on |= EventFlags::OUT;
+            Ok(has_unsent) => {
+                let mut events = EventFlags::IN;
+                if has_unsent {
+                    events |= EventFlags::OUT;
                 }
-                if waits != peer.waits {
-                    peer.waits = waits;
+                if has_unsent != peer.wants_write {
+                    peer.wants_write = has_unsent;
                     let data = epoll::EventData::new_u64(Token::Peer(n).pack());
-                    let _ = epoll::modify(self.epoll.as_fd(), peer.fd(), data, on);
+                    let _ = epoll::modify(self.epoll.as_fd(), peer.fd(), data, events);
                 }
             }
             Err(_) => self.drop_peer(n),
         }
     }
 
-    /// Serves what a daemon has sent.
+    /// Reads and handles a daemon's requests.
     pub(super) fn serve_peer(&mut self, n: usize) {
         let Some(peer) = self.peers.get_mut(n).and_then(Option::as_mut) else {
             return;
         };
-        let new = !peer.is_greeted();
+        let is_new = !peer.is_greeted();
         let Ok(requests) = peer.receive(&mut self.buffer) else {
-            // Its greeting goes out first, so that a daemon of another version learns why.
+            // Flush our greeting first, so that a daemon of another version can report the mismatch.
             let _ = peer.flush();
             self.drop_peer(n);
             return;
         };
-        if new && self.peers[n].as_ref().is_some_and(Peer::is_greeted) {
-            self.welcome(n);
+        if is_new && self.peers[n].as_ref().is_some_and(Peer::is_greeted) {
+            self.send_initial_state(n);
         }
         for request in requests {
-            self.serve(n, request);
+            self.handle_request(n, request);
         }
     }
 
-    /// Tells a daemon that has just come what it may have missed.
-    fn welcome(&mut self, n: usize) {
+    /// Sends the state of all runs to a newly connected daemon.
+    fn send_initial_state(&mut self, n: usize) {
         let hello = Reply::Hello {
-            life: self.life,
-            lost: self.lost,
+            life: self.incarnation,
+            lost: self.runs_lost,
         };
-        let live = self.runs.iter().flatten();
-        let started = live
+        let active = self.runs.iter().flatten();
+        let started = active
             .filter(|run| run.phase == RunPhase::Running)
             .map(|run| RunEvent::Started {
                 id: run.id.clone(),
@@ -105,46 +105,50 @@ impl Supervisor {
                 inner_pid: run.inner_pid,
                 pid: run.pid,
             });
-        let exited = self.ended.values().filter_map(|run| {
+        let exited = self.finished.values().filter_map(|run| {
             Some(RunEvent::Exited {
                 id: run.id.clone(),
                 report: run.exited.clone()?,
             })
         });
-        // Events of this round are part of it already, and must not come to this daemon twice.
-        let all = Reply::Events(started.chain(exited).collect());
-        let news = Reply::Events(std::mem::take(&mut self.events));
-        let room = self.to_keep_to();
+        // The state already reflects this iteration's events, so send those only to the other daemons.
+        let snapshot = Reply::Events(started.chain(exited).collect());
+        let recent = Reply::Events(std::mem::take(&mut self.events));
+        let affinity = self.affinity_reply();
         for (i, peer) in self.peers.iter_mut().enumerate() {
             let Some(peer) = peer else { continue };
             if i == n {
-                let sent = peer.send(&hello).and_then(|()| peer.send(&all));
-                let _ = sent.and_then(|()| room.iter().try_for_each(|room| peer.send(room)));
+                let sent = peer.send(&hello).and_then(|()| peer.send(&snapshot));
+                let _ = sent
+                    .and_then(|()| affinity.iter().try_for_each(|affinity| peer.send(affinity)));
             } else if peer.is_greeted() {
-                let _ = peer.send(&news);
+                let _ = peer.send(&recent);
             }
         }
     }
 
-    fn serve(&mut self, n: usize, request: Request) {
+    fn handle_request(&mut self, n: usize, request: Request) {
         match request {
             Request::Launch(batch) => self.accept_launches(batch),
             Request::Exec(exec) => self.accept_exec(exec),
             Request::Stop { ids, grace } => {
-                self.give_back(&self.queue.without_lane(&ids));
-                self.shortage.stop(&ids);
-                self.stop_early(&ids);
+                self.give_back(&self.queue.awaiting_slot(&ids));
+                self.start_retries.stop(&ids);
+                self.cancel_deferred_execs(&ids);
                 self.stop(&ids, grace);
             }
             Request::Forget(ids) => self.forget(ids),
             Request::Renew { ids, until } => self.renew(&ids, until),
             Request::Shutdown => self.shut_down(),
-            Request::Ask { number, question } => {
-                let answer = Reply::Answer {
+            Request::Ask {
+                number,
+                question: query,
+            } => {
+                let reply = Reply::Answer {
                     number,
-                    answer: self.answer(n, question),
+                    answer: self.handle_query(n, query),
                 };
-                let sent = self.peers[n].as_mut().map(|peer| peer.send(&answer));
+                let sent = self.peers[n].as_mut().map(|peer| peer.send(&reply));
                 if sent.is_some_and(|s| s.is_err()) {
                     self.drop_peer(n);
                 }
@@ -154,21 +158,21 @@ impl Supervisor {
 
     fn forget(&mut self, ids: Vec<RunId>) {
         for id in &ids {
-            self.ended.remove(id);
+            self.finished.remove(id);
         }
-        self.journal.note(&Record::Forgotten(ids));
+        self.journal.push(&Record::Forgotten(ids));
     }
 
-    fn answer(
+    fn handle_query(
         &mut self,
         peer: usize,
-        question: SupervisorQuery,
+        query: SupervisorQuery,
     ) -> Result<QueryResponse, RuntimeError> {
-        match question {
-            SupervisorQuery::Input { id, bytes, eof } => self.feed(&id, &bytes, eof),
+        match query {
+            SupervisorQuery::Input { id, bytes, eof } => self.write_input(&id, &bytes, eof),
             SupervisorQuery::Signal { id, signal } => self.signal(&id, signal),
             SupervisorQuery::Resize { id, rows, columns } => {
-                let run = self.live(&id)?;
+                let run = self.running_run(&id)?;
                 let terminal = run.terminal.as_ref().ok_or_else(|| {
                     RuntimeError::Invalid(format!("{} has no terminal", id.label()))
                 })?;
@@ -185,11 +189,12 @@ impl Supervisor {
             SupervisorQuery::Observe => Ok(QueryResponse::Runs(self.observe())),
             SupervisorQuery::Usage(id) => self.usage(&id).map(QueryResponse::Usage),
             SupervisorQuery::FirstProcess(id) => {
-                // Who asks may write files there, and keep sockets in its network, which then must be no later sandbox's.
+                // The caller may write files in the sandbox, so scan its disk. It may also hold
+                // sockets in its network namespace, which must therefore not be reused.
                 if let Some(index) = self.by_id.get(&id) {
-                    self.watch_disk(*index);
+                    self.schedule_disk_scan(*index);
                 }
-                let run = self.live(&id)?;
+                let run = self.running_run(&id)?;
                 if let Some(slot) = &mut run.slot {
                     slot.net = None;
                 }
@@ -199,9 +204,9 @@ impl Supervisor {
                         Ok(QueryResponse::Process(sandbox.map_or(0, |s| s.pid)))
                     }
                     // Its root is the host's, which file requests must not reach.
-                    RunKind::Plain if run.is_instance() => Err(RuntimeError::Unsupported(format!(
-                        "run {id} is unsandboxed and has no root of its own"
-                    ))),
+                    RunKind::Unsandboxed if run.is_instance() => Err(RuntimeError::Unsupported(
+                        format!("run {id} is unsandboxed and has no root of its own"),
+                    )),
                     _ => Ok(QueryResponse::Process(run.pid)),
                 }
             }
@@ -209,7 +214,7 @@ impl Supervisor {
         }
     }
 
-    fn live(&mut self, id: &RunId) -> Result<&mut Run, RuntimeError> {
+    fn running_run(&mut self, id: &RunId) -> Result<&mut Run, RuntimeError> {
         let index = self.by_id.get(id).copied();
         index
             .and_then(|i| self.run(i))
@@ -217,7 +222,12 @@ impl Supervisor {
             .ok_or_else(|| RuntimeError::NotFound(format!("{} is not running", id.label())))
     }
 
-    fn feed(&mut self, id: &RunId, bytes: &[u8], eof: bool) -> Result<QueryResponse, RuntimeError> {
+    fn write_input(
+        &mut self,
+        id: &RunId,
+        bytes: &[u8],
+        eof: bool,
+    ) -> Result<QueryResponse, RuntimeError> {
         let index = self.by_id.get(id).copied();
         let (index, run) = index
             .and_then(|i| Some((i, self.run(i)?)))
@@ -230,7 +240,7 @@ impl Supervisor {
         Ok(QueryResponse::Done)
     }
 
-    /// Writes waiting input.
+    /// Writes a run's buffered input.
     pub(super) fn push_input(&mut self, index: usize) {
         let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
             return;
@@ -243,8 +253,8 @@ impl Supervisor {
                 let token = Token::Input(index);
                 watch(self.epoll.as_fd(), input.fd(), token, EventFlags::OUT);
             }
-            ReadOutcome::Dry => unwatch(self.epoll.as_fd(), input.fd()),
-            ReadOutcome::Over => {
+            ReadOutcome::Drained => unwatch(self.epoll.as_fd(), input.fd()),
+            ReadOutcome::Closed => {
                 unwatch(self.epoll.as_fd(), input.fd());
                 run.input = None;
             }
@@ -261,12 +271,12 @@ impl Supervisor {
         let index = *self.by_id.get(id).ok_or_else(missing)?;
         let run = self.run(index).ok_or_else(missing)?;
         if run.kind == RunKind::Sandbox && signal == libc::SIGKILL {
-            run.ending.get_or_insert(StopCause::Requested);
+            run.stop_cause.get_or_insert(StopCause::Requested);
             self.kill(index);
             return Ok(QueryResponse::Done);
         }
         let is_command = matches!(run.kind, RunKind::Exec(_));
-        let pid = self.program_of(index).ok_or_else(missing)?;
+        let pid = self.program_pid(index).ok_or_else(missing)?;
         if is_command {
             self.signal_command(index, signal);
             return Ok(QueryResponse::Done);
@@ -284,17 +294,18 @@ impl Supervisor {
             logs: launch.logs.clone(),
             exited: None,
         });
-        let live = self.runs.iter().flatten().map(Run::observed);
-        live.chain(queued)
-            .chain(self.unsaved.observed())
-            .chain(self.ended.values().cloned())
+        let active = self.runs.iter().flatten().map(Run::observed);
+        active
+            .chain(queued)
+            .chain(self.backlog.observed())
+            .chain(self.finished.values().cloned())
             .collect()
     }
 
     fn usage(&mut self, id: &RunId) -> Result<Usage, RuntimeError> {
         let index = self.by_id.get(id).copied().unwrap_or(usize::MAX);
-        let run = self.live(id)?;
-        let (pid, before) = (run.pid, run.inner_cpu_us);
+        let run = self.running_run(id)?;
+        let (pid, finished_cpu_us) = (run.pid, run.exec_cpu_us);
         let group = run
             .slot
             .as_ref()
@@ -303,31 +314,31 @@ impl Supervisor {
         if !self.has_init(index) {
             pids.push(pid);
         }
-        for program in self.inner(index).collect::<Vec<_>>() {
+        for program in self.commands_in(index).collect::<Vec<_>>() {
             let first = self.run(program).map_or(0, |run| run.pid);
             if first != 0 {
                 pids.push(first);
                 pids.extend(procfs::descendants(first));
             }
         }
-        let each = pids.iter().map(|pid| procfs::usage(*pid));
-        let sum = each.fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
+        let per_process = pids.iter().map(|pid| procfs::usage(*pid));
+        let sum = per_process.fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
         let mut usage = Usage {
-            cpu_us: before + sum.0,
+            cpu_us: finished_cpu_us + sum.0,
             memory: sum.1,
             pids: u32::try_from(pids.len()).unwrap_or(u32::MAX),
         };
         if let (Some(driver), Some(name)) = (&self.driver, group) {
-            let counted = driver.usage(&name);
-            usage.memory = counted.memory;
+            let cgroup_usage = driver.usage(&name);
+            usage.memory = cgroup_usage.memory;
             let mut all = driver.processes(&name);
             if self.has_init(index) {
-                // Our own first process is none of the run's.
+                // Prism's init process does not count as part of the run.
                 all.retain(|p| p.unsigned_abs() != pid);
             }
             usage.pids = u32::try_from(all.len()).unwrap_or(u32::MAX);
             let cpu = all.iter().map(|p| procfs::usage(p.unsigned_abs()).0);
-            usage.cpu_us = before + cpu.sum::<u64>();
+            usage.cpu_us = finished_cpu_us + cpu.sum::<u64>();
         }
         Ok(usage)
     }

@@ -22,23 +22,23 @@ impl Supervisor {
 
     /// Returns some that wait for a lane. One that is prepared is killed where it is held, and returned when it is gone.
     pub(super) fn give_back(&mut self, ids: &[RunId]) {
-        for launch in self.queue.take_out(ids) {
+        for launch in self.queue.remove(ids) {
             super::scratch_reuse::remove_received(&launch);
             self.tell_returned(launch.id);
         }
         for id in ids {
             if let Some(index) = self.by_id.get(id).copied()
-                && self.shortage.take_back(id)
+                && self.start_retries.take_back(id)
             {
-                self.end(index, StopCause::Requested, Millis(0));
+                self.stop_run(index, StopCause::Requested, Millis(0));
             }
         }
     }
 
     /// Nothing is left of it here.
     pub(super) fn tell_returned(&mut self, id: RunId) {
-        self.leases.over(&id);
-        self.journal.note(&Record::Forgotten(vec![id.clone()]));
+        self.leases.remove(&id);
+        self.journal.push(&Record::Forgotten(vec![id.clone()]));
         self.events.push(RunEvent::Returned { id });
     }
 }

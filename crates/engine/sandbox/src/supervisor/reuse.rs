@@ -74,7 +74,7 @@ impl ReusableSandbox {
 
     /// Notes what a task has used that is over.
     pub fn count(&mut self, entry: &Entry) {
-        if let State::Ended { cpu_us, peak, .. } = entry.state() {
+        if let State::Exited { cpu_us, peak, .. } = entry.state() {
             self.earlier = (self.earlier.0 + cpu_us, self.earlier.1.max(peak));
         }
     }
@@ -84,7 +84,7 @@ impl ReusableSandbox {
         let (cpu_us, peak) = self.earlier;
         ChildExit {
             pid: ended.pid,
-            status: if entry.has_ended_well() {
+            status: if entry.has_succeeded() {
                 0
             } else {
                 ended.status
@@ -97,7 +97,7 @@ impl ReusableSandbox {
     /// Gives it a task; answers its first process.
     pub fn order(&self, index: usize, launch: &Launch, stdio: &Stdio) -> io::Result<u32> {
         let (socket, work) = (self.socket.as_fd(), SpawnWork::First(0, launch));
-        let sent = spawner::order(socket, index, work, &SpawnFds::default(), stdio);
+        let sent = spawner::send_request(socket, index, work, &SpawnFds::default(), stdio);
         sent.ok_or(io::ErrorKind::FileTooLarge)?.map(|()| self.pid)
     }
 }
@@ -105,7 +105,7 @@ impl ReusableSandbox {
 impl Supervisor {
     /// Whether a task may run in one. Another attempt never does: it is to owe nothing to where the last one failed.
     pub(super) fn may_reuse(&self, launch: &Launch) -> bool {
-        child::is_silent(launch) && launch.network.is_none() && launch.devices.is_empty()
+        child::skips_start_wakeup(launch) && launch.network.is_none() && launch.devices.is_empty()
             && launch.service.is_none()
             && launch.monitor.is_none()
             // A reused sandbox starts its tasks as root, and writes their files where they start.
@@ -181,7 +181,7 @@ impl Supervisor {
         let suits = |it: &ReusableSandbox| it.template == self.template.number && it.suits(launch);
         let at = self.reusable.idle.iter().position(|(it, ..)| suits(it))?;
         let (mut found, mut slot, _) = self.reusable.idle.remove(at);
-        if slot.renew(self.driver.as_deref(), &launch.limits)
+        if slot.reset_for_reuse(self.driver.as_deref(), &launch.limits)
             && self.rename(&mut found, &launch.hostname).is_ok()
         {
             return Some((found, slot));
@@ -207,7 +207,7 @@ impl Supervisor {
             return;
         };
         let pid = run.pid;
-        if run.ending.is_some() {
+        if run.stop_cause.is_some() {
             // Signals for it may be on their way, which must not meet the next.
             return self.kill(index);
         }
@@ -250,8 +250,8 @@ impl Supervisor {
         self.retire_idle(Instant::now() + IDLE);
         for (pid, slot) in std::mem::take(&mut self.reusable.dying) {
             let _ = process::reap(Some(pid), true);
-            self.busy.remove(&pid);
-            self.slots.give_back(slot, self.driver.as_deref());
+            self.may_exit_soon.remove(&pid);
+            self.slots.release(slot, self.driver.as_deref());
         }
     }
 
@@ -260,7 +260,7 @@ impl Supervisor {
         let Pool { idle, dying, .. } = &mut self.reusable;
         let at = idle.iter().position(|(it, ..)| it.pid == pid);
         let slot = dying.remove(&pid).or_else(|| Some(idle.remove(at?).1));
-        slot.map(|slot| self.slots.give_back(slot, self.driver.as_deref()))
+        slot.map(|slot| self.slots.release(slot, self.driver.as_deref()))
             .is_some()
     }
 }

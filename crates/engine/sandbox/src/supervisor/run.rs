@@ -14,99 +14,100 @@ use super::output::{Input, Segments, Stream};
 use super::plain::VforkChild;
 use crate::slots::Slot;
 
-/// What kind of run it is; decides whose exit ends it and how it is killed.
+/// The kind of a run, which determines when it finishes and how it is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunKind {
-    /// A program in a sandbox of its own; ends with the sandbox's first process, which tells of the program.
+    /// A program in its own sandbox. Finishes with the init process, which reports the program's status.
     Task,
     /// A sandbox that programs are started in.
     Sandbox,
-    /// A program in the sandbox with this index.
+    /// A command in the sandbox with this run index.
     Exec(usize),
-    /// A plain child of the host.
-    Plain,
+    /// An unsandboxed process.
+    Unsandboxed,
 }
 
-/// How far it is.
+/// A run's startup progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunPhase {
-    /// Being prepared; not told yet.
+    /// Being set up. No `Started` event has been emitted.
     Starting,
-    /// Told.
+    /// The `Started` event has been emitted.
     Running,
 }
 
-/// A live run. Its index is that of its record in the shared table, and part of its epoll tokens.
+/// An active run. Its index also identifies its entry in the shared status table and its epoll tokens.
 #[derive(Debug)]
 pub struct Run {
-    /// Its name.
+    /// The run's ID.
     pub id: RunId,
-    /// Its kind.
+    /// The kind of run.
     pub kind: RunKind,
-    /// How far it is.
+    /// Whether the run has started.
     pub phase: RunPhase,
-    /// Its first process: pid 1 of a sandbox, else the program; 0 until known.
+    /// Host PID of the sandbox's init process, or otherwise of the program. Zero until known.
     pub pid: u32,
     /// The PID of a command inside its sandbox.
     pub inner_pid: Option<u32>,
     /// The short-lived process that starts a program in a running sandbox.
     pub helper: Option<u32>,
-    /// Closes when a plain run's program begins (or it failed to).
-    pub beginning: Option<OwnedFd>,
-    /// A plain run's program before it has begun, if it was not forked.
-    pub apart: Option<VforkChild>,
-    /// Whether nobody tells that its program has begun.
-    pub silent: bool,
-    /// When to look then.
-    pub look: Option<Instant>,
-    /// Whether its streams are watched.
+    /// A pipe that closes when an unsandboxed child execs or fails.
+    pub exec_pipe: Option<OwnedFd>,
+    /// An unsandboxed child started with vfork, until it execs.
+    pub vfork_child: Option<VforkChild>,
+    /// Whether the program's start must be polled for, because the child sends no wake-up.
+    pub needs_start_poll: bool,
+    /// When to next poll for the program's start.
+    pub next_poll: Option<Instant>,
+    /// Whether the streams are registered with epoll.
     pub watched: bool,
-    /// When it was launched.
+    /// Wall-clock launch time.
     pub started: TimeMs,
-    /// The same, for measuring.
+    /// Monotonic launch time.
     pub since: Instant,
-    /// Whether it has given its job's lane to the next, its program being over.
-    pub lane_given: bool,
-    /// What it holds of the pool.
+    /// Whether the job's concurrency slot was already released when the program exited.
+    pub job_slot_released: bool,
+    /// The pooled cgroup and namespaces.
     pub slot: Option<Slot>,
-    /// Its sandbox, while that lives and may serve another task.
+    /// The run's sandbox, while it may still be reused by another task.
     pub reusable: Option<Box<super::reuse::ReusableSandbox>>,
     /// Standard output (or the terminal) and standard error.
     pub streams: [Option<Stream>; 2],
-    /// What the streams have brought before they were closed.
+    /// Total bytes of each stream, recorded when it is closed.
     pub stream_bytes: [u64; 2],
-    /// What of them waits for room on the disk.
+    /// Output of closed streams that is not yet written to disk.
     pub unsaved: Vec<Segments>,
     /// Standard input.
     pub input: Option<Input>,
-    /// Where the terminal's master comes from.
+    /// The socket on which the terminal's master arrives.
     pub terminal_socket: Option<OwnedFd>,
-    /// The terminal's master, for its size.
+    /// The terminal's master, for resizing.
     pub terminal: Option<OwnedFd>,
-    /// Where output goes.
+    /// The directory for output.
     pub logs: PathBuf,
-    /// Output to keep.
+    /// Bytes of output to retain per stream.
     pub log_bytes: u64,
-    /// Why it is being ended, if it is.
-    pub ending: Option<StopCause>,
-    /// What it has to save its work when its time is up.
+    /// Why the run is being stopped, if it is.
+    pub stop_cause: Option<StopCause>,
+    /// The grace period after a timeout.
     pub grace: Millis,
-    /// Whether everything in it was asked to end, and has time for it.
-    pub saves: bool,
-    /// Whether something of a task was killed at the end of its grace.
+    /// Whether the run's processes have been asked to terminate and are in their grace period.
+    pub terminating: bool,
+    /// Whether any of a task's processes had to be killed after the grace period.
     pub outlived_grace: bool,
-    /// Processor time of a plain run when it was asked to end: a shell that goes before its children does not count theirs.
-    pub cpu_us_when_ended: u64,
-    /// Since when its program is over and others live that it has left.
+    /// CPU time of an unsandboxed run when it was asked to stop. A shell that exits before its
+    /// children does not report their time.
+    pub cpu_us_at_stop: u64,
+    /// When the program exited, if it left other processes running.
     pub left: Option<Instant>,
-    /// How a plain run's program ended, while others in it still save their work.
-    pub over: Option<ChildExit>,
-    /// Sessions that a command had beneath it when it was asked to end: they are still its own when it is gone.
+    /// The program's exit status, while the run waits for its remaining processes.
+    pub program_exit: Option<ChildExit>,
+    /// The sessions of the program's descendants when it was asked to stop. They identify its orphans later.
     pub sessions: std::collections::BTreeSet<u32>,
-    /// Its limits, for programs that are started in it.
+    /// The run's limits, which also apply to commands started in it.
     pub limits: Limits,
     /// Indexes of its active execs.
-    pub inner: Vec<usize>,
+    pub execs: Vec<usize>,
     /// Set for a launch with [`prism_runtime::WorkloadOptions`].
     pub stop_signal: Option<i32>,
     /// A workload's place in the stop order.
@@ -115,37 +116,37 @@ pub struct Run {
     pub process_settings: Option<Box<prism_runtime::ProcessSettings>>,
     /// Whether it has volumes or devices, for its execs.
     pub uses_host_files: bool,
-    /// Processor time of programs that were started in it and are over.
-    pub inner_cpu_us: u64,
-    /// Largest resident size of them.
-    pub inner_peak: u64,
-    /// What it wrote to disk, if that is limited.
-    pub account: Option<DiskAccount>,
-    /// Where it writes, if that is on a disk.
+    /// Total CPU time of its finished commands.
+    pub exec_cpu_us: u64,
+    /// Highest peak resident size of its finished commands, in bytes.
+    pub exec_peak: u64,
+    /// Disk usage, if the run has a disk limit.
+    pub disk: Option<DiskAccount>,
+    /// The scratch directory, if it is on disk.
     pub scratch: Option<PathBuf>,
-    /// Whether it keeps its neighbours from the processors.
-    pub crowding: CpuContention,
-    /// What is to be told of output that was not kept.
-    pub cut: [Option<String>; 2],
-    /// Whether the output could not be kept, and why; or why it was ended.
-    pub trouble: Option<(RunNotes, String)>,
-    /// Whether it ends without processes that could not be killed.
+    /// CPU sampling and pinning state.
+    pub pinning: CpuContention,
+    /// A report note for each stream that was truncated.
+    pub truncation_notes: [Option<String>; 2],
+    /// Notes and detail for the report: why output was lost, or why the run was stopped.
+    pub problem: Option<(RunNotes, String)>,
+    /// Whether the run finishes although some of its processes could not be killed.
     pub has_survivors: bool,
     /// Set from a freeze request until the thaw.
     pub freeze: Option<Box<super::freezing::RunFreeze>>,
     /// Set while the sandbox is paused.
     pub hold: Option<Box<super::pausing::RunHold>>,
-    /// Whether it was seen at its limit of processes, where no group counts refusals.
-    pub had_all_pids: bool,
-    /// Out-of-memory kills of its sandbox when it began (for programs in sandboxes).
-    pub kills_before: u64,
-    /// The same of the times that the sandbox's own limit left no room.
+    /// Whether the run was seen at its process limit. Used when no cgroup counts rejected forks.
+    pub hit_pid_limit: bool,
+    /// For a command: its sandbox's OOM kill count when it started.
+    pub oom_kills_before: u64,
+    /// For a command: the number of OOM events at its sandbox's own limit when it started.
     pub ooms_before: u64,
-    /// Refused processes of its sandbox when it began (for programs in sandboxes).
-    pub refused_before: u64,
-    /// Hits of limits that it shares with all others.
+    /// For a command: the number of forks rejected in its sandbox when it started.
+    pub pids_rejected_before: u64,
+    /// Which of the limits shared by all runs were hit.
     pub hits: super::shared_limits::LimitHits,
-    /// How it fares at its limit of memory.
+    /// Tracks thrashing near the memory limit.
     pub thrashing: super::thrashing::ThrashingState,
 }
 
@@ -155,7 +156,7 @@ impl Run {
         self.kind == RunKind::Sandbox || self.id.is_instance()
     }
 
-    /// As the contract tells of it.
+    /// The run as reported through the runtime interface.
     pub fn observed(&self) -> RunObservation {
         RunObservation {
             id: self.id.clone(),

@@ -3,7 +3,7 @@
 
 use prism_types::{ExitStatus, MessageMarker, RunNote, RunReport, StopCause};
 
-use super::limits::size;
+use super::limits::format_size;
 use super::state::Supervisor;
 use crate::cgroup::SharedLimit;
 
@@ -52,7 +52,11 @@ impl SharedLimits {
         if hits.killed {
             // As it is now: a container's can be changed.
             let memory = match SharedLimit::memory().limit {
-                Some(limit) => format!("the {} of memory available to {}", size(limit), whose()),
+                Some(limit) => format!(
+                    "the {} of memory available to {}",
+                    format_size(limit),
+                    whose()
+                ),
                 None => "the node's memory".to_owned(),
             };
             let why = match report.cause {

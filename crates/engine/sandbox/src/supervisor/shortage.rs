@@ -126,10 +126,10 @@ impl StartRetries {
 impl Supervisor {
     /// Whether another run may begin now.
     pub(super) fn may_begin(&mut self) -> bool {
-        if self.shortage.again.is_none() {
-            self.shortage.again = self.take_room(Instant::now()).err();
+        if self.start_retries.again.is_none() {
+            self.start_retries.again = self.take_room(Instant::now()).err();
         }
-        self.shortage.again.is_none()
+        self.start_retries.again.is_none()
     }
 
     /// Whether something runs that will end by itself, as instances do not.
@@ -144,11 +144,11 @@ impl Supervisor {
     fn waits(&mut self) -> bool {
         let now = Instant::now();
         let others = self.will_give_back();
-        let shortage = &mut self.shortage;
+        let shortage = &mut self.start_retries;
         if others {
             shortage.alone = None;
         }
-        let since = self.room.none_since.unwrap_or(now);
+        let since = self.capacity.none_since.unwrap_or(now);
         let since = *shortage.alone.get_or_insert(since);
         let waits = !self.stopping && (others || now.duration_since(since) < ALONE);
         if waits {
@@ -168,42 +168,42 @@ impl Supervisor {
         if lack.is_some() && self.waits() {
             return self.queue.put_back(launch, held);
         }
-        self.queue.over(&launch.id);
-        self.release();
+        self.queue.finish(&launch.id);
+        self.release_held_tasks();
         let mut report = RunReport::not_started(now(), why);
         if let Some(lack) = lack {
             self.explain_shortage(lack, &mut report);
         }
-        self.refuse(launch.id.clone(), launch.logs, report);
-        self.exec_early(launch.id);
+        self.reject(launch.id.clone(), launch.logs, report);
+        self.start_deferred_execs(launch.id);
     }
 
     /// A program for a sandbox failed before it had a process.
     pub(super) fn not_executed(&mut self, exec: Exec, why: String) {
         let lack = ScarceResource::of(StartErrorKind::Other, &why);
         if lack.is_some() && self.waits() {
-            self.shortage.programs = true;
-            return self.early.push(exec);
+            self.start_retries.programs = true;
+            return self.deferred_execs.push(exec);
         }
         let mut report = RunReport::not_started(now(), why);
         if let Some(lack) = lack {
             self.explain_shortage(lack, &mut report);
         }
-        self.refuse(exec.id, exec.logs, report);
+        self.reject(exec.id, exec.logs, report);
     }
 
     /// Lets what waits be tried again, if that is due: programs for sandboxes here, runs by [`Supervisor::launch_queued`].
     pub(super) fn try_again(&mut self) {
         if self
-            .shortage
+            .start_retries
             .again
             .is_some_and(|again| again > Instant::now())
         {
             return;
         }
-        self.shortage.again = None;
-        if std::mem::take(&mut self.shortage.programs) {
-            for exec in std::mem::take(&mut self.early) {
+        self.start_retries.again = None;
+        if std::mem::take(&mut self.start_retries.programs) {
+            for exec in std::mem::take(&mut self.deferred_execs) {
                 self.accept_exec(exec);
             }
         }
@@ -215,7 +215,7 @@ impl Supervisor {
         mut over: RunObservation,
         kind: StartErrorKind,
     ) -> Option<RunObservation> {
-        let asked = self.shortage.asked.remove(&over.id);
+        let asked = self.start_retries.asked.remove(&over.id);
         if matches!(asked, Some(PendingStart::Returned)) {
             self.tell_returned(over.id);
             return None;
@@ -224,7 +224,7 @@ impl Supervisor {
             return Some(over);
         };
         if report.cause != StopCause::StartFailed {
-            self.shortage.again = None;
+            self.start_retries.again = None;
             return Some(over);
         }
         let Some(asked) = asked else {
@@ -258,7 +258,9 @@ impl Supervisor {
             return Some(over);
         }
         let in_time = match &asked {
-            PendingStart::Launch(launch) => launch.lease.is_none() || self.leases.has(&launch.id),
+            PendingStart::Launch(launch) => {
+                launch.lease.is_none() || self.leases.contains(&launch.id)
+            }
             PendingStart::Exec(..) | PendingStart::Stopped | PendingStart::Returned => true,
         };
         if !in_time || !self.waits() {
@@ -270,8 +272,8 @@ impl Supervisor {
         match asked {
             PendingStart::Launch(launch) => self.queue.push_first(launch),
             PendingStart::Exec(exec, _) => {
-                self.shortage.programs = true;
-                self.early.push(exec);
+                self.start_retries.programs = true;
+                self.deferred_execs.push(exec);
             }
             PendingStart::Stopped | PendingStart::Returned => {}
         }
@@ -287,7 +289,7 @@ impl Supervisor {
         let sandbox = sandbox.and_then(|index| self.runs[*index].as_ref());
         let group = sandbox.and_then(|sandbox| sandbox.slot.as_ref()?.group.as_ref());
         let grouped = self.driver.as_deref().zip(group);
-        grouped.is_some_and(|(driver, group)| driver.refused(group) > *before)
+        grouped.is_some_and(|(driver, group)| driver.pids_rejected(group) > *before)
     }
 
     /// The reason of what is not tried again: whose limit it is, and what to do.

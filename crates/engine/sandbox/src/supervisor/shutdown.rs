@@ -21,14 +21,14 @@ impl Supervisor {
                 (
                     run.id.clone(),
                     run.grace.min(SHUTDOWN_GRACE_MAX),
-                    run.ending.is_some(),
+                    run.stop_cause.is_some(),
                 )
             })
             .collect();
         for (id, grace, is_stopping) in others {
             if is_stopping {
                 // A second SIGTERM could interrupt the program while it saves its work.
-                self.alarm(id, Duration::from_millis(grace.0), TimerAction::Kill);
+                self.set_timer(id, Duration::from_millis(grace.0), TimerAction::Kill);
             } else {
                 self.stop(&[id], grace);
             }
@@ -52,7 +52,7 @@ impl Supervisor {
         let held = StopOrder::of(services.iter().map(|(_, service)| *service)).held_by(&names);
         let due: Vec<(RunId, Millis)> = services
             .iter()
-            .filter(|(run, service)| run.ending.is_none() && !held.contains(&service.key()))
+            .filter(|(run, service)| run.stop_cause.is_none() && !held.contains(&service.key()))
             .map(|(run, _)| (run.id.clone(), run.grace))
             .collect();
         for (id, grace) in due {

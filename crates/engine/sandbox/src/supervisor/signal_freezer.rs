@@ -36,7 +36,7 @@ impl SignalFreezer {
     }
 
     pub(super) fn is_frozen(&self) -> bool {
-        let holds = |pid: &u32| is_stopped(*pid) || procfs::family(*pid).is_none();
+        let holds = |pid: &u32| is_stopped(*pid) || procfs::stat(*pid).is_none();
         self.stopped
             .as_ref()
             .is_some_and(|all| all.iter().all(holds))

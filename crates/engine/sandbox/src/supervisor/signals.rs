@@ -19,8 +19,8 @@ impl Supervisor {
             .as_ref()
             .map_or_else(Vec::new, |s| procfs::children(s.pid));
         let is_its = |session| session == command.pid || command.sessions.contains(&session);
-        roots.retain(|orphan| procfs::family(*orphan).is_some_and(|f| is_its(f.session)));
-        if command.over.is_none() {
+        roots.retain(|orphan| procfs::stat(*orphan).is_some_and(|f| is_its(f.session)));
+        if command.program_exit.is_none() {
             roots.insert(0, command.pid);
         }
         roots.into_iter().flat_map(with_descendants).collect()
@@ -31,8 +31,10 @@ impl Supervisor {
         let Some(run) = self.runs[sandbox].as_ref().filter(|run| run.pid != 0) else {
             return Vec::new();
         };
-        let commands = self.inner(sandbox).filter_map(|i| self.runs[i].as_ref());
-        let live = commands.filter(|c| c.pid != 0 && c.over.is_none());
+        let commands = self
+            .commands_in(sandbox)
+            .filter_map(|i| self.runs[i].as_ref());
+        let live = commands.filter(|c| c.pid != 0 && c.program_exit.is_none());
         live.flat_map(|c| with_descendants(c.pid))
             .chain(procfs::descendants(run.pid))
             .collect()
@@ -50,12 +52,12 @@ impl Supervisor {
             libc::SIGTERM | libc::SIGKILL | libc::SIGSTOP | libc::SIGCONT
         ) {
             let all = self.started_by(command);
-            let session = |pid: &u32| procfs::family(*pid).map(|f| f.session);
+            let session = |pid: &u32| procfs::stat(*pid).map(|f| f.session);
             let sessions: BTreeSet<u32> = all.iter().filter_map(session).collect();
             // A login command does not lead its process group.
             let group = all
                 .first()
-                .and_then(|pid| procfs::family(*pid))
+                .and_then(|pid| procfs::stat(*pid))
                 .filter(|f| command.sessions.contains(&f.session))
                 .map(|f| f.group);
             send(&all, signal);
@@ -67,10 +69,10 @@ impl Supervisor {
             }
             if let Some(command) = self.run(index) {
                 command.sessions = sessions;
-                command.saves |= matches!(signal, libc::SIGTERM | libc::SIGKILL);
+                command.terminating |= matches!(signal, libc::SIGTERM | libc::SIGKILL);
             }
-        } else if command.over.is_none() {
-            let front = procfs::family(command.pid).map(|f| f.foreground.unwrap_or(f.group));
+        } else if command.program_exit.is_none() {
+            let front = procfs::stat(command.pid).map(|f| f.foreground.unwrap_or(f.group));
             let whom = match signal {
                 libc::SIGINT | libc::SIGQUIT | libc::SIGTSTP => {
                     -front.unwrap_or(command.pid).cast_signed()
@@ -103,18 +105,18 @@ impl Supervisor {
         let Some(run) = self.runs[index].as_ref() else {
             return;
         };
-        let (cause, stop_signal) = (run.ending, run.stop_signal);
+        let (cause, stop_signal) = (run.stop_cause, run.stop_signal);
         match stop_signal {
             Some(signal) => send(&[self.stop_target(index, run)], signal),
             None => send(&self.all_in(index), libc::SIGTERM),
         }
-        for command in self.inner(index).collect::<Vec<_>>() {
+        for command in self.commands_in(index).collect::<Vec<_>>() {
             if stop_signal.is_some() {
                 self.signal_command(command, libc::SIGTERM);
             }
             if let Some(command) = self.run(command) {
-                command.ending = command.ending.or(cause);
-                command.saves = true;
+                command.stop_cause = command.stop_cause.or(cause);
+                command.terminating = true;
             }
         }
     }
@@ -122,10 +124,10 @@ impl Supervisor {
 
 /// As the kernel does when a window is closed: a shell tells its jobs itself, except those that were disowned.
 fn hang_up(command: &Run) {
-    if command.over.is_some() {
+    if command.program_exit.is_some() {
         return;
     }
-    let front = procfs::family(command.pid).and_then(|f| f.foreground);
+    let front = procfs::stat(command.pid).and_then(|f| f.foreground);
     let groups = BTreeSet::from([command.pid, front.unwrap_or(command.pid)]);
     for signal in [libc::SIGHUP, libc::SIGCONT] {
         for group in &groups {

@@ -14,78 +14,78 @@ use super::state::{MAX_RUNS, Supervisor, TimerAction};
 use crate::child::Stdio;
 use crate::spawner::{self, SpawnFds, SpawnWork, SpawnerContext};
 
-/// Most makers. Each has a record of the table, after those of the runs.
-pub const MOST: usize = 32;
+/// Maximum number of spawners. Their status table entries follow those of the runs.
+pub const MAX_SPAWNERS: usize = 32;
 
-/// How long they stay without work, but for one.
-const STAY: Duration = Duration::from_secs(2);
+/// Idle time after which all spawners but one are stopped.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How soon a run that is to be killed is looked at again while it has no process yet.
-const NO_PROCESS_YET: Duration = Duration::from_millis(5);
+/// Retry delay for killing a run whose process does not exist yet.
+const KILL_RETRY_DELAY: Duration = Duration::from_millis(5);
 
-/// One of them.
+/// A handle to one spawner process.
 #[derive(Debug)]
 struct Spawner {
     pid: u32,
     socket: OwnedFd,
-    /// Its last order.
-    order: Option<(usize, RunId)>,
-    /// The number of the template that it has.
+    /// The index and ID of the run in its latest request.
+    request: Option<(usize, RunId)>,
+    /// The version of the root template that it inherited.
     template: u64,
 }
 
-/// All of them.
+/// All spawner processes.
 #[derive(Debug, Default)]
 pub struct SpawnerPool {
     list: Vec<Option<Spawner>>,
-    used: Option<Instant>,
+    last_used: Option<Instant>,
 }
 
 impl SpawnerPool {
-    /// When those that have nothing to do go.
+    /// When idle spawners should be stopped.
     pub fn due(&self) -> Option<Instant> {
-        (self.list.iter().flatten().count() > 1).then_some(self.used? + STAY)
+        (self.list.iter().flatten().count() > 1).then_some(self.last_used? + IDLE_TIMEOUT)
     }
 }
 
 impl Supervisor {
-    /// Gives a maker its order; `false` if it could not be given.
-    pub(super) fn order(
+    /// Sends a request to spawner `n`. Returns false if it could not be sent.
+    pub(super) fn send_to_spawner(
         &self,
         n: usize,
         index: usize,
         work: SpawnWork<'_>,
-        brought: &SpawnFds<'_>,
+        spawn_fds: &SpawnFds<'_>,
         stdio: &Stdio,
     ) -> bool {
         let Some(Some(spawner)) = self.spawners.list.get(n) else {
             return false;
         };
-        let own = &self.table[MAX_RUNS + n];
-        own.reset();
-        match spawner::order(spawner.socket.as_fd(), index, work, brought, stdio) {
+        let entry = &self.table[MAX_RUNS + n];
+        entry.reset();
+        match spawner::send_request(spawner.socket.as_fd(), index, work, spawn_fds, stdio) {
             Some(Ok(())) => true,
             None => {
-                own.running(0);
+                entry.set_running(0);
                 false
             }
-            // It is dying; its end is told by a signal.
+            // The spawner is exiting, which SIGCHLD will report.
             Some(Err(_)) => false,
         }
     }
 
-    /// Notes who has the order of a run.
-    pub(super) fn ordered(&mut self, n: usize, index: usize, id: &RunId) {
+    /// Records that spawner `n` is handling a run.
+    pub(super) fn record_spawn_request(&mut self, n: usize, index: usize, id: &RunId) {
         if let Some(Some(spawner)) = self.spawners.list.get_mut(n) {
-            spawner.order = Some((index, id.clone()));
+            spawner.request = Some((index, id.clone()));
         }
-        self.spawners.used = Some(Instant::now());
+        self.spawners.last_used = Some(Instant::now());
     }
 
-    /// One that has nothing to do, made if need be. `None` if none is to be had: then what it would make is to be forked.
+    /// Returns an idle spawner, starting one if needed. On `None`, the caller must fork instead.
     pub(super) fn free_spawner(&mut self) -> Option<usize> {
-        self.programs.as_ref()?;
-        let most = MOST.min(4 * super::launch::preparing_at_once());
+        self.init_binaries.as_ref()?;
+        let limit = MAX_SPAWNERS.min(4 * super::launch::setup_concurrency());
         let free = |n: &usize| {
             let record = &self.table[MAX_RUNS + n];
             let spawner = self.spawners.list[*n].as_ref();
@@ -97,18 +97,18 @@ impl Supervisor {
         }
         let n = match self.spawners.list.iter().position(Option::is_none) {
             Some(n) => n,
-            None if self.spawners.list.len() < most => {
+            None if self.spawners.list.len() < limit => {
                 self.spawners.list.push(None);
                 self.spawners.list.len() - 1
             }
             None => return None,
         };
-        let made = self.start_spawner(n).ok()?;
-        self.spawners.list[n] = Some(made);
+        let started = self.start_spawner(n).ok()?;
+        self.spawners.list[n] = Some(started);
         Some(n)
     }
 
-    /// The numbers of all of them.
+    /// The PIDs of all spawners.
     pub(super) fn spawner_pids(&self) -> impl Iterator<Item = u32> {
         self.spawners
             .list
@@ -119,91 +119,94 @@ impl Supervisor {
 
     fn start_spawner(&self, n: usize) -> std::io::Result<Spawner> {
         let kind = SocketType::SEQPACKET;
-        let (ours, theirs) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
-        let own = &self.table[MAX_RUNS + n];
-        own.reset();
+        let (parent_end, child_end) =
+            socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
+        let entry = &self.table[MAX_RUNS + n];
+        entry.reset();
         match process::fork(self.proof, 0, None)? {
             Fork::Parent(pid) => Ok(Spawner {
                 pid,
-                socket: ours,
-                order: None,
+                socket: parent_end,
+                request: None,
                 template: self.template.number,
             }),
             Fork::Child => {
-                drop(ours);
-                let Some([idle, waiting]) = &self.programs else {
+                drop(parent_end);
+                let Some([idle, waiting]) = &self.init_binaries else {
                     process::exit(1)
                 };
-                let tools = SpawnerContext {
+                let context = SpawnerContext {
                     proof: self.proof,
-                    own,
+                    own_entry: entry,
                     table: &self.table[..MAX_RUNS],
                     context: self.context(0),
-                    wake: self.wake.as_fd(),
-                    news: self.news[1].as_fd(),
+                    wake: self.wake_fd.as_fd(),
+                    record_pipe: self.init_records[1].as_fd(),
                     programs: [idle.as_fd(), waiting.as_fd()],
                 };
-                spawner::serve(&tools, &theirs)
+                spawner::serve(&context, &child_end)
             }
         }
     }
 
-    /// Lets those go that have had nothing to do for a while, but for one of the present template.
+    /// Stops idle spawners except one, preferring to keep one with the current template.
     pub(super) fn retire_spawners(&mut self, now: Instant) {
         if self.spawners.due().is_some_and(|due| due <= now) && self.starting.is_empty() {
-            // Without its socket each ends by itself.
+            // A spawner exits when its socket is shut down.
             let all = self.spawners.list.iter().enumerate();
             let live = all.filter_map(|(n, spawner)| Some((n, spawner.as_ref()?)));
             let mut live: Vec<_> = live.collect();
             live.sort_by_key(|(_, spawner)| spawner.template != self.template.number);
             for (n, spawner) in live.into_iter().skip(1) {
-                // No longer free, whatever it said last.
+                // Mark it busy so that it gets no more requests.
                 self.table[MAX_RUNS + n].reset();
-                let _gone_already = rustix::net::shutdown(&spawner.socket, Shutdown::Both);
+                // The spawner may already have exited.
+                let _ = rustix::net::shutdown(&spawner.socket, Shutdown::Both);
             }
-            self.spawners.used = None;
+            self.spawners.last_used = None;
         }
     }
 
-    /// A child has ended: says whether it was a maker. What it was ordered and had not begun is over.
-    pub(super) fn spawner_ended(&mut self, pid: u32) -> bool {
-        let is_it = |spawner: &Option<Spawner>| spawner.as_ref().is_some_and(|m| m.pid == pid);
-        let Some(n) = self.spawners.list.iter().position(is_it) else {
+    /// Handles a spawner's exit, failing any request that it had not started. Returns false if
+    /// `pid` was not a spawner.
+    pub(super) fn on_spawner_exit(&mut self, pid: u32) -> bool {
+        let has_pid = |spawner: &Option<Spawner>| spawner.as_ref().is_some_and(|m| m.pid == pid);
+        let Some(n) = self.spawners.list.iter().position(has_pid) else {
             return false;
         };
-        let order = self.spawners.list[n]
+        let request = self.spawners.list[n]
             .take()
-            .and_then(|spawner| spawner.order);
-        if let Some((index, id)) = order
+            .and_then(|spawner| spawner.request);
+        if let Some((index, id)) = request
             && self.run(index).is_some_and(|run| run.id == id)
             && self.has_no_process(index)
         {
             let why = "the sandbox spawner was killed before the program started";
             self.table[index].failed(why);
-            self.hear_children();
+            self.process_child_updates();
         }
         true
     }
 
     fn has_no_process(&mut self, index: usize) -> bool {
-        let made = self.table[index].made();
-        made == 0 && self.run(index).is_some_and(|run| is_unmade(run))
+        let pid = self.table[index].spawned_pid();
+        pid == 0 && self.run(index).is_some_and(|run| awaits_spawn(run))
     }
 
-    /// Learns the numbers of processes that makers have made.
-    pub(super) fn note_made(&mut self) {
+    /// Records the PIDs of the processes that spawners have created.
+    pub(super) fn collect_spawned_pids(&mut self) {
         for at in 0..self.starting.len() {
-            self.note_one_made(self.starting[at]);
+            self.collect_spawned_pid(self.starting[at]);
         }
     }
 
-    /// Learns the number of a run's process, if a maker has made it since.
-    pub(super) fn note_one_made(&mut self, index: usize) {
-        let pid = self.table[index].made();
+    /// Records a run's PID if a spawner has created its process.
+    pub(super) fn collect_spawned_pid(&mut self, index: usize) {
+        let pid = self.table[index].spawned_pid();
         let Some(run) = self.run(index) else {
             return;
         };
-        if pid == 0 || !is_unmade(run) {
+        if pid == 0 || !awaits_spawn(run) {
             return;
         }
         if matches!(run.kind, RunKind::Exec(_)) {
@@ -213,77 +216,77 @@ impl Supervisor {
             run.pid = pid;
             self.by_pid.insert(pid, index);
         }
-        self.busy.insert(pid);
+        self.may_exit_soon.insert(pid);
     }
 
-    /// Ends what could not be made.
-    pub(super) fn end_unmade(&mut self) {
+    /// Finishes the runs whose process could not be spawned.
+    pub(super) fn finish_failed_spawns(&mut self) {
         for index in self.starting.clone() {
             if matches!(self.table[index].state(), State::Failed(_)) && self.has_no_process(index) {
-                let nothing = ChildExit {
+                let no_exit = ChildExit {
                     pid: 0,
                     status: 0,
                     cpu_us: 0,
                     peak: 0,
                 };
-                self.finish(index, nothing);
+                self.finish(index, no_exit);
             }
         }
     }
 
-    /// A run is to be killed that has no process: it is looked at again soon. Says whether it is such a one.
-    pub(super) fn kill_when_made(&mut self, index: usize) -> bool {
-        self.note_made();
+    /// If the run has no process yet, schedules another kill attempt and returns true.
+    pub(super) fn defer_kill_until_spawned(&mut self, index: usize) -> bool {
+        self.collect_spawned_pids();
         if !self.has_no_process(index) {
             return false;
         }
         let Some(id) = self.run(index).map(|run| run.id.clone()) else {
             return false;
         };
-        self.alarm(id, NO_PROCESS_YET, TimerAction::Kill);
+        self.set_timer(id, KILL_RETRY_DELAY, TimerAction::Kill);
         true
     }
 
-    /// Takes in what waiting first processes tell of their programs.
-    pub(super) fn hear_news(&mut self) {
+    /// Reads the records that init processes have written about their programs.
+    pub(super) fn read_init_records(&mut self) {
         let mut buffer = std::mem::take(&mut self.buffer);
-        let whole = buffer.len() / Record::SIZE * Record::SIZE;
-        while let Ok(n) = rustix::io::read(&self.news[0], &mut buffer[..whole]) {
+        let capacity = buffer.len() / Record::SIZE * Record::SIZE;
+        while let Ok(n) = rustix::io::read(&self.init_records[0], &mut buffer[..capacity]) {
             let records = buffer[..n].chunks_exact(Record::SIZE);
             for record in records.filter_map(Record::read) {
-                self.hear(&record);
+                self.apply_init_record(&record);
             }
-            if n < whole {
+            if n < capacity {
                 break;
             }
         }
         self.buffer = buffer;
     }
 
-    fn hear(&mut self, record: &Record) {
-        let Some((index, in_memory)) = spawner::read_tag(record.tag) else {
+    fn apply_init_record(&mut self, record: &Record) {
+        let Some((index, in_memory)) = spawner::decode_tag(record.tag) else {
             return;
         };
         let (Some(entry), Some(status)) = (self.table[..MAX_RUNS].get(index), record.status) else {
             return;
         };
         if in_memory {
-            entry.keep_room(record.room);
+            entry.set_fs_stats(record.fs_stats);
         }
-        if record.others {
-            entry.left(status, record.cpu_us, record.peak);
+        if record.has_orphans {
+            entry.set_exited_with_orphans(status, record.cpu_us, record.peak);
             self.note_left(index);
         } else {
-            entry.ended(status, record.cpu_us, record.peak);
+            entry.set_exited(status, record.cpu_us, record.peak);
         }
     }
 }
 
-/// Whether no process of it is known.
-fn is_unmade(run: &Run) -> bool {
+/// Whether the run is still waiting for a PID from a spawner.
+fn awaits_spawn(run: &Run) -> bool {
     match run.kind {
         RunKind::Task | RunKind::Sandbox => run.pid == 0,
         RunKind::Exec(_) => run.helper.is_none() && run.phase == RunPhase::Starting,
-        RunKind::Plain => false,
+        RunKind::Unsandboxed => false,
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use prism_sys::creds;
 use rustix::process::{Resource, getrlimit};
 
-use super::launch::preparing_at_once;
+use super::launch::setup_concurrency;
 use super::shortage::ALONE;
 use super::state::Supervisor;
 use crate::child::Stdio;
@@ -54,22 +54,22 @@ impl Supervisor {
 
     /// Whether one more run finds room for its processes; else when to ask again.
     pub(super) fn take_room(&mut self, now: Instant) -> Result<(), Instant> {
-        if self.room.left == 0 || self.room.old.is_none_or(|old| old <= now) {
-            if let Some(next) = self.room.next.filter(|next| *next > now) {
+        if self.capacity.left == 0 || self.capacity.old.is_none_or(|old| old <= now) {
+            if let Some(next) = self.capacity.next.filter(|next| *next > now) {
                 return Err(next);
             }
-            self.room.left = self.free_processes().map_or(MANY, |free| free / EACH);
+            self.capacity.left = self.free_processes().map_or(MANY, |free| free / EACH);
             let soon = AGAIN.max(now.elapsed() * 10);
-            let more = HOLDS_EACH * u32::try_from(self.room.left.min(MANY)).unwrap_or(0);
-            self.room.next = Some(now + soon);
-            self.room.old = Some(now + soon + HOLDS + more);
+            let more = HOLDS_EACH * u32::try_from(self.capacity.left.min(MANY)).unwrap_or(0);
+            self.capacity.next = Some(now + soon);
+            self.capacity.old = Some(now + soon + HOLDS + more);
         }
-        if let Some(left) = self.room.left.checked_sub(1) {
-            (self.room.left, self.room.none_since) = (left, None);
+        if let Some(left) = self.capacity.left.checked_sub(1) {
+            (self.capacity.left, self.capacity.none_since) = (left, None);
             return Ok(());
         }
         // Others of this account may make room. If they do not, it is one after the other, and the kernel has the last word.
-        let since = *self.room.none_since.get_or_insert(now);
+        let since = *self.capacity.none_since.get_or_insert(now);
         let alone = self.starting.is_empty() && !self.will_give_back();
         match alone && now.duration_since(since) >= ALONE {
             true => Ok(()),
@@ -98,7 +98,7 @@ impl Supervisor {
         }
         let (live, coming) = self.processes();
         let of_account = account.map_or(u64::MAX, |most| (most - most / 16).saturating_sub(live));
-        let spawners = preparing_at_once().saturating_sub(self.spawner_pids().count()) as u64;
+        let spawners = setup_concurrency().saturating_sub(self.spawner_pids().count()) as u64;
         let free = of_account.min(groups.unwrap_or(u64::MAX));
         Some(free.saturating_sub(coming + spawners))
     }

@@ -10,80 +10,85 @@ use super::run::RunKind;
 use super::state::Supervisor;
 use super::token::unwatch;
 
-/// How long after it may begin a program is looked at.
-pub(super) const LOOK: Duration = Duration::from_millis(2);
+/// Delay between allowing a program to start and first polling it.
+pub(super) const START_POLL_MIN: Duration = Duration::from_millis(2);
 
-/// Longest time between two looks at one that takes long to begin; and the time before the first at one of many short tasks that print little.
-pub(super) const SELDOM: Duration = Duration::from_millis(100);
+/// Maximum poll interval for a slow start. Also the initial delay for short tasks of a job that prints little.
+pub(super) const START_POLL_MAX: Duration = Duration::from_millis(100);
 
 impl Supervisor {
-    /// When the next one is to be looked at.
-    pub(super) fn next_look(&self) -> Option<Instant> {
-        let look = |index: &usize| self.runs[*index].as_ref()?.look;
-        self.starting.iter().filter_map(look).min()
+    /// When the next start poll is due.
+    pub(super) fn next_start_poll(&self) -> Option<Instant> {
+        let poll_time = |index: &usize| self.runs[*index].as_ref()?.next_poll;
+        self.starting.iter().filter_map(poll_time).min()
     }
 
-    /// Whether a run's beginning is news now.
-    pub(super) fn is_looked_at(&mut self, index: usize, now: Instant) -> bool {
+    /// Whether a run's start should be reported now, rather than at a later poll.
+    pub(super) fn is_start_poll_due(&mut self, index: usize, now: Instant) -> bool {
         self.run(index)
-            .is_some_and(|run| run.look.is_none_or(|at| at <= now))
+            .is_some_and(|run| run.next_poll.is_none_or(|at| at <= now))
     }
 
-    /// Looks at those that are due.
-    pub(super) fn look(&mut self, now: Instant) {
-        if self.next_look().is_none_or(|at| at > now) {
+    /// Polls the starting runs that are due.
+    pub(super) fn poll_due_starts(&mut self, now: Instant) {
+        if self.next_start_poll().is_none_or(|at| at > now) {
             return;
         }
         for index in self.starting.clone() {
             if let Some(run) = self.run(index)
-                && run.look.is_some_and(|at| at <= now)
+                && run.next_poll.is_some_and(|at| at <= now)
             {
                 let waited = now.saturating_duration_since(run.since);
-                run.look = Some(now + waited.clamp(LOOK, SELDOM));
-                self.look_at(index);
+                run.next_poll = Some(now + waited.clamp(START_POLL_MIN, START_POLL_MAX));
+                self.poll_start(index);
             }
         }
     }
 
-    /// Looks at all.
-    pub(super) fn look_at_all(&mut self) {
+    /// Polls all starting runs.
+    pub(super) fn poll_all_starts(&mut self) {
         for index in self.starting.clone() {
-            self.look_at(index);
+            self.poll_start(index);
         }
     }
 
-    /// Looks at one: whether its program has begun by now.
-    pub(super) fn look_at(&mut self, index: usize) {
+    /// Checks whether a run's program has started.
+    pub(super) fn poll_start(&mut self, index: usize) {
         let Some(run) = self.run(index) else {
             return;
         };
         match run.kind {
-            RunKind::Plain if run.apart.as_ref().is_some_and(|apart| apart.has_left()) => {
-                self.hear_beginning(index);
+            RunKind::Unsandboxed
+                if run
+                    .vfork_child
+                    .as_ref()
+                    .is_some_and(|child| child.has_execed_or_exited()) =>
+            {
+                self.on_unsandboxed_exec(index);
             }
             RunKind::Task => {
                 if let State::Running(pid) = self.table[index].state() {
-                    self.begin(index, pid);
+                    self.on_started(index, pid);
                 }
             }
-            RunKind::Plain | RunKind::Sandbox | RunKind::Exec(_) => {}
+            RunKind::Unsandboxed | RunKind::Sandbox | RunKind::Exec(_) => {}
         }
     }
 
-    /// A plain run's program has begun, or its child has failed (which its end will tell).
-    pub(super) fn hear_beginning(&mut self, index: usize) {
+    /// Handles an unsandboxed child's exec, or its failure, which is reported when it exits.
+    pub(super) fn on_unsandboxed_exec(&mut self, index: usize) {
         let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
             return;
         };
-        if let Some(pipe) = run.beginning.take() {
+        if let Some(pipe) = run.exec_pipe.take() {
             unwatch(self.epoll.as_fd(), pipe.as_fd());
         }
-        if let Some(why) = run.apart.take().and_then(|apart| apart.failure()) {
-            // What comes of it is told by its end.
-            run.look = None;
+        if let Some(why) = run.vfork_child.take().and_then(|child| child.failure()) {
+            // The failure is reported when the child is reaped.
+            run.next_poll = None;
             self.table[index].failed_with(&why);
         } else if self.table[index].state() == State::Preparing {
-            self.begin(index, 0);
+            self.on_started(index, 0);
         }
     }
 }

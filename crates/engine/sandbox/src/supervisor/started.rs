@@ -13,61 +13,65 @@ use super::run::{RunKind, RunPhase};
 use super::state::Supervisor;
 use super::token::{Token, unwatch, watch};
 
-/// Above this many live runs, the descriptors of a slot are given up while a task runs, or at once for a sandbox, which may live
-/// long. Below, the next run has the slot as it is.
+/// Above this many active runs, a running task's slot is parked to save descriptors. Sandboxes may
+/// live long, so their threshold is lower. Below the threshold, the next run reuses the slot
+/// unchanged.
 pub(super) const PARK_ABOVE: usize = 1_000;
 const PARK_SANDBOXES_ABOVE: usize = 200;
 
 impl Supervisor {
-    /// Looks at what children have told.
-    pub(super) fn hear_children(&mut self) {
+    /// Processes the status updates that children have posted.
+    pub(super) fn process_child_updates(&mut self) {
         let mut count = [0; 8];
-        let _ = rustix::io::read(&self.wake, &mut count);
-        self.hear_news();
-        self.note_made();
-        self.end_unmade();
+        let _ = rustix::io::read(&self.wake_fd, &mut count);
+        self.read_init_records();
+        self.collect_spawned_pids();
+        self.finish_failed_spawns();
         let now = Instant::now();
         for index in self.starting.clone() {
             match self.table[index].state() {
-                State::Running(pid) if self.is_looked_at(index, now) => self.begin(index, pid),
-                State::Ended { .. } | State::Left { .. } => self.begin(index, 0),
+                State::Running(pid) if self.is_start_poll_due(index, now) => {
+                    self.on_started(index, pid)
+                }
+                State::Exited { .. } | State::ExitedWithOrphans { .. } => self.on_started(index, 0),
                 State::Running(_) | State::Preparing | State::Failed(_) => {}
             }
         }
         self.look_for_left();
-        self.give_lanes();
+        self.release_job_slots();
     }
 
-    /// Gives the lanes of tasks whose program is over to those that are held.
-    fn give_lanes(&mut self) {
-        let over = |index: &usize| matches!(self.table[*index].state(), State::Ended { .. });
-        let (over, live) = std::mem::take(&mut self.in_lanes)
+    /// Passes the concurrency slots of tasks whose program has exited to prepared tasks.
+    fn release_job_slots(&mut self) {
+        let finished = |index: &usize| matches!(self.table[*index].state(), State::Exited { .. });
+        let (finished, active) = std::mem::take(&mut self.job_slot_users)
             .into_iter()
-            .partition(over);
-        self.in_lanes = live;
-        let over: Vec<usize> = over;
-        for index in over {
-            let Some(run) = self.run(index).filter(|run| !run.lane_given) else {
+            .partition(finished);
+        self.job_slot_users = active;
+        let finished: Vec<usize> = finished;
+        for index in finished {
+            let Some(run) = self.run(index).filter(|run| !run.job_slot_released) else {
                 continue;
             };
-            run.lane_given = true;
+            run.job_slot_released = true;
             let id = run.id.clone();
-            self.let_go(index);
-            self.queue.over(&id);
-            self.release();
-            if self.table[index].stays() {
+            self.unpin(index);
+            self.queue.finish(&id);
+            self.release_held_tasks();
+            if self.table[index].reusable() {
                 self.finish_in_reusable(index);
             }
         }
     }
 
-    /// A run's program runs (or, without one, its sandbox is ready): its streams are read, and it is told.
-    pub(super) fn begin(&mut self, index: usize, told: u32) {
-        let over = matches!(self.table[index].state(), State::Ended { .. });
+    /// Starts reading a run's streams and announces the run. Called when its program is running, or
+    /// its sandbox is ready if it has no program.
+    pub(super) fn on_started(&mut self, index: usize, reported_pid: u32) {
+        let finished = matches!(self.table[index].state(), State::Exited { .. });
         let epoll = self.epoll.as_fd();
         if let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut)
             && run.phase == RunPhase::Starting
-            && !over
+            && !finished
         {
             run.watched = true;
             for (n, stream) in run.streams.iter().enumerate() {
@@ -77,21 +81,21 @@ impl Supervisor {
                 }
             }
         }
-        self.announce(index, told);
+        self.announce(index, reported_pid);
     }
 
-    /// Tells that a run has begun; it may be over already.
-    pub(super) fn announce(&mut self, index: usize, told: u32) {
-        // The death of one that is held closes what its beginning would.
+    /// Emits a run's `Started` event. The run may already have finished.
+    pub(super) fn announce(&mut self, index: usize, reported_pid: u32) {
+        // Killing a held child closes the same pipe as an exec would. That is not a start.
         let run = self.runs[index].as_ref();
-        if run.is_some_and(|run| self.shortage.is_returned(&run.id)) {
+        if run.is_some_and(|run| self.start_retries.is_returned(&run.id)) {
             return;
         }
         self.starting.retain(|i| *i != index);
-        // It may have been made and have told of it since numbers were looked at last.
-        self.note_one_made(index);
+        // The process may have been spawned and reported its start since PIDs were last collected.
+        self.collect_spawned_pid(index);
         self.leave_out_preparing(index);
-        let live = self.by_id.len();
+        let active = self.by_id.len();
         let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
             return;
         };
@@ -99,49 +103,53 @@ impl Supervisor {
             return;
         }
         run.phase = RunPhase::Running;
-        run.look = None;
-        self.shortage.has_begun(&run.id);
+        run.next_poll = None;
+        self.start_retries.has_begun(&run.id);
         if matches!(run.kind, RunKind::Exec(_)) {
-            run.pid = told;
+            run.pid = reported_pid;
             run.inner_pid = self.table[index].inner_pid();
             run.sessions.extend(self.table[index].session());
-            self.by_pid.insert(told, index);
-            self.busy.insert(told);
+            self.by_pid.insert(reported_pid, index);
+            self.may_exit_soon.insert(reported_pid);
         }
-        if run.is_instance() && run.ending.is_none() {
-            self.busy.remove(&run.pid);
+        if run.is_instance() && run.stop_cause.is_none() {
+            self.may_exit_soon.remove(&run.pid);
         }
-        let many = match run.is_instance() {
+        let park_threshold = match run.is_instance() {
             true => PARK_SANDBOXES_ABOVE,
             false => PARK_ABOVE,
         };
-        if live > many
+        if active > park_threshold
             && let Some(slot) = &mut run.slot
         {
             slot.park();
         }
         let (id, is_instance) = (run.id.clone(), run.is_instance());
-        let unwanted = run.ending.is_some();
+        let is_stopping = run.stop_cause.is_some();
         self.events.push(RunEvent::Started {
             id: id.clone(),
             at: run.started,
             inner_pid: run.inner_pid,
             pid: run.pid,
         });
-        self.journal.note(&Record::Run(run.observed()));
+        self.journal.push(&Record::Run(run.observed()));
         if is_instance {
-            self.exec_early(id);
+            self.start_deferred_execs(id);
         }
-        if unwanted {
+        if is_stopping {
             self.kill(index);
         }
-        if let Some(ended) = self.stray.remove(&told).filter(|_| told != 0) {
+        if let Some(ended) = self
+            .unclaimed_exits
+            .remove(&reported_pid)
+            .filter(|_| reported_pid != 0)
+        {
             self.on_exit(ended);
         }
     }
 
-    /// The terminal of a run has come.
-    pub(super) fn take_terminal(&mut self, index: usize) {
+    /// Receives a run's terminal master and sets up its streams.
+    pub(super) fn receive_terminal(&mut self, index: usize) {
         let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
             return;
         };
@@ -159,13 +167,13 @@ impl Supervisor {
             if run.is_instance() {
                 stream.append_to_existing();
             } else {
-                stream.expect_reader(run.since + super::inside::READER_COMES);
+                stream.expect_reader(run.since + super::inside::READER_WAIT);
             }
             let token = Token::Stream(index, 0);
             watch(self.epoll.as_fd(), stream.fd(), token, EventFlags::IN);
             run.streams[0] = Some(stream);
             run.watched = true;
-            run.input = Some(Input::of_terminal(writer));
+            run.input = Some(Input::for_terminal(writer));
             run.terminal = Some(master);
         }
     }

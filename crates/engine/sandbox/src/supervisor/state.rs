@@ -38,55 +38,55 @@ use crate::relay::Relays;
 use crate::slots::Slots;
 use crate::template::{self, Template};
 
-/// Most runs that are live at once.
+/// Maximum number of active runs.
 pub const MAX_RUNS: usize = 32_768;
 
-/// How often it is looked whether the directory is still there.
-const HOME_LOOK: Duration = Duration::from_secs(10);
+/// Interval between checks that the supervisor's directory still exists.
+const DIR_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What a timer does when it fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimerAction {
-    /// The run's time is up.
+    /// The run has reached its time limit.
     Timeout,
-    /// Its grace is over.
+    /// The grace period has expired.
     Kill,
-    /// It is being ended, and what is in it may be gone.
-    Look,
-    /// Its program is over, and what that has left had a while to end.
-    Left,
-    /// It was killed a while ago.
+    /// Check whether a stopping run still has processes.
+    PollExit,
+    /// Check the processes that remain after the program exited.
+    Leftovers,
+    /// Check for processes that survived an earlier kill.
     Survivors,
 }
 
-/// Everything.
+/// All state of the supervisor's event loop.
 pub struct Supervisor {
     pub(super) proof: SingleThread,
     pub(super) home: SupervisorDir,
-    pub(super) idle: Duration,
+    pub(super) idle_timeout: Duration,
     pub(super) epoll: OwnedFd,
     pub(super) signals: OwnedFd,
-    pub(super) wake: OwnedFd,
+    pub(super) wake_fd: OwnedFd,
     pub(super) table: &'static [Entry],
     pub(super) runs: DontForkVec<Option<Run>>,
-    pub(super) free: Vec<usize>,
+    pub(super) free_indexes: Vec<usize>,
     pub(super) by_id: HashMap<RunId, usize>,
     pub(super) by_pid: HashMap<u32, usize>,
-    /// Children that may end soon: all but the first processes of sandboxes that just live.
-    pub(super) busy: HashSet<u32>,
-    /// When all children are looked at again.
+    /// Children that may exit soon: all except the init processes of running sandboxes.
+    pub(super) may_exit_soon: HashSet<u32>,
+    /// When to next scan all children for exits.
     pub(super) reap_all_at: Option<Instant>,
     /// Helpers that are starting a program.
     pub(super) helpers: HashMap<u32, usize>,
-    /// Children that ended before their helper told of them.
-    pub(super) stray: HashMap<u32, ChildExit>,
+    /// Children that exited before their helper reported their PID.
+    pub(super) unclaimed_exits: HashMap<u32, ChildExit>,
     pub(super) queue: LaunchQueue,
     pub(super) starting: Vec<usize>,
-    /// Tasks in sandboxes that take a lane of their job, or are held until they may.
-    pub(super) in_lanes: Vec<usize>,
-    /// Programs for sandboxes that do not run yet.
-    pub(super) early: Vec<Exec>,
-    pub(super) ended: BTreeMap<RunId, RunObservation>,
+    /// Sandboxed tasks that occupy a job's concurrency slot, or are prepared and waiting for one.
+    pub(super) job_slot_users: Vec<usize>,
+    /// Commands waiting for their sandbox to be ready.
+    pub(super) deferred_execs: Vec<Exec>,
+    pub(super) finished: BTreeMap<RunId, RunObservation>,
     pub(super) journal: Journal,
     pub(super) timers: BinaryHeap<Reverse<(Instant, RunId, TimerAction)>>,
     pub(super) events: Vec<RunEvent>,
@@ -94,50 +94,50 @@ pub struct Supervisor {
     pub(super) slots: Slots,
     pub(super) driver: Option<Box<dyn Driver>>,
     pub(super) no_cgroups: String,
-    /// Why there are no sandboxes here, if there are none.
+    /// Why sandboxes are unavailable, if they are.
     pub(super) no_namespaces: Option<String>,
-    /// What works here, once it was tried and does.
+    /// The host's capabilities, cached after a successful probe.
     pub(super) capabilities: Vec<prism_runtime::Capability>,
     pub(super) template: Template,
     pub(super) filter: Vec<Instruction>,
     pub(super) landlock: u32,
-    /// What the first process of a sandbox without a program becomes, and that of one with a program.
-    pub(super) programs: Option<[OwnedFd; 2]>,
+    /// The init binaries for a sandbox without a program and for one with a program.
+    pub(super) init_binaries: Option<[OwnedFd; 2]>,
     pub(super) spawners: SpawnerPool,
     pub(super) relays: Relays,
     pub(super) reusable: super::reuse::Pool,
-    /// Starts plain programs where this process is in a user namespace of its own.
+    /// Starts unsandboxed programs if this process is in its own user namespace.
     pub(super) launcher: Option<Launcher>,
-    /// The pipe in which the second tells of its program.
-    pub(super) news: [OwnedFd; 2],
+    /// The pipe on which init processes report their programs' start and exit.
+    pub(super) init_records: [OwnedFd; 2],
     pub(super) user: Option<(u32, u32)>,
-    pub(super) life: u64,
-    pub(super) lost: bool,
+    pub(super) incarnation: u64,
+    pub(super) runs_lost: bool,
     pub(super) stopping: bool,
     /// The number of runs when a shutdown last chose which services to stop.
     pub(super) runs_at_last_stop: Option<usize>,
-    pub(super) unneeded_since: Option<Instant>,
-    /// When the oldest event that is held back came.
-    pub(super) held_since: Option<Instant>,
-    /// When the journal, which could not be written, is tried again.
-    pub(super) journal_again: Option<Instant>,
+    pub(super) idle_since: Option<Instant>,
+    /// When the oldest batched event was deferred.
+    pub(super) batch_started: Option<Instant>,
+    /// When to retry a failed journal write.
+    pub(super) journal_retry_at: Option<Instant>,
     pub(super) buffer: Vec<u8>,
-    pub(super) accounts: DiskAccounting,
-    pub(super) neighbours: CpuPinning,
-    /// When to look for tasks in which a program was killed for memory; `None` while there are no tasks.
-    pub(super) kills_due: Option<Instant>,
+    pub(super) disks: DiskAccounting,
+    pub(super) pinning: CpuPinning,
+    /// When to next check tasks for OOM kills. `None` while there are no tasks.
+    pub(super) oom_check_due: Option<Instant>,
     pub(super) shared_limits: SharedLimits,
-    pub(super) floods: OutputThrottle,
-    pub(super) unheard: BackgroundOutput,
-    pub(super) unsaved: OutputBacklog,
+    pub(super) throttle: OutputThrottle,
+    pub(super) background_output: BackgroundOutput,
+    pub(super) backlog: OutputBacklog,
     pub(super) leases: Leases,
-    pub(super) shortage: StartRetries,
-    pub(super) room: StartCapacity,
+    pub(super) start_retries: StartRetries,
+    pub(super) capacity: StartCapacity,
     /// `/dev/null`, for streams that go nowhere.
     pub(super) null: std::fs::File,
 }
 
-/// At a number that no program has a stream at.
+/// Opens `/dev/null` at a descriptor above the standard streams.
 fn open_null() -> std::io::Result<std::fs::File> {
     let null = std::fs::OpenOptions::new()
         .read(true)
@@ -146,37 +146,39 @@ fn open_null() -> std::io::Result<std::fs::File> {
     prism_sys::stdio::copy_above(null.as_fd(), 3).map(Into::into)
 }
 
-/// The programs of first processes, where programs in memory are possible.
-fn first_programs() -> Option<[OwnedFd; 2]> {
-    let make = |kind| first::program(kind).ok();
+/// Creates the init binaries. Returns `None` if in-memory executables are not allowed.
+fn create_init_binaries() -> Option<[OwnedFd; 2]> {
+    let create = |kind| first::program(kind).ok();
     Some([
-        make(first::InitKind::Idle)?,
-        make(first::InitKind::Waiting)?,
+        create(first::InitKind::Idle)?,
+        create(first::InitKind::Waiting)?,
     ])
 }
 
-/// The table, and the launcher that shares it if there is one.
-fn records(launcher: Option<OwnedFd>) -> std::io::Result<(Option<Launcher>, &'static [Entry])> {
-    let count = MAX_RUNS + spawner_pool::MOST;
+/// Creates the status table and shares it with the launcher, if there is one.
+fn create_status_table(
+    launcher: Option<OwnedFd>,
+) -> std::io::Result<(Option<Launcher>, &'static [Entry])> {
+    let count = MAX_RUNS + spawner_pool::MAX_SPAWNERS;
     match launcher {
         Some(socket) => Launcher::new(socket, count).map(|(it, table)| (Some(it), table)),
         None => Ok((None, table::map(count)?)),
     }
 }
 
-/// What children wake this process by.
-fn wake() -> std::io::Result<OwnedFd> {
+/// Creates the eventfd with which children wake the supervisor.
+fn new_wake_fd() -> std::io::Result<OwnedFd> {
     Ok(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?)
 }
 
-/// A pipe whose reader does not wait, and whose writers do.
-fn news() -> std::io::Result<[OwnedFd; 2]> {
+/// Creates a pipe with a non-blocking read end and a blocking write end.
+fn new_record_pipe() -> std::io::Result<[OwnedFd; 2]> {
     let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     rustix::io::ioctl_fionbio(&reader, true)?;
     Ok([reader, writer])
 }
 
-/// The time of day.
+/// The current wall-clock time.
 pub fn now() -> TimeMs {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -184,22 +186,23 @@ pub fn now() -> TimeMs {
     TimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// The control groups of an instance, which leaves those of the service that began it; or why there are none.
-fn groups(name: &str) -> (Option<Box<dyn Driver>>, String) {
+/// Leaves the starting service's cgroup and sets up this instance's cgroups. Returns the driver, or
+/// the reason why there is none.
+fn init_cgroups(name: &str) -> (Option<Box<dyn Driver>>, String) {
     cgroup::leave_service();
     let (driver, no_cgroups) = match cgroup::detect(name) {
         Ok(driver) => (Some(driver), String::new()),
         Err(why) => (None, why),
     };
     if let Some(driver) = &driver {
-        cgroup::clear_away(driver.as_ref());
+        cgroup::remove_stale(driver.as_ref());
     }
     (driver, no_cgroups)
 }
 
-/// What sandboxes are made from, or what stands for it where none can be: then nothing `isolates`. `user`: whether this is a normal
-/// user's supervisor.
-fn parts(
+/// Creates the slot pool and root template, or placeholders if `isolates` is false. `user` is true
+/// for a rootless supervisor.
+fn init_slots_and_template(
     proof: SingleThread,
     home: &SupervisorDir,
     (isolates, user): (bool, bool),
@@ -208,56 +211,54 @@ fn parts(
     let err = |what: &str, e: std::io::Error| format!("{what}: {e}");
     let mut slots = Slots::new(proof, isolates && !user, seed);
     if !isolates {
-        let none = Template::none().map_err(|e| err("open the current mount namespace", e))?;
+        let none =
+            Template::placeholder().map_err(|e| err("open the current mount namespace", e))?;
         return Ok((slots, none));
     }
     let owners = slots
-        .settle_owners(&home.dir)
+        .choose_ownership_mode(&home.dir)
         .map_err(|e| err("create a user namespace", e))?;
     let plan = template::TemplatePlan {
         home: &home.dir,
-        user,
+        rootless: user,
         owners,
-        // Not that of an earlier supervisor, whose skeleton may have to stay.
+        // Must differ from an earlier supervisor's, whose skeleton may have to be retained.
         number: now().0,
     };
-    plan.remove_others();
-    let template = Template::make(proof, &plan)?;
+    plan.remove_stale_skeletons();
+    let template = Template::build(proof, &plan)?;
     Ok((slots, template))
 }
 
 impl Supervisor {
-    /// Makes the template anew if programs were installed on the host: this process lives through many upgrades.
-    pub(super) fn renew_template(&mut self) {
+    /// Rebuilds the template if software was installed on the host, since the supervisor outlives many upgrades.
+    pub(super) fn refresh_template(&mut self) {
         if self.template.is_current() {
             return;
         }
         let plan = template::TemplatePlan {
             home: &self.home.dir,
-            user: self.user.is_some(),
+            rootless: self.user.is_some(),
             owners: self.template.owners,
             number: self.template.number + 1,
         };
-        match Template::make(self.proof, &plan) {
+        match Template::build(self.proof, &plan) {
             Ok(template) => {
                 self.template = template;
                 if self.by_id.is_empty() {
-                    plan.remove_others();
+                    plan.remove_stale_skeletons();
                 }
             }
             Err(why) => {
-                super::say(&format!(
+                super::log_line(&format!(
                     "cannot refresh the sandbox template; continuing with the previous one: {why}"
                 ));
-                self.template.of = Some(HostFingerprint::now());
+                self.template.fingerprint = Some(HostFingerprint::now());
             }
         }
     }
 
-    /// Prepares everything, and clears away what an earlier one left.
-    ///
-    /// # Errors
-    /// What failed.
+    /// Initialises the supervisor and cleans up after its predecessor.
     pub fn new(
         proof: SingleThread,
         home: SupervisorDir,
@@ -267,33 +268,34 @@ impl Supervisor {
     ) -> Result<Self, String> {
         let err = |what: &str, e: std::io::Error| format!("{what}: {e}");
         let (name, seed) = bootstrap::instance(&home.dir);
-        let (driver, no_cgroups) = groups(&name);
-        let (journal, found) =
+        let (driver, no_cgroups) = init_cgroups(&name);
+        let (journal, journaled) =
             Journal::open(&home.dir.join("journal")).map_err(|e| err("open the journal", e))?;
         let kind = (no_namespaces.is_none(), args.user.is_some());
-        let (slots, template) = parts(proof, &home, kind, seed)?;
-        let (launcher, table) = records(launcher).map_err(|e| err("map the status table", e))?;
+        let (slots, template) = init_slots_and_template(proof, &home, kind, seed)?;
+        let (launcher, table) =
+            create_status_table(launcher).map_err(|e| err("map the status table", e))?;
         let mut this = Self {
             proof,
-            idle: args.idle,
+            idle_timeout: args.idle,
             epoll: new_epoll().map_err(|e| err("create an epoll instance", e))?,
             signals: process::child_signals().map_err(|e| err("watch children", e))?,
-            wake: wake().map_err(|e| err("create an eventfd", e))?,
+            wake_fd: new_wake_fd().map_err(|e| err("create an eventfd", e))?,
             table,
             launcher,
             runs: DontForkVec::new(MAX_RUNS).map_err(|e| err("reserve memory", e))?,
-            free: Vec::new(),
+            free_indexes: Vec::new(),
             by_id: HashMap::new(),
             by_pid: HashMap::new(),
-            busy: HashSet::new(),
+            may_exit_soon: HashSet::new(),
             reap_all_at: None,
             helpers: HashMap::new(),
-            stray: HashMap::new(),
+            unclaimed_exits: HashMap::new(),
             queue: LaunchQueue::new(std::thread::available_parallelism().map_or(2, usize::from)),
             starting: Vec::new(),
-            in_lanes: Vec::new(),
-            early: Vec::new(),
-            ended: BTreeMap::new(),
+            job_slot_users: Vec::new(),
+            deferred_execs: Vec::new(),
+            finished: BTreeMap::new(),
             journal,
             timers: BinaryHeap::new(),
             events: Vec::new(),
@@ -307,55 +309,55 @@ impl Supervisor {
             template,
             filter: crate::seccomp::program(),
             landlock: prism_sys::landlock::abi(),
-            programs: first_programs(),
+            init_binaries: create_init_binaries(),
             spawners: SpawnerPool::default(),
             relays: Relays::default(),
             reusable: super::reuse::Pool::default(),
-            news: news().map_err(|e| err("create a pipe", e))?,
+            init_records: new_record_pipe().map_err(|e| err("create a pipe", e))?,
             user: args.user,
-            life: now().0,
-            lost: false,
+            incarnation: now().0,
+            runs_lost: false,
             stopping: false,
             runs_at_last_stop: None,
-            unneeded_since: Some(Instant::now()),
-            held_since: None,
-            journal_again: None,
+            idle_since: Some(Instant::now()),
+            batch_started: None,
+            journal_retry_at: None,
             buffer: vec![0; 64 << 10],
-            accounts: DiskAccounting::new()?,
-            neighbours: CpuPinning::new(),
-            kills_due: None,
-            floods: OutputThrottle::default(),
-            unheard: BackgroundOutput::default(),
-            unsaved: OutputBacklog::default(),
+            disks: DiskAccounting::new()?,
+            pinning: CpuPinning::new(),
+            oom_check_due: None,
+            throttle: OutputThrottle::default(),
+            background_output: BackgroundOutput::default(),
+            backlog: OutputBacklog::default(),
             leases: Leases::new().map_err(|e| err("create a timer", e))?,
-            shortage: StartRetries::default(),
-            room: StartCapacity::default(),
+            start_retries: StartRetries::default(),
+            capacity: StartCapacity::default(),
             null: open_null().map_err(|e| err("open /dev/null", e))?,
             home,
         };
-        this.inherit(found);
+        this.recover_runs(journaled);
         Ok(this)
     }
 
-    fn watch_own(&self) {
-        let own = [
+    fn register_event_sources(&self) {
+        let sources = [
             (self.home.listener.as_fd(), Token::Listener),
             (self.signals.as_fd(), Token::Signals),
-            (self.wake.as_fd(), Token::Wake),
-            (self.news[0].as_fd(), Token::News),
+            (self.wake_fd.as_fd(), Token::Wake),
+            (self.init_records[0].as_fd(), Token::InitRecords),
             (self.leases.timer(), Token::Lease),
         ];
-        for (fd, token) in own {
+        for (fd, token) in sources {
             watch(self.epoll.as_fd(), fd, token, epoll::EventFlags::IN);
         }
     }
 
-    /// Takes over what an earlier supervisor remembered; what it ran is lost with it.
-    fn inherit(&mut self, found: BTreeMap<RunId, RunObservation>) {
-        self.watch_own();
-        for (id, mut run) in found {
+    /// Restores runs from the previous supervisor's journal. Those that were still active are marked as lost.
+    fn recover_runs(&mut self, journaled: BTreeMap<RunId, RunObservation>) {
+        self.register_event_sources();
+        for (id, mut run) in journaled {
             if run.exited.is_none() {
-                self.lost = true;
+                self.runs_lost = true;
                 run.pid = 0;
                 run.exited = Some(RunReport {
                     cause: StopCause::Lost,
@@ -365,13 +367,13 @@ impl Supervisor {
                         "the node rebooted or its supervisor died during the run",
                     )
                 });
-                self.journal.note(&Record::Run(run.clone()));
+                self.journal.push(&Record::Run(run.clone()));
             }
-            self.ended.insert(id, run);
+            self.finished.insert(id, run);
         }
     }
 
-    /// The run at an index, if one lives there.
+    /// The active run at `index`, if any.
     pub(super) fn run(&mut self, index: usize) -> Option<&mut Run> {
         self.runs.get_mut(index).and_then(Option::as_mut)
     }
@@ -380,13 +382,13 @@ impl Supervisor {
     pub(super) fn knows(&self, id: &RunId) -> bool {
         self.by_id.contains_key(id)
             || self.queue.contains(id)
-            || self.ended.contains_key(id)
-            || self.unsaved.contains(id)
+            || self.finished.contains_key(id)
+            || self.backlog.contains(id)
     }
 
-    /// Finds room for a run.
-    pub(super) fn place(&mut self) -> Option<usize> {
-        let index = match self.free.pop() {
+    /// Allocates a run index and resets its status entry.
+    pub(super) fn allocate_index(&mut self) -> Option<usize> {
+        let index = match self.free_indexes.pop() {
             Some(index) => index,
             None if self.runs.len() < MAX_RUNS => {
                 self.runs.push(None);
@@ -395,14 +397,14 @@ impl Supervisor {
             None => return None,
         };
         self.table[index].reset();
-        if self.is_narrow() {
-            self.table[index].born_narrow();
+        if self.is_affinity_restricted() {
+            self.table[index].mark_affinity_restricted();
         }
         Some(index)
     }
 
-    /// A run that is over before it was one.
-    pub(super) fn refuse(&mut self, id: RunId, logs: std::path::PathBuf, report: RunReport) {
+    /// Reports a run as finished without having started it.
+    pub(super) fn reject(&mut self, id: RunId, logs: std::path::PathBuf, report: RunReport) {
         let run = RunObservation {
             id,
             started: report.started,
@@ -410,20 +412,20 @@ impl Supervisor {
             logs,
             exited: Some(report),
         };
-        self.remember(run);
+        self.record_exit(run);
     }
 
-    /// Notes and tells an end.
-    pub(super) fn remember(&mut self, run: RunObservation) {
-        self.leases.over(&run.id);
+    /// Journals a finished run and emits its `Exited` event.
+    pub(super) fn record_exit(&mut self, run: RunObservation) {
+        self.leases.remove(&run.id);
         if let Some(report) = &run.exited {
             self.events.push(RunEvent::Exited {
                 id: run.id.clone(),
                 report: report.clone(),
             });
         }
-        self.journal.note(&Record::Run(run.clone()));
-        self.ended.insert(run.id.clone(), run);
+        self.journal.push(&Record::Run(run.clone()));
+        self.finished.insert(run.id.clone(), run);
     }
 
     /// When the next timer fires.
@@ -431,35 +433,37 @@ impl Supervisor {
         self.timers.peek().map(|Reverse((at, ..))| *at)
     }
 
-    /// Whether no run is on its way up.
+    /// Whether a daemon is connected and no run is queued or starting.
     pub(super) fn is_quiet(&self) -> bool {
         self.queue.is_empty() && self.starting.is_empty() && self.peers.iter().any(Option::is_some)
     }
 
-    /// Whether it is time to go.
-    pub(super) fn is_done(&self) -> bool {
-        let bored = self
-            .unneeded_since
-            .is_some_and(|since| since.elapsed() >= self.idle);
-        bored || self.stopping && self.by_id.is_empty()
+    /// Whether the supervisor should exit.
+    pub(super) fn should_exit(&self) -> bool {
+        let idle_expired = self
+            .idle_since
+            .is_some_and(|since| since.elapsed() >= self.idle_timeout);
+        idle_expired || self.stopping && self.by_id.is_empty()
     }
 
-    /// Ends everything once the directory was removed: no server will ever ask for it, and nobody else finds it.
-    pub(super) fn end_if_removed(&mut self, now: Instant) {
-        let alone = self.peers.iter().all(Option::is_none) && !self.by_id.is_empty();
-        if !alone || self.stopping {
-            self.home.due = None;
-        } else if self.home.due.is_none_or(|due| due <= now) {
-            self.home.due = Some(now + HOME_LOOK);
+    /// Shuts down if the directory has been deleted, because no daemon could reach these runs again.
+    pub(super) fn stop_if_dir_removed(&mut self, now: Instant) {
+        let unattended = self.peers.iter().all(Option::is_none) && !self.by_id.is_empty();
+        if !unattended || self.stopping {
+            self.home.next_check = None;
+        } else if self.home.next_check.is_none_or(|due| due <= now) {
+            self.home.next_check = Some(now + DIR_CHECK_INTERVAL);
             if self.home.is_removed() {
-                super::say("the supervisor's directory was removed; stopping all running work");
+                super::log_line(
+                    "the supervisor's directory was removed; stopping all running work",
+                );
                 self.shut_down();
             }
         }
     }
 
-    /// Leaves nothing behind.
-    pub(super) fn leave(&mut self) {
+    /// Removes the cgroups and the socket before exiting.
+    pub(super) fn clean_up(&mut self) {
         self.clear_reusable();
         let driver = self.driver.as_deref();
         for _ in 0..200 {
@@ -472,11 +476,11 @@ impl Supervisor {
         if let Some(driver) = driver {
             driver.remove_parent();
         }
-        // A socket at its place is another's by now.
+        // Any socket at that path now belongs to another supervisor.
         if self.home.is_removed() {
             return;
         }
-        // Whoever finds a socket that nobody listens on starts a new supervisor, which replaces it.
+        // A stale socket is harmless: the next daemon starts a supervisor that replaces it.
         let _ = point!("sup.leave.before_remove")
             .and_then(|()| std::fs::remove_file(self.home.dir.join("supervisor.sock")));
     }

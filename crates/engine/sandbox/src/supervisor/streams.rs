@@ -11,42 +11,43 @@ use rustix::pipe::{PipeFlags, pipe_with};
 use super::output::{Input, Stream};
 use crate::child::Stdio;
 
-/// Our ends of a run's streams.
+/// The supervisor's ends of a run's streams.
 #[derive(Default)]
 pub(super) struct StreamEnds {
     pub(super) streams: [Option<Stream>; 2],
     pub(super) input: Option<Input>,
     pub(super) terminal_socket: Option<OwnedFd>,
-    pub(super) beginning: Option<OwnedFd>,
+    pub(super) exec_pipe: Option<OwnedFd>,
 }
 
-/// Makes them: our ends, and the program's.
+/// Creates a run's streams. Returns the supervisor's ends and the program's.
 pub(super) fn streams(
     program: Option<&Program>,
     logs: &Path,
-    keep: u64,
+    retain_bytes: u64,
 ) -> std::io::Result<(StreamEnds, Stdio)> {
     let (mut ends, mut stdio) = (StreamEnds::default(), Stdio::default());
     let Some(program) = program else {
         return Ok((ends, stdio));
     };
     if program.tty.is_some() {
-        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
-        ours.set_nonblocking(true)?;
-        ends.terminal_socket = Some(ours.into());
-        stdio.terminal = Some(theirs.into());
+        let (parent_end, child_end) = std::os::unix::net::UnixStream::pair()?;
+        parent_end.set_nonblocking(true)?;
+        ends.terminal_socket = Some(parent_end.into());
+        stdio.terminal = Some(child_end.into());
         return Ok((ends, stdio));
     }
-    // In a sandbox the pipes' owner is nobody, and programs open them anew by name: `echo >/dev/stderr`. Only who has one can name it.
+    // The pipes' owner is unmapped in a sandbox, but programs reopen them by path, as in `echo
+    // >/dev/stderr`. Mode 0666 is safe because only a process holding a pipe has a path to it.
     let pipe = || {
-        let (from, to) = pipe_with(PipeFlags::CLOEXEC)?;
+        let (reader, to) = pipe_with(PipeFlags::CLOEXEC)?;
         rustix::fs::fchmod(&to, Mode::from_raw_mode(0o666))?;
-        Ok::<_, std::io::Error>((from, to))
+        Ok::<_, std::io::Error>((reader, to))
     };
-    let ours = |fd: OwnedFd| rustix::io::ioctl_fionbio(&fd, true).map(|()| fd);
-    let (out, theirs) = pipe()?;
-    ends.streams[0] = Some(Stream::new(ours(out)?, logs, "stdout", keep));
-    stdio.output = Some(theirs);
+    let parent_end = |fd: OwnedFd| rustix::io::ioctl_fionbio(&fd, true).map(|()| fd);
+    let (out, child_end) = pipe()?;
+    ends.streams[0] = Some(Stream::new(parent_end(out)?, logs, "stdout", retain_bytes));
+    stdio.output = Some(child_end);
     if program
         .env
         .iter()
@@ -54,14 +55,14 @@ pub(super) fn streams(
     {
         stdio.error = stdio.output.as_ref().map(OwnedFd::try_clone).transpose()?;
     } else {
-        let (err, theirs) = pipe()?;
-        ends.streams[1] = Some(Stream::new(ours(err)?, logs, "stderr", keep));
-        stdio.error = Some(theirs);
+        let (err, child_end) = pipe()?;
+        ends.streams[1] = Some(Stream::new(parent_end(err)?, logs, "stderr", retain_bytes));
+        stdio.error = Some(child_end);
     }
     if program.stdin {
-        let (theirs, input) = pipe()?;
-        ends.input = Some(Input::new(ours(input)?));
-        stdio.input = Some(theirs);
+        let (child_end, input) = pipe()?;
+        ends.input = Some(Input::new(parent_end(input)?));
+        stdio.input = Some(child_end);
     }
     Ok((ends, stdio))
 }

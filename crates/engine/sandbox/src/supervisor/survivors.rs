@@ -26,24 +26,25 @@ impl Supervisor {
     /// A plain run was killed and is not over: ends it if it waits for some that never will be.
     pub(super) fn leave_survivors(&mut self, index: usize) {
         let run = self.runs.get(index).and_then(Option::as_ref);
-        let Some(run) = run.filter(|run| run.ending.is_some() || run.over.is_some()) else {
+        let Some(run) = run.filter(|run| run.stop_cause.is_some() || run.program_exit.is_some())
+        else {
             return;
         };
         let mut all = self.processes_of(run);
-        all.retain(|pid| procfs::family(*pid).is_some_and(|family| !family.is_ending));
+        all.retain(|pid| procfs::stat(*pid).is_some_and(|family| !family.is_exiting));
         let survivors = self.signal_all(&all, libc::SIGKILL);
-        let (id, pid, over) = (run.id.clone(), run.pid, run.over);
+        let (id, pid, over) = (run.id.clone(), run.pid, run.program_exit);
         if survivors.is_empty() {
-            return self.alarm(id, AFTER, TimerAction::Survivors);
+            return self.set_timer(id, AFTER, TimerAction::Survivors);
         }
         if over.is_none() {
             self.by_pid.remove(&pid);
-            self.busy.remove(&pid);
+            self.may_exit_soon.remove(&pid);
         }
         let told = told(&survivors);
         let _the_report_has_it = note(&self.home.dir, &told);
         let Some(run) = self.run(index) else { return };
-        run.trouble = Some((RunNote::ForeignOwner.into(), told));
+        run.problem = Some((RunNote::ForeignOwner.into(), told));
         run.has_survivors = true;
         let unreaped = ChildExit {
             pid,

@@ -72,7 +72,7 @@ impl Supervisor {
             .runs
             .get(index)?
             .as_ref()
-            .filter(|run| run.ending.is_none())?;
+            .filter(|run| run.stop_cause.is_none())?;
         let (driver, group) = (
             self.driver.as_deref()?,
             &run.slot.as_ref()?.group.as_ref()?.name,

@@ -4,35 +4,35 @@ use std::os::fd::BorrowedFd;
 
 use rustix::event::epoll;
 
-/// What an epoll event is about.
+/// The source of an epoll event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Token {
     /// A daemon connects.
     Listener,
-    /// A child ended.
+    /// A signal is pending, usually SIGCHLD.
     Signals,
-    /// A child has told something.
+    /// A child has updated its status entry.
     Wake,
-    /// A daemon says something.
+    /// A daemon's socket is ready.
     Peer(usize),
-    /// A run's stream brings something.
+    /// A run has output: (run index, stream index).
     Stream(usize, usize),
-    /// A run takes input.
+    /// A run's standard input is writable.
     Input(usize),
-    /// A run's terminal comes.
+    /// A run's terminal master has arrived.
     Terminal(usize),
-    /// A plain run's program begins.
-    Beginning(usize),
-    /// First processes tell of their programs.
-    News,
-    /// A lease ends.
+    /// An unsandboxed child has executed its program or failed.
+    ExecPipe(usize),
+    /// Init processes have written records about their programs.
+    InitRecords,
+    /// A lease has expired.
     Lease,
-    /// Output that nobody hears comes.
-    Unheard(usize),
+    /// A finished command's background processes have output to discard.
+    BackgroundOutput(usize),
 }
 
 impl Token {
-    /// As the kernel keeps it.
+    /// Encodes the token as epoll user data.
     pub fn pack(self) -> u64 {
         let (kind, n, m) = match self {
             Self::Listener => (0, 0, 0),
@@ -42,15 +42,15 @@ impl Token {
             Self::Stream(n, m) => (4, n, m),
             Self::Input(n) => (5, n, 0),
             Self::Terminal(n) => (6, n, 0),
-            Self::Beginning(n) => (7, n, 0),
-            Self::News => (8, 0, 0),
+            Self::ExecPipe(n) => (7, n, 0),
+            Self::InitRecords => (8, 0, 0),
             Self::Lease => (9, 0, 0),
-            Self::Unheard(n) => (10, n, 0),
+            Self::BackgroundOutput(n) => (10, n, 0),
         };
         kind | (m as u64) << 8 | (n as u64) << 16
     }
 
-    /// As it was.
+    /// Decodes a token from epoll user data.
     pub fn unpack(packed: u64) -> Self {
         let n = usize::try_from(packed >> 16).expect("an index fits");
         let m = usize::try_from(packed >> 8 & 0xff).expect("eight bits fit");
@@ -62,23 +62,23 @@ impl Token {
             4 => Self::Stream(n, m),
             5 => Self::Input(n),
             6 => Self::Terminal(n),
-            7 => Self::Beginning(n),
+            7 => Self::ExecPipe(n),
             9 => Self::Lease,
-            10 => Self::Unheard(n),
-            _ => Self::News,
+            10 => Self::BackgroundOutput(n),
+            _ => Self::InitRecords,
         }
     }
 }
 
-/// Adds a descriptor to an epoll. A failure would be of memory; then its run ends without its output.
-pub fn watch(epoll: BorrowedFd<'_>, fd: BorrowedFd<'_>, token: Token, on: epoll::EventFlags) {
+/// Registers a descriptor with epoll. This fails only for lack of memory, in which case the run's output is lost.
+pub fn watch(epoll: BorrowedFd<'_>, fd: BorrowedFd<'_>, token: Token, events: epoll::EventFlags) {
     let data = epoll::EventData::new_u64(token.pack());
-    if epoll::add(epoll, fd, data, on).is_err() {
-        let _ = epoll::modify(epoll, fd, data, on);
+    if epoll::add(epoll, fd, data, events).is_err() {
+        let _ = epoll::modify(epoll, fd, data, events);
     }
 }
 
-/// Takes a descriptor out of an epoll. Needed before closing it: a child on its way up holds a copy for a moment.
+/// Deregisters a descriptor. Closing it is not enough, because a starting child may briefly hold a copy.
 pub fn unwatch(epoll: BorrowedFd<'_>, fd: BorrowedFd<'_>) {
     let _ = epoll::delete(epoll, fd);
 }
@@ -88,7 +88,7 @@ mod tests {
     use super::Token;
 
     #[test]
-    fn tokens_come_back() {
+    fn tokens_round_trip() {
         for token in [
             Token::Listener,
             Token::Signals,
@@ -97,10 +97,10 @@ mod tests {
             Token::Stream(70_000, 1),
             Token::Input(3),
             Token::Terminal(9),
-            Token::Beginning(10),
-            Token::News,
+            Token::ExecPipe(10),
+            Token::InitRecords,
             Token::Lease,
-            Token::Unheard(5),
+            Token::BackgroundOutput(5),
         ] {
             assert_eq!(Token::unpack(token.pack()), token);
         }

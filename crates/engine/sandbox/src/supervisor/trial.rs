@@ -85,9 +85,9 @@ impl Supervisor {
             Some(driver) => driver.capabilities(),
             None => vec![probe::no_cgroups(&self.no_cgroups)],
         };
-        let parts = probe::begin(self.proof);
+        let parts = probe::start(self.proof);
         let [memory, disk] = ["memory", "disk"].map(|on| self.try_sandbox(on == "disk"));
-        let parts = probe::all(parts, groups);
+        let parts = probe::collect_results(parts, groups);
         let works = memory.is_ok();
         let advice = memory.as_ref().err().and_then(|failure| failure.advice);
         let lost = advice.map_or_else(hints::no_sandbox, str::to_owned);
@@ -99,7 +99,7 @@ impl Supervisor {
         if works {
             all.push(capability(ON_DISK, false, disk, hints::NO_DISK));
         }
-        if works && !self.slots.have_users() {
+        if works && !self.slots.has_multiple_users() {
             all.push(without_users(self.user.map(|(uid, _)| uid)));
         }
         if works && self.user.is_some() {
@@ -170,7 +170,7 @@ impl Supervisor {
 
     fn run_to_end(&mut self, launch: &Launch) -> Result<(), TrialFailure> {
         let index = self
-            .place()
+            .allocate_index()
             .ok_or_else(|| "too many tasks and sandboxes are running".to_owned())?;
         let needs = SlotNeeds {
             namespaces: true,
@@ -180,7 +180,7 @@ impl Supervisor {
         let slot = match self.slots.take(driver, &launch.limits, needs) {
             Ok(slot) => slot,
             Err(why) => {
-                self.free.push(index);
+                self.free_indexes.push(index);
                 return Err(why.into());
             }
         };
@@ -210,10 +210,10 @@ impl Supervisor {
         });
         let state = self.table[index].state();
         let kind = self.table[index].failure_kind();
-        self.slots.give_back(slot, self.driver.as_deref());
-        self.free.push(index);
+        self.slots.release(slot, self.driver.as_deref());
+        self.free_indexes.push(index);
         match (said.map_err(|e| format!("start a process: {e}"))?, state) {
-            (_, State::Ended { status: 0, .. }) => Ok(()),
+            (_, State::Exited { status: 0, .. }) => Ok(()),
             (_, State::Failed(why)) => Err(TrialFailure::of_start(kind, why)),
             (said, _) if !said.is_empty() => Err(TrialFailure::of_shell(&said)),
             _ => Err("the test program was killed".to_owned().into()),

@@ -7,35 +7,35 @@ use std::time::{Duration, Instant};
 use prism_runtime::Launch;
 use prism_types::{JobId, RunId};
 
-/// So long tasks wait behind lanes of which none comes free.
-const STUCK: Duration = Duration::from_millis(500);
+/// Queued tasks count as stuck if none of their job's slots is freed for this long.
+const STUCK_AFTER: Duration = Duration::from_millis(500);
 
-/// What every pipe holds, also that of an account which has used its share of them up.
-const PIPE_LEAST: u64 = 4 << 10;
+/// Minimum pipe capacity in bytes, which applies once a user has exhausted the pipe buffer quota.
+const PIPE_CAPACITY_MIN: u64 = 4 << 10;
 
-/// After so many tasks, a job that has spoiled its sandboxes gets another that may be used again.
-const BET_AGAIN: u32 = 64;
+/// A job whose sandboxes could not be reused gets another attempt after this many tasks.
+const REUSE_RETRY_TASKS: u32 = 64;
 
-/// One job's tasks.
+/// One job's concurrency slots and queued tasks.
 #[derive(Debug, Default)]
 struct JobSlots {
     width: u32,
-    /// Tasks that are ready or live.
-    taken: u32,
+    /// Number of slots occupied by ready or active tasks.
+    occupied: u32,
     waiting: VecDeque<Launch>,
-    /// Prepared, or on their way to it, in order.
+    /// Tasks that are being prepared or are held just before exec, in order.
     held: VecDeque<RunId>,
-    /// When those that wait are stuck, unless a lane comes free before.
+    /// When the queued tasks become stuck, unless a slot is freed first.
     stuck: Option<Instant>,
-    /// Whether one of them has printed so much that its pipe may have been full.
-    prints_much: bool,
-    /// Sandboxes that were built to be used again, less the times that one was.
+    /// Whether any task has printed enough to possibly fill its pipe.
+    may_fill_pipes: bool,
+    /// Number of reusable sandboxes built, minus the number of reuses.
     not_reused: u32,
-    ended: u32,
+    finished: u32,
 }
 
 impl JobSlots {
-    fn without_lane(&self) -> impl Iterator<Item = &RunId> {
+    fn awaiting_slot(&self) -> impl Iterator<Item = &RunId> {
         self.held
             .iter()
             .chain(self.waiting.iter().map(|launch| &launch.id))
@@ -46,37 +46,37 @@ impl JobSlots {
     }
 }
 
-/// What was accepted and has not begun, in order.
+/// Launches that were accepted but have not started, in order.
 #[derive(Debug, Default)]
 pub struct LaunchQueue {
     ready: VecDeque<Launch>,
-    lanes: HashMap<JobId, JobSlots>,
+    slots: HashMap<JobId, JobSlots>,
     ids: HashSet<RunId>,
-    /// How many are held, and the most that are.
+    /// Number of tasks held before exec. At most `held_max`.
     held: usize,
     held_max: usize,
-    /// What was held and may go on.
+    /// Held tasks that now have a slot and may exec.
     released: Vec<RunId>,
 }
 
-/// The job whose lanes a launch takes.
+/// The job whose concurrency limit applies to a launch, if any.
 fn job_of(launch: &Launch) -> Option<JobId> {
     (launch.lanes > 0)
         .then(|| launch.id.as_task().map(|task| task.job))
         .flatten()
 }
 
-/// Takes these out of a queue; the others keep their order.
-fn split(queue: &mut VecDeque<Launch>, gone: &HashSet<&RunId>) -> Vec<Launch> {
-    let (out, stay): (Vec<_>, Vec<_>) = std::mem::take(queue)
+/// Removes the given launches from `queue`, preserving the order of the rest.
+fn extract(queue: &mut VecDeque<Launch>, to_remove: &HashSet<&RunId>) -> Vec<Launch> {
+    let (out, retained): (Vec<_>, Vec<_>) = std::mem::take(queue)
         .into_iter()
-        .partition(|l| gone.contains(&l.id));
-    queue.extend(stay);
+        .partition(|l| to_remove.contains(&l.id));
+    queue.extend(retained);
     out
 }
 
 impl LaunchQueue {
-    /// Nothing waits; at most so many are held at once.
+    /// Creates an empty queue that holds at most `held_max` tasks before exec.
     pub fn new(held_max: usize) -> Self {
         Self {
             held_max,
@@ -84,21 +84,21 @@ impl LaunchQueue {
         }
     }
 
-    /// Takes a launch in.
+    /// Appends a launch.
     pub fn push(&mut self, launch: Launch) {
         self.ids.insert(launch.id.clone());
         let Some(job) = job_of(&launch) else {
             self.ready.push_back(launch);
             return;
         };
-        let lanes = self.lanes.entry(job).or_default();
-        lanes.width = launch.lanes;
-        lanes.waiting.push_back(launch);
+        let slots = self.slots.entry(job).or_default();
+        slots.width = launch.lanes;
+        slots.waiting.push_back(launch);
         self.refill(job);
     }
 
-    /// The next one to prepare, and whether it is to be held before its program. Without, it has its lane until
-    /// [`LaunchQueue::over`].
+    /// Returns the next launch to prepare, and whether to hold it before exec. A task that is not
+    /// held occupies a slot until [`LaunchQueue::finish`].
     pub fn pop(&mut self) -> Option<(Launch, bool)> {
         if let Some(launch) = self.ready.pop_front() {
             self.ids.remove(&launch.id);
@@ -107,191 +107,195 @@ impl LaunchQueue {
         if self.held >= self.held_max {
             return None;
         }
-        let lanes = self.lanes.values_mut().find(|lanes| lanes.may_hold())?;
-        let launch = lanes.waiting.pop_front()?;
-        lanes.held.push_back(launch.id.clone());
+        let slots = self.slots.values_mut().find(|slots| slots.may_hold())?;
+        let launch = slots.waiting.pop_front()?;
+        slots.held.push_back(launch.id.clone());
         self.held += 1;
         self.ids.remove(&launch.id);
         Some((launch, true))
     }
 
-    /// Takes back what [`LaunchQueue::pop`] has just given and could not begin, to give it again first.
+    /// Undoes [`LaunchQueue::pop`] for a launch that could not start, putting it first again.
     pub fn put_back(&mut self, launch: Launch, held: bool) {
         self.ids.insert(launch.id.clone());
-        let lanes = job_of(&launch).and_then(|job| self.lanes.get_mut(&job));
-        match lanes.filter(|_| held) {
-            Some(lanes) => {
-                lanes.held.retain(|id| *id != launch.id);
+        let slots = job_of(&launch).and_then(|job| self.slots.get_mut(&job));
+        match slots.filter(|_| held) {
+            Some(slots) => {
+                slots.held.retain(|id| *id != launch.id);
                 self.held -= 1;
-                lanes.waiting.push_front(launch);
+                slots.waiting.push_front(launch);
             }
             None => self.ready.push_front(launch),
         }
     }
 
-    /// Takes in one that has begun in vain and is over, before the others.
+    /// Requeues a launch at the front after its failed attempt has finished.
     pub fn push_first(&mut self, launch: Launch) {
         self.ids.insert(launch.id.clone());
         let Some(job) = job_of(&launch) else {
             self.ready.push_front(launch);
             return;
         };
-        let lanes = self.lanes.entry(job).or_default();
-        lanes.width = launch.lanes;
-        lanes.waiting.push_front(launch);
+        let slots = self.slots.entry(job).or_default();
+        slots.width = launch.lanes;
+        slots.waiting.push_front(launch);
         self.refill(job);
     }
 
-    /// What was held and has a lane now.
+    /// Takes the held tasks that have been given a slot.
     pub fn take_released(&mut self) -> Vec<RunId> {
         std::mem::take(&mut self.released)
     }
 
-    fn lanes_of(&self, id: &RunId) -> Option<&JobSlots> {
-        self.lanes.get(&id.as_task()?.job)
+    fn slots_of(&self, id: &RunId) -> Option<&JobSlots> {
+        self.slots.get(&id.as_task()?.job)
     }
 
-    /// How many of a task's job wait for a lane, held or not.
-    pub fn behind(&self, id: &RunId) -> usize {
-        self.lanes_of(id)
-            .map_or(0, |lanes| lanes.waiting.len() + lanes.held.len())
+    /// Number of tasks in the same job that are waiting for a slot, including held ones.
+    pub fn backlog_len(&self, id: &RunId) -> usize {
+        self.slots_of(id)
+            .map_or(0, |slots| slots.waiting.len() + slots.held.len())
     }
 
     /// The queued tasks of a task's job that are not prepared yet, in order.
     pub fn waiting_behind(&self, id: &RunId) -> impl Iterator<Item = &Launch> {
-        self.lanes_of(id)
+        self.slots_of(id)
             .into_iter()
-            .flat_map(|lanes| &lanes.waiting)
+            .flat_map(|slots| &slots.waiting)
     }
 
     /// Whether tasks of its job may fill their pipes.
-    pub fn prints_much(&self, id: &RunId) -> bool {
-        self.lanes_of(id).is_none_or(|lanes| lanes.prints_much)
+    pub fn may_fill_pipes(&self, id: &RunId) -> bool {
+        self.slots_of(id).is_none_or(|slots| slots.may_fill_pipes)
     }
 
-    /// A task has run so long, and written so many bytes to a stream. Behind long ones others are stuck, though lanes come free in turn.
-    pub fn note_ended(&mut self, id: &RunId, took: Duration, bytes: u64) {
-        if let Some(lanes) = id.as_task().and_then(|task| self.lanes.get_mut(&task.job)) {
-            lanes.ended = lanes.ended.wrapping_add(1);
-            if lanes.ended.is_multiple_of(BET_AGAIN) {
-                lanes.not_reused = lanes.not_reused.saturating_sub(1);
+    /// Records a finished task's duration and the size of its largest stream. After a long task,
+    /// the queued ones count as stuck even if slots are freed regularly.
+    pub fn record_finished(&mut self, id: &RunId, took: Duration, bytes: u64) {
+        if let Some(slots) = id.as_task().and_then(|task| self.slots.get_mut(&task.job)) {
+            slots.finished = slots.finished.wrapping_add(1);
+            if slots.finished.is_multiple_of(REUSE_RETRY_TASKS) {
+                slots.not_reused = slots.not_reused.saturating_sub(1);
             }
-            lanes.prints_much |= bytes >= PIPE_LEAST;
-            if took > STUCK {
-                lanes.stuck = lanes.stuck.map(|_| Instant::now());
+            slots.may_fill_pipes |= bytes >= PIPE_CAPACITY_MIN;
+            if took > STUCK_AFTER {
+                slots.stuck = slots.stuck.map(|_| Instant::now());
             }
         }
     }
 
-    /// Whether a task's sandbox is to be built for use by more, which costs more: if others wait, and unless the job spoils each.
-    pub fn bets_on_reuse(&mut self, id: &RunId) -> bool {
-        let lanes = id.as_task().and_then(|task| self.lanes.get_mut(&task.job));
-        let pays = |lanes: &&mut JobSlots| {
-            !lanes.waiting.is_empty() && lanes.not_reused < lanes.width.saturating_mul(3)
+    /// Whether to pay the extra cost of building a reusable sandbox for a task. True if more tasks
+    /// are queued, unless the job's sandboxes keep failing to be reused.
+    pub fn should_build_reusable(&mut self, id: &RunId) -> bool {
+        let slots = id.as_task().and_then(|task| self.slots.get_mut(&task.job));
+        let is_worthwhile = |slots: &&mut JobSlots| {
+            !slots.waiting.is_empty() && slots.not_reused < slots.width.saturating_mul(3)
         };
-        lanes
-            .filter(pays)
-            .map(|lanes| lanes.not_reused += 1)
+        slots
+            .filter(is_worthwhile)
+            .map(|slots| slots.not_reused += 1)
             .is_some()
     }
 
-    /// A task has got the sandbox of an earlier one.
-    pub fn note_reused(&mut self, id: &RunId) {
-        if let Some(lanes) = id.as_task().and_then(|task| self.lanes.get_mut(&task.job)) {
-            lanes.not_reused = lanes.not_reused.saturating_sub(1);
+    /// Records that a task has reused a sandbox.
+    pub fn record_reuse(&mut self, id: &RunId) {
+        if let Some(slots) = id.as_task().and_then(|task| self.slots.get_mut(&task.job)) {
+            slots.not_reused = slots.not_reused.saturating_sub(1);
         }
     }
 
-    /// How many are held.
+    /// Number of tasks held before exec.
     pub fn held(&self) -> usize {
         self.held
     }
 
-    /// A run that came from here is over.
-    pub fn over(&mut self, id: &RunId) {
+    /// Frees the slot of a finished run, or removes it from the held tasks.
+    pub fn finish(&mut self, id: &RunId) {
         let Some(job) = id.as_task().map(|task| task.job) else {
             return;
         };
-        let Some(lanes) = self.lanes.get_mut(&job) else {
+        let Some(slots) = self.slots.get_mut(&job) else {
             return;
         };
-        if let Some(at) = lanes.held.iter().position(|held| held == id) {
-            lanes.held.remove(at);
+        if let Some(at) = slots.held.iter().position(|held| held == id) {
+            slots.held.remove(at);
             self.held -= 1;
         } else {
-            lanes.taken = lanes.taken.saturating_sub(1);
+            slots.occupied = slots.occupied.saturating_sub(1);
         }
         self.refill(job);
     }
 
     fn refill(&mut self, job: JobId) {
-        let Some(lanes) = self.lanes.get_mut(&job) else {
+        let Some(slots) = self.slots.get_mut(&job) else {
             return;
         };
-        while lanes.taken < lanes.width {
-            lanes.stuck = None;
-            if let Some(first) = lanes.held.pop_front() {
-                lanes.taken += 1;
+        while slots.occupied < slots.width {
+            slots.stuck = None;
+            if let Some(first) = slots.held.pop_front() {
+                slots.occupied += 1;
                 self.held -= 1;
                 self.released.push(first);
                 continue;
             }
-            let Some(next) = lanes.waiting.pop_front() else {
+            let Some(next) = slots.waiting.pop_front() else {
                 break;
             };
-            lanes.taken += 1;
+            slots.occupied += 1;
             self.ready.push_back(next);
         }
-        if !lanes.waiting.is_empty() || !lanes.held.is_empty() {
-            lanes.stuck.get_or_insert_with(|| Instant::now() + STUCK);
-        } else if lanes.taken == 0 {
-            self.lanes.remove(&job);
+        if !slots.waiting.is_empty() || !slots.held.is_empty() {
+            slots
+                .stuck
+                .get_or_insert_with(|| Instant::now() + STUCK_AFTER);
+        } else if slots.occupied == 0 {
+            self.slots.remove(&job);
         }
     }
 
-    /// When some are stuck next.
+    /// The earliest time at which a job's queued tasks become stuck.
     pub fn stuck_at(&self) -> Option<Instant> {
-        self.lanes.values().filter_map(|lanes| lanes.stuck).min()
+        self.slots.values().filter_map(|slots| slots.stuck).min()
     }
 
-    /// Those that are stuck by now, held or not; each time that they are, once.
+    /// Returns the queued and held tasks that have become stuck since the last call.
     pub fn stuck(&mut self, now: Instant) -> Vec<RunId> {
         let mut out = Vec::new();
-        for lanes in self.lanes.values_mut() {
-            if lanes.stuck.take_if(|at| *at <= now).is_some() {
-                out.extend(lanes.without_lane().cloned());
+        for slots in self.slots.values_mut() {
+            if slots.stuck.take_if(|at| *at <= now).is_some() {
+                out.extend(slots.awaiting_slot().cloned());
             }
         }
         out
     }
 
-    /// Those of these that wait for a lane, held or not.
-    pub fn without_lane(&self, ids: &[RunId]) -> Vec<RunId> {
+    /// The subset of `ids` that is waiting for a slot, including held tasks.
+    pub fn awaiting_slot(&self, ids: &[RunId]) -> Vec<RunId> {
         let wanted: HashSet<&RunId> = ids.iter().collect();
-        let all = self.lanes.values().flat_map(JobSlots::without_lane);
+        let all = self.slots.values().flat_map(JobSlots::awaiting_slot);
         all.filter(|id| wanted.contains(id)).cloned().collect()
     }
 
-    /// Takes out what will not begin.
-    pub fn take_out(&mut self, ids: &[RunId]) -> Vec<Launch> {
-        let gone: HashSet<&RunId> = ids.iter().filter(|id| self.ids.contains(*id)).collect();
-        if gone.is_empty() {
+    /// Removes and returns the given launches.
+    pub fn remove(&mut self, ids: &[RunId]) -> Vec<Launch> {
+        let to_remove: HashSet<&RunId> = ids.iter().filter(|id| self.ids.contains(*id)).collect();
+        if to_remove.is_empty() {
             return Vec::new();
         }
-        let mut out = split(&mut self.ready, &gone);
+        let mut out = extract(&mut self.ready, &to_remove);
         let freed: Vec<RunId> = out
             .iter()
             .filter(|l| job_of(l).is_some())
             .map(|l| l.id.clone())
             .collect();
-        for lanes in self.lanes.values_mut() {
-            out.extend(split(&mut lanes.waiting, &gone));
+        for slots in self.slots.values_mut() {
+            out.extend(extract(&mut slots.waiting, &to_remove));
         }
         for id in &freed {
-            self.over(id);
+            self.finish(id);
         }
-        self.lanes.retain(|_, lanes| {
-            lanes.taken > 0 || !lanes.waiting.is_empty() || !lanes.held.is_empty()
+        self.slots.retain(|_, slots| {
+            slots.occupied > 0 || !slots.waiting.is_empty() || !slots.held.is_empty()
         });
         for launch in &out {
             self.ids.remove(&launch.id);
@@ -299,31 +303,31 @@ impl LaunchQueue {
         out
     }
 
-    /// Whether it waits here.
+    /// Whether a launch is queued.
     pub fn contains(&self, id: &RunId) -> bool {
         self.ids.contains(id)
     }
 
-    /// Whether any may begin now.
+    /// Whether [`LaunchQueue::pop`] would return a launch.
     pub fn is_ready(&self) -> bool {
         !self.ready.is_empty()
-            || self.held < self.held_max && self.lanes.values().any(JobSlots::may_hold)
+            || self.held < self.held_max && self.slots.values().any(JobSlots::may_hold)
     }
 
-    /// Whether none waits.
+    /// Whether no launch is queued.
     pub fn is_empty(&self) -> bool {
         self.ids.is_empty()
     }
 
-    /// How many wait.
+    /// Number of queued launches.
     pub fn len(&self) -> usize {
         self.ids.len()
     }
 
-    /// All of them.
+    /// Iterates over the queued launches.
     pub fn iter(&self) -> impl Iterator<Item = &Launch> {
-        let behind = self.lanes.values().flat_map(|lanes| &lanes.waiting);
-        self.ready.iter().chain(behind)
+        let waiting = self.slots.values().flat_map(|slots| &slots.waiting);
+        self.ready.iter().chain(waiting)
     }
 }
 
@@ -333,7 +337,7 @@ mod tests {
     use prism_runtime::{Image, Isolation, Limits, Scratch};
     use prism_types::{Bytes, MilliCpu, TaskRef};
 
-    fn task(index: u32, lanes: u32) -> Launch {
+    fn task(index: u32, slots: u32) -> Launch {
         let job = JobId::new(1, 1);
         Launch {
             id: RunId::task(TaskRef {
@@ -363,93 +367,93 @@ mod tests {
             workload: None,
             hostname: String::new(),
             logs: "/".into(),
-            lanes,
+            lanes: slots,
             reuses_scratch: false,
             monitor: None,
             lease: None,
         }
     }
 
-    fn next(w: &mut LaunchQueue) -> Launch {
-        let (launch, held) = w.pop().unwrap();
+    fn next(queue: &mut LaunchQueue) -> Launch {
+        let (launch, held) = queue.pop().unwrap();
         assert!(!held);
         launch
     }
 
     #[test]
-    fn what_is_held_goes_on_in_order_when_a_lane_is_free() {
-        let mut w = LaunchQueue::new(2);
-        (0..5).for_each(|i| w.push(task(i, 1)));
-        let first = next(&mut w);
-        let (second, held) = w.pop().unwrap();
+    fn held_tasks_are_released_in_order_as_slots_free_up() {
+        let mut queue = LaunchQueue::new(2);
+        (0..5).for_each(|i| queue.push(task(i, 1)));
+        let first = next(&mut queue);
+        let (second, held) = queue.pop().unwrap();
         assert!(held && second.id == task(1, 1).id);
-        // No more of a job are held than it has lanes.
-        assert!(w.pop().is_none() && !w.is_ready() && w.take_released().is_empty());
-        w.over(&first.id);
-        assert_eq!(w.take_released(), [task(1, 1).id]);
-        assert_eq!(w.pop().unwrap().0.id, task(2, 1).id);
-        // One that is held dies: the lane is still another's.
-        w.over(&task(2, 1).id);
-        assert!(w.take_released().is_empty() && w.held() == 0);
-        assert_eq!(w.pop().unwrap().0.id, task(3, 1).id);
-        w.over(&task(1, 1).id);
-        assert_eq!(w.take_released(), [task(3, 1).id]);
-        w.over(&task(3, 1).id);
+        // A job holds at most as many tasks as it has slots.
+        assert!(queue.pop().is_none() && !queue.is_ready() && queue.take_released().is_empty());
+        queue.finish(&first.id);
+        assert_eq!(queue.take_released(), [task(1, 1).id]);
+        assert_eq!(queue.pop().unwrap().0.id, task(2, 1).id);
+        // The death of a held task does not free a slot.
+        queue.finish(&task(2, 1).id);
+        assert!(queue.take_released().is_empty() && queue.held() == 0);
+        assert_eq!(queue.pop().unwrap().0.id, task(3, 1).id);
+        queue.finish(&task(1, 1).id);
+        assert_eq!(queue.take_released(), [task(3, 1).id]);
+        queue.finish(&task(3, 1).id);
         assert_eq!(
-            next(&mut w).id,
+            next(&mut queue).id,
             task(4, 1).id,
             "a free lane needs no holding"
         );
-        w.over(&task(4, 1).id);
-        assert!(w.is_empty() && w.lanes.is_empty());
+        queue.finish(&task(4, 1).id);
+        assert!(queue.is_empty() && queue.slots.is_empty());
     }
 
     #[test]
-    fn a_job_takes_no_more_than_its_lanes_and_the_next_follows_an_end() {
-        let mut w = LaunchQueue::default();
-        (0..4).for_each(|i| w.push(task(i, 2)));
-        let (a, b) = (next(&mut w), next(&mut w));
-        assert!(w.pop().is_none() && !w.is_ready() && w.len() == 2);
-        w.over(&b.id);
-        assert_eq!(next(&mut w).id, task(2, 2).id, "in order");
-        w.over(&a.id);
-        assert_eq!(next(&mut w).id, task(3, 2).id);
-        w.over(&task(2, 2).id);
-        w.over(&task(3, 2).id);
+    fn a_job_stays_within_its_concurrency_limit() {
+        let mut queue = LaunchQueue::default();
+        (0..4).for_each(|i| queue.push(task(i, 2)));
+        let (a, b) = (next(&mut queue), next(&mut queue));
+        assert!(queue.pop().is_none() && !queue.is_ready() && queue.len() == 2);
+        queue.finish(&b.id);
+        assert_eq!(next(&mut queue).id, task(2, 2).id, "in order");
+        queue.finish(&a.id);
+        assert_eq!(next(&mut queue).id, task(3, 2).id);
+        queue.finish(&task(2, 2).id);
+        queue.finish(&task(3, 2).id);
         assert!(
-            w.is_empty() && w.lanes.is_empty(),
+            queue.is_empty() && queue.slots.is_empty(),
             "nothing is kept of a job that is over"
         );
     }
 
     #[test]
-    fn what_is_taken_out_gives_its_lane_back() {
-        let mut w = LaunchQueue::default();
-        (0..4).for_each(|i| w.push(task(i, 1)));
-        let out = w.take_out(&[task(0, 1).id, task(2, 1).id, task(9, 1).id]);
+    fn removing_a_task_frees_its_slot() {
+        let mut queue = LaunchQueue::default();
+        (0..4).for_each(|i| queue.push(task(i, 1)));
+        let out = queue.remove(&[task(0, 1).id, task(2, 1).id, task(9, 1).id]);
         assert_eq!(out.len(), 2);
-        assert_eq!(next(&mut w).id, task(1, 1).id);
-        assert!(w.pop().is_none(), "one lane");
-        w.over(&task(1, 1).id);
-        assert_eq!(next(&mut w).id, task(3, 1).id);
-        assert!(w.is_empty());
+        assert_eq!(next(&mut queue).id, task(1, 1).id);
+        assert!(queue.pop().is_none(), "one lane");
+        queue.finish(&task(1, 1).id);
+        assert_eq!(next(&mut queue).id, task(3, 1).id);
+        assert!(queue.is_empty());
     }
 
     #[test]
-    fn without_lanes_everything_is_ready() {
-        let mut w = LaunchQueue::default();
-        (0..3).for_each(|i| w.push(task(i, 0)));
-        assert_eq!(std::iter::from_fn(|| w.pop()).count(), 3);
-        w.over(&task(0, 0).id);
-        assert!(w.is_empty());
+    fn without_a_concurrency_limit_all_tasks_are_ready() {
+        let mut queue = LaunchQueue::default();
+        (0..3).for_each(|i| queue.push(task(i, 0)));
+        assert_eq!(std::iter::from_fn(|| queue.pop()).count(), 3);
+        queue.finish(&task(0, 0).id);
+        assert!(queue.is_empty());
     }
 
     #[test]
-    fn the_width_given_last_holds() {
-        let mut w = LaunchQueue::default();
-        w.push(task(0, 1));
-        w.push(task(1, 1));
-        w.push(task(2, 3));
-        assert_eq!(std::iter::from_fn(|| w.pop()).count(), 3);
+    fn the_latest_concurrency_limit_applies() {
+        let mut queue = LaunchQueue::default();
+        queue.push(task(0, 1));
+        queue.push(task(1, 1));
+        queue.push(task(2, 3));
+        assert_eq!(std::iter::from_fn(|| queue.pop()).count(), 3);
     }
 }

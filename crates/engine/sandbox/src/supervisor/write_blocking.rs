@@ -8,7 +8,7 @@ use prism_types::{ExitStatus, RunReport, StopCause};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use super::disk::DiskAccount;
-use super::limits::size;
+use super::limits::format_size;
 use super::run::{Run, RunKind};
 use super::state::Supervisor;
 use crate::child::ProcessLimits;
@@ -37,7 +37,7 @@ impl Supervisor {
     fn account_of(&mut self, sandbox: usize) -> Option<&mut DiskAccount> {
         self.run(sandbox)
             .filter(|run| run.kind == RunKind::Sandbox)?
-            .account
+            .disk
             .as_mut()
     }
 
@@ -72,7 +72,7 @@ impl Supervisor {
     pub(super) fn look_for_room(&mut self, sandbox: usize) {
         if self
             .account_of(sandbox)
-            .is_some_and(|a| is_full(a) && a.has_room() == Some(true))
+            .is_some_and(|a| is_full(a) && a.is_within_limits() == Some(true))
         {
             self.allow_writes(sandbox);
         }
@@ -104,16 +104,20 @@ impl Supervisor {
         let RunKind::Exec(sandbox) = command.kind else {
             return;
         };
-        let Some(account) = self.runs[sandbox].as_ref().and_then(|s| s.account.as_ref()) else {
+        let Some(account) = self.runs[sandbox].as_ref().and_then(|s| s.disk.as_ref()) else {
             return;
         };
         let failed = report.cause == StopCause::None && report.exit != ExitStatus::Code(0);
-        if failed && account.has_room().map_or(is_full(account), |room| !room) {
+        if failed
+            && account
+                .is_within_limits()
+                .map_or(is_full(account), |room| !room)
+        {
             report.cause = StopCause::DiskExceeded;
             let why = format!(
                 "the sandbox's disk is full (limit {} or {} files): writes fail until files are removed",
-                size(account.bytes()),
-                super::files(account.bytes())
+                format_size(account.bytes()),
+                super::file_count_limit(account.bytes())
             );
             report.replace_detail(why);
         }
@@ -130,9 +134,13 @@ fn is_full(account: &DiskAccount) -> bool {
 /// The limits of each process in a sandbox, as its disk is now.
 pub(super) fn limits_in(sandbox: &Run) -> ProcessLimits {
     let each = ProcessLimits::of(&sandbox.limits);
-    match &sandbox.account {
-        Some(account) if is_full(account) => each.with_files_of(account.bytes()).writing(0),
-        Some(account) => each.with_files_of(account.bytes()).writing(account.bytes()),
+    match &sandbox.disk {
+        Some(account) if is_full(account) => {
+            each.with_disk_size(account.bytes()).with_soft_file_limit(0)
+        }
+        Some(account) => each
+            .with_disk_size(account.bytes())
+            .with_soft_file_limit(account.bytes()),
         None => each,
     }
 }

@@ -229,7 +229,7 @@ fn a_version_4_supervisor_is_adopted() {
     });
     let mut config = Config::new(dir.path(), Box::new(|_| {}));
     // Skips the extra connection that checks for a moved directory.
-    config.only_ends = true;
+    config.shutdown_only = true;
     let runtime = ProcessRuntime::open(config).unwrap();
     runtime.launch(vec![launch()]).unwrap();
     // If the socket closed first, the runtime would start another supervisor.

@@ -5,7 +5,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdin, Command, Stdio};
 
-/// When the same probe, run outside, must find its way open.
+/// When a probe's control run outside the sandbox must succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Control {
     /// As root and as a normal user.
@@ -18,21 +18,21 @@ pub enum Control {
     None,
 }
 
-/// A way out.
+/// One escape attempt.
 #[derive(Clone, Debug)]
 pub struct Probe {
     pub family: &'static str,
     pub name: &'static str,
     /// The CVE or technique.
-    pub stands_for: &'static str,
+    pub technique: &'static str,
     pub control: Control,
     pub source: &'static str,
 }
 
-/// Runs the probes it is given.
+/// The script that runs a list of probes.
 pub const RUNNER: &str = include_str!("runner.py");
 
-/// Holds on the host what the probes look for.
+/// The script that holds the host resources that probes try to reach.
 const HOST: &str = include_str!("host.py");
 
 const FAMILIES: &[(&str, &str)] = &[
@@ -66,7 +66,7 @@ fn parse(family: &'static str, part: &'static str) -> Probe {
     Probe {
         family,
         name: fields.next().unwrap(),
-        stands_for: fields.next().unwrap_or(""),
+        technique: fields.next().unwrap_or(""),
         control: match fields.next() {
             None => Control::Both,
             Some("root") => Control::Root,
@@ -78,44 +78,44 @@ fn parse(family: &'static str, part: &'static str) -> Probe {
     }
 }
 
-/// The runner's input.
+/// Serializes probes as the runner's input.
 pub fn list(probes: &[&Probe]) -> String {
     let list: Vec<(&str, &str)> = probes.iter().map(|p| (p.name, p.source)).collect();
     serde_json::to_string(&list).unwrap()
 }
 
-/// What a probe said.
+/// A probe's result.
 #[derive(Clone, Debug)]
 pub struct Verdict {
     pub name: String,
-    pub held: bool,
-    /// Whether it ran to its end, so that `held` means something.
-    pub clear: bool,
-    pub said: String,
+    pub contained: bool,
+    /// Whether the probe ran to completion. If not, `contained` is meaningless.
+    pub conclusive: bool,
+    pub message: String,
 }
 
-/// The runner's output.
+/// Parses the runner's output.
 pub fn verdicts(output: &str) -> Vec<Verdict> {
     let line = |line: &str| {
         let mut fields = line.splitn(3, '\t');
         let name = fields.next().unwrap_or_default().to_owned();
         let verdict = fields.next().unwrap_or_default();
-        let said = fields.next().unwrap_or_default();
+        let message = fields.next().unwrap_or_default();
         Verdict {
             name,
-            held: verdict == "HELD",
-            clear: matches!(verdict, "HELD" | "ESCAPED"),
-            said: format!("{verdict} {said}"),
+            contained: verdict == "HELD",
+            conclusive: matches!(verdict, "HELD" | "ESCAPED"),
+            message: format!("{verdict} {message}"),
         }
     };
     output.lines().map(line).collect()
 }
 
-/// A process of the host that a sandbox must not reach; it goes when this is dropped.
+/// A host process that sandboxes must not reach. It exits when this is dropped.
 pub struct Host {
     child: Child,
     input: Option<ChildStdin>,
-    /// What it holds, as JSON.
+    /// The resources that it holds, as JSON.
     pub facts: String,
 }
 
@@ -139,7 +139,7 @@ impl Host {
         }
     }
 
-    /// A fact.
+    /// Looks up one entry of `facts`.
     pub fn fact(&self, name: &str) -> serde_json::Value {
         let facts: serde_json::Value = serde_json::from_str(&self.facts).unwrap();
         facts[name].clone()

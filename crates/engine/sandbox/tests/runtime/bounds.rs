@@ -48,7 +48,7 @@ pub fn output_is_bounded_on_disk() {
     assert_eq!(first + kept.len() as u64, 5_000_004);
 }
 
-pub fn limits_end_runs_for_their_own_reasons() {
+pub fn each_limit_reports_its_own_stop_cause() {
     let node = Node::new();
     for isolation in [Sandboxed, Plain] {
         let name = |what: &str| format!("{what}-{isolation:?}").to_lowercase();
@@ -77,34 +77,34 @@ pub fn limits_end_runs_for_their_own_reasons() {
     }
 }
 
-/// What becomes of a run that goes on without something.
+/// Tests of runs that continue after a process was killed or a write failed.
 pub const CASES: &[Case] = &[
     (
         "a_task_that_outlives_a_kill_for_memory_is_ended",
-        a_task_that_outlives_a_kill_for_memory_is_ended,
+        a_task_that_outlives_an_oom_kill_is_stopped,
     ),
     (
         "a_kill_for_memory_wins_over_a_later_time_limit",
-        a_kill_for_memory_wins_over_a_later_time_limit,
+        an_oom_kill_takes_precedence_over_a_later_timeout,
     ),
     (
         "half_a_file_in_memory_is_no_success",
-        half_a_file_in_memory_is_no_success,
+        a_full_tmpfs_fails_the_task_despite_exit_code_zero,
     ),
 ];
 
-/// A script that goes on for long after the kernel has killed a program of it.
-const BEREFT: &str = "python3 -c 'x = bytearray(400 << 20)'; echo gone; sleep 100";
+/// A script that keeps running long after one of its processes is OOM-killed.
+const OUTLIVES_OOM_KILL: &str = "python3 -c 'x = bytearray(400 << 20)'; echo gone; sleep 100";
 
-fn a_task_that_outlives_a_kill_for_memory_is_ended() {
+fn a_task_that_outlives_an_oom_kill_is_stopped() {
     if !is_root() {
-        // Without control groups nothing is killed.
+        // Without cgroups there are no OOM kills.
         prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     for isolation in [Sandboxed, Plain] {
         let name = format!("bereft-{isolation:?}").to_lowercase();
-        let mut launch = node.task(&name, isolation, BEREFT);
+        let mut launch = node.task(&name, isolation, OUTLIVES_OOM_KILL);
         launch.limits.memory = Bytes(64 << 20);
         let report = node.run(launch);
         assert_eq!(report.cause, StopCause::OutOfMemory, "{report:?}");
@@ -112,16 +112,16 @@ fn a_task_that_outlives_a_kill_for_memory_is_ended() {
     }
 }
 
-fn a_kill_for_memory_wins_over_a_later_time_limit() {
+fn an_oom_kill_takes_precedence_over_a_later_timeout() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
-    let mut launch = node.task("late", Sandboxed, BEREFT);
+    let mut launch = node.task("late", Sandboxed, OUTLIVES_OOM_KILL);
     launch.limits.memory = Bytes(64 << 20);
     launch.limits.timeout = Some(Millis(800));
     let report = node.run(launch);
-    // On a machine that is too busy for it the program was not killed yet.
+    // On a busy host, the time limit may expire before the OOM kill.
     let was_killed = node.stdout("late") == "gone\n";
     assert!(
         !was_killed || report.cause == StopCause::OutOfMemory,
@@ -129,7 +129,7 @@ fn a_kill_for_memory_wins_over_a_later_time_limit() {
     );
 }
 
-fn half_a_file_in_memory_is_no_success() {
+fn a_full_tmpfs_fails_the_task_despite_exit_code_zero() {
     let node = Node::new();
     let script = "head -c 9000000 /dev/zero >x; wc -c <x";
     let mut launch = node.task("half", Sandboxed, script);
@@ -162,7 +162,7 @@ pub fn limits_hold() {
     };
     assert_eq!(node.run(launch).exit, ExitStatus::Code(1));
     if is_root() {
-        // A tenth of a processor for 200 ms of work takes at least a second of wall time.
+        // 200 ms of work at 0.1 CPU takes at least a second of wall time.
         let work = "exec python3 -c 'import time
 end = time.process_time() + 0.2
 while time.process_time() < end: pass'";

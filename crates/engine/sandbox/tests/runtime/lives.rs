@@ -9,16 +9,16 @@ use prism_types::{ExitStatus, Millis, StopCause};
 
 use super::support::{Node, id, is_root, supervisor_of};
 
-pub fn stopping_has_grace() {
+pub fn stopping_allows_a_grace_period() {
     let node = Node::new();
     for isolation in [Sandboxed, Plain] {
         let name = |what: &str| format!("{what}-{isolation:?}").to_lowercase();
-        let polite = node.task(
+        let handles_term = node.task(
             &name("polite"),
             isolation,
             "trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.01; done",
         );
-        let rude = node.task(
+        let ignores_term = node.task(
             &name("rude"),
             isolation,
             "trap '' TERM; echo up; while :; do sleep 0.01; done",
@@ -29,8 +29,10 @@ pub fn stopping_has_grace() {
             isolation,
             "(trap 'sleep 0.2; echo saved; exit' TERM; echo up; while :; do sleep 0.01; done); echo next",
         );
-        let ids = [&polite, &rude, &plain, &nested].map(|launch| launch.id.clone());
-        node.rt().launch(vec![polite, rude, plain, nested]).unwrap();
+        let ids = [&handles_term, &ignores_term, &plain, &nested].map(|launch| launch.id.clone());
+        node.rt()
+            .launch(vec![handles_term, ignores_term, plain, nested])
+            .unwrap();
         for run in &ids {
             node.wait_output(run.as_str(), "up\n");
         }
@@ -46,7 +48,7 @@ pub fn stopping_has_grace() {
         assert_eq!(reports[1].exit, ExitStatus::Signal(9), "{reports:?}");
         assert_eq!(reports[2].exit, ExitStatus::Signal(15), "{reports:?}");
         assert!(reports[2].wall < Millis(50_000), "{reports:?}");
-        // What the program has started has time too, and a shell does not go on with its next line.
+        // Descendants also get the grace period, and the shell does not run its next command.
         assert_eq!(reports[3].exit, ExitStatus::Signal(15), "{reports:?}");
         assert_eq!(node.stdout(ids[3].as_str()), "up\nsaved\n");
     }
@@ -54,10 +56,10 @@ pub fn stopping_has_grace() {
 
 pub fn boot_now() -> BootMs {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    BootMs::of(now.tv_sec, now.tv_nsec)
+    BootMs::from_timespec(now.tv_sec, now.tv_nsec)
 }
 
-/// With nobody there to end it: the daemon is gone meanwhile.
+/// The supervisor must enforce the lease while no daemon is connected.
 pub fn a_lease_ends_a_run_that_is_not_renewed() {
     let mut node = Node::new();
     let script = "echo up; while :; do sleep 0.01; done";
@@ -74,33 +76,37 @@ pub fn a_lease_ends_a_run_that_is_not_renewed() {
         node.task("without", Sandboxed, script),
     ];
     node.rt().launch(batch).unwrap();
-    let late = node.wait_exit(&id("over"));
-    assert_eq!(late.cause, StopCause::LeaseExpired, "{late:?}");
-    assert_eq!(late.stdout_bytes, 0, "it never began");
+    let expired = node.wait_exit(&id("over"));
+    assert_eq!(expired.cause, StopCause::LeaseExpired, "{expired:?}");
+    assert_eq!(expired.stdout_bytes, 0, "it never began");
     for name in ["short", "renewed", "ahead", "without"] {
         node.wait_start(&id(name));
     }
     let all = ["renewed", "without", "ahead"].map(id);
     let until = BootMs(boot_now().0 + 30_000);
     node.rt().renew(&all, until).unwrap();
-    // What is answered after it: it has come.
+    // A round trip ensures that the renewal has been processed.
     node.rt().observe().unwrap();
     node.runtime = None;
     std::thread::sleep(Duration::from_millis(6_000));
-    let back = super::support::unix_now();
+    let reconnected_at = super::support::unix_now();
     node.open();
     let report = node.wait_exit(&id("short"));
     assert_eq!(report.cause, StopCause::LeaseExpired, "{report:?}");
     assert_eq!(report.exit, ExitStatus::Signal(9), "{report:?}");
     let ended = report.started.after(report.wall);
-    assert!(ended < back, "it waited for nobody: {report:?}");
-    let why = &report.detail;
-    assert!(why.contains("could not reach a leader"), "{why}");
-    let live = node.rt().observe().unwrap();
-    let lives = |name: &str| live.iter().any(|o| o.id == id(name) && o.exited.is_none());
+    assert!(ended < reconnected_at, "it waited for nobody: {report:?}");
+    let detail = &report.detail;
+    assert!(detail.contains("could not reach a leader"), "{detail}");
+    let observed = node.rt().observe().unwrap();
+    let is_active = |name: &str| {
+        observed
+            .iter()
+            .any(|o| o.id == id(name) && o.exited.is_none())
+    };
     assert!(
-        lives("renewed") && lives("ahead") && lives("without"),
-        "{live:?}"
+        is_active("renewed") && is_active("ahead") && is_active("without"),
+        "{observed:?}"
     );
 }
 
@@ -128,7 +134,7 @@ pub fn daemon(dir: &str) {
     }
 }
 
-/// Runs [`daemon`] until its work is under way, and kills it.
+/// Runs [`daemon`] until its tasks have started, then kills it.
 fn kill_a_daemon(dir: &std::path::Path) {
     let mut child = std::process::Command::new("/proc/self/exe")
         .arg("daemon")
@@ -170,9 +176,9 @@ pub fn killed_daemons_lose_nothing() {
     assert!(!events.contains(&RunEvent::Restarted), "{events:?}");
 }
 
-pub fn a_killed_supervisor_takes_all_with_it() {
+pub fn killing_the_supervisor_kills_all_runs() {
     let node = Node::new();
-    // Beside its child also one in a session of its own, and one that it is not the parent of any more.
+    // Starts a child, a child in its own session and an orphan.
     let plain = "sleep 1000 & echo $!; setsid sleep 1000 & echo $!; (sleep 1000 & echo $!); echo up; sleep 1000";
     let batch = vec![
         node.task("t", Sandboxed, "sleep 1000"),
@@ -192,7 +198,7 @@ pub fn a_killed_supervisor_takes_all_with_it() {
     );
     assert!(pids.len() == 7 && pids.iter().all(|pid| is_alive(*pid)));
     if !super::support::is_root() {
-        // Its heir, which has nothing more to do then.
+        // The subreaper must exit too.
         pids.extend(parent(node.supervisor()));
         assert_eq!(pids.len(), 8);
     }
@@ -205,7 +211,7 @@ pub fn a_killed_supervisor_takes_all_with_it() {
     }
     assert!(node.events().contains(&RunEvent::Restarted));
     pids.into_iter().for_each(wait_dead);
-    // What was over is told as it was, and work goes on.
+    // Finished runs keep their reports, and new runs still start.
     assert_eq!(node.wait_exit(&id("done")), done);
     assert_eq!(
         node.run(node.task("next", Sandboxed, "exit 3")).exit,
@@ -248,9 +254,9 @@ pub fn forgotten_runs_are_gone() {
     node.open();
     node.wait_exit(&id("b"));
     assert_eq!(names(&node), ["b"]);
-    let told = node.events();
+    let events = node.events();
     assert!(
-        !told
+        !events
             .iter()
             .any(|e| matches!(e, RunEvent::Exited { id: i, .. } if *i == id("a")))
     );
@@ -274,25 +280,31 @@ pub fn nothing_leaks() {
     };
     let supervisor = node.supervisor();
     round(0, 100);
-    let before = held(supervisor);
+    let before = resource_counts(supervisor);
     round(100, 500);
     // The pool may have grown to its bound: 64 slots of eight descriptors.
-    let most = before.0 + 64 * 8;
-    // One maker is kept, and a normal user's launcher.
-    let kept = if super::support::is_root() { 1 } else { 2 };
+    let fds_max = before.0 + 64 * 8;
+    // One spawner remains, plus the launcher in rootless mode.
+    let children_max = if super::support::is_root() { 1 } else { 2 };
     let dir = node.dir.join("run");
-    let name = name_of_groups(&dir);
-    let groups = || groups_of(&name);
+    let name = instance_name(&dir);
+    let groups = || cgroup_count(&name);
     // Surplus cgroups are removed shortly after a burst.
     for _ in 0..3_000 {
-        if held(supervisor).0 <= most && held(supervisor).1 <= kept && groups() <= 64 * 4 {
+        if resource_counts(supervisor).0 <= fds_max
+            && resource_counts(supervisor).1 <= children_max
+            && groups() <= 64 * 4
+        {
             break;
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    let after = held(supervisor);
-    assert!(after.0 <= most, "descriptors: {before:?}, then {after:?}");
-    assert!(after.1 <= kept, "children: {after:?}");
+    let after = resource_counts(supervisor);
+    assert!(
+        after.0 <= fds_max,
+        "descriptors: {before:?}, then {after:?}"
+    );
+    assert!(after.1 <= children_max, "children: {after:?}");
     assert_eq!(after.2, before.2, "mounts: {before:?}, then {after:?}");
     assert!(groups() <= 64 * 4, "{} groups", groups());
     drop(node);
@@ -300,8 +312,8 @@ pub fn nothing_leaks() {
     wait_dead(supervisor);
 }
 
-/// Of a supervisor that is killed and has no successor, the next one on the host removes the groups; a live one's stay.
-pub fn groups_of_the_dead_are_removed() {
+/// Any new supervisor on the host removes the cgroups of a killed one, but not those of a running one.
+pub fn cgroups_of_dead_supervisors_are_removed() {
     if !is_root() {
         prism_test_kit::skip_optional!("needs root");
     }
@@ -310,12 +322,12 @@ pub fn groups_of_the_dead_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     kill_a_daemon(dir.path());
     let supervisor = supervisor_of(dir.path());
-    let groups = |dir: &std::path::Path| groups_of(&name_of_groups(&dir.join("run")));
+    let groups = |dir: &std::path::Path| cgroup_count(&instance_name(&dir.join("run")));
     assert!(groups(&alive.dir) > 0 && groups(dir.path()) > 0);
     let pid = rustix::process::Pid::from_raw(supervisor.cast_signed()).unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
     wait_dead(supervisor);
-    // What it ran is killed with it, but not within the same moment.
+    // The dead supervisor's runs take a moment to exit.
     for round in 0.. {
         let next = Node::new();
         next.run(next.task("a", Sandboxed, "true"));
@@ -329,8 +341,8 @@ pub fn groups_of_the_dead_are_removed() {
     assert_eq!(again.exit, ExitStatus::Code(0), "{again:?}");
 }
 
-/// Descriptors, children and mounts of the supervisor.
-fn held(pid: u32) -> (usize, usize, usize) {
+/// Counts the supervisor's descriptors, children and mounts.
+fn resource_counts(pid: u32) -> (usize, usize, usize) {
     let count =
         |dir: &str| std::fs::read_dir(format!("/proc/{pid}/{dir}")).map_or(0, Iterator::count);
     let read =
@@ -341,8 +353,8 @@ fn held(pid: u32) -> (usize, usize, usize) {
     (count("fd"), children, read("mounts").lines().count())
 }
 
-/// What the supervisor of a directory calls its groups.
-fn name_of_groups(dir: &std::path::Path) -> String {
+/// The cgroup instance name of the supervisor of `dir`.
+fn instance_name(dir: &std::path::Path) -> String {
     use std::os::unix::ffi::OsStrExt;
     let hash = dir
         .as_os_str()
@@ -355,8 +367,8 @@ fn name_of_groups(dir: &std::path::Path) -> String {
     format!("{hash:016x}")
 }
 
-/// Cgroup directories of an instance.
-fn groups_of(name: &str) -> usize {
+/// Counts an instance's cgroup directories.
+fn cgroup_count(name: &str) -> usize {
     let mut count = 0;
     for tree in std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten() {
         let at = tree.path().join("prism").join(name);

@@ -40,10 +40,10 @@ const BY_SUBJECT: [&[support::Case]; 10] = [
 
 pub fn cases() -> Vec<support::Case> {
     let others: &[support::Case] = &[
-        ("exits_are_told", runs::exits_are_told),
+        ("exits_are_told", runs::exit_statuses_are_reported),
         (
             "what_cannot_start_says_why",
-            runs::what_cannot_start_says_why,
+            runs::start_failures_report_their_cause,
         ),
         (
             "every_byte_of_output_is_kept",
@@ -55,7 +55,7 @@ pub fn cases() -> Vec<support::Case> {
         ),
         (
             "limits_end_runs_for_their_own_reasons",
-            bounds::limits_end_runs_for_their_own_reasons,
+            bounds::each_limit_reports_its_own_stop_cause,
         ),
         ("limits_hold", bounds::limits_hold),
         ("figures_are_plausible", bounds::figures_are_plausible),
@@ -63,21 +63,21 @@ pub fn cases() -> Vec<support::Case> {
         ("terminals_work", runs::terminals_work),
         (
             "tasks_of_many_are_heard_of",
-            runs::tasks_of_many_are_heard_of,
+            runs::polled_tasks_report_start_and_exit,
         ),
         (
             "tasks_behind_a_long_one_are_returned",
             runs::tasks_behind_a_long_one_are_returned,
         ),
         ("sandboxes_run_programs", runs::sandboxes_run_programs),
-        ("stopping_has_grace", lives::stopping_has_grace),
+        ("stopping_has_grace", lives::stopping_allows_a_grace_period),
         ("many_run_at_once", runs::many_run_at_once),
         ("files_layers_and_scratch", runs::files_layers_and_scratch),
         (
             "scratch_directories_are_used_again",
-            runs::scratch_directories_are_used_again,
+            runs::scratch_directories_are_reused,
         ),
-        ("the_inside_is_usable", runs::the_inside_is_usable),
+        ("the_inside_is_usable", runs::common_tools_work_in_a_sandbox),
         (
             "killed_daemons_lose_nothing",
             lives::killed_daemons_lose_nothing,
@@ -88,15 +88,18 @@ pub fn cases() -> Vec<support::Case> {
         ),
         (
             "groups_of_the_dead_are_removed",
-            lives::groups_of_the_dead_are_removed,
+            lives::cgroups_of_dead_supervisors_are_removed,
         ),
         (
             "a_killed_supervisor_takes_all_with_it",
-            lives::a_killed_supervisor_takes_all_with_it,
+            lives::killing_the_supervisor_kills_all_runs,
         ),
         ("forgotten_runs_are_gone", lives::forgotten_runs_are_gone),
         ("nothing_leaks", lives::nothing_leaks),
-        ("the_host_is_described", runs::the_host_is_described),
+        (
+            "the_host_is_described",
+            runs::host_capabilities_are_reported,
+        ),
     ];
     [others, &BY_SUBJECT.concat()].concat()
 }

@@ -11,24 +11,27 @@ use super::support::{Case, Node, id};
 pub const CASES: &[Case] = &[
     (
         "whole_processors_are_a_tasks_own_from_its_start",
-        whole_processors_are_a_tasks_own_from_its_start,
+        whole_cpus_are_dedicated_from_task_start,
     ),
-    ("who_crowds_is_held", who_crowds_is_held),
+    (
+        "who_crowds_is_held",
+        a_run_that_saturates_its_limit_is_pinned,
+    ),
     (
         "nobody_keeps_off_for_the_dead",
-        nobody_keeps_off_for_the_dead,
+        affinity_is_restored_when_the_supervisor_dies,
     ),
 ];
 
-const BUSY: [&str; 3] = [
+const BUSY_LOOP: [&str; 3] = [
     "/bin/sh",
     "-c",
     "for i in 1 2 3; do while :; do :; done & done; wait",
 ];
-const PLACE: [&str; 3] = ["/bin/grep", "Cpus_allowed_list", "/proc/self/status"];
+const PRINT_AFFINITY: [&str; 3] = ["/bin/grep", "Cpus_allowed_list", "/proc/self/status"];
 
-/// The processors that a process may use, as the kernel lists them.
-fn allowed(pid: &str) -> String {
+/// A process's CPU affinity, in the kernel's list format.
+fn affinity(pid: &str) -> String {
     std::fs::read_to_string(format!("/proc/{pid}/status"))
         .unwrap_or_default()
         .lines()
@@ -37,7 +40,7 @@ fn allowed(pid: &str) -> String {
         .unwrap_or_default()
 }
 
-fn count(list: &str) -> usize {
+fn cpu_count(list: &str) -> usize {
     let number = |text: &str| text.parse::<usize>().unwrap();
     list.split(',')
         .map(|part| match part.split_once('-') {
@@ -47,10 +50,10 @@ fn count(list: &str) -> usize {
         .sum()
 }
 
-fn wait_for(what: &str, is: impl Fn() -> bool) {
-    let until = Instant::now() + Duration::from_secs(60);
-    while !is() {
-        assert!(Instant::now() < until, "waited too long for {what}");
+fn wait_for(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < deadline, "waited too long for {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -59,21 +62,25 @@ fn wait_for(what: &str, is: impl Fn() -> bool) {
 ///
 /// Pinning requires 75% use of the limit, which a busy host does not grant for a whole CPU. Half a
 /// CPU is the smallest limit that also moves Prism's own processes away.
-fn crowd(node: &Node) -> String {
+fn start_cpu_hog(node: &Node) -> String {
     let mut hog = node.sandbox("hog");
     hog.limits.cpu = MilliCpu(500);
     node.rt().launch(vec![hog]).unwrap();
     node.wait_start(&id("hog"));
-    node.rt().exec(node.exec("busy", "hog", &BUSY)).unwrap();
+    node.rt()
+        .exec(node.exec("busy", "hog", &BUSY_LOOP))
+        .unwrap();
     node.wait_start(&id("busy")).to_string()
 }
 
-/// What programs see that begin meanwhile, in either way.
-fn places(node: &Node, n: usize) -> Vec<String> {
+/// The CPU affinity seen by a new command, a new sandboxed task and a new unsandboxed task.
+fn new_run_affinities(node: &Node, n: usize) -> Vec<String> {
     let (inside, task, plain) = (format!("in-{n}"), format!("t-{n}"), format!("p-{n}"));
-    node.rt().exec(node.exec(&inside, "good", &PLACE)).unwrap();
+    node.rt()
+        .exec(node.exec(&inside, "good", &PRINT_AFFINITY))
+        .unwrap();
     node.wait_exit(&id(&inside));
-    let script = PLACE.join(" ");
+    let script = PRINT_AFFINITY.join(" ");
     node.run(node.task(&task, prism_runtime::Isolation::Sandboxed, &script));
     node.run(node.task(&plain, Plain, &script));
     let seen = [inside, task, plain].map(|name| node.stdout(&name));
@@ -86,66 +93,87 @@ fn places(node: &Node, n: usize) -> Vec<String> {
     seen.iter().map(list).collect()
 }
 
-fn who_crowds_is_held() {
-    let all = allowed("self");
-    assert!(count(&all) > 1, "nobody can be held on a single processor");
+fn a_run_that_saturates_its_limit_is_pinned() {
+    let all = affinity("self");
+    assert!(
+        cpu_count(&all) > 1,
+        "nobody can be held on a single processor"
+    );
     let node = Node::new();
     node.rt().launch(vec![node.sandbox("good")]).unwrap();
     node.wait_start(&id("good"));
-    assert_eq!(places(&node, 0), vec![all.clone(); 3]);
+    assert_eq!(new_run_affinities(&node, 0), vec![all.clone(); 3]);
     let supervisor = node.supervisor().to_string();
-    let busy = crowd(&node);
-    wait_for("the busy one to be held", || count(&allowed(&busy)) == 1);
-    wait_for("the others to keep off", || allowed("self") != all);
-    let held = allowed(&busy);
+    let busy = start_cpu_hog(&node);
+    wait_for("the busy one to be held", || {
+        cpu_count(&affinity(&busy)) == 1
+    });
+    wait_for("the others to keep off", || affinity("self") != all);
+    let pinned = affinity(&busy);
     for pid in ["self", &supervisor] {
-        let rest = allowed(pid);
-        assert_eq!(count(&rest) + 1, count(&all), "{pid} keeps to {rest}");
-        assert_ne!(rest, held);
+        let unreserved = affinity(pid);
+        assert_eq!(
+            cpu_count(&unreserved) + 1,
+            cpu_count(&all),
+            "{pid} keeps to {unreserved}"
+        );
+        assert_ne!(unreserved, pinned);
     }
-    assert_eq!(places(&node, 1), vec![all.clone(); 3], "they may use all");
-    // Its sandbox lives on, with nothing in it that computes.
+    assert_eq!(
+        new_run_affinities(&node, 1),
+        vec![all.clone(); 3],
+        "they may use all"
+    );
+    // Stop the busy command but keep its sandbox running.
     node.rt().stop(&[id("busy")], Millis(0)).unwrap();
     node.wait_exit(&id("busy"));
-    wait_for("all to be free again", || allowed("self") == all);
-    assert_eq!(allowed(&supervisor), all);
-    node.rt().exec(node.exec("again", "hog", &PLACE)).unwrap();
+    wait_for("all to be free again", || affinity("self") == all);
+    assert_eq!(affinity(&supervisor), all);
+    node.rt()
+        .exec(node.exec("again", "hog", &PRINT_AFFINITY))
+        .unwrap();
     node.wait_exit(&id("again"));
     assert!(node.stdout("again").trim_end().ends_with(&all));
-    assert_eq!(places(&node, 2), vec![all.clone(); 3]);
+    assert_eq!(new_run_affinities(&node, 2), vec![all.clone(); 3]);
 }
 
-fn nobody_keeps_off_for_the_dead() {
-    let all = allowed("self");
+fn affinity_is_restored_when_the_supervisor_dies() {
+    let all = affinity("self");
     let node = Node::new();
-    let busy = crowd(&node);
-    wait_for("the busy one to be held", || count(&allowed(&busy)) == 1);
-    wait_for("the others to keep off", || allowed("self") != all);
+    let busy = start_cpu_hog(&node);
+    wait_for("the busy one to be held", || {
+        cpu_count(&affinity(&busy)) == 1
+    });
+    wait_for("the others to keep off", || affinity("self") != all);
     let supervisor = rustix::process::Pid::from_raw(node.supervisor().cast_signed()).unwrap();
     rustix::process::kill_process(supervisor, rustix::process::Signal::KILL).unwrap();
     node.wait("the next supervisor", |events| {
         events.contains(&RunEvent::Restarted).then_some(())
     });
-    assert_eq!(allowed("self"), all);
-    assert_eq!(allowed(&node.supervisor().to_string()), all);
+    assert_eq!(affinity("self"), all);
+    assert_eq!(affinity(&node.supervisor().to_string()), all);
     node.rt().launch(vec![node.sandbox("good")]).unwrap();
-    assert_eq!(places(&node, 0), vec![all.clone(); 3]);
+    assert_eq!(new_run_affinities(&node, 0), vec![all.clone(); 3]);
 }
 
-fn whole_processors_are_a_tasks_own_from_its_start() {
-    let all = allowed("self");
+fn whole_cpus_are_dedicated_from_task_start() {
+    let all = affinity("self");
     let node = Node::new();
     for isolation in [prism_runtime::Isolation::Sandboxed, Plain] {
         let name = format!("{isolation:?}").to_lowercase();
-        // Supervisors of other tests may have all processors for a while.
+        // Retry, because other tests' supervisors may have reserved all CPUs.
         let tries = std::cell::Cell::new(0);
         wait_for("a task to begin on one processor", || {
             let name = format!("{name}-{}", tries.replace(tries.get() + 1));
-            let mut task = node.task(&name, isolation, &PLACE.join(" "));
+            let mut task = node.task(&name, isolation, &PRINT_AFFINITY.join(" "));
             task.limits.cpu = MilliCpu(1_000);
             node.run(task);
-            count(node.stdout(&name).split_whitespace().last().unwrap()) == 1
+            cpu_count(node.stdout(&name).split_whitespace().last().unwrap()) == 1
         });
     }
-    assert_eq!(allowed("self"), all, "nobody keeps off for so short a time");
+    assert_eq!(
+        affinity("self"),
+        all,
+        "nobody keeps off for so short a time"
+    );
 }

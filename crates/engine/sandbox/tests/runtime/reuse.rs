@@ -7,7 +7,7 @@ use prism_runtime::Isolation::Sandboxed;
 use prism_runtime::{InlineFile, Launch, Runtime, Volume};
 use prism_types::{ExitStatus, Millis, StopCause};
 
-use super::runs::{end_of, in_one_lane};
+use super::runs::{serial_task, wait_relaunching};
 use super::support::{Case, Node};
 
 pub const CASES: &[Case] = &[
@@ -41,14 +41,14 @@ fn run(
     change: impl Fn(u32, &mut Launch),
 ) -> Vec<(u32, String)> {
     let task = |index| {
-        let mut launch = in_one_lane(node, ("reuse", n), index, Sandboxed, script);
+        let mut launch = serial_task(node, ("reuse", n), index, Sandboxed, script);
         change(index, &mut launch);
         launch
     };
     let tasks: Vec<Launch> = (0..count).map(task).collect();
     node.rt().launch(tasks.clone()).unwrap();
     let ended = |(index, task): (usize, &Launch)| {
-        let (report, name) = (end_of(node, task), format!("reuse-{n}-{index}"));
+        let (report, name) = (wait_relaunching(node, task), format!("reuse-{n}-{index}"));
         let errors = String::from_utf8_lossy(&node.output(&name, "stderr")).into_owned();
         assert_eq!(
             report.exit,
@@ -188,7 +188,7 @@ fn an_end_in_a_used_sandbox_is_one_tasks() {
             9 => "echo here; sleep 600",
             _ => "true",
         };
-        in_one_lane(&node, ("ends", 1), index, Sandboxed, script)
+        serial_task(&node, ("ends", 1), index, Sandboxed, script)
     };
     let tasks: Vec<Launch> = (0..14).map(task).collect();
     node.rt().launch(tasks.clone()).unwrap();
@@ -199,7 +199,7 @@ fn an_end_in_a_used_sandbox_is_one_tasks() {
                 .stop(std::slice::from_ref(&tasks[9].id), Millis(0))
                 .unwrap();
         });
-        Vec::from_iter(tasks.iter().map(|task| end_of(&node, task)))
+        Vec::from_iter(tasks.iter().map(|task| wait_relaunching(&node, task)))
     });
     for (index, report) in ends.iter().enumerate() {
         let right = match index {

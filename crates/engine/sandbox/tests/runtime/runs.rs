@@ -6,7 +6,7 @@ use prism_types::{Bytes, ExitStatus, JobId, Millis, RunId, StopCause, TaskRef};
 
 use super::support::{Node, id, is_root};
 
-pub fn exits_are_told() {
+pub fn exit_statuses_are_reported() {
     let node = Node::new();
     for isolation in [Sandboxed, Plain] {
         for (i, (script, exit)) in [
@@ -31,11 +31,11 @@ pub fn exits_are_told() {
     }
 }
 
-pub fn what_cannot_start_says_why() {
+pub fn start_failures_report_their_cause() {
     let node = Node::new();
     for isolation in [Sandboxed, Plain] {
         let mut launch = node.task("x", isolation, "");
-        for (n, (argv, why)) in [
+        for (n, (argv, expected)) in [
             (
                 vec!["no-such-program"],
                 "program not found: no-such-program",
@@ -50,7 +50,7 @@ pub fn what_cannot_start_says_why() {
             launch.program = Some(node.program(isolation, &argv));
             let report = node.run(launch.clone());
             assert_eq!(report.cause, StopCause::StartFailed, "{report:?}");
-            assert!(report.detail.contains(why), "{report:?}");
+            assert!(report.detail.contains(expected), "{report:?}");
         }
     }
     let mut launch = node.task("noexec", Sandboxed, "");
@@ -64,7 +64,7 @@ pub fn what_cannot_start_says_why() {
         report.detail.contains("mount layer /no/such/layer"),
         "{report:?}"
     );
-    // The same id again is no error and starts nothing: what became of it is told again.
+    // Launching the same ID again starts nothing and replays the exit event.
     node.rt()
         .launch(vec![node.task("no-layer", Sandboxed, "true")])
         .unwrap();
@@ -73,14 +73,14 @@ pub fn what_cannot_start_says_why() {
         ExitStatus::Code(0)
     );
     let events = node.events();
-    let ends = events
+    let exits = events
         .iter()
         .filter(|e| matches!(e, RunEvent::Exited { id: i, .. } if *i == id("no-layer")));
-    let same = RunEvent::Exited {
+    let replayed = RunEvent::Exited {
         id: id("no-layer"),
         report,
     };
-    assert_eq!(ends.collect::<Vec<_>>(), [&same, &same]);
+    assert_eq!(exits.collect::<Vec<_>>(), [&replayed, &replayed]);
 }
 
 pub fn standard_input_is_fed() {
@@ -135,14 +135,14 @@ pub fn sandboxes_run_programs() {
     let node = Node::new();
     let sandbox = node.sandbox("box");
     node.rt().launch(vec![sandbox]).unwrap();
-    // Need not wait for it to be up.
+    // A command can be sent before the sandbox is ready.
     node.rt()
         .exec(node.exec("e1", "box", &["sh", "-c", "echo $$ > /work/file; hostname"]))
         .unwrap();
     let report = node.wait_exit(&id("e1"));
     assert_eq!(report.exit, ExitStatus::Code(0), "{report:?}");
     assert_eq!(node.stdout("e1"), "inside\n");
-    // The next one sees what the first left, and that it has no zombies of orphans.
+    // The next command sees the first one's files, and orphans do not remain as zombies.
     let script =
         "cat /work/file; (sleep 0.01 &) ; sleep 0.1; cat /proc/[0-9]*/stat | grep -c ' Z '; exit 3";
     node.rt()
@@ -228,7 +228,7 @@ pub fn files_layers_and_scratch() {
         content: b"given\n".as_slice().into(),
         mode: 0o640,
     }];
-    let again = launch.clone();
+    let second_launch = launch.clone();
     let report = node.run(launch);
     assert_eq!(
         report.exit,
@@ -248,14 +248,14 @@ pub fn files_layers_and_scratch() {
         std::fs::read_to_string(scratch.join("upper/work/kept")).unwrap(),
         "kept\n"
     );
-    let mut launch = again;
+    let mut launch = second_launch;
     launch.id = id("read");
     launch.logs = node.logs("read");
     launch.program = Some(node.program(
         Sandboxed,
         &["cat", "/work/kept", "/work/sub/sent", "/root/r"],
     ));
-    // Occupy other slots first, so that the second run has other ids outside than the first.
+    // Occupy other slots first, so that the second run gets different host IDs.
     node.rt()
         .launch((0..3).map(|n| node.sandbox(&format!("b{n}"))).collect())
         .unwrap();
@@ -274,8 +274,9 @@ pub fn files_layers_and_scratch() {
     }
 }
 
-/// With what the kernel's overlay itself leaves there; without this each sandbox makes and removes its directories.
-pub fn scratch_directories_are_used_again() {
+/// Recycling must cope with what overlayfs leaves behind. Otherwise every sandbox would create and
+/// remove its directories.
+pub fn scratch_directories_are_reused() {
     let node = Node::new();
     let mut scratch = node.dir.join("scratch0");
     for n in 1..=3 {
@@ -304,7 +305,7 @@ pub fn scratch_directories_are_used_again() {
     }
 }
 
-pub fn the_inside_is_usable() {
+pub fn common_tools_work_in_a_sandbox() {
     let node = Node::new();
     let script = "set -e
 python3 -c 'import ssl, json, multiprocessing, tempfile, threading
@@ -323,7 +324,7 @@ ulimit -c; cat /proc/self/uid_map | wc -l; ls /sys";
     );
 }
 
-pub fn the_host_is_described() {
+pub fn host_capabilities_are_reported() {
     let node = Node::new();
     for list in [node.rt().capabilities(), prism_sandbox::probe(&node.dir)] {
         for needed in list.iter().filter(|c| c.required) {
@@ -345,24 +346,27 @@ pub fn the_host_is_described() {
     }
 }
 
-/// Nobody tells when a task of a job with lanes begins: it is looked at, long as it lives or short.
-pub fn tasks_of_many_are_heard_of() {
+/// Tasks of a job with a concurrency limit do not signal their start. Polling must report it for
+/// both long and short tasks.
+pub fn polled_tasks_report_start_and_exit() {
     let node = Node::new();
     for (n, isolation) in [(1, Sandboxed), (2, Plain)] {
         let script =
             "trap 'exit 7' TERM; head -c 1000000 /dev/zero; echo end; while :; do sleep 0.01; done";
-        let task = |index, script| in_one_lane(&node, ("many", n), index, isolation, script);
+        let task = |index, script| serial_task(&node, ("many", n), index, isolation, script);
         let tasks = [task(0, script), task(1, "true"), task(2, "exit 3")];
         let ids = tasks.each_ref().map(|launch| launch.id.clone());
         node.rt().launch(tasks.to_vec()).unwrap();
         assert!(node.wait_start(&ids[0]) > 0);
-        // More than a pipe holds.
+        // The output exceeds the pipe's capacity.
         node.wait_output(&format!("many-{n}-0"), "end\n");
         node.rt().stop(&ids[..1], Millis(60_000)).unwrap();
-        let ends = tasks.each_ref().map(|task| end_of(&node, task).exit);
-        assert_eq!(ends, [7, 0, 3].map(ExitStatus::Code), "{isolation:?}");
+        let exits = tasks
+            .each_ref()
+            .map(|task| wait_relaunching(&node, task).exit);
+        assert_eq!(exits, [7, 0, 3].map(ExitStatus::Code), "{isolation:?}");
         for run in &ids {
-            let told: Vec<&str> = node
+            let reported: Vec<&str> = node
                 .events()
                 .iter()
                 .filter_map(|event| match event {
@@ -371,13 +375,13 @@ pub fn tasks_of_many_are_heard_of() {
                     _ => None,
                 })
                 .collect();
-            assert_eq!(told, ["started", "exited"], "{run}");
+            assert_eq!(reported, ["started", "exited"], "{run}");
         }
     }
 }
 
-/// A task of job `n`, which has one lane; its output is under `NAME-n-index`.
-pub fn in_one_lane(
+/// A task of job `n`, which has one concurrency slot. Its output is stored under `NAME-n-index`.
+pub fn serial_task(
     node: &Node,
     (name, n): (&str, u128),
     index: u32,
@@ -394,21 +398,21 @@ pub fn in_one_lane(
     launch
 }
 
-/// How a task ends that is launched again as often as it is returned.
-pub fn end_of(node: &Node, task: &prism_runtime::Launch) -> prism_types::RunReport {
-    let back = RunEvent::Returned {
+/// Waits for a task's report, relaunching the task whenever the supervisor returns it.
+pub fn wait_relaunching(node: &Node, task: &prism_runtime::Launch) -> prism_types::RunReport {
+    let returned = RunEvent::Returned {
         id: task.id.clone(),
     };
     for launched in 0.. {
-        let end = node.wait("its end", |events| {
-            let end = events.iter().find_map(|event| match event {
+        let exit = node.wait("its end", |events| {
+            let exit = events.iter().find_map(|event| match event {
                 RunEvent::Exited { id, report } if *id == task.id => Some(report.clone()),
                 _ => None,
             });
-            let is_back = events.iter().filter(|event| **event == back).count() > launched;
-            (is_back || end.is_some()).then_some(end)
+            let was_returned = events.iter().filter(|event| **event == returned).count() > launched;
+            (was_returned || exit.is_some()).then_some(exit)
         });
-        match end {
+        match exit {
             Some(report) => return report,
             None => node.rt().launch(vec![task.clone()]).unwrap(),
         }
@@ -416,11 +420,11 @@ pub fn end_of(node: &Node, task: &prism_runtime::Launch) -> prism_types::RunRepo
     unreachable!()
 }
 
-/// Prepared or not, they have not begun, and may be launched again under the same name.
+/// Returned tasks have not started, even if they were prepared, and can be relaunched with the same ID.
 pub fn tasks_behind_a_long_one_are_returned() {
     let node = Node::new();
     for (n, isolation) in [(1, Sandboxed), (2, Plain)] {
-        let task = |index, script| in_one_lane(&node, ("behind", n), index, isolation, script);
+        let task = |index, script| serial_task(&node, ("behind", n), index, isolation, script);
         let tasks = [
             task(0, "sleep 600"),
             task(1, "echo once"),
@@ -428,10 +432,12 @@ pub fn tasks_behind_a_long_one_are_returned() {
         ];
         node.rt().launch(tasks.to_vec()).unwrap();
         for task in &tasks[1..] {
-            let back = RunEvent::Returned {
+            let returned = RunEvent::Returned {
                 id: task.id.clone(),
             };
-            node.wait("its return", |events| events.contains(&back).then_some(()));
+            node.wait("its return", |events| {
+                events.contains(&returned).then_some(())
+            });
             assert!(
                 !task.logs.exists()
                     || std::fs::read_dir(&task.logs).unwrap().all(|file| {
@@ -453,7 +459,7 @@ pub fn tasks_behind_a_long_one_are_returned() {
         node.wait_exit(&tasks[0].id);
         for (index, task) in tasks.iter().enumerate().skip(1) {
             assert_eq!(
-                end_of(&node, task).exit,
+                wait_relaunching(&node, task).exit,
                 ExitStatus::Code(0),
                 "{isolation:?}"
             );

@@ -10,38 +10,38 @@ use prism_runtime::{Exec, Image, Isolation, Launch, Limits, Program, RunEvent, R
 use prism_sandbox::{Config, ProcessRuntime};
 use prism_types::{Bytes, MilliCpu, RunId, RunReport, TimeMs};
 
-/// A test: its name and what it does.
+/// A test's name and function.
 pub type Case = (&'static str, fn());
 
-/// Longest that any test waits for anything: an emulated machine needs minutes for all probes at once.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// Timeout for every wait. An emulated host needs minutes to run all probes at once.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// A runtime in a directory of its own, and all it has told. Shut down at the end.
+/// A runtime in its own directory, with the events that it has emitted. Shut down on drop.
 pub struct Node {
     pub dir: PathBuf,
     pub runtime: Option<Arc<ProcessRuntime>>,
-    told: Arc<Told>,
-    keep: Option<tempfile::TempDir>,
+    event_log: Arc<EventLog>,
+    temp_dir: Option<tempfile::TempDir>,
 }
 
 #[derive(Default)]
-struct Told {
+struct EventLog {
     events: Mutex<Vec<RunEvent>>,
-    more: Condvar,
+    changed: Condvar,
 }
 
 impl Node {
     pub fn new() -> Self {
-        let keep = tempfile::Builder::new()
+        let temp_dir = tempfile::Builder::new()
             .prefix("prism-node-")
             .tempdir()
             .unwrap();
-        let mut node = Self::at(keep.path().to_owned());
-        node.keep = Some(keep);
+        let mut node = Self::at(temp_dir.path().to_owned());
+        node.temp_dir = Some(temp_dir);
         node
     }
 
@@ -49,20 +49,20 @@ impl Node {
         let mut node = Self {
             dir,
             runtime: None,
-            told: Arc::default(),
-            keep: None,
+            event_log: Arc::default(),
+            temp_dir: None,
         };
         node.open();
         node
     }
 
-    /// Opens the runtime (again), with a new memory of events.
+    /// Opens or reopens the runtime with an empty event log.
     pub fn open(&mut self) {
-        self.told = Arc::default();
-        let told = Arc::clone(&self.told);
+        self.event_log = Arc::default();
+        let event_log = Arc::clone(&self.event_log);
         let sink = Box::new(move |events: Vec<RunEvent>| {
-            told.events.lock().unwrap().extend(events);
-            told.more.notify_all();
+            event_log.events.lock().unwrap().extend(events);
+            event_log.changed.notify_all();
         });
         let mut config = Config::new(self.dir.join("run"), sink);
         config.idle_exit = Duration::from_secs(5);
@@ -73,22 +73,30 @@ impl Node {
         self.runtime.as_ref().unwrap()
     }
 
-    /// Waits until `find` finds something in all that was told.
+    /// Waits until `find` returns a value for the events received so far.
     pub fn wait<T>(&self, what: &str, mut find: impl FnMut(&[RunEvent]) -> Option<T>) -> T {
-        let until = Instant::now() + PATIENCE;
-        let mut events = self.told.events.lock().unwrap();
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let mut events = self.event_log.events.lock().unwrap();
         loop {
             if let Some(found) = find(&events) {
                 return found;
             }
-            let left = until.saturating_duration_since(Instant::now());
-            assert!(!left.is_zero(), "waited too long for {what}: {events:?}");
-            events = self.told.more.wait_timeout(events, left).unwrap().0;
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            assert!(
+                !remaining.is_zero(),
+                "waited too long for {what}: {events:?}"
+            );
+            events = self
+                .event_log
+                .changed
+                .wait_timeout(events, remaining)
+                .unwrap()
+                .0;
         }
     }
 
     pub fn events(&self) -> Vec<RunEvent> {
-        self.told.events.lock().unwrap().clone()
+        self.event_log.events.lock().unwrap().clone()
     }
 
     pub fn wait_exit(&self, id: &RunId) -> RunReport {
@@ -181,7 +189,7 @@ impl Node {
         self.dir.join("logs").join(name)
     }
 
-    /// All that is kept of a stream.
+    /// The retained output of a stream.
     pub fn output(&self, name: &str, stream: &str) -> Vec<u8> {
         segments(&self.logs(name), stream)
             .values()
@@ -195,15 +203,18 @@ impl Node {
 
     /// Waits until a run's standard output holds a text.
     pub fn wait_output(&self, name: &str, what: &str) {
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while !self.stdout(name).contains(what) {
             let out = self.stdout(name);
-            assert!(Instant::now() < until, "no {what:?} in {out:?} of {name}");
+            assert!(
+                Instant::now() < deadline,
+                "no {what:?} in {out:?} of {name}"
+            );
             std::thread::sleep(Duration::from_millis(2));
         }
     }
 
-    /// Runs a task to its end.
+    /// Launches a task and waits for its report.
     pub fn run(&self, launch: Launch) -> RunReport {
         let id = launch.id.clone();
         self.rt().launch(vec![launch]).unwrap();
@@ -214,14 +225,14 @@ impl Node {
         report
     }
 
-    /// The supervisor's process number.
+    /// The supervisor's PID.
     pub fn supervisor(&self) -> u32 {
         supervisor_of(&self.dir)
     }
 }
 
-/// Whether a process was forked by another one of the same command line.
-fn is_copy(pid: u32) -> bool {
+/// Whether a process has the same command line as its parent.
+fn is_fork(pid: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let parent = status
         .lines()
@@ -240,7 +251,7 @@ impl Drop for Node {
     }
 }
 
-/// The time of day.
+/// The current wall-clock time.
 pub fn unix_now() -> TimeMs {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     TimeMs(u64::try_from(since.unwrap().as_millis()).unwrap())
@@ -274,12 +285,12 @@ pub fn supervisor_of(dir: &Path) -> u32 {
         };
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let args: Vec<_> = line.split(|b| *b == 0).collect();
-        let ours = args.get(1) == Some(&&b"supervise"[..])
+        let matches = args.get(1) == Some(&&b"supervise"[..])
             && args.get(2).is_some_and(|a| {
                 std::fs::canonicalize(String::from_utf8_lossy(a).as_ref()).ok() == Some(dir.clone())
             });
-        // Sandboxes' first processes are copies of the supervisor; it is the one that is nobody's copy.
-        if ours && !is_copy(pid) {
+        // Init processes are forks of the supervisor and share its command line, so skip forks.
+        if matches && !is_fork(pid) {
             return pid;
         }
     }

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{JoinedServer, WaitingServer};
 
-/// To which set of servers one is promised, and in which epoch of its founder.
+/// A commitment to form a cluster with exactly one set of servers, valid for one epoch of the founder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
-    /// The servers; the one with the smallest id founds.
+    /// The servers. The one with the lowest ID is the founder, which creates the cluster.
     pub set: BTreeSet<NodeId>,
     /// The founder's epoch.
     pub epoch: u64,
@@ -24,108 +24,108 @@ impl Promise {
     }
 }
 
-/// What a server keeps on disk, before it tells anybody.
+/// Bootstrap state, which a server persists before announcing it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootstrapState {
-    /// Grows when a promise is given up, or made to a set that another founds.
+    /// Incremented when this server releases a promise or makes one to another founder.
     pub epoch: u64,
-    /// What it is promised to.
+    /// This server's current promise.
     pub promise: Option<Promise>,
-    /// Where the others of that set were: one of them may have founded since.
+    /// Last known addresses of the other servers in the promised set. One of them may have created the cluster since.
     #[serde(default)]
     pub peers: Vec<String>,
-    /// Whether it founds: from then on nothing else is decided.
+    /// Whether this server has decided to create the cluster. The decision is final.
     pub founds: bool,
 }
 
-/// What came of asking everybody once.
+/// The results of polling every known address once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PollRound {
-    /// Others that belong to no cluster.
-    pub waits: BTreeMap<NodeId, WaitingServer>,
-    /// Servers of a cluster that have the common token.
-    pub belongs: Vec<JoinedServer>,
-    /// Servers of a cluster that do not, and where.
-    pub strangers: Vec<(String, ClusterId)>,
-    /// Who did not answer, and why.
-    pub silent: Vec<(String, String)>,
-    /// A server of which there are two processes.
-    pub twice: Option<NodeId>,
+    /// Peers that do not belong to a cluster yet.
+    pub waiting: BTreeMap<NodeId, WaitingServer>,
+    /// Servers of an existing cluster that have the bootstrap token.
+    pub joined: Vec<JoinedServer>,
+    /// Addresses and cluster IDs of servers that are in a cluster but lack the bootstrap token.
+    pub foreign: Vec<(String, ClusterId)>,
+    /// Addresses that did not respond, each with its error.
+    pub unreachable: Vec<(String, String)>,
+    /// A server ID claimed by two processes.
+    pub duplicate_id: Option<NodeId>,
 }
 
-/// What to do next.
+/// The next action of a bootstrapping server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BootstrapStep {
-    /// Ask again.
+    /// Poll again.
     Wait(WaitReason),
-    /// Keep this promise.
+    /// Persist this promise.
     Promise(Promise),
-    /// Give the promise up.
+    /// Release the current promise.
     Release,
-    /// Found the cluster.
-    Found,
-    /// Join this one.
+    /// Create the cluster.
+    CreateCluster,
+    /// Join this server's cluster.
     Join(JoinedServer),
-    /// There is a cluster that this server can't join by itself.
+    /// A cluster exists, but this server cannot join it automatically.
     Stop(WaitReason),
 }
 
-/// Why it has to wait, or can't go on.
+/// Why bootstrap is waiting or has stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitReason {
-    /// Somebody whom it was told of does not answer: there may be a cluster.
-    Silent(String, String),
-    /// Too few.
-    Few(usize, usize),
-    /// Too many.
-    Many(usize, usize),
-    /// Another expects another number.
-    Expects(Name, u16),
-    /// Two have the same name.
-    SameName(Name),
-    /// There are two processes of one server.
-    Twice(NodeId),
-    /// Another does not see the same servers yet.
-    Differs(Name),
-    /// Promises of others are still missing.
-    Promises(Vec<Name>),
-    /// The founder has the word.
+    /// A listed server does not respond and may already belong to a cluster.
+    Unreachable(String, String),
+    /// Fewer servers were found than expected: `(found, expected)`.
+    TooFew(usize, usize),
+    /// More servers were found than expected: `(found, expected)`.
+    TooMany(usize, usize),
+    /// A peer has a different `--bootstrap-expect`.
+    ExpectMismatch(Name, u16),
+    /// Two servers have the same name.
+    DuplicateName(Name),
+    /// Two processes claim the same server ID.
+    DuplicateId(NodeId),
+    /// A peer does not see the same servers yet.
+    ViewMismatch(Name),
+    /// These peers have not made their promises yet.
+    MissingPromises(Vec<Name>),
+    /// The founder must act next. The flag is whether it responded.
     Founder(NodeId, bool),
-    /// A server of a cluster without the common token.
-    Stranger(String, ClusterId),
-    /// Servers of more than one cluster.
-    Clusters(ClusterId, ClusterId),
+    /// A listed server belongs to a cluster and lacks the bootstrap token.
+    ForeignServer(String, ClusterId),
+    /// The listed servers belong to more than one cluster.
+    MultipleClusters(ClusterId, ClusterId),
 }
 
 impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Silent(at, why) => write!(
+            Self::Unreachable(address, why) => write!(
                 f,
-                "{at} is not responding ({why}); bootstrap must wait for it, because it may already belong to a cluster"
+                "{address} is not responding ({why}); bootstrap must wait for it, because it may already belong to a cluster"
             ),
-            Self::Few(are, expected) => {
-                write!(f, "found {are} of {expected} expected servers")
+            Self::TooFew(found, expected) => {
+                write!(f, "found {found} of {expected} expected servers")
             }
-            Self::Many(are, expected) => write!(
+            Self::TooMany(found, expected) => write!(
                 f,
-                "found {are} servers with this token but expected {expected}; stop the extra servers"
+                "found {found} servers with this token but expected {expected}; stop the extra servers"
             ),
-            Self::Expects(name, other) => {
+            Self::ExpectMismatch(name, other) => {
                 write!(
                     f,
                     "{name} expects {other} servers; start all with the same --bootstrap-expect"
                 )
             }
-            Self::SameName(name) => {
+            Self::DuplicateName(name) => {
                 write!(f, "two servers are named {name}; give each its own --name")
             }
-            Self::Twice(id) => write!(
+            Self::DuplicateId(id) => write!(
                 f,
                 "two processes claim to be server {id}, so a data directory was copied; stop one and empty its directory"
             ),
-            Self::Differs(name) => write!(f, "{name} does not see the same servers yet"),
-            Self::Promises(names) => {
+            Self::ViewMismatch(name) => write!(f, "{name} does not see the same servers yet"),
+            Self::MissingPromises(names) => {
                 let names: Vec<&str> = names.iter().map(Name::as_str).collect();
                 write!(f, "waiting for {} to agree", names.join(" and "))
             }
@@ -134,11 +134,11 @@ impl fmt::Display for WaitReason {
                 f,
                 "server {id} was chosen to create the cluster but is not responding; if it is permanently lost and created no cluster, restart all servers with empty data directories"
             ),
-            Self::Stranger(at, cluster) => write!(
+            Self::ForeignServer(address, cluster) => write!(
                 f,
-                "{at} already belongs to cluster {cluster} and was started without the bootstrap token, so no new cluster will be created"
+                "{address} already belongs to cluster {cluster} and was started without the bootstrap token, so no new cluster will be created"
             ),
-            Self::Clusters(a, b) => write!(
+            Self::MultipleClusters(a, b) => write!(
                 f,
                 "the listed servers belong to two clusters, {a} and {b}; list the servers of only one"
             ),
@@ -147,7 +147,7 @@ impl fmt::Display for WaitReason {
 }
 
 impl BootstrapState {
-    /// What is kept after a step of this server, which followed from this round.
+    /// Returns the state to persist after taking `step`, which was decided from `round`.
     pub fn after(&self, me: NodeId, step: &BootstrapStep, round: &PollRound) -> Self {
         let mut next = self.clone();
         match step {
@@ -156,43 +156,45 @@ impl BootstrapState {
                     next.epoch += 1;
                 }
                 next.promise = Some(promise.clone());
-                next.peers = round.waits.values().map(|w| w.address.clone()).collect();
+                next.peers = round.waiting.values().map(|w| w.address.clone()).collect();
             }
             BootstrapStep::Release => {
                 next.epoch += 1;
                 next.promise = None;
             }
-            BootstrapStep::Found => next.founds = true,
+            BootstrapStep::CreateCluster => next.founds = true,
             BootstrapStep::Wait(_) | BootstrapStep::Join(_) | BootstrapStep::Stop(_) => {}
         }
         next
     }
 }
 
-/// What to do next. `me` is what this server says of itself, with what it has kept; `stalled` says that its promise is old and has not
-/// come about.
+/// Chooses the next step. `me` is the status that this server announces, including its persisted
+/// state. `stalled` means that its promise has gone unfulfilled for too long.
 pub fn decide(
     me: &WaitingServer,
-    kept: &BootstrapState,
+    state: &BootstrapState,
     round: &PollRound,
     stalled: bool,
 ) -> BootstrapStep {
-    if kept.founds {
-        return BootstrapStep::Found;
+    if state.founds {
+        return BootstrapStep::CreateCluster;
     }
-    if let Some(first) = round.belongs.first() {
-        let other = round.belongs.iter().find(|b| b.cluster != first.cluster);
+    if let Some(first) = round.joined.first() {
+        let other = round.joined.iter().find(|b| b.cluster != first.cluster);
         return match other {
             None => BootstrapStep::Join(first.clone()),
-            Some(other) => BootstrapStep::Stop(WaitReason::Clusters(first.cluster, other.cluster)),
+            Some(other) => {
+                BootstrapStep::Stop(WaitReason::MultipleClusters(first.cluster, other.cluster))
+            }
         };
     }
-    if let Some((at, cluster)) = round.strangers.first() {
-        return BootstrapStep::Stop(WaitReason::Stranger(at.clone(), *cluster));
+    if let Some((address, cluster)) = round.foreign.first() {
+        return BootstrapStep::Stop(WaitReason::ForeignServer(address.clone(), *cluster));
     }
-    let Some(promise) = &kept.promise else {
-        return match agreed(me, round) {
-            Ok(set) => promised(me, kept, round, set),
+    let Some(promise) = &state.promise else {
+        return match agreed_set(me, round) {
+            Ok(set) => promise_step(me, state, round, set),
             Err(why) => BootstrapStep::Wait(why),
         };
     };
@@ -200,80 +202,80 @@ pub fn decide(
         return BootstrapStep::Release;
     };
     if founder != me.id {
-        return match round.waits.get(&founder) {
+        return match round.waiting.get(&founder) {
             Some(founder) if founder.epoch > promise.epoch => BootstrapStep::Release,
-            heard => BootstrapStep::Wait(WaitReason::Founder(founder, heard.is_some())),
+            status => BootstrapStep::Wait(WaitReason::Founder(founder, status.is_some())),
         };
     }
-    let lacks = |id: &NodeId| {
-        let said = round.waits.get(id);
-        *id != me.id && said.is_none_or(|w| w.promise.as_ref() != Some(promise))
+    let lacks_promise = |id: &NodeId| {
+        let peer = round.waiting.get(id);
+        *id != me.id && peer.is_none_or(|w| w.promise.as_ref() != Some(promise))
     };
-    let lacking: Vec<NodeId> = promise.set.iter().copied().filter(lacks).collect();
-    match agreed(me, round) {
-        Ok(set) if set == promise.set && promise.epoch == kept.epoch && lacking.is_empty() => {
-            BootstrapStep::Found
+    let missing: Vec<NodeId> = promise.set.iter().copied().filter(lacks_promise).collect();
+    match agreed_set(me, round) {
+        Ok(set) if set == promise.set && promise.epoch == state.epoch && missing.is_empty() => {
+            BootstrapStep::CreateCluster
         }
         _ if stalled => BootstrapStep::Release,
         Ok(set) if set == promise.set => {
-            let names = lacking.iter().filter_map(|id| round.waits.get(id));
-            BootstrapStep::Wait(WaitReason::Promises(
+            let names = missing.iter().filter_map(|id| round.waiting.get(id));
+            BootstrapStep::Wait(WaitReason::MissingPromises(
                 names.map(|w| w.name.clone()).collect(),
             ))
         }
-        Ok(_) => BootstrapStep::Wait(WaitReason::Promises(Vec::new())),
+        Ok(_) => BootstrapStep::Wait(WaitReason::MissingPromises(Vec::new())),
         Err(why) => BootstrapStep::Wait(why),
     }
 }
 
-/// The promise to a set on which all agree, unless its founder is promised elsewhere.
-fn promised(
+/// Makes a promise to the agreed set, or waits if the set's founder has promised itself to a different one.
+fn promise_step(
     me: &WaitingServer,
-    kept: &BootstrapState,
+    state: &BootstrapState,
     round: &PollRound,
     set: BTreeSet<NodeId>,
 ) -> BootstrapStep {
     let Some(founder) = set.first().copied() else {
-        return BootstrapStep::Wait(WaitReason::Few(0, usize::from(me.expect)));
+        return BootstrapStep::Wait(WaitReason::TooFew(0, usize::from(me.expect)));
     };
-    let (epoch, elsewhere) = match round.waits.get(&founder) {
-        _ if founder == me.id => (kept.epoch, false),
+    let (epoch, conflicts) = match round.waiting.get(&founder) {
+        _ if founder == me.id => (state.epoch, false),
         Some(w) => (w.epoch, w.promise.as_ref().is_some_and(|p| p.set != set)),
         None => return BootstrapStep::Wait(WaitReason::Founder(founder, false)),
     };
-    if elsewhere {
+    if conflicts {
         return BootstrapStep::Wait(WaitReason::Founder(founder, true));
     }
     BootstrapStep::Promise(Promise { set, epoch })
 }
 
-/// The servers, if all that are expected see each other and nobody else, and everybody who was named answered.
-fn agreed(me: &WaitingServer, round: &PollRound) -> Result<BTreeSet<NodeId>, WaitReason> {
-    if let Some(id) = round.twice {
-        return Err(WaitReason::Twice(id));
+/// Returns the set of servers if every listed address responded and the expected servers all see exactly each other.
+fn agreed_set(me: &WaitingServer, round: &PollRound) -> Result<BTreeSet<NodeId>, WaitReason> {
+    if let Some(id) = round.duplicate_id {
+        return Err(WaitReason::DuplicateId(id));
     }
     let expected = usize::from(me.expect);
-    let others = || round.waits.values();
+    let others = || round.waiting.values();
     let mut set: BTreeSet<NodeId> = others().map(|w| w.id).collect();
     set.insert(me.id);
     if let Some(other) = others().find(|w| w.expect != me.expect) {
-        return Err(WaitReason::Expects(other.name.clone(), other.expect));
+        return Err(WaitReason::ExpectMismatch(other.name.clone(), other.expect));
     }
     if set.len() > expected {
-        return Err(WaitReason::Many(set.len(), expected));
+        return Err(WaitReason::TooMany(set.len(), expected));
     }
-    if let Some((at, why)) = round.silent.first() {
-        return Err(WaitReason::Silent(at.clone(), why.clone()));
+    if let Some((address, why)) = round.unreachable.first() {
+        return Err(WaitReason::Unreachable(address.clone(), why.clone()));
     }
     if set.len() < expected {
-        return Err(WaitReason::Few(set.len(), expected));
+        return Err(WaitReason::TooFew(set.len(), expected));
     }
     let mut names: BTreeSet<&Name> = BTreeSet::from([&me.name]);
     if let Some(same) = others().find(|w| !names.insert(&w.name)) {
-        return Err(WaitReason::SameName(same.name.clone()));
+        return Err(WaitReason::DuplicateName(same.name.clone()));
     }
     match others().find(|w| !w.whole || w.view != set) {
-        Some(other) => Err(WaitReason::Differs(other.name.clone())),
+        Some(other) => Err(WaitReason::ViewMismatch(other.name.clone())),
         None => Ok(set),
     }
 }

@@ -12,11 +12,11 @@
 //! others cannot know whether it created the cluster, and an operator must decide.
 
 mod decide;
-mod talk;
+mod polling;
 
 pub use decide::{BootstrapState, BootstrapStep, PollRound, Promise, WaitReason, decide};
-pub use talk::{BootstrapServer, PollReply};
-pub(crate) use talk::{answer, face};
+pub use polling::{BootstrapServer, PollReply};
+pub(crate) use polling::{send_status, server_tls_config};
 
 use std::collections::BTreeSet;
 
@@ -24,50 +24,50 @@ use prism_pki::ClusterId;
 use prism_types::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// Most servers that found a cluster together.
-pub const MOST: usize = 7;
+/// Maximum number of servers that can bootstrap a cluster together.
+pub const SERVERS_MAX: usize = 7;
 
-/// What a server says of itself to others that have the common token.
+/// The status that a server reports to peers that have the bootstrap token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BootstrapStatus {
-    /// It belongs to no cluster.
+    /// The server does not belong to a cluster yet.
     Waits(Box<WaitingServer>),
-    /// It does.
+    /// The server belongs to a cluster.
     Belongs(JoinedServer),
 }
 
 /// A server that belongs to no cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitingServer {
-    /// Which.
+    /// The server's ID.
     pub id: NodeId,
-    /// A number that is drawn at each start: two processes of one id show by it.
+    /// A random number chosen at startup, used to detect two processes with the same ID.
     pub boot: u64,
-    /// Its name.
+    /// The server's name.
     pub name: Name,
-    /// Where the others reach it, `HOST:PORT`.
+    /// The server's advertised address, `HOST:PORT`.
     pub address: String,
-    /// How many servers it expects, itself among them.
+    /// The expected number of servers, including this one.
     pub expect: u16,
-    /// See [`crate::bootstrap`].
+    /// The server's epoch. See [`crate::bootstrap`].
     pub epoch: u64,
-    /// What it is promised to.
+    /// The server's current promise.
     pub promise: Option<Promise>,
-    /// Whom it saw when it looked last, itself among them.
+    /// The servers seen in the last poll, including this one.
     pub view: BTreeSet<NodeId>,
-    /// Whether everybody whom it was told of answered then.
+    /// Whether every listed server responded in the last poll.
     pub whole: bool,
-    /// Whom it was told of, `HOST:PORT`.
+    /// The peer addresses that this server was given, `HOST:PORT`.
     pub told: Vec<String>,
 }
 
-/// A server of a cluster.
+/// A server that already belongs to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinedServer {
-    /// Its cluster.
+    /// The cluster's ID.
     pub cluster: ClusterId,
-    /// The digest of the key of the cluster's root.
+    /// The digest of the root CA's public key.
     pub pin: [u8; 32],
-    /// Where members come to this server.
+    /// The address at which members connect to this server.
     pub address: String,
 }

@@ -8,82 +8,87 @@ use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, Sa
 use sha2::{Digest, Sha256};
 
 use super::forge::{
-    Above, Came, DAY, Says, Shown, cluster_id, elsewhere, issuer, issuer_by, root, show, spiffe,
-    uri,
+    CertSpec, ClientIdentity, ConnectOutcome, DAY, TestCa, cluster_id, foreign_server, issuer,
+    issuer_signed_by, root, spiffe, try_connect, uri,
 };
 use crate::kit::{Cluster, SERVER, cluster, node, now, until};
 
-const MEMBERS: [&[u8]; 3] = [b"prism/renew/1", b"prism/session/1", b"prism/where/1"];
-const SERVERS: [&[u8]; 3] = [b"prism/raft/1", b"prism/api/1", b"prism/root/1"];
+const MEMBER_PROTOCOLS: [&[u8]; 3] = [b"prism/renew/1", b"prism/session/1", b"prism/where/1"];
+const SERVER_PROTOCOLS: [&[u8]; 3] = [b"prism/raft/1", b"prism/api/1", b"prism/root/1"];
 
-/// What is refused, and by which word.
-type Case = (String, Shown, &'static str);
+/// A description, an invalid identity and the expected rejection reason.
+type Case = (String, ClientIdentity, &'static str);
 
-fn shown(says: &Says, by: &Above, rest: &[&Above]) -> Shown {
-    let key = says.key();
-    let mut chain = vec![says.by(by, "a member", &key)];
-    chain.extend(rest.iter().map(|above| above.certificate.clone()));
-    Shown { chain, key }
+fn issue_identity(spec: &CertSpec, signer: &TestCa, rest: &[&TestCa]) -> ClientIdentity {
+    let key = spec.key();
+    let mut chain = vec![spec.signed_by(signer, "a member", &key)];
+    chain.extend(rest.iter().map(|issuing_ca| issuing_ca.certificate.clone()));
+    ClientIdentity { chain, key }
 }
 
-/// One whose certificate says something else than a good one.
-fn changed(c: &Cluster, change: impl FnOnce(&mut Says)) -> Shown {
-    let above = issuer(&c.server());
-    let mut says = Says::of(cluster_id(c), "server", 7);
-    change(&mut says);
-    shown(&says, &above, &[&above])
+/// A server identity whose otherwise valid certificate is altered by `change`.
+fn altered_identity(c: &Cluster, change: impl FnOnce(&mut CertSpec)) -> ClientIdentity {
+    let issuing_ca = issuer(&c.server());
+    let mut spec = CertSpec::new(cluster_id(c), "server", 7);
+    change(&mut spec);
+    issue_identity(&spec, &issuing_ca, &[&issuing_ca])
 }
 
-fn wrong_words(c: &Cluster) -> Vec<Case> {
+fn invalid_leaf_cases(c: &Cluster) -> Vec<Case> {
     let own = cluster_id(c);
-    // With letters, whose case counts.
+    // The ID contains letters, so that case sensitivity is tested.
     let id = node(0xab_cdef_abcd_ef01);
-    let named = |names: Vec<SanType>| changed(c, |says| says.names = names);
+    let named = |names: Vec<SanType>| altered_identity(c, |spec| spec.names = names);
     let one = |text: String| named(vec![uri(text)]);
-    let other = elsewhere(77).cluster;
+    let other = foreign_server(77).cluster;
     let mut all = Vec::new();
-    let mut add =
-        |what: &str, shown: Shown, why: &'static str| all.push((what.to_owned(), shown, why));
-    add("expired", changed(c, |s| s.until = now() - 10), "expired");
+    let mut add = |what: &str, identity: ClientIdentity, why: &'static str| {
+        all.push((what.to_owned(), identity, why))
+    };
+    add(
+        "expired",
+        altered_identity(c, |s| s.until = now() - 10),
+        "expired",
+    );
     add(
         "expired a year ago",
-        changed(c, |s| {
+        altered_identity(c, |s| {
             (s.from, s.until) = (now() - 700 * DAY, now() - 365 * DAY)
         }),
         "expired",
     );
     add(
         "not yet valid",
-        changed(c, |s| s.from = now() + 600),
+        altered_identity(c, |s| s.from = now() + 600),
         "not_yet",
     );
     add(
         "valid next year",
-        changed(c, |s| {
+        altered_identity(c, |s| {
             (s.from, s.until) = (now() + 365 * DAY, now() + 366 * DAY)
         }),
         "not_yet",
     );
     add(
         "no use at all but one that is none",
-        changed(c, |s| s.uses = vec![ExtendedKeyUsagePurpose::CodeSigning]),
+        altered_identity(c, |s| s.uses = vec![ExtendedKeyUsagePurpose::CodeSigning]),
         "unfit",
     );
     add(
         "for servers of the web only",
-        changed(c, |s| s.uses = vec![ExtendedKeyUsagePurpose::ServerAuth]),
+        altered_identity(c, |s| s.uses = vec![ExtendedKeyUsagePurpose::ServerAuth]),
         "unfit",
     );
     add(
         "for mail",
-        changed(c, |s| {
+        altered_identity(c, |s| {
             s.uses = vec![ExtendedKeyUsagePurpose::EmailProtection]
         }),
         "unfit",
     );
     add(
         "that of an authority",
-        changed(c, |s| {
+        altered_identity(c, |s| {
             s.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
             s.key_uses = vec![KeyUsagePurpose::KeyCertSign];
         }),
@@ -165,65 +170,78 @@ fn wrong_words(c: &Cluster) -> Vec<Case> {
     all
 }
 
-fn wrong_chains(c: &Cluster) -> Vec<Case> {
+fn invalid_chain_cases(c: &Cluster) -> Vec<Case> {
     let me = c.server();
-    let (own, other) = (me.cluster, elsewhere(77));
-    let (above, top) = (issuer(&me), root(&me));
-    let (far, far_top) = (issuer(&other), root(&other));
-    let good = Says::of(own, "server", 7);
+    let (own, other) = (me.cluster, foreign_server(77));
+    let (issuing_ca, root_ca) = (issuer(&me), root(&me));
+    let (foreign_issuer, foreign_root) = (issuer(&other), root(&other));
+    let good = CertSpec::new(own, "server", 7);
     let mut all = Vec::new();
-    let mut add =
-        |what: &str, shown: Shown, why: &'static str| all.push((what.to_owned(), shown, why));
+    let mut add = |what: &str, identity: ClientIdentity, why: &'static str| {
+        all.push((what.to_owned(), identity, why))
+    };
     let key = good.key();
     add(
         "self-signed",
-        Shown {
-            chain: vec![good.alone("x", &key)],
+        ClientIdentity {
+            chain: vec![good.self_signed("x", &key)],
             key,
         },
         "stranger",
     );
     let key = good.key();
     let chain = vec![
-        good.alone("x", &key),
-        above.certificate.clone(),
-        top.certificate.clone(),
+        good.self_signed("x", &key),
+        issuing_ca.certificate.clone(),
+        root_ca.certificate.clone(),
     ];
     add(
         "self-signed, beside the real issuers",
-        Shown { chain, key },
+        ClientIdentity { chain, key },
         "stranger",
     );
-    add("another authority", shown(&good, &far, &[&far]), "stranger");
+    add(
+        "another authority",
+        issue_identity(&good, &foreign_issuer, &[&foreign_issuer]),
+        "stranger",
+    );
     add(
         "another authority and its root",
-        shown(&good, &far, &[&far, &far_top]),
+        issue_identity(&good, &foreign_issuer, &[&foreign_issuer, &foreign_root]),
         "stranger",
     );
     add(
         "another authority beside the real issuer",
-        shown(&good, &far, &[&above]),
+        issue_identity(&good, &foreign_issuer, &[&issuing_ca]),
         "stranger",
     );
     add(
         "another cluster's member",
-        shown(&Says::of(other.cluster, "server", 7), &far, &[&far]),
+        issue_identity(
+            &CertSpec::new(other.cluster, "server", 7),
+            &foreign_issuer,
+            &[&foreign_issuer],
+        ),
         "stranger",
     );
-    add("no issuer", shown(&good, &above, &[]), "stranger");
+    add(
+        "no issuer",
+        issue_identity(&good, &issuing_ca, &[]),
+        "stranger",
+    );
     add(
         "the root instead of the issuer",
-        shown(&good, &above, &[&top]),
+        issue_identity(&good, &issuing_ca, &[&root_ca]),
         "stranger",
     );
-    let twice = issuer_by(&far_top, own, Lifetime::year(now()), 0);
+    let impostor = issuer_signed_by(&foreign_root, own, Lifetime::year(now()), 0);
     add(
         "an issuer of our name beneath another root",
-        shown(&good, &twice, &[&twice]),
+        issue_identity(&good, &impostor, &[&impostor]),
         "stranger",
     );
-    let old = issuer_by(
-        &top,
+    let old = issuer_signed_by(
+        &root_ca,
         own,
         Lifetime {
             from: now() - 9 * DAY,
@@ -233,11 +251,11 @@ fn wrong_chains(c: &Cluster) -> Vec<Case> {
     );
     add(
         "an issuer that has expired",
-        shown(&good, &old, &[&old]),
+        issue_identity(&good, &old, &[&old]),
         "expired",
     );
-    let soon = issuer_by(
-        &top,
+    let soon = issuer_signed_by(
+        &root_ca,
         own,
         Lifetime {
             from: now() + DAY,
@@ -247,104 +265,105 @@ fn wrong_chains(c: &Cluster) -> Vec<Case> {
     );
     add(
         "an issuer of tomorrow",
-        shown(&good, &soon, &[&soon]),
+        issue_identity(&good, &soon, &[&soon]),
         "not_yet",
     );
-    let second = issuer_by(&above, own, Lifetime::year(now()), 0);
+    let second = issuer_signed_by(&issuing_ca, own, Lifetime::year(now()), 0);
     add(
         "an issuer's issuer: too long",
-        shown(&good, &second, &[&second, &above]),
+        issue_identity(&good, &second, &[&second, &issuing_ca]),
         "unfit",
     );
-    let third = issuer_by(&second, own, Lifetime::year(now()), 0);
+    let third = issuer_signed_by(&second, own, Lifetime::year(now()), 0);
     add(
         "one more",
-        shown(&good, &third, &[&third, &second, &above]),
+        issue_identity(&good, &third, &[&third, &second, &issuing_ca]),
         "unfit",
     );
-    let worker = Says::of(own, "worker", 8);
-    let its = worker.key();
-    let leaf = Above {
-        certificate: worker.by(&above, "w", &its),
-        key: its,
+    let worker = CertSpec::new(own, "worker", 8);
+    let worker_key = worker.key();
+    let leaf = TestCa {
+        certificate: worker.signed_by(&issuing_ca, "w", &worker_key),
+        key: worker_key,
     };
     add(
         "signed by a member",
-        shown(&good, &leaf, &[&leaf, &above]),
+        issue_identity(&good, &leaf, &[&leaf, &issuing_ca]),
         "unfit",
     );
     all
 }
 
-/// Shows it, and waits until the refusal is counted, once. What was not as it should be.
-async fn refusal(c: &Cluster, door: &[u8], (what, shown, why): &Case) -> Option<String> {
-    let before = c.listener.counts().refused;
-    let came = show(c, Some(door), Some(shown)).await;
-    let door = String::from_utf8_lossy(door).into_owned();
-    if came == Came::In {
-        return Some(format!("{what} at {door} is let in"));
+/// Presents the identity and waits for exactly one rejection to be counted. Returns a description of any discrepancy.
+async fn check_rejected(c: &Cluster, alpn: &[u8], (what, identity, why): &Case) -> Option<String> {
+    let before = c.listener.counts().rejected;
+    let outcome = try_connect(c, Some(alpn), Some(identity)).await;
+    let alpn = String::from_utf8_lossy(alpn).into_owned();
+    if outcome == ConnectOutcome::Accepted {
+        return Some(format!("{what} at {alpn} is let in"));
     }
     let sum = |all: &BTreeMap<&'static str, u64>| all.values().sum::<u64>();
-    let once = || async { sum(&c.listener.counts().refused) > sum(&before) };
+    let once = || async { sum(&c.listener.counts().rejected) > sum(&before) };
     if !until(once).await {
-        return Some(format!("{what} at {door} is not counted"));
+        return Some(format!("{what} at {alpn} is not counted"));
     }
     let counts = c.listener.counts();
-    let grown = |word: &&'static str| counts.refused.get(word) != before.get(word);
-    let words: Vec<&str> = counts
-        .refused
+    let grown = |reason: &&'static str| counts.rejected.get(reason) != before.get(reason);
+    let reasons: Vec<&str> = counts
+        .rejected
         .keys()
         .copied()
         .filter(|w| grown(w))
         .collect();
-    let right = words == [*why] && sum(&counts.refused) == sum(&before) + 1;
+    let right = reasons == [*why] && sum(&counts.rejected) == sum(&before) + 1;
     (!right || counts.connected > 0)
-        .then(|| format!("{what} at {door} is counted as {words:?}, not {why}"))
+        .then(|| format!("{what} at {alpn} is counted as {reasons:?}, not {why}"))
 }
 
-async fn is_refused(c: &Cluster, door: &[u8], case: &Case) {
-    assert_eq!(refusal(c, door, case).await, None);
+async fn assert_rejected(c: &Cluster, alpn: &[u8], case: &Case) {
+    assert_eq!(check_rejected(c, alpn, case).await, None);
 }
 
 #[tokio::test]
-async fn no_wrong_certificate_opens_any_door() {
+async fn every_protocol_rejects_invalid_certificates() {
     let c = cluster().await;
     let own = cluster_id(&c);
-    let above = issuer(&c.server());
-    let role = |role: &str| shown(&Says::of(own, role, 9), &above, &[&above]);
+    let issuing_ca = issuer(&c.server());
+    let role =
+        |role: &str| issue_identity(&CertSpec::new(own, role, 9), &issuing_ca, &[&issuing_ca]);
     let (mut cases, mut problems) = (0, Vec::new());
-    let wrong: Vec<Case> = wrong_words(&c)
+    let wrong: Vec<Case> = invalid_leaf_cases(&c)
         .into_iter()
-        .chain(wrong_chains(&c))
+        .chain(invalid_chain_cases(&c))
         .collect();
-    for door in MEMBERS.into_iter().chain(SERVERS) {
+    for alpn in MEMBER_PROTOCOLS.into_iter().chain(SERVER_PROTOCOLS) {
         for case in &wrong {
-            problems.extend(refusal(&c, door, case).await);
+            problems.extend(check_rejected(&c, alpn, case).await);
             cases += 1;
         }
-        is_refused(
+        assert_rejected(
             &c,
-            door,
+            alpn,
             &("a client's".to_owned(), role("client"), "wrong_role"),
         )
         .await;
         cases += 1;
     }
-    for door in SERVERS {
-        is_refused(
+    for alpn in SERVER_PROTOCOLS {
+        assert_rejected(
             &c,
-            door,
+            alpn,
             &("a worker's".to_owned(), role("worker"), "wrong_role"),
         )
         .await;
         cases += 1;
     }
-    // The same doors are open to those who may come.
-    for door in MEMBERS {
+    // The same protocols accept valid members.
+    for alpn in MEMBER_PROTOCOLS {
         for who in ["worker", "server"] {
             assert_eq!(
-                show(&c, Some(door), Some(&role(who))).await,
-                Came::In,
+                try_connect(&c, Some(alpn), Some(&role(who))).await,
+                ConnectOutcome::Accepted,
                 "{who}"
             );
             cases += 1;
@@ -356,11 +375,11 @@ async fn no_wrong_certificate_opens_any_door() {
 }
 
 #[tokio::test]
-async fn kinds_of_keys_and_longer_chains_that_are_good_are_let_in() {
+async fn other_key_types_and_longer_valid_chains_are_accepted() {
     let c = cluster().await;
     let me = c.server();
-    let (above, top) = (issuer(&me), root(&me));
-    let stranger = issuer(&elsewhere(78));
+    let (issuing_ca, root_ca) = (issuer(&me), root(&me));
+    let foreign_issuer = issuer(&foreign_server(78));
     let own = me.cluster;
     let mut cases = 0;
     for algorithm in [
@@ -369,11 +388,18 @@ async fn kinds_of_keys_and_longer_chains_that_are_good_are_let_in() {
         &rcgen::PKCS_ED25519,
         &rcgen::PKCS_RSA_SHA256,
     ] {
-        let mut says = Says::of(own, "worker", 9);
-        says.algorithm = algorithm;
-        for rest in [vec![&above], vec![&above, &top], vec![&stranger, &above]] {
-            let shown = shown(&says, &above, &rest);
-            assert_eq!(show(&c, Some(MEMBERS[2]), Some(&shown)).await, Came::In);
+        let mut spec = CertSpec::new(own, "worker", 9);
+        spec.algorithm = algorithm;
+        for rest in [
+            vec![&issuing_ca],
+            vec![&issuing_ca, &root_ca],
+            vec![&foreign_issuer, &issuing_ca],
+        ] {
+            let identity = issue_identity(&spec, &issuing_ca, &rest);
+            assert_eq!(
+                try_connect(&c, Some(MEMBER_PROTOCOLS[2]), Some(&identity)).await,
+                ConnectOutcome::Accepted
+            );
             cases += 1;
         }
     }
@@ -381,19 +407,28 @@ async fn kinds_of_keys_and_longer_chains_that_are_good_are_let_in() {
 }
 
 #[tokio::test]
-async fn without_a_certificate_or_with_another_protocol_nobody_comes_in() {
+async fn missing_certificates_and_unknown_protocols_are_rejected() {
     let c = cluster().await;
-    let above = issuer(&c.server());
-    let good = || shown(&Says::of(cluster_id(&c), "server", 9), &above, &[&above]);
+    let issuing_ca = issuer(&c.server());
+    let good = || {
+        issue_identity(
+            &CertSpec::new(cluster_id(&c), "server", 9),
+            &issuing_ca,
+            &[&issuing_ca],
+        )
+    };
     let mut cases: u64 = 0;
-    for door in MEMBERS.into_iter().chain(SERVERS) {
-        assert_eq!(show(&c, Some(door), None).await, Came::Out);
+    for alpn in MEMBER_PROTOCOLS.into_iter().chain(SERVER_PROTOCOLS) {
+        assert_eq!(
+            try_connect(&c, Some(alpn), None).await,
+            ConnectOutcome::Rejected
+        );
         cases += 1;
     }
-    let nobody = cases;
-    let counted = || c.listener.counts().refused.get("certificate").copied();
+    let anonymous = cases;
+    let counted = || c.listener.counts().rejected.get("certificate").copied();
     assert!(
-        until(|| async { counted() == Some(nobody) }).await,
+        until(|| async { counted() == Some(anonymous) }).await,
         "{:?}",
         c.listener.counts()
     );
@@ -409,14 +444,14 @@ async fn without_a_certificate_or_with_another_protocol_nobody_comes_in() {
         Some(&[b'x'; 255]),
     ] {
         assert_eq!(
-            show(&c, protocol, Some(&good())).await,
-            Came::Out,
+            try_connect(&c, protocol, Some(&good())).await,
+            ConnectOutcome::Rejected,
             "{protocol:?}"
         );
         cases += 1;
     }
-    let others = cases - nobody;
-    let counted = || c.listener.counts().refused.get("protocol").copied();
+    let others = cases - anonymous;
+    let counted = || c.listener.counts().rejected.get("protocol").copied();
     assert!(
         until(|| async { counted() == Some(others) }).await,
         "{:?}",
@@ -426,48 +461,62 @@ async fn without_a_certificate_or_with_another_protocol_nobody_comes_in() {
 }
 
 #[tokio::test]
-async fn who_is_denied_by_any_of_their_names_is_out_and_sent_away_in_the_middle() {
+async fn a_peer_denied_by_certificate_node_or_issuer_is_rejected() {
     let c = cluster().await;
     let me = c.server();
-    let above = issuer(&me);
-    let print = |der: &[u8]| -> [u8; 32] { Sha256::digest(der).into() };
+    let issuing_ca = issuer(&me);
+    let fingerprint = |der: &[u8]| -> [u8; 32] { Sha256::digest(der).into() };
     let mut cases = 0;
-    let whom = |shown: &Shown| {
+    let target = |identity: &ClientIdentity| {
         [
-            DenyTarget::Certificate(print(&shown.chain[0])),
-            DenyTarget::Certificate(print(&shown.chain[1])),
+            DenyTarget::Certificate(fingerprint(&identity.chain[0])),
+            DenyTarget::Certificate(fingerprint(&identity.chain[1])),
             DenyTarget::Node(node(9)),
             DenyTarget::Node(node(SERVER)),
         ]
     };
     for which in 0..4 {
-        let good = shown(&Says::of(me.cluster, "worker", 9), &above, &[&above]);
-        let whom = whom(&good)[which];
+        let good = issue_identity(
+            &CertSpec::new(me.cluster, "worker", 9),
+            &issuing_ca,
+            &[&issuing_ca],
+        );
+        let target = target(&good)[which];
         assert_eq!(
-            show(&c, Some(MEMBERS[1]), Some(&good)).await,
-            Came::In,
-            "{whom}"
+            try_connect(&c, Some(MEMBER_PROTOCOLS[1]), Some(&good)).await,
+            ConnectOutcome::Accepted,
+            "{target}"
         );
         let why = "stolen".to_owned();
-        c.propose(Command::Deny { whom, why }).await;
-        // It takes a moment until the list is followed.
-        let out = || async { show(&c, Some(MEMBERS[1]), Some(&good)).await == Came::Out };
-        assert!(until(out).await, "{whom}");
-        for door in MEMBERS {
-            is_refused(&c, door, &(whom.to_string(), renamed(&good), "denied")).await;
+        c.propose(Command::Deny { target, why }).await;
+        // The listener applies the denylist asynchronously.
+        let out = || async {
+            try_connect(&c, Some(MEMBER_PROTOCOLS[1]), Some(&good)).await
+                == ConnectOutcome::Rejected
+        };
+        assert!(until(out).await, "{target}");
+        for alpn in MEMBER_PROTOCOLS {
+            assert_rejected(
+                &c,
+                alpn,
+                &(target.to_string(), clone_identity(&good), "denied"),
+            )
+            .await;
             cases += 1;
         }
-        c.propose(Command::Allow { whom }).await;
-        let back = || async { show(&c, Some(MEMBERS[1]), Some(&good)).await == Came::In };
-        assert!(until(back).await, "{whom}");
+        c.propose(Command::Allow { target }).await;
+        let back = || async {
+            try_connect(&c, Some(MEMBER_PROTOCOLS[1]), Some(&good)).await
+                == ConnectOutcome::Accepted
+        };
+        assert!(until(back).await, "{target}");
     }
     println!("{cases} that are denied");
 }
 
-/// The same once more.
-fn renamed(shown: &Shown) -> Shown {
-    Shown {
-        chain: shown.chain.clone(),
-        key: rcgen::KeyPair::from_pem(&shown.key.serialize_pem()).unwrap(),
+fn clone_identity(identity: &ClientIdentity) -> ClientIdentity {
+    ClientIdentity {
+        chain: identity.chain.clone(),
+        key: rcgen::KeyPair::from_pem(&identity.key.serialize_pem()).unwrap(),
     }
 }

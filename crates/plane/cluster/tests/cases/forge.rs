@@ -23,20 +23,20 @@ use crate::kit::{Cluster, SERVER, node, now};
 
 pub const DAY: i64 = 24 * 3600;
 
-/// What stands above: a certificate and its key.
-pub struct Above {
+/// A CA certificate and its key.
+pub struct TestCa {
     pub certificate: Vec<u8>,
     pub key: KeyPair,
 }
 
-/// What is shown.
-pub struct Shown {
+/// The certificate chain and key that a client presents.
+pub struct ClientIdentity {
     pub chain: Vec<Vec<u8>>,
     pub key: KeyPair,
 }
 
-/// What a certificate says; good unless it is changed.
-pub struct Says {
+/// The contents of a certificate, valid unless a test alters them.
+pub struct CertSpec {
     pub names: Vec<SanType>,
     pub uses: Vec<ExtendedKeyUsagePurpose>,
     pub key_uses: Vec<KeyUsagePurpose>,
@@ -50,7 +50,7 @@ pub fn uri(text: impl Into<String>) -> SanType {
     SanType::URI(text.into().try_into().unwrap())
 }
 
-/// The cluster's own name, as in certificates.
+/// The cluster ID that appears in certificates.
 pub fn cluster_id(c: &Cluster) -> ClusterId {
     c.server().cluster
 }
@@ -59,8 +59,8 @@ pub fn spiffe(cluster: ClusterId, role: &str, id: NodeId) -> SanType {
     uri(format!("spiffe://{cluster}/{role}/{id}"))
 }
 
-impl Says {
-    pub fn of(cluster: ClusterId, role: &str, n: u128) -> Self {
+impl CertSpec {
+    pub fn new(cluster: ClusterId, role: &str, n: u128) -> Self {
         let mut uses = vec![ExtendedKeyUsagePurpose::ClientAuth];
         if role == "server" {
             uses.push(ExtendedKeyUsagePurpose::ServerAuth);
@@ -94,73 +94,73 @@ impl Says {
         params
     }
 
-    pub fn by(&self, above: &Above, name: &str, key: &KeyPair) -> Vec<u8> {
-        let from = CertificateDer::from(above.certificate.as_slice());
-        let issuer = Issuer::from_ca_cert_der(&from, &above.key).unwrap();
-        let made = self.params(name).signed_by(key, &issuer).unwrap();
-        made.der().to_vec()
+    pub fn signed_by(&self, signer: &TestCa, name: &str, key: &KeyPair) -> Vec<u8> {
+        let from = CertificateDer::from(signer.certificate.as_slice());
+        let issuer = Issuer::from_ca_cert_der(&from, &signer.key).unwrap();
+        let certificate = self.params(name).signed_by(key, &issuer).unwrap();
+        certificate.der().to_vec()
     }
 
-    pub fn alone(&self, name: &str, key: &KeyPair) -> Vec<u8> {
+    pub fn self_signed(&self, name: &str, key: &KeyPair) -> Vec<u8> {
         self.params(name).self_signed(key).unwrap().der().to_vec()
     }
 }
 
-/// A request (PKCS #10) as others may make it.
+/// Builds a CSR (PKCS #10) with arbitrary names, as a third party could.
 pub fn request(names: Vec<SanType>, key: &KeyPair) -> Vec<u8> {
     let mut params = CertificateParams::default();
     params.subject_alt_names = names;
-    let made: CertificateSigningRequest = params.serialize_request(key).unwrap();
-    let _readable = CertificateSigningRequestParams::from_der(made.der()).unwrap();
-    made.der().to_vec()
+    let csr: CertificateSigningRequest = params.serialize_request(key).unwrap();
+    let _ = CertificateSigningRequestParams::from_der(csr.der()).unwrap();
+    csr.der().to_vec()
 }
 
-fn pair(pem: &str) -> KeyPair {
+fn parse_key(pem: &str) -> KeyPair {
     KeyPair::from_pem(pem).unwrap()
 }
 
-/// The issuer of a server.
-pub fn issuer(me: &Membership) -> Above {
+/// A server's issuing CA.
+pub fn issuer(me: &Membership) -> TestCa {
     let issuer = &me.authority.as_ref().unwrap().issuer;
-    Above {
+    TestCa {
         certificate: issuer.certificate().to_vec(),
-        key: pair(&issuer.key().to_pem()),
+        key: parse_key(&issuer.key().to_pem()),
     }
 }
 
-/// The root above it.
-pub fn root(me: &Membership) -> Above {
+/// A server's root CA.
+pub fn root(me: &Membership) -> TestCa {
     let root: &Root = me.authority.as_ref().unwrap().root_key.as_ref().unwrap();
-    Above {
+    TestCa {
         certificate: root.certificate().to_vec(),
-        key: pair(&root.key().to_pem()),
+        key: parse_key(&root.key().to_pem()),
     }
 }
 
-/// Another cluster's server, of the same numbers.
-pub fn elsewhere(n: u128) -> Membership {
-    Membership::found(ClusterId(Id::new(1, n)), node(SERVER), now()).unwrap()
+/// A server with the same node ID in a different cluster.
+pub fn foreign_server(n: u128) -> Membership {
+    Membership::create_cluster(ClusterId(Id::new(1, n)), node(SERVER), now()).unwrap()
 }
 
-/// An issuer that this root has signed, of these days.
-pub fn issuer_by(above: &Above, cluster: ClusterId, life: Lifetime, depth: u8) -> Above {
-    let mut says = Says::of(cluster, "server", SERVER);
-    says.uses = Vec::new();
-    says.key_uses = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    says.is_ca = IsCa::Ca(BasicConstraints::Constrained(depth));
-    (says.from, says.until) = (life.from, life.until);
-    let key = says.key();
-    Above {
-        certificate: says.by(above, "an issuer", &key),
+/// Creates an issuing CA with the given signer, lifetime and path length.
+pub fn issuer_signed_by(signer: &TestCa, cluster: ClusterId, life: Lifetime, depth: u8) -> TestCa {
+    let mut spec = CertSpec::new(cluster, "server", SERVER);
+    spec.uses = Vec::new();
+    spec.key_uses = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    spec.is_ca = IsCa::Ca(BasicConstraints::Constrained(depth));
+    (spec.from, spec.until) = (life.from, life.until);
+    let key = spec.key();
+    TestCa {
+        certificate: spec.signed_by(signer, "an issuer", &key),
         key,
     }
 }
 
-/// Believes every server, as an attacker does who only wants in.
+/// Accepts any server certificate, as an attacker's client would.
 #[derive(Debug)]
-struct Gullible;
+struct AcceptAnyServer;
 
-impl ServerCertVerifier for Gullible {
+impl ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -198,45 +198,51 @@ impl ServerCertVerifier for Gullible {
     }
 }
 
-/// What came of showing something at a door.
+/// The result of a connection attempt.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Came {
+pub enum ConnectOutcome {
     /// The connection stays open.
-    In,
-    /// It was closed, or never was.
-    Out,
+    Accepted,
+    /// The connection was closed or the handshake failed.
+    Rejected,
 }
 
-/// Shows it at a door. Whoever is let in says nothing for a moment, and is still there.
-pub async fn show(c: &Cluster, door: Option<&[u8]>, shown: Option<&Shown>) -> Came {
+/// Connects with the given protocol and identity. The connection counts as accepted if it stays
+/// open briefly while idle.
+pub async fn try_connect(
+    c: &Cluster,
+    alpn: Option<&[u8]>,
+    identity: Option<&ClientIdentity>,
+) -> ConnectOutcome {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Gullible));
-    let mut config = match shown {
-        Some(shown) => {
-            let chain = shown.chain.iter().cloned().map(CertificateDer::from);
-            let key = PrivatePkcs8KeyDer::from(shown.key.serialize_der());
-            // The library itself refuses to show a certificate of another key; an attacker's does not.
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer));
+    let mut config = match identity {
+        Some(identity) => {
+            let chain = identity.chain.iter().cloned().map(CertificateDer::from);
+            let key = PrivatePkcs8KeyDer::from(identity.key.serialize_der());
+            // rustls refuses to present a certificate that does not match the key, although an
+            // attacker's library would not.
             let config = builder.with_client_auth_cert(chain.collect(), key.into());
             config.unwrap()
         }
         None => builder.with_no_client_auth(),
     };
-    config.alpn_protocols = door.map(<[u8]>::to_vec).into_iter().collect();
+    config.alpn_protocols = alpn.map(<[u8]>::to_vec).into_iter().collect();
     let stream = TcpStream::connect(c.address).await.unwrap();
     let name = ServerName::try_from("prism.invalid").unwrap();
-    let shaken = TlsConnector::from(Arc::new(config)).connect(name, stream);
-    let Ok(mut stream) = shaken.await else {
-        return Came::Out;
+    let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
+    let Ok(mut stream) = handshake.await else {
+        return ConnectOutcome::Rejected;
     };
     let mut byte = [0];
     match tokio::time::timeout(Duration::from_millis(150), stream.read(&mut byte)).await {
-        Err(_) => Came::In,
-        // Whoever sees the end of a connection without a word was sent away; a session greets.
-        Ok(Ok(0) | Err(_)) => Came::Out,
-        Ok(Ok(_)) => Came::In,
+        Err(_) => ConnectOutcome::Accepted,
+        // EOF without data is a rejection. An accepted session starts with a greeting.
+        Ok(Ok(0) | Err(_)) => ConnectOutcome::Rejected,
+        Ok(Ok(_)) => ConnectOutcome::Accepted,
     }
 }

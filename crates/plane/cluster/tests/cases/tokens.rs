@@ -3,25 +3,25 @@
 use std::sync::Arc;
 
 use prism_cluster::{MemberError, join};
-use prism_pki::{JoinSecret, JoinToken, Key, Pin, Role, requested};
+use prism_pki::{JoinSecret, JoinToken, Key, Pin, Role, request_pin};
 use prism_types::{Millis, Reason, TokenId};
 use rcgen::SanType;
 use sha2::{Digest, Sha256};
 
-use super::forge::{elsewhere, issuer, request, spiffe, uri};
+use super::forge::{foreign_server, issuer, request, spiffe, uri};
 use crate::kit::{cluster, cluster_with, joining, node};
 
-fn check(body: &str) -> String {
+fn checksum(body: &str) -> String {
     let digest = Sha256::digest(body.as_bytes());
     digest.iter().take(4).map(|b| format!("{b:02x}")).collect()
 }
 
-/// The texts of a token that was changed, each with a check that is right.
-fn texts(good: &JoinToken) -> Vec<(&'static str, String)> {
+/// Malformed variants of a token. The structural ones carry a valid checksum.
+fn malformed_tokens(good: &JoinToken) -> Vec<(&'static str, String)> {
     let text = good.expose();
     let parts: Vec<&str> = text.split('.').collect();
     let (id, secret, pin) = (parts[1], parts[2], parts[3]);
-    let whole = |body: String| format!("{body}.{}", check(&body));
+    let with_checksum = |body: String| format!("{body}.{}", checksum(&body));
     let checked = [
         ("another prefix", format!("pj2.{id}.{secret}.{pin}")),
         ("an upper prefix", format!("PJ1.{id}.{secret}.{pin}")),
@@ -68,7 +68,7 @@ fn texts(good: &JoinToken) -> Vec<(&'static str, String)> {
     ];
     let mut all: Vec<_> = checked
         .into_iter()
-        .map(|(what, body)| (what, whole(body)))
+        .map(|(what, body)| (what, with_checksum(body)))
         .collect();
     let flipped = |at: usize| {
         let mut bytes = text.clone().into_bytes();
@@ -94,18 +94,18 @@ fn texts(good: &JoinToken) -> Vec<(&'static str, String)> {
 }
 
 #[tokio::test]
-async fn no_changed_token_lets_in_and_none_tells_its_secret() {
+async fn altered_tokens_are_rejected_without_leaking_the_secret() {
     let c = cluster().await;
     let good = c.token(|_| {}).await;
     let secret = good.expose();
     let secret = secret.split('.').nth(2).unwrap();
     let mut cases = 0;
-    for (what, text) in texts(&good) {
+    for (what, text) in malformed_tokens(&good) {
         let why = text.parse::<JoinToken>().expect_err(what);
         assert!(!why.contains(&secret[4..20]), "{what}: {why}");
         cases += 1;
     }
-    // What reads well and is wrong all the same.
+    // Tokens that parse but are invalid.
     let other = JoinSecret::generate().unwrap();
     let next = c.token(|_| {}).await;
     let table = [
@@ -160,12 +160,12 @@ async fn no_changed_token_lets_in_and_none_tells_its_secret() {
     ];
     for (what, token, reason) in table {
         match c.join(&token, 7).await {
-            Err(MemberError::Refused(why)) => assert_eq!(why.reason, reason, "{what}"),
+            Err(MemberError::Rejected(why)) => assert_eq!(why.reason, reason, "{what}"),
             other => panic!("{what}: {other:?}"),
         }
         cases += 1;
     }
-    // A server that the pin does not mean is not told the secret: it is never asked.
+    // A server that does not match the pin never receives the request, and so never sees the secret.
     let pins = [
         ("zeros", Pin([0; 32])),
         ("the server's own key", c.server().key.pin()),
@@ -174,18 +174,18 @@ async fn no_changed_token_lets_in_and_none_tells_its_secret() {
             me.authority.unwrap().issuer.key().pin()
         }),
         ("another cluster's root", {
-            let root = elsewhere(79).authority.unwrap().root_key.unwrap();
+            let root = foreign_server(79).authority.unwrap().root_key.unwrap();
             root.pin()
         }),
     ];
     for (what, pin) in pins {
-        let done = c.join(&JoinToken { pin, ..good }, 7).await;
-        let outside = matches!(done, Err(MemberError::NotTrusted { .. }));
-        // A pin of the issuer is one of an authority above the server: it is the cluster that is meant.
+        let result = c.join(&JoinToken { pin, ..good }, 7).await;
+        let untrusted = matches!(result, Err(MemberError::NotTrusted { .. }));
+        // The issuer is a CA of the intended cluster, so its pin may be accepted.
         if what == "its issuer's key" {
-            assert!(done.is_ok() || outside, "{what}: {done:?}");
+            assert!(result.is_ok() || untrusted, "{what}: {result:?}");
         } else {
-            assert!(outside, "{what}: {done:?}");
+            assert!(untrusted, "{what}: {result:?}");
         }
         cases += 1;
     }
@@ -194,23 +194,23 @@ async fn no_changed_token_lets_in_and_none_tells_its_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_who_redeem_one_token_at_once_are_one() {
-    let c = cluster_with(prism_cluster::UNKNOWN).await;
-    // As many handshakes as this machine ends within their time.
-    let turns = Arc::new(tokio::sync::Semaphore::new(200));
+async fn a_single_use_token_admits_one_of_a_thousand_concurrent_joins() {
+    let c = cluster_with(prism_cluster::PENDING_HANDSHAKES_MAX).await;
+    // Limit concurrency so that handshakes finish before they time out.
+    let permits = Arc::new(tokio::sync::Semaphore::new(200));
     let token = c.token(|_| {}).await;
     let mut all = tokio::task::JoinSet::new();
     for n in 0..1_000 {
-        let (address, turns) = (c.address, turns.clone());
+        let (address, permits) = (c.address, permits.clone());
         all.spawn(async move {
-            let _turn = turns.acquire().await.unwrap();
+            let _permit = permits.acquire().await.unwrap();
             let key = Key::generate().unwrap();
-            // Whoever took too long tries again.
+            // Retry after a timeout.
             for _ in 0..20 {
                 let key = Key::from_pem(&key.to_pem()).unwrap();
                 match join(address, &token, &joining(100 + n), key).await {
                     Ok(_) => return true,
-                    Err(MemberError::Refused(why)) => {
+                    Err(MemberError::Rejected(why)) => {
                         assert_eq!(why.reason, Reason::Unauthenticated, "{why}");
                         return false;
                     }
@@ -220,15 +220,15 @@ async fn a_thousand_who_redeem_one_token_at_once_are_one() {
             panic!("it is never heard");
         });
     }
-    let done = all.join_all().await;
-    assert_eq!(done.iter().filter(|joined| **joined).count(), 1);
-    assert_eq!(done.len(), 1_000);
+    let result = all.join_all().await;
+    assert_eq!(result.iter().filter(|joined| **joined).count(), 1);
+    assert_eq!(result.len(), 1_000);
     let members = c.control.read(|s| s.members().count()).await;
     assert_eq!(members, 2, "it and the server");
 }
 
 #[tokio::test]
-async fn a_stolen_single_use_token_is_good_for_its_thief_or_for_its_owner_and_never_for_both() {
+async fn a_used_token_admits_no_other_node_or_key() {
     let c = cluster().await;
     let token = c.token(|_| {}).await;
     c.join(&token, 7).await.unwrap();
@@ -240,26 +240,26 @@ async fn a_stolen_single_use_token_is_good_for_its_thief_or_for_its_owner_and_ne
         (8, "another machine"),
         (7, "the same machine with another key"),
     ] {
-        let done = c.join(&token, n).await;
+        let result = c.join(&token, n).await;
         assert!(
-            matches!(done, Err(MemberError::Refused(_))),
-            "{what}: {done:?}"
+            matches!(result, Err(MemberError::Rejected(_))),
+            "{what}: {result:?}"
         );
-        // And nothing of that has used up another.
+        // The join below checks that these attempts did not consume the other token.
         cases += 1;
     }
     c.join(&later, 8).await.unwrap();
     println!("{cases} stolen tokens");
 }
 
-/// What a request asks for is not what is signed.
+/// The names in a CSR are ignored.
 #[test]
-fn requests_get_nothing_but_a_certificate_for_their_key() {
-    let me = elsewhere(80);
+fn only_the_key_is_taken_from_a_csr() {
+    let me = foreign_server(80);
     let authority = me.authority.as_ref().unwrap();
     let key = rcgen::KeyPair::generate().unwrap();
     let own = me.cluster;
-    let wishes: Vec<(&str, Vec<SanType>)> = vec![
+    let requested_names: Vec<(&str, Vec<SanType>)> = vec![
         ("nothing", vec![]),
         ("to be a server", vec![spiffe(own, "server", node(1))]),
         ("to be another", vec![spiffe(own, "worker", node(99))]),
@@ -284,30 +284,30 @@ fn requests_get_nothing_but_a_certificate_for_their_key() {
         ),
     ];
     let mut cases = 0;
-    for (what, names) in wishes {
+    for (what, names) in requested_names {
         let request = request(names, &key);
         let issued = authority
             .sign(&request, Role::Worker, node(5), 1_000_000)
             .unwrap();
         let leaf = issued.chain[0].clone().into();
-        let peer = prism_pki::Peer::of(&leaf, &[]).unwrap();
+        let peer = prism_pki::Peer::from_chain(&leaf, &[]).unwrap();
         assert_eq!(
-            (peer.holder.role, peer.holder.id),
+            (peer.subject.role, peer.subject.id),
             (Role::Worker, node(5)),
             "{what}"
         );
         cases += 1;
-        // Each byte of it counts: none can be changed, and it cannot be cut.
+        // Changing any byte or truncating the CSR invalidates it.
         for at in (0..request.len()).step_by(request.len() / 9) {
             let mut bad = request.clone();
             bad[at] ^= 0x41;
-            let same = requested(&bad).is_ok_and(|pin| pin == requested(&request).unwrap());
+            let same = request_pin(&bad).is_ok_and(|pin| pin == request_pin(&request).unwrap());
             assert!(!same, "{what}: byte {at} does not count");
-            assert!(requested(&request[..at]).is_err(), "{what}: cut at {at}");
+            assert!(request_pin(&request[..at]).is_err(), "{what}: cut at {at}");
             cases += 2;
         }
     }
-    // Of another kind.
+    // Inputs that are not CSRs.
     for bad in [
         Vec::new(),
         vec![0x30],
@@ -315,7 +315,7 @@ fn requests_get_nothing_but_a_certificate_for_their_key() {
         issuer(&me).certificate,
         vec![0x30; 1 << 20],
     ] {
-        assert!(requested(&bad).is_err());
+        assert!(request_pin(&bad).is_err());
         assert!(
             authority
                 .sign(&bad, Role::Worker, node(5), 1_000_000)

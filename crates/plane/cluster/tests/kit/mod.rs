@@ -16,7 +16,7 @@ use prism_pki::{ClusterId, JoinSecret, JoinToken, Key, Role};
 use prism_protocol::{Hello, NodeRpc, Readings, ToControl, WorkerEnd, pair};
 use prism_state::{Command, JoinTokenRecord, MemberRecord, MemberRole};
 use prism_store_kit::FakeStore;
-use prism_transport::{WireError, carry_control, carry_worker};
+use prism_transport::{WireError, relay_control, relay_worker};
 use prism_types::{Id, NodeId, TimeMs, TokenId};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
@@ -32,10 +32,10 @@ pub fn node(n: u128) -> NodeId {
     NodeId::new(1, n)
 }
 
-/// Most who may be unknown at once.
-pub const UNKNOWN_HERE: usize = 32;
+/// Limit on concurrent unauthenticated connections in tests.
+pub const TEST_HANDSHAKES_MAX: usize = 32;
 
-/// The number of the server's own node.
+/// The node number of the server.
 pub const SERVER: u128 = 1;
 
 pub struct Cluster {
@@ -43,8 +43,8 @@ pub struct Cluster {
     pub listener: Arc<ClusterListener>,
     pub address: SocketAddr,
     pub stop: CancellationToken,
-    /// Ends the leader alone.
-    lead: CancellationToken,
+    /// Stops only the leader.
+    leader_stop: CancellationToken,
     pub pin: prism_pki::Pin,
     dir: tempfile::TempDir,
 }
@@ -56,26 +56,26 @@ impl Drop for Cluster {
 }
 
 pub async fn cluster() -> Cluster {
-    cluster_with(UNKNOWN_HERE).await
+    cluster_with(TEST_HANDSHAKES_MAX).await
 }
 
-/// One in which so many may be unknown at once.
-pub async fn cluster_with(unknown: usize) -> Cluster {
-    let me = Membership::found(ClusterId(Id::new(1, 9)), node(SERVER), now()).unwrap();
-    cluster_of(me, unknown, |_| {}).await
+/// Starts a cluster with this limit on unauthenticated connections.
+pub async fn cluster_with(pending_max: usize) -> Cluster {
+    let me = Membership::create_cluster(ClusterId(Id::new(1, 9)), node(SERVER), now()).unwrap();
+    cluster_of(me, pending_max, |_| {}).await
 }
 
-/// The one that this server founds, after `change` was made to its listener.
+/// Starts a cluster founded by `me`, applying `change` to its listener first.
 pub async fn cluster_of(
     me: Membership,
-    unknown: usize,
+    pending_max: usize,
     change: impl FnOnce(&ClusterListener),
 ) -> Cluster {
     let stop = CancellationToken::new();
     let store = Arc::new(FakeStore::default());
     let (control, leader) = prism_control::open(store.clone()).await.unwrap();
-    let lead = stop.child_token();
-    tokio::spawn(leader.run(lead.clone()));
+    let leader_stop = stop.child_token();
+    tokio::spawn(leader.run(leader_stop.clone()));
     let member = MemberRecord {
         id: me.node,
         role: MemberRole::Server,
@@ -86,46 +86,50 @@ pub async fn cluster_of(
         joined: TimeMs(0),
     };
     let address = "127.0.0.1:1".to_owned();
-    let found = Command::Found { member, address };
+    let found = Command::AddFirstServer { member, address };
     control.propose(found, None).await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     me.save(dir.path()).unwrap();
     let pin = me.root_pin().unwrap();
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
-    let links = ListenerDeps {
-        seats: LeaderWatch::fixed(control.clone()),
+    let deps = ListenerDeps {
+        leader_watch: LeaderWatch::fixed(control.clone()),
         store,
         address: "127.0.0.1:1".to_owned(),
         raft: None,
         api: None,
         on_etcd: false,
     };
-    let listener = ClusterListener::new(links, me).unwrap();
+    let listener = ClusterListener::new(deps, me).unwrap();
     change(&listener);
     tokio::spawn(serve(
         socket,
         listener.clone(),
-        unknown,
+        pending_max,
         stop.clone(),
         stop.clone(),
     ));
-    tokio::spawn(listener.clone().tend(dir.path().to_owned(), stop.clone()));
+    tokio::spawn(
+        listener
+            .clone()
+            .run_maintenance(dir.path().to_owned(), stop.clone()),
+    );
     Cluster {
         control,
         listener,
         address,
         stop,
-        lead,
+        leader_stop,
         pin,
         dir,
     }
 }
 
 impl Cluster {
-    /// A join token, after `change` was made to what is usual: one worker of any name, for an hour.
+    /// Creates a join token. Unless `change` alters it, it admits one worker of any name for an hour.
     pub async fn token(&self, change: impl FnOnce(&mut JoinTokenRecord)) -> JoinToken {
-        let (ms, entropy) = self.control.mint();
+        let (ms, entropy) = self.control.new_id_parts();
         let secret = JoinSecret::generate().unwrap();
         let mut record = JoinTokenRecord {
             id: TokenId::new(ms, entropy),
@@ -148,7 +152,7 @@ impl Cluster {
         token
     }
 
-    /// Who its server is, with all of its keys.
+    /// The server's identity, including all its keys.
     pub fn server(&self) -> Membership {
         Membership::load(self.dir.path()).unwrap().unwrap()
     }
@@ -157,18 +161,18 @@ impl Cluster {
         self.control.propose(command, None).await.unwrap();
     }
 
-    /// Ends the leader; nobody is told that it decides no more.
-    pub async fn lead_ends(&self) {
-        self.lead.cancel();
-        let refused = || async {
-            let nobody = Command::Cordon {
+    /// Stops the leader without updating the leader watch.
+    pub async fn stop_leader(&self) {
+        self.leader_stop.cancel();
+        let rejected = || async {
+            let command = Command::Cordon {
                 id: node(99),
                 on: true,
             };
-            let why = self.control.propose(nobody, None).await.unwrap_err();
+            let why = self.control.propose(command, None).await.unwrap_err();
             why.reason == prism_types::Reason::NotLeader
         };
-        assert!(until(refused).await);
+        assert!(until(rejected).await);
     }
 
     pub async fn join(&self, token: &JoinToken, n: u128) -> Result<Membership, MemberError> {
@@ -176,7 +180,7 @@ impl Cluster {
         join(self.address, token, &who, Key::generate().unwrap()).await
     }
 
-    /// A worker that has joined.
+    /// Joins worker `n` to the cluster.
     pub async fn member(&self, n: u128) -> Membership {
         let token = self.token(|_| {}).await;
         self.join(&token, n).await.unwrap()
@@ -186,27 +190,27 @@ impl Cluster {
         dial_session(self.address, me, me.trust().unwrap()).await
     }
 
-    /// A session of this member, which greets as `hello` says.
+    /// Opens a session as `me` and sends `hello`.
     pub async fn session(&self, me: &Membership, hello: Hello) -> Session {
         let dialled = self.dial(me).await.unwrap();
-        assert_eq!(dialled.peer.holder.role, Role::Server);
-        let (far, worker) = pair();
-        let service = nobody().await;
-        let carried = tokio::spawn(carry_worker(dialled.stream, far, service));
+        assert_eq!(dialled.peer.subject.role, Role::Server);
+        let (transport_end, worker) = pair();
+        let service = disconnected_rpc().await;
+        let transport = tokio::spawn(relay_worker(dialled.stream, transport_end, service));
         let greeting = ToControl::Hello(Box::new(hello));
         worker.to_control.send(greeting).await.unwrap();
-        Session { worker, carried }
+        Session { worker, transport }
     }
 
-    pub async fn is_there(&self, n: u128) -> bool {
+    pub async fn wait_connected(&self, n: u128) -> bool {
         until(|| async { self.control.node(node(n)).is_some() }).await
     }
 }
 
-/// Waits until it is so, at most 20 s; answers whether it is.
-pub async fn until<F: Future<Output = bool>>(what: impl Fn() -> F) -> bool {
+/// Polls for up to 20 s and returns whether the condition became true.
+pub async fn until<F: Future<Output = bool>>(condition: impl Fn() -> F) -> bool {
     for _ in 0..2_000 {
-        if what().await {
+        if condition().await {
             return true;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -216,22 +220,22 @@ pub async fn until<F: Future<Output = bool>>(what: impl Fn() -> F) -> bool {
 
 pub struct Session {
     pub worker: WorkerEnd,
-    pub carried: JoinHandle<WireError>,
+    pub transport: JoinHandle<WireError>,
 }
 
 impl Session {
-    pub async fn beat(&self) -> bool {
-        let beat = ToControl::Heartbeat {
+    pub async fn heartbeat(&self) -> bool {
+        let heartbeat = ToControl::Heartbeat {
             readings: Readings::default(),
             credits: 10,
         };
-        self.worker.to_control.send(beat).await.is_ok()
+        self.worker.to_control.send(heartbeat).await.is_ok()
     }
 
-    /// Waits for its end, at most 20 s.
-    pub async fn end(self) -> WireError {
-        let end = tokio::time::timeout(Duration::from_secs(20), self.carried);
-        end.await.unwrap().unwrap()
+    /// Waits up to 20 s for the session to close.
+    pub async fn wait_closed(self) -> WireError {
+        let wait_closed = tokio::time::timeout(Duration::from_secs(20), self.transport);
+        wait_closed.await.unwrap().unwrap()
     }
 }
 
@@ -249,11 +253,11 @@ pub fn hello(n: u128) -> Hello {
     Hello::empty(node(n), joining(n).name)
 }
 
-/// A node that refuses all calls: the far end of a connection that is over.
-pub async fn nobody() -> Arc<dyn NodeRpc> {
-    let (here, mut there) = tokio::io::duplex(64);
-    let (_end, far) = pair();
-    there.write_all(b"PRSM\x03\0\x0a\0").await.unwrap();
-    let (link, _carried) = carry_control(here, far).await.unwrap();
+/// An RPC client whose connection is closed, so every call fails.
+pub async fn disconnected_rpc() -> Arc<dyn NodeRpc> {
+    let (local, mut remote) = tokio::io::duplex(64);
+    let (_end, transport_end) = pair();
+    remote.write_all(b"PRSM\x03\0\x0a\0").await.unwrap();
+    let (link, _transport) = relay_control(local, transport_end).await.unwrap();
     Arc::new(link.node)
 }

@@ -17,10 +17,10 @@ async fn a_certificate_is_renewed_for_the_key_that_joined_only() {
     let (control, leader) = prism_control::open(store.clone()).await.unwrap();
     tokio::spawn(leader.run(stop.clone()));
     let node = NodeId::new(1, 1);
-    let me = Membership::found(ClusterId(Id::new(1, 2)), node, unix_now()).unwrap();
+    let me = Membership::create_cluster(ClusterId(Id::new(1, 2)), node, unix_now()).unwrap();
     let (leaf, rest) = me.chain.split_first().unwrap();
     let rest: Vec<_> = rest.iter().map(|c| c.clone().into()).collect();
-    let peer = Peer::of(&leaf.clone().into(), &rest).unwrap();
+    let peer = Peer::from_chain(&leaf.clone().into(), &rest).unwrap();
     let (own, other) = (me.key.request().unwrap(), Key::generate().unwrap());
     let founder = |key: Pin| MemberRecord {
         id: node,
@@ -32,29 +32,29 @@ async fn a_certificate_is_renewed_for_the_key_that_joined_only() {
         joined: TimeMs(0),
     };
     let key = me.key.pin();
-    let (seat, seats) = LeaderWatch::new();
-    let links = ListenerDeps {
-        seats,
+    let (leader_tx, leader_watch) = LeaderWatch::new();
+    let deps = ListenerDeps {
+        leader_watch,
         store,
         address: "10.0.0.1:4200".to_owned(),
         raft: None,
         api: None,
         on_etcd: false,
     };
-    let listener = ClusterListener::new(links, me).unwrap();
+    let listener = ClusterListener::new(deps, me).unwrap();
     let renewed = async |request: &[u8]| match listener.renew(&peer, request).await {
-        JoinResponse::Given(given) => Ok(given.cluster),
+        JoinResponse::Given(grant) => Ok(grant.cluster),
         JoinResponse::No(why) => Err(why.reason),
         JoinResponse::Elsewhere(_) => Err(Reason::NotLeader),
         JoinResponse::ByVault(_) => Err(Reason::Internal),
     };
     assert_eq!(renewed(&own).await, Err(Reason::NotLeader), "nobody leads");
-    seat.send_replace(LeaderState::There("10.0.0.2:4200".to_owned()));
-    let sent_on = listener.renew(&peer, &own).await;
-    assert!(matches!(sent_on, JoinResponse::Elsewhere(to) if to == "10.0.0.2:4200"));
-    seat.send_replace(LeaderState::Here(control.clone()));
+    leader_tx.send_replace(LeaderState::Remote("10.0.0.2:4200".to_owned()));
+    let redirect = listener.renew(&peer, &own).await;
+    assert!(matches!(redirect, JoinResponse::Elsewhere(to) if to == "10.0.0.2:4200"));
+    leader_tx.send_replace(LeaderState::Local(control.clone()));
     assert_eq!(renewed(&own).await, Err(Reason::Forbidden), "no member");
-    let found = Command::Found {
+    let found = Command::AddFirstServer {
         member: founder(key),
         address: "10.0.0.1:4200".to_owned(),
     };

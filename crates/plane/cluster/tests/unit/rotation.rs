@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_cluster::internals::{RotationStatus, RotationStep, standing, todo};
+use prism_cluster::internals::{RotationStatus, RotationStep, next_step, rotation_status};
 use prism_cluster::{Membership, unix_now};
 use prism_pki::{ClusterId, Pin, Root};
 use prism_state::{RootRecord, RotationRecord};
@@ -23,64 +23,73 @@ fn record(old: u8, new: u8, ended: bool) -> RotationRecord {
     }
 }
 
-fn me(root: u8, keys: &[u8], both: bool, trusted: &[u8]) -> RotationStatus {
+fn me(root: u8, keys: &[u8], cross_signed: bool, trusted: &[u8]) -> RotationStatus {
     let pins = |all: &[u8]| all.iter().map(|n| Pin([*n; 32])).collect::<Vec<_>>();
     RotationStatus {
         root: Pin([root; 32]),
         keys: pins(keys),
-        both,
+        cross_signed,
         trusted: pins(trusted).into_iter().collect(),
     }
 }
 
 #[test]
-fn each_standing_has_one_next_step_and_the_last_has_none() {
+fn each_rotation_status_has_the_expected_next_step() {
     let fetch = |n: u8| RotationStep::Fetch(Pin([n; 32]));
     let table = [
-        // Under way: 1 to 2.
+        // A rotation from root 1 to root 2 is in progress.
         (me(1, &[1], false, &[1]), false, fetch(2)),
-        (me(1, &[1, 2], false, &[1]), false, RotationStep::TakeOver),
+        (me(1, &[1, 2], false, &[1]), false, RotationStep::CrossSign),
         (me(2, &[2, 1], true, &[1, 2]), false, RotationStep::Nothing),
-        // It joined in between.
+        // The server joined during the rotation.
         (me(2, &[2], false, &[1, 2]), false, fetch(1)),
         (
             me(2, &[2, 1], false, &[1, 2]),
             false,
-            RotationStep::TakeOver,
+            RotationStep::CrossSign,
         ),
-        // The one before was given up for this one.
+        // An earlier rotation was abandoned in favor of this one.
         (me(3, &[3, 1], true, &[1, 3]), false, fetch(2)),
         (
             me(3, &[3, 1, 2], true, &[1, 3]),
             false,
-            RotationStep::TakeOver,
+            RotationStep::CrossSign,
         ),
-        // Over.
-        (me(2, &[2, 1], true, &[1, 2]), true, RotationStep::Forget),
-        (me(2, &[2], false, &[1, 2]), true, RotationStep::Forget),
+        // The rotation has finished.
+        (
+            me(2, &[2, 1], true, &[1, 2]),
+            true,
+            RotationStep::DropOldRoot,
+        ),
+        (me(2, &[2], false, &[1, 2]), true, RotationStep::DropOldRoot),
         (me(2, &[2], false, &[2]), true, RotationStep::Nothing),
-        // The key of the next root is there before its change has begun: it stays.
+        // The next root's key is retained even though its rotation has not started.
         (me(2, &[2, 3], false, &[2]), true, RotationStep::Nothing),
-        (me(2, &[2, 1, 3], true, &[1, 2]), true, RotationStep::Forget),
-        (me(1, &[1, 2], false, &[1]), true, RotationStep::TakeOver),
-        (me(1, &[1], false, &[1]), true, RotationStep::LeftBehind),
+        (
+            me(2, &[2, 1, 3], true, &[1, 2]),
+            true,
+            RotationStep::DropOldRoot,
+        ),
+        (me(1, &[1, 2], false, &[1]), true, RotationStep::CrossSign),
+        (me(1, &[1], false, &[1]), true, RotationStep::Missed),
     ];
-    for (standing, ended, wanted) in table {
-        let found = todo(&standing, &record(1, 2, ended));
-        assert_eq!(found, wanted, "{standing:?} {ended}");
+    for (status, ended, expected) in table {
+        let actual = next_step(&status, &record(1, 2, ended));
+        assert_eq!(actual, expected, "{status:?} {ended}");
     }
 }
 
-/// Killed after any step, it goes on from what it kept; and at each step its certificate is good under the old root, until that goes.
+/// A server killed after any step resumes from its persisted state. Its certificate stays valid
+/// under the old root until that root is dropped.
 #[test]
-fn every_step_is_found_again_and_leaves_certificates_that_both_roots_stand_behind() {
+fn rotation_survives_restarts_and_cross_signs_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = ClusterId(Id::new(1, 2));
     let now = unix_now();
-    let mut me = Membership::found(cluster, NodeId::new(1, 1), now).unwrap();
+    let mut me = Membership::create_cluster(cluster, NodeId::new(1, 1), now).unwrap();
     me.save(dir.path()).unwrap();
-    let again = || Membership::load(dir.path()).unwrap().unwrap();
-    let next = Root::found(cluster, prism_pki::Lifetime::decade(now)).unwrap();
+    let reload = || Membership::load(dir.path()).unwrap().unwrap();
+    let next = Root::generate(cluster, prism_pki::Lifetime::decade(now)).unwrap();
     let as_record = |certificate: &[u8], pin: Pin| RootRecord {
         certificate: certificate.to_vec(),
         pin: pin.0,
@@ -91,40 +100,40 @@ fn every_step_is_found_again_and_leaves_certificates_that_both_roots_stand_behin
         new: as_record(next.certificate(), next.pin()),
         ..record(1, 2, false)
     };
-    let is_good = |me: &Membership, root: &RootRecord| {
+    let chains_to = |me: &Membership, root: &RootRecord| {
         let trust =
             prism_pki::TrustStore::new(cluster, std::slice::from_ref(&root.certificate)).unwrap();
         let chain: Vec<_> = me.chain.iter().map(|c| c.clone().into()).collect();
-        trust.is_beneath(&root.certificate, &chain, now)
+        trust.chains_to(&root.certificate, &chain, now)
     };
-    assert!(is_good(&me, &rotation.old) && !is_good(&me, &rotation.new));
-    me.authority.as_mut().unwrap().others.push(next);
+    assert!(chains_to(&me, &rotation.old) && !chains_to(&me, &rotation.new));
+    me.authority.as_mut().unwrap().other_roots.push(next);
     me.save(dir.path()).unwrap();
-    let mut me = again();
+    let mut me = reload();
     assert_eq!(
-        todo(&standing(&me).unwrap(), &rotation),
-        RotationStep::TakeOver
+        next_step(&rotation_status(&me).unwrap(), &rotation),
+        RotationStep::CrossSign
     );
-    me.take_over(&rotation, now).unwrap();
+    me.cross_sign(&rotation, now).unwrap();
     me.save(dir.path()).unwrap();
-    let mut me = again();
+    let mut me = reload();
     assert_eq!(
-        todo(&standing(&me).unwrap(), &rotation),
+        next_step(&rotation_status(&me).unwrap(), &rotation),
         RotationStep::Nothing
     );
-    assert!(is_good(&me, &rotation.old) && is_good(&me, &rotation.new));
+    assert!(chains_to(&me, &rotation.old) && chains_to(&me, &rotation.new));
     rotation.ended = Some(TimeMs(1));
     assert_eq!(
-        todo(&standing(&me).unwrap(), &rotation),
-        RotationStep::Forget
+        next_step(&rotation_status(&me).unwrap(), &rotation),
+        RotationStep::DropOldRoot
     );
-    me.forget(&rotation, now).unwrap();
+    me.drop_old_root(&rotation, now).unwrap();
     me.save(dir.path()).unwrap();
-    let me = again();
+    let me = reload();
     assert_eq!(
-        todo(&standing(&me).unwrap(), &rotation),
+        next_step(&rotation_status(&me).unwrap(), &rotation),
         RotationStep::Nothing
     );
-    assert!(!is_good(&me, &rotation.old) && is_good(&me, &rotation.new));
-    assert!(me.authority.unwrap().others.is_empty());
+    assert!(!chains_to(&me, &rotation.old) && chains_to(&me, &rotation.new));
+    assert!(me.authority.unwrap().other_roots.is_empty());
 }

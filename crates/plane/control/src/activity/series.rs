@@ -74,7 +74,7 @@ impl TimeSeries {
         for (&start, bucket) in &self.buckets {
             let mut tasks = TaskActivity::default();
             for (namespace, activity) in &bucket.tasks {
-                if visibility.looks_in(namespace) {
+                if visibility.searches(namespace) {
                     tasks.merge(activity);
                 }
             }

@@ -22,16 +22,16 @@ impl Leader {
         let round = self
             .runner
             .run(&mut state, &mut host, batch.as_slice(), now);
-        let taken = round.answers.len();
+        let handled = round.answers.len();
         if !round.changes.is_empty() {
             let committed = self.commit(round.batch(state.data_format())).await;
             if let Err(why) = &committed {
                 // Set before unlocking the state, which now contains uncommitted changes.
-                shared.over.store(true, Ordering::SeqCst);
-                if let Some(refusal) = undone(why) {
-                    for request in batch.drain(..taken) {
-                        // A caller that is gone does not change what was decided.
-                        let _gone = request.answer.send(Err(refusal.clone()));
+                shared.stopped.store(true, Ordering::SeqCst);
+                if let Some(rejection) = not_applied(why) {
+                    for request in batch.drain(..handled) {
+                        // The caller may have stopped waiting.
+                        let _ = request.reply_to.send(Err(rejection.clone()));
                     }
                 }
             }
@@ -43,13 +43,13 @@ impl Leader {
         }
         drop(state);
         host.publish();
-        self.control.announce(round, batch.drain(..taken)).await;
+        self.control.announce(round, batch.drain(..handled)).await;
         Ok(())
     }
 
     async fn commit(&self, write: Batch) -> Result<(), ControlError> {
-        let numbers = &self.control.shared.numbers;
-        numbers
+        let counters = &self.control.shared.counters;
+        counters
             .bytes
             .fetch_add(write.bytes() as u64, Ordering::Relaxed);
         let start = Instant::now();
@@ -60,14 +60,14 @@ impl Leader {
             .map_err(ControlError::Store)?;
         global().observe(&catalog::COMMIT_DURATION, [], start.elapsed());
         let us = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
-        numbers.commit_us.fetch_add(us, Ordering::Relaxed);
-        numbers.rounds.fetch_add(1, Ordering::Relaxed);
+        counters.commit_us.fetch_add(us, Ordering::Relaxed);
+        counters.rounds.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 }
 
-/// The answer to a round's requests if the store guarantees that it wrote nothing.
-fn undone(why: &ControlError) -> Option<Rejection> {
+/// The rejection for a round's requests, if the store guarantees that it wrote nothing.
+fn not_applied(why: &ControlError) -> Option<Rejection> {
     let ControlError::Store(error) = why else {
         return None;
     };

@@ -13,22 +13,22 @@ use crate::steps::{RoundConfig, RoundRunner, SessionTable};
 use crate::{Clock, Control, ControlError, Leader};
 
 /// Capacity of the proposal queue. Further callers wait.
-const QUEUE: usize = 4096;
-/// Items read at once when the state is loaded.
-const PAGE: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
+/// Number of items per page when loading the state.
+const PAGE_SIZE: usize = 4096;
 
-/// Takes the leadership of a store and loads its state.
+/// Acquires leadership of a store and loads its state.
 ///
 /// # Errors
-/// When the store does not grant it, or what is stored cannot be read.
+/// Fails if the store does not grant leadership or the stored state cannot be read.
 pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader), ControlError>> {
     Box::pin(async move {
         let leadership = store.lead().await.map_err(ControlError::Store)?;
-        crate::restore::sweep(&*store, leadership.fence).await?;
+        crate::restore::clean_up_interrupted(&*store, leadership.fence).await?;
         let mut state = load(&*store, State::LOAD_PREFIXES).await?;
         let account = |item: Item| state.account(&item.key, &item.value);
         scan(&*store, State::ACCOUNT_PREFIXES, account).await?;
-        let (control, requests, restores) = handle(store, state, leadership.fence);
+        let (control, requests, restores) = new_control(store, state, leadership.fence);
         control.read(|s| control.services().load(s)).await;
         let runner = control
             .read(|s| RoundRunner::new(s, RoundConfig::default(), control.steady()))
@@ -50,17 +50,17 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
 type Handle = (
     Control,
     mpsc::Receiver<Request>,
-    mpsc::Receiver<crate::restore::Job>,
+    mpsc::Receiver<crate::restore::RestoreRequest>,
 );
 
-fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
+fn new_control(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
     let clock = Clock::start(&state);
-    let (sender, requests) = mpsc::channel(QUEUE);
+    let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
     let (restores, inbox) = mpsc::channel(1);
     let shared = ControlShared {
         state: RwLock::new(state),
         store,
-        over: AtomicBool::new(false),
+        stopped: AtomicBool::new(false),
         fence,
         requests: sender,
         restores,
@@ -69,7 +69,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         holds: crate::retention::RetentionHolds::new(),
         admission: watch::channel(0).0,
         sessions: std::sync::Mutex::new(SessionTable::new(clock.steady())),
-        poke: Notify::new(),
+        wake_leader: Notify::new(),
         retained: watch::channel(None).0,
         blobs: Arc::default(),
         copies: Arc::default(),
@@ -81,7 +81,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         activity: crate::activity::ActivityLog::new(clock.steady()).into(),
         change_feed: std::sync::Mutex::default(),
         clock,
-        numbers: Counters::default(),
+        counters: Counters::default(),
         traces: Default::default(),
     };
     let control = Control {
@@ -94,19 +94,19 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
 ///
 /// # Errors
 /// When the store has stopped, or what is stored cannot be read.
-pub fn frozen(store: Arc<dyn Store>) -> BoxFuture<'static, Result<Control, ControlError>> {
+pub fn open_read_only(store: Arc<dyn Store>) -> BoxFuture<'static, Result<Control, ControlError>> {
     Box::pin(async move {
         let state = load(&*store, State::LOAD_PREFIXES).await?;
         let fence = store.status().fence;
-        Ok(handle(store, state, fence).0)
+        Ok(new_control(store, state, fence).0)
     })
 }
 
 /// Loads only the members and revocations from this server's copy of the state.
 ///
 /// # Errors
-/// See [`frozen`].
-pub fn admission(store: &dyn Store) -> BoxFuture<'_, Result<State, ControlError>> {
+/// See [`open_read_only`].
+pub fn load_admission(store: &dyn Store) -> BoxFuture<'_, Result<State, ControlError>> {
     Box::pin(load(
         store,
         &["meta", "members/", "servers/", "denied/", "rotation/"],
@@ -116,8 +116,8 @@ pub fn admission(store: &dyn Store) -> BoxFuture<'_, Result<State, ControlError>
 /// Loads only the servers and gossip keys from this server's copy of the state.
 ///
 /// # Errors
-/// See [`frozen`].
-pub fn servers(store: &dyn Store) -> BoxFuture<'_, Result<State, ControlError>> {
+/// See [`open_read_only`].
+pub fn load_servers(store: &dyn Store) -> BoxFuture<'_, Result<State, ControlError>> {
     Box::pin(load(store, &["servers/", "gossip"]))
 }
 
@@ -131,17 +131,17 @@ async fn load(store: &dyn Store, prefixes: &[&str]) -> Result<State, ControlErro
 async fn scan(
     store: &dyn Store,
     prefixes: &[&str],
-    mut take: impl FnMut(Item),
+    mut visit: impl FnMut(Item),
 ) -> Result<(), ControlError> {
     let revision = store.status().revision;
     for prefix in prefixes {
         let mut range = KeyRange::prefix(*prefix);
         loop {
-            let page = store.range(range.clone(), Some(revision), PAGE).await;
+            let page = store.range(range.clone(), Some(revision), PAGE_SIZE).await;
             let page = page.map_err(ControlError::Store)?;
             let Some(last) = page.items.last() else { break };
             range = range.after(&last.key);
-            page.items.into_iter().for_each(&mut take);
+            page.items.into_iter().for_each(&mut visit);
             if !page.more {
                 break;
             }

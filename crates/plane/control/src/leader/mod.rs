@@ -23,14 +23,14 @@ use crate::{
     volume_removal,
 };
 
-pub use load::{admission, frozen, open, servers};
+pub use load::{load_admission, load_servers, open, open_read_only};
 
-/// The loop; [`Leader::run`] it.
+/// The leader loop. Start it with [`Leader::run`].
 pub struct Leader {
     pub(crate) control: Control,
     pub(crate) leadership: Leadership,
     requests: mpsc::Receiver<Request>,
-    restores: mpsc::Receiver<crate::restore::Job>,
+    restores: mpsc::Receiver<crate::restore::RestoreRequest>,
     runner: RoundRunner,
     /// The id for a cluster that has none yet.
     id: Option<Id>,
@@ -52,7 +52,7 @@ impl Leader {
     /// Sets the id for a cluster that has none yet. A caller that stored the id first can recognise
     /// its cluster after a crash.
     #[must_use]
-    pub fn founding(mut self, cluster: Id) -> Self {
+    pub fn with_cluster_id(mut self, cluster: Id) -> Self {
         self.id = Some(cluster);
         self
     }
@@ -92,7 +92,7 @@ impl Leader {
     /// Runs until `shutdown`, or until the store fails or another leader takes over.
     ///
     /// # Errors
-    /// When it had to stop; every answer it gave is durable.
+    /// Returns the reason it was forced to stop. Every change that it acknowledged is durable.
     pub fn run(
         mut self,
         shutdown: CancellationToken,
@@ -132,7 +132,7 @@ impl Leader {
             tokio::select! {
                 n = self.requests.recv_many(&mut batch, ROUND_PROPOSALS) => if n == 0 { return Ok(()) },
                 Some(job) = self.restores.recv() => self.restore(job).await?,
-                () = control.shared.poke.notified() => {}
+                () = control.shared.wake_leader.notified() => {}
                 () = tokio::time::sleep(idle) => {}
                 () = self.leadership.lost() => {
                     let why = StoreError::NotLeader { leader: "another server".to_owned() };
@@ -149,13 +149,13 @@ impl Leader {
     }
 
     async fn first_round(&mut self) -> Result<(), ControlError> {
-        let (ms, entropy) = self.control.mint();
+        let (ms, entropy) = self.control.new_id_parts();
         let cluster = self.id.unwrap_or_else(|| Id::new(ms, entropy));
         let first = self.control.read(|s| first_commands(s, cluster)).await;
         let requests = first.into_iter().map(|command| Request {
             proposal: command.into(),
             trace: None,
-            answer: oneshot::channel().0,
+            reply_to: oneshot::channel().0,
         });
         self.round(&mut requests.collect()).await
     }

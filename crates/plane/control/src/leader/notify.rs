@@ -14,17 +14,17 @@ impl Control {
         round: RoundOutcome,
         requests: impl Iterator<Item = Request>,
     ) {
-        let numbers = &self.shared.numbers;
-        let refused = round.answers.iter().filter(|a| a.is_err()).count() as u64;
-        numbers
+        let counters = &self.shared.counters;
+        let rejected = round.answers.iter().filter(|a| a.is_err()).count() as u64;
+        counters
             .commands
-            .fetch_add(round.answers.len() as u64 - refused, Ordering::Relaxed);
-        numbers.rejected.fetch_add(refused, Ordering::Relaxed);
+            .fetch_add(round.answers.len() as u64 - rejected, Ordering::Relaxed);
+        counters.rejected.fetch_add(rejected, Ordering::Relaxed);
         let deliveries = Deliveries::new(round.actions);
         self.deliver(deliveries.before_answers).await;
-        for (request, answer) in requests.zip(round.answers) {
-            // A caller that is gone does not change what was decided.
-            let _gone = request.answer.send(answer);
+        for (request, reply) in requests.zip(round.answers) {
+            // The caller may have stopped waiting, which does not affect the decision.
+            let _ = request.reply_to.send(reply);
         }
         if !round.changes.is_empty() {
             self.wake_waiters(&round.changes);
@@ -39,7 +39,7 @@ impl Control {
         }
         self.deliver(deliveries.after_answers).await;
         for job in round.finished_jobs {
-            self.job_over(job);
+            self.notify_job_finished(job);
             self.remove_scratch_volumes(job).await;
         }
     }

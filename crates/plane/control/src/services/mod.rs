@@ -86,7 +86,7 @@ impl Control {
         let mut publisher = self.services();
         change(&mut publisher);
         for (node, message) in publisher.take_messages() {
-            self.tell(node, message);
+            self.send_to_worker(node, message);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Serves one worker's session, from its greeting to its end. The decisions are in [`crate::steps`].
+//! Serves one worker's session, from the hello to the disconnect. The decisions are in [`crate::steps`].
 
 mod link;
 mod reports;
@@ -19,7 +19,7 @@ use crate::steps::{Handshake, Session};
 pub(crate) use link::WorkerLink;
 
 /// How long a refused worker has to read the reason and disconnect.
-const REFUSAL_WAIT: Duration = Duration::from_secs(2);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Control {
     /// Serves a worker of this process until it disconnects.
@@ -58,7 +58,7 @@ impl Control {
         let Some(record) = record else {
             return forbidden(format!("node {member} is not a member of this cluster"));
         };
-        // A server runs work too, under the name that it joined with.
+        // A server's embedded worker also uses the name that the server joined with.
         if record.name != hello.name {
             return forbidden(format!(
                 "node {member} joined as {} {}, not as {}",
@@ -86,25 +86,25 @@ impl Control {
             .read(|s| crate::borrowed::check_mode(s, handshake.hello()))
             .await
         {
-            let _gone = end.to_worker.try_send(ToWorker::Refused(why.clone()));
-            let _elapsed = tokio::time::timeout(REFUSAL_WAIT, end.to_worker.closed()).await;
+            let _ = end.to_worker.try_send(ToWorker::Refused(why.clone()));
+            let _ = tokio::time::timeout(REJECTION_TIMEOUT, end.to_worker.closed()).await;
             return Err(Rejection::new(Reason::Forbidden, why));
         }
         let node = handshake.hello().node;
         // A node may reconnect before its broken connection is noticed here.
         self.end_session(node);
         self.run_handshake(&mut handshake, &mut end).await?;
-        let to = end.to_worker.clone();
-        let link = WorkerLink::new(to.clone(), service);
-        let over = link.over.clone();
+        let outbox = end.to_worker.clone();
+        let link = WorkerLink::new(outbox.clone(), service);
+        let closed = link.over.clone();
         let (session, held) = handshake.finish(link, member.is_some(), self.steady());
         let opening = self.read(|s| held.opening_message(s, node)).await;
         // If the worker is already gone, reading its reports ends the session.
-        let _gone = to.send(opening).await;
+        let _ = outbox.send(opening).await;
         let _subscription = self.read(|s| self.open_session(s, node, session)).await?;
         // Catching up is as slow as the worker, so its reports are read meanwhile.
         let updates = async {
-            self.catch_up(node, &held, &to).await;
+            self.catch_up(node, &held, &outbox).await;
             if self.read(|s| s.server(node).is_some()).await {
                 self.shared.server_connected.notify_one();
             }
@@ -118,12 +118,12 @@ impl Control {
         tokio::select! {
             () = updates => {}
             () = self.read_reports(node, &mut end.from_worker, agents) => {}
-            () = over.cancelled() => return Ok(()),
+            () = closed.cancelled() => return Ok(()),
         }
         let mut sessions = self.sessions();
         if sessions
             .get(&node)
-            .is_some_and(|s| s.link.outbox.same_channel(&to))
+            .is_some_and(|s| s.link.outbox.same_channel(&outbox))
         {
             sessions.close(node);
         }

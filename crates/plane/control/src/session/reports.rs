@@ -13,7 +13,7 @@ use crate::steps::{
 };
 
 /// How long a renewal waits for confirmation that this server still leads.
-const CONFIRM_WAIT: Duration = Duration::from_secs(2);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 type PendingReport = (Vec<TaskRef>, oneshot::Receiver<Result<Reply, Rejection>>);
 
@@ -22,11 +22,11 @@ impl Control {
     pub(super) async fn read_reports(
         &self,
         node: NodeId,
-        from: &mut mpsc::Receiver<ToControl>,
+        inbox: &mut mpsc::Receiver<ToControl>,
         mut agents: AgentResponder,
     ) {
         let mut reports = Vec::new();
-        while from.recv_many(&mut reports, REPORT_BATCH).await > 0 {
+        while inbox.recv_many(&mut reports, REPORT_BATCH).await > 0 {
             if let Some(session) = self.sessions().get_mut(&node) {
                 session.on_reports(&reports, self.steady());
             }
@@ -41,8 +41,8 @@ impl Control {
                     }
                 }
             }
-            for (tasks, answer) in pending {
-                match answer.await {
+            for (tasks, reply) in pending {
+                match reply.await {
                     Ok(Ok(_)) if tasks.is_empty() => {}
                     Ok(Ok(_)) => self.acknowledge(node, tasks),
                     Ok(Err(e)) => {
@@ -78,7 +78,7 @@ impl Control {
                     .await;
             }
             ToControl::LogsHeld(ids) => {
-                self.tell_log_owners(node, ids).await;
+                self.send_log_owners(node, ids).await;
             }
             ToControl::Hello(hello) => {
                 self.register_again(node, *hello).await?;
@@ -94,15 +94,15 @@ impl Control {
             | ToControl::Drift(_)
             | ToControl::Status { .. } => {
                 let report = report_command(node, report)?;
-                let answer = self.send(report.command.into()).await?;
-                return Ok(Some((report.acknowledge, answer)));
+                let reply = self.send(report.command.into()).await?;
+                return Ok(Some((report.acknowledge, reply)));
             }
         }
         Ok(None)
     }
 
     async fn register_again(&self, node: NodeId, hello: Hello) -> Result<(), Rejection> {
-        let bound = self.sessions().get(&node).is_some_and(|s| s.bound);
+        let bound = self.sessions().get(&node).is_some_and(|s| s.is_remote);
         if bound {
             self.check_identity(node, &hello).await?;
         }
@@ -111,7 +111,7 @@ impl Control {
         if let Some(session) = self.sessions().get_mut(&node) {
             session.live.facts = hello.facts;
             if std::mem::replace(&mut session.reports_only, reports_only) {
-                self.shared.poke.notify_one();
+                self.shared.wake_leader.notify_one();
             }
         }
         Ok(())
@@ -126,7 +126,7 @@ impl Control {
             None => return,
         };
         if replan {
-            self.shared.poke.notify_one();
+            self.shared.wake_leader.notify_one();
         }
         // A pool removes its nodes without denying them, so nothing else closes their connections.
         let effect = |s: &State| match is_borrowed && s.member(node).is_none() {
@@ -137,11 +137,11 @@ impl Control {
             None => {}
             Some(HeartbeatEffect::EndSession) => self.end_session(node),
             Some(HeartbeatEffect::MarkHealthy) => {
-                let back = Command::SetNodeState {
+                let mark_healthy = Command::SetNodeState {
                     id: node,
                     state: NodeState::Healthy,
                 };
-                if let Err(e) = self.propose(back, None).await {
+                if let Err(e) = self.propose(mark_healthy, None).await {
                     tracing::warn!(%node, error = %e, "could not mark a node healthy again");
                 }
             }
@@ -157,8 +157,8 @@ impl Control {
         if !self.read(|s| may_renew(s, node)).await {
             return;
         }
-        match tokio::time::timeout(CONFIRM_WAIT, self.confirm()).await {
-            Ok(Ok(())) => self.tell(node, ToWorker::Renewed { sent }),
+        match tokio::time::timeout(CONFIRM_TIMEOUT, self.confirm()).await {
+            Ok(Ok(())) => self.send_to_worker(node, ToWorker::Renewed { sent }),
             Ok(Err(why)) => {
                 tracing::info!(%node, %why, "node lease not renewed");
             }

@@ -22,12 +22,12 @@ impl Control {
     ) -> Result<(), Rejection> {
         let node = handshake.hello().node;
         // Until the session exists, a lease check would otherwise mark the node offline.
-        self.note_there(node);
+        self.record_contact(node);
         loop {
             let step = self.read(|s| handshake.step(s, self.now())).await;
             match step {
                 HandshakeStep::Register(command) => {
-                    self.note_there(node);
+                    self.record_contact(node);
                     self.propose(*command, None).await?;
                 }
                 HandshakeStep::Commit(commands) => self.propose_together(commands).await?,
@@ -54,7 +54,9 @@ impl Control {
             answers.push(self.send(command.into()).await?);
         }
         for answer in answers {
-            answer.await.map_err(|_| crate::handle::stopped())??;
+            answer
+                .await
+                .map_err(|_| crate::handle::stopped_in_flight())??;
         }
         Ok(())
     }
@@ -96,7 +98,7 @@ impl Control {
     async fn send_current(&self, node: NodeId, messages: impl FnOnce(&State) -> Vec<ToWorker>) {
         let state = self.shared.state.read().await;
         for message in messages(&state) {
-            self.tell(node, message);
+            self.send_to_worker(node, message);
         }
     }
 

@@ -8,7 +8,7 @@ use prism_state::{State, Visibility};
 use prism_types::{Millis, NodeId};
 use tokio::time::timeout;
 
-use super::{LocatedSnapshot, NODE_WAIT, snapshots_of};
+use super::{LocatedSnapshot, NODE_TIMEOUT, snapshots_of};
 use crate::Control;
 
 /// The number of nodes that are asked in turn to list the bucket.
@@ -29,7 +29,7 @@ fn locate(
     all.into_iter()
         .map(|snapshot| LocatedSnapshot {
             snapshot,
-            on,
+            node_id: on,
             node: node.clone(),
             from_bucket,
         })
@@ -108,7 +108,7 @@ impl Control {
                 .collect()
         };
         let of = |on: NodeId| async move {
-            let node = self.connected(on).await?;
+            let node = self.wait_connected(on).await?;
             let has_bucket = self.enable_snapshot_bucket(&*node).await;
             let all = match unused {
                 Some(age) => node.snapshot_call(SnapshotCall::Unused(age)).await,
@@ -120,7 +120,7 @@ impl Control {
             ))
         };
         let asked = self.read(ids).await.into_iter();
-        let asked = asked.map(|id| timeout(NODE_WAIT, of(id)));
+        let asked = asked.map(|id| timeout(NODE_TIMEOUT, of(id)));
         let (mut found, mut silent) = (Vec::new(), 0);
         let mut readers: Vec<NodeId> = Vec::new();
         for response in futures::future::join_all(asked).await {
@@ -136,7 +136,7 @@ impl Control {
         for &on in &readers {
             let Some(node) = self.node(on) else { continue };
             let listed = timeout(
-                NODE_WAIT,
+                NODE_TIMEOUT,
                 node.snapshot_call(SnapshotCall::ListBucket(unused)),
             )
             .await;

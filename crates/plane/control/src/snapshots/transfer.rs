@@ -32,10 +32,11 @@ impl Control {
                 let found = all
                     .iter()
                     .find(|copy| !copy.from_bucket && copy.snapshot.info.id == id);
-                found.ok_or("no connected node has it")?.on
+                found.ok_or("no connected node has it")?.node_id
             }
         };
-        let connected = tokio::time::timeout(super::NODE_WAIT, self.connected(holder)).await;
+        let connected =
+            tokio::time::timeout(super::NODE_TIMEOUT, self.wait_connected(holder)).await;
         let node = connected
             .ok()
             .flatten()

@@ -51,7 +51,7 @@ impl WorkerState {
             .desired_for(node)
             .jobs
             .iter()
-            .filter(|j| j.is_news_to(self.jobs.get(&j.job).copied()))
+            .filter(|j| j.needs_update(self.jobs.get(&j.job).copied()))
             .map(|j| j.job)
             .collect();
         let mut steps = Vec::new();
@@ -71,7 +71,7 @@ pub fn job_messages(state: &State, node: NodeId, jobs: &[JobId]) -> Vec<ToWorker
     let mut messages = Vec::new();
     let all = state.desired_for(node).jobs;
     for desired in all.iter().filter(|j| jobs.contains(&j.job)) {
-        let (job, lanes, tasks) = (desired.job, desired.lanes, Vec::new());
+        let (job, lanes, tasks) = (desired.job, desired.slots, Vec::new());
         messages.push(ToWorker::Assign { job, lanes, tasks });
         if desired.recall {
             messages.push(ToWorker::Recall(job));

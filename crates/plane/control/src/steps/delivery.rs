@@ -50,12 +50,14 @@ impl Deliveries {
                 Action::Assign {
                     node,
                     job,
-                    lanes,
+                    slots: lanes,
                     tasks,
                 } => all.assign(&mut open, (node, job), lanes, &tasks),
-                Action::SetLanes { node, job, lanes } => {
-                    all.assign(&mut open, (node, job), lanes, &[])
-                }
+                Action::SetSlots {
+                    node,
+                    job,
+                    slots: lanes,
+                } => all.assign(&mut open, (node, job), lanes, &[]),
                 Action::StopTasks {
                     node,
                     tasks,

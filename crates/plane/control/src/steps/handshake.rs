@@ -163,7 +163,7 @@ impl Handshake {
             credits: 0,
             jobs: self.held.jobs.keys().map(|job| (*job, 0)).collect(),
             reliability: 1.0,
-            bound,
+            is_remote: bound,
             reports_only: self.reports_only,
             is_stopping: false,
         };

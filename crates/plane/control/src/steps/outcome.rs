@@ -18,7 +18,7 @@ pub struct RoundOutcome {
     pub changes: Vec<Change>,
     /// See [`super::Deliveries`].
     pub actions: Vec<Action>,
-    /// One answer for each request that the round took, in order.
+    /// One reply for each request that the round handled, in order.
     pub answers: Vec<Result<Reply, Rejection>>,
     /// The jobs that finished in this round.
     pub finished_jobs: Vec<JobId>,
@@ -56,7 +56,8 @@ impl RoundOutcome {
                 }
                 Change::Agent(_) => self.bytes += AGENT_RECORD_BYTES,
                 Change::JobRemoved(job) => {
-                    self.bytes += usize::try_from(job.keys() * KEY_BYTES).unwrap_or(ROUND_BYTES);
+                    self.bytes +=
+                        usize::try_from(job.key_count() * KEY_BYTES).unwrap_or(ROUND_BYTES);
                 }
                 _ => {}
             }
@@ -67,7 +68,7 @@ impl RoundOutcome {
     }
 }
 
-/// Roughly what a command adds to a commit.
+/// Estimates the bytes that a command adds to a commit.
 fn size_of(command: &Command) -> usize {
     match command {
         Command::SubmitJob(s) | Command::ExtendSweep { to: s, .. } => {

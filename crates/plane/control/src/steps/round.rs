@@ -205,7 +205,7 @@ impl<H: RoundHost> Round<'_, H> {
         let _timer = self.host.timer(RoundStage::Placement);
         let config = prism_scheduler::Config::default();
         let plan = prism_scheduler::plan(self.state, views, &config);
-        let replan_at = match prism_scheduler::is_cut(self.state, &plan, &config) {
+        let replan_at = match prism_scheduler::is_truncated(self.state, &plan, &config) {
             true => Some(self.host.steady_time()),
             false => is_any_behind.then(|| self.host.steady_time().after(REPLAN_DELAY)),
         };

@@ -20,9 +20,9 @@ pub struct LinkStatus {
     pub round_trip: Duration,
     /// Whether the outbox lacks capacity for another round's messages.
     pub is_congested: bool,
-    /// See [`NodeView::leases`].
+    /// See [`NodeView::supports_leases`].
     pub keeps_leases: bool,
-    /// See [`NodeView::stages`].
+    /// See [`NodeView::supports_staging`].
     pub stages: bool,
 }
 
@@ -32,7 +32,7 @@ pub trait SessionLink {
     fn status(&self) -> LinkStatus;
 }
 
-/// An open session. Its times are steady times.
+/// An open session. Its timestamps come from the leader's monotonic clock.
 #[derive(Debug)]
 pub struct Session<L> {
     /// The connection.
@@ -43,7 +43,7 @@ pub struct Session<L> {
     pub(crate) jobs: BTreeMap<JobId, u32>,
     pub(super) reliability: f64,
     /// Whether the worker is a remote member, which must keep the identity that it joined with.
-    pub(crate) bound: bool,
+    pub(crate) is_remote: bool,
     /// See [`super::registration`].
     pub(crate) reports_only: bool,
     /// Whether a borrowed worker has begun to leave.
@@ -63,18 +63,19 @@ impl<L: SessionLink> Session<L> {
             rtt_ms: link.round_trip.as_secs_f64() * 1000.0,
             load,
             pressure: self.live.readings.pressure,
-            behind: self.reports_only || self.is_stopping || link.is_congested,
+            backlogged: self.reports_only || self.is_stopping || link.is_congested,
             reliability: self.reliability,
-            leases: link.keeps_leases,
-            stages: link.stages,
-            current: self.is_current(),
+            supports_leases: link.keeps_leases,
+            supports_staging: link.stages,
+            current_protocol: self.is_current(),
             utilization: utilization(&self.live.readings),
         }
     }
 
     /// Whether the session has protocol version 10 or later. Earlier ones cannot report a data format.
     pub(crate) fn is_current(&self) -> bool {
-        !self.bound || DataFormat::from_reported(self.live.facts.data_format) != DataFormat::Legacy
+        !self.is_remote
+            || DataFormat::from_reported(self.live.facts.data_format) != DataFormat::Legacy
     }
 
     /// Records the arrival of reports. Any report counts as contact, because a heartbeat can be

@@ -122,7 +122,7 @@ impl<L: SessionLink> SessionTable<L> {
             };
             views.insert(*node, view);
             // An outbox drains without notice, so this node stays stale.
-            view.behind
+            view.backlogged
         });
         !self.stale.is_empty()
     }

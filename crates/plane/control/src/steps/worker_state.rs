@@ -61,11 +61,11 @@ impl WorkerState {
             .tasks
             .iter()
             .filter_map(running)
-            .filter(|(task, _)| !comparison.sees(SyncItem::Task(*task, SyncPhase::Running)))
+            .filter(|(task, _)| !comparison.contains(SyncItem::Task(*task, SyncPhase::Running)))
             .collect();
         Ok(Self {
             started,
-            ..Self::summed(comparison.settle(diff)?, &diff.holdings)
+            ..Self::summed(comparison.reconstruct(diff)?, &diff.holdings)
         })
     }
 
@@ -113,7 +113,7 @@ pub(super) fn expected_items(state: &State, node: NodeId) -> Vec<SyncItem> {
     };
     let mut items = Vec::new();
     for job in &desired.jobs {
-        items.push(SyncItem::Job(job.job, job.lanes));
+        items.push(SyncItem::Job(job.job, job.slots));
         let runs = job.runs();
         items.extend(runs.map(|(task, t)| SyncItem::Task(task, phase(t.started))));
     }

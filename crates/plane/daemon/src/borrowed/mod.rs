@@ -165,14 +165,14 @@ async fn join(
 
 fn is_transient(error: &NodeError) -> bool {
     match error {
-        NodeError::Member(MemberError::Refused(why)) => why.retryable,
+        NodeError::Member(MemberError::Rejected(why)) => why.retryable,
         NodeError::Member(error) => matches!(
             error,
-            MemberError::Unreachable { .. } | MemberError::Unknown(..)
+            MemberError::Unreachable { .. } | MemberError::Unresolved(..)
         ),
         _ => matches!(
             error,
-            NodeError::NoServer | NodeError::NoLeader | NodeError::Unknown(..)
+            NodeError::NoServer | NodeError::NoLeader | NodeError::Unresolved(..)
         ),
     }
 }

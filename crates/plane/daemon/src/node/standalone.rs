@@ -4,7 +4,10 @@
 use prism_gateway::Gateway;
 use tokio::sync::watch;
 
-use super::{Node, base_gateway_config, lead, listen, open_apart, prepare_directory, serve_api};
+use super::{
+    Node, base_gateway_config, listen, open_worker_async, prepare_directory, serve_api,
+    start_leader,
+};
 use crate::introduction::ServerAnnouncer;
 use crate::peer_dialer::PeerDialer;
 use crate::store_backend::StoreBackend;
@@ -41,14 +44,14 @@ async fn start_on(
     let (listener, api) = listen(config.api, data).await?;
     let identity = identity::load(data, config.name.as_ref(), joining::fresh_id())
         .map_err(|e| NodeError::Directory(data.display().to_string(), e))?;
-    let mut parts = lead(config, &store, dialer.clone(), identity.id).await?;
-    let (worker, runtime) = open_apart(config, &identity, None).await?;
-    let (seats, stop) = (parts.seats.clone(), parts.stop_serving.clone());
+    let mut parts = start_leader(config, &store, dialer.clone(), identity.id).await?;
+    let (worker, runtime) = open_worker_async(config, &identity, None).await?;
+    let (seats, stop) = (parts.leader_watch.clone(), parts.stop_serving.clone());
     let settings = base_gateway_config(config, &store, &identity, &seats);
     let gateway = Gateway::new(api, dialer.deps(&seats, &store), settings, stop.clone());
     let (sender, credentials) = watch::channel(Credentials::default());
     let announcer = ServerAnnouncer {
-        seats: seats.clone(),
+        leader_watch: seats.clone(),
         store: store.clone(),
         listener: None,
         peers: Vec::new(),
@@ -56,10 +59,12 @@ async fn start_on(
         credentials: sender,
         data: data.clone(),
     };
-    parts.serving.extend(announcer.make(stop.clone()).await?);
+    parts
+        .serving
+        .extend(announcer.announce(stop.clone()).await?);
     parts.serving.extend([
         prism_spawn::task(serve_api(listener, gateway, None)),
-        prism_spawn::task(session::keep(seats, None, worker, stop)),
+        prism_spawn::task(session::run(seats, None, worker, stop)),
     ]);
     Ok(parts.into_node(config, identity, api, credentials, store, runtime))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_cluster::{ClusterListener, Membership};
-use prism_pki::{DenyList, pem_of};
+use prism_pki::{DenyList, chain_to_pem};
 use prism_proxy::{ProxyClient, TunnelCredentials};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -59,9 +59,9 @@ pub fn credentials(me: &Membership, denied: &DenyList) -> TunnelCredentials {
     // `holders` is omitted, because the certificates that a removed server issued stay valid.
     let nodes = denied.nodes.iter().map(ToString::to_string);
     TunnelCredentials {
-        chain_pem: pem_of(&me.chain),
+        chain_pem: chain_to_pem(&me.chain),
         key_pem: me.key.to_pem(),
-        roots_pem: pem_of(&me.roots),
+        roots_pem: chain_to_pem(&me.roots),
         denied: nodes
             .chain(denied.certificates.iter().map(ToString::to_string))
             .collect(),

@@ -150,7 +150,7 @@ impl TestCluster {
     fn node_config(&self, name: &str) -> NodeConfig {
         let mut config = NodeConfig::new(self.dir.path().join(name));
         config.name = Some(name.parse().unwrap());
-        config.is_brief = true;
+        config.is_ephemeral = true;
         // Other tests on the same host must not affect placement.
         config.pressure_threshold = 1.0;
         config.pressure_disk = 1.0;

@@ -4,16 +4,16 @@ use std::net::SocketAddr;
 
 use prism_daemon::internals::choose;
 
-fn at(text: &str) -> SocketAddr {
+fn addr(text: &str) -> SocketAddr {
     text.parse().unwrap()
 }
 
-fn chosen(told: Option<&str>, listens: &str, peers: &[SocketAddr]) -> String {
-    choose(told, at(listens), peers, None).unwrap().0
+fn chosen(configured: Option<&str>, listen: &str, peers: &[SocketAddr]) -> String {
+    choose(configured, addr(listen), peers, None).unwrap().0
 }
 
 #[test]
-fn what_is_told_counts_first_then_where_it_listens_then_the_way_to_the_others() {
+fn prefers_the_flag_then_the_listen_address_then_the_route_to_peers() {
     assert_eq!(
         chosen(Some("10.1.2.3"), "0.0.0.0:4200", &[]),
         "10.1.2.3:4200"
@@ -27,13 +27,13 @@ fn what_is_told_counts_first_then_where_it_listens_then_the_way_to_the_others() 
     );
     assert_eq!(chosen(None, "127.0.0.1:4200", &[]), "127.0.0.1:4200");
     assert_eq!(chosen(None, "[::1]:4200", &[]), "[::1]:4200");
-    let peers = [at("127.0.0.1:5000")];
+    let peers = [addr("127.0.0.1:5000")];
     assert_eq!(chosen(None, "0.0.0.0:4200", &peers), "127.0.0.1:4200");
     assert_eq!(chosen(None, "[::]:4200", &peers), "127.0.0.1:4200");
-    for every in ["0.0.0.0", "::", "0.0.0.0:4200", "[::]:4200"] {
-        assert!(choose(Some(every), at("0.0.0.0:4200"), &[], None).is_err());
+    for wildcard in ["0.0.0.0", "::", "0.0.0.0:4200", "[::]:4200"] {
+        assert!(choose(Some(wildcard), addr("0.0.0.0:4200"), &[], None).is_err());
     }
-    let (address, why) = choose(None, at("0.0.0.0:4200"), &[], None).unwrap();
+    let (address, why) = choose(None, addr("0.0.0.0:4200"), &[], None).unwrap();
     assert!(
         !address.starts_with("0.0.0.0") && address.ends_with(":4200"),
         "{address} {why}"

@@ -2,98 +2,98 @@
 
 use std::time::Duration;
 
-use prism_daemon::internals::{AutopilotView, ObservedServer, THERE, judge};
+use prism_daemon::internals::{AutopilotView, ONLINE_THRESHOLD, ObservedServer, plan_removal};
 use prism_types::NodeId;
 use proptest::prelude::*;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-fn here(n: u128) -> ObservedServer {
+fn online(n: u128) -> ObservedServer {
     ObservedServer {
         id: NodeId::new(1, n),
-        me: n == 1,
+        is_self: n == 1,
         voter: true,
-        silent: Duration::ZERO,
-        gone: None,
+        since_contact: Duration::ZERO,
+        offline_for: None,
         alive: true,
         has_files: false,
     }
 }
 
-fn gone(n: u128) -> ObservedServer {
+fn offline(n: u128) -> ObservedServer {
     ObservedServer {
-        silent: DAY * 2,
-        gone: Some(DAY * 2),
+        since_contact: DAY * 2,
+        offline_for: Some(DAY * 2),
         alive: false,
-        ..here(n)
+        ..online(n)
     }
 }
 
-fn sight(servers: Vec<ObservedServer>) -> AutopilotView {
+fn view(servers: Vec<ObservedServer>) -> AutopilotView {
     AutopilotView {
         servers,
-        leads: DAY * 3,
+        leader_for: DAY * 3,
         settled: true,
         limit: Some(DAY),
     }
 }
 
-fn goes(sight: &AutopilotView) -> Option<NodeId> {
-    judge(sight).retire
+fn removed(view: &AutopilotView) -> Option<NodeId> {
+    plan_removal(view).retire
 }
 
 #[test]
-fn one_of_four_goes_and_one_of_three_stays_until_another_has_joined() {
-    let four = sight(vec![here(1), here(2), here(3), gone(4)]);
-    assert_eq!(goes(&four), Some(NodeId::new(1, 4)));
-    let three = sight(vec![here(1), here(2), gone(3)]);
-    let verdict = judge(&three);
-    assert_eq!(verdict.retire, None);
-    let why = &verdict.stays[&NodeId::new(1, 3)];
+fn removes_one_of_four_servers_but_not_one_of_three() {
+    let four = view(vec![online(1), online(2), online(3), offline(4)]);
+    assert_eq!(removed(&four), Some(NodeId::new(1, 4)));
+    let three = view(vec![online(1), online(2), offline(3)]);
+    let plan = plan_removal(&three);
+    assert_eq!(plan.retire, None);
+    let why = &plan.retained[&NodeId::new(1, 3)];
     assert!(why.contains("2 of 2") && why.contains("join"), "{why}");
-    assert_eq!(goes(&sight(vec![here(1), gone(2)])), None);
+    assert_eq!(removed(&view(vec![online(1), offline(2)])), None);
 }
 
 #[test]
-fn gossip_and_consensus_have_to_agree_for_the_whole_time_and_the_leader_has_to_have_seen_it() {
+fn each_unmet_condition_blocks_removal_with_a_reason() {
     let four = |change: fn(&mut AutopilotView)| {
-        let mut sight = sight(vec![here(1), here(2), here(3), gone(4)]);
-        change(&mut sight);
-        judge(&sight)
+        let mut view = view(vec![online(1), online(2), online(3), offline(4)]);
+        change(&mut view);
+        plan_removal(&view)
     };
-    for (change, word) in [
+    for (change, expected) in [
         (
-            (|s: &mut AutopilotView| s.servers[3].gone = None) as fn(&mut AutopilotView),
+            (|s: &mut AutopilotView| s.servers[3].offline_for = None) as fn(&mut AutopilotView),
             "gossip",
         ),
-        (|s| s.servers[3].gone = Some(DAY / 2), "12 h"),
-        (|s| s.servers[3].silent = DAY / 2, "12 h"),
-        (|s| s.leads = Duration::from_secs(30), "30 s"),
+        (|s| s.servers[3].offline_for = Some(DAY / 2), "12 h"),
+        (|s| s.servers[3].since_contact = DAY / 2, "12 h"),
+        (|s| s.leader_for = Duration::from_secs(30), "30 s"),
         (|s| s.servers[3].has_files = true, "stopped sandbox"),
         (|s| s.settled = false, "membership change"),
         (|s| s.limit = None, "never"),
-        (|s| s.servers[2].silent = THERE, "2 of 3"),
+        (|s| s.servers[2].since_contact = ONLINE_THRESHOLD, "2 of 3"),
         (|s| s.servers[2].alive = false, "2 of 3"),
     ] {
-        let verdict = four(change);
-        assert_eq!(verdict.retire, None, "{word}");
-        let why = &verdict.stays[&NodeId::new(1, 4)];
-        assert!(why.contains(word), "{why}");
+        let plan = four(change);
+        assert_eq!(plan.retire, None, "{expected}");
+        let why = &plan.retained[&NodeId::new(1, 4)];
+        assert!(why.contains(expected), "{why}");
     }
 }
 
 #[test]
-fn two_that_are_gone_go_one_after_the_other() {
-    let mut seven: Vec<ObservedServer> = (1..=5).map(here).collect();
-    seven.extend([gone(6), gone(7)]);
-    let verdict = judge(&sight(seven.clone()));
-    assert_eq!(verdict.retire, Some(NodeId::new(1, 6)));
-    assert!(verdict.stays[&NodeId::new(1, 7)].contains("first"));
+fn offline_servers_are_removed_one_at_a_time() {
+    let mut seven: Vec<ObservedServer> = (1..=5).map(online).collect();
+    seven.extend([offline(6), offline(7)]);
+    let plan = plan_removal(&view(seven.clone()));
+    assert_eq!(plan.retire, Some(NodeId::new(1, 6)));
+    assert!(plan.retained[&NodeId::new(1, 7)].contains("first"));
     seven.remove(5);
-    assert_eq!(goes(&sight(seven)), Some(NodeId::new(1, 7)));
+    assert_eq!(removed(&view(seven)), Some(NodeId::new(1, 7)));
 }
 
-fn any_seen() -> impl Strategy<Value = (bool, u64, Option<u64>, bool)> {
+fn any_observation() -> impl Strategy<Value = (bool, u64, Option<u64>, bool)> {
     (
         any::<bool>(),
         0..200_000_u64,
@@ -105,33 +105,34 @@ fn any_seen() -> impl Strategy<Value = (bool, u64, Option<u64>, bool)> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(4_000))]
 
-    /// Whoever is taken out, those that stay are a majority of what was and, with one less, of what is.
+    /// After a removal, the online voters are a majority of the old configuration, and of the new
+    /// one even if one more fails.
     #[test]
-    fn the_rest_never_loses_its_quorum(
-        others in proptest::collection::vec(any_seen(), 0..8),
+    fn removal_never_loses_the_quorum(
+        others in proptest::collection::vec(any_observation(), 0..8),
         leads in 0..200_000_u64,
         settled: bool,
         limit in proptest::option::of(1..100_000_u64),
     ) {
         let secs = Duration::from_secs;
-        let mut servers = vec![here(1)];
-        servers.extend((2_u128..).zip(others).map(|(n, (voter, silent, gone, alive))| ObservedServer {
+        let mut servers = vec![online(1)];
+        servers.extend((2_u128..).zip(others).map(|(n, (voter, silent, offline, alive))| ObservedServer {
             voter,
-            silent: secs(silent),
-            gone: gone.map(secs),
+            since_contact: secs(silent),
+            offline_for: offline.map(secs),
             alive,
-            ..here(n)
+            ..online(n)
         }));
-        let sight = AutopilotView { servers, leads: secs(leads), settled, limit: limit.map(secs) };
-        let verdict = judge(&sight);
-        let Some(id) = verdict.retire else { return Ok(()) };
-        let one = sight.servers.iter().find(|s| s.id == id).unwrap();
-        prop_assert!(!one.me && settled);
-        let limit = sight.limit.unwrap();
-        prop_assert!(one.silent >= limit && one.gone.unwrap() >= limit && sight.leads >= limit);
-        let up = |s: &&ObservedServer| s.voter && s.id != id && (s.me || (s.alive && s.silent < THERE));
-        let up = sight.servers.iter().filter(up).count();
-        let before = sight.servers.iter().filter(|s| s.voter).count();
+        let view = AutopilotView { servers, leader_for: secs(leads), settled, limit: limit.map(secs) };
+        let plan = plan_removal(&view);
+        let Some(id) = plan.retire else { return Ok(()) };
+        let one = view.servers.iter().find(|s| s.id == id).unwrap();
+        prop_assert!(!one.is_self && settled);
+        let limit = view.limit.unwrap();
+        prop_assert!(one.since_contact >= limit && one.offline_for.unwrap() >= limit && view.leader_for >= limit);
+        let up = |s: &&ObservedServer| s.voter && s.id != id && (s.is_self || (s.alive && s.since_contact < ONLINE_THRESHOLD));
+        let up = view.servers.iter().filter(up).count();
+        let before = view.servers.iter().filter(|s| s.voter).count();
         let after = before - usize::from(one.voter);
         prop_assert!(up > before / 2, "those that are there decide it");
         prop_assert!(up > after / 2, "and go on");

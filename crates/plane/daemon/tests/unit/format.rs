@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use prism_daemon::internals::{NAME, OF_SERVERS, check, path, raise, read};
+use prism_daemon::internals::{NAME, SERVER_FILES, check, path, raise_version, read};
 
 #[test]
-fn folders_of_somebody_else_are_not_taken_over() {
+fn directories_with_foreign_files_are_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path();
     fs::create_dir_all(data.join("worker/lost+found")).expect("made");
@@ -15,7 +15,7 @@ fn folders_of_somebody_else_are_not_taken_over() {
     assert_eq!(read(data).expect("it reads"), None);
     fs::rename(data.join("images"), data.join("photos")).expect("renamed");
     fs::write(data.join("token"), "mine").expect("written");
-    check(data, OF_SERVERS).expect_err("a server would replace it");
+    check(data, SERVER_FILES).expect_err("a server would replace it");
     check(data, &[]).expect("other names are no hindrance");
 }
 
@@ -23,13 +23,13 @@ fn folders_of_somebody_else_are_not_taken_over() {
 fn a_raised_version_survives_the_next_start() {
     let dir = tempfile::tempdir().expect("a directory");
     fs::write(path(dir.path()), "prism-data 1\n").expect("written");
-    raise(dir.path()).expect("raised");
+    raise_version(dir.path()).expect("raised");
     check(dir.path(), &[]).expect("second start");
     assert_eq!(read(dir.path()).expect("readable"), Some(4));
 }
 
 #[test]
-fn older_directories_open_and_newer_ones_are_refused_by_name() {
+fn older_directories_open_and_newer_or_corrupt_ones_are_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path();
     assert_eq!(read(data).expect("it is of before"), None);
@@ -39,9 +39,9 @@ fn older_directories_open_and_newer_ones_are_refused_by_name() {
     for newer in [5, 77, u32::MAX] {
         fs::write(path(data), format!("{NAME} {newer}\n")).expect("written");
         let why = check(data, &[]).expect_err("newer").to_string();
-        let said =
+        let expected =
             format!("format specifies format {newer}, but this version of Prism reads up to 4");
-        assert!(why.contains(&said), "{why}");
+        assert!(why.contains(&expected), "{why}");
     }
     for bad in [
         "",

@@ -6,7 +6,7 @@ use prism_pki::{ClusterId, DenyList, Fingerprint};
 use prism_types::{Id, NodeId};
 
 fn member() -> Membership {
-    Membership::found(ClusterId(Id::new(1, 2)), NodeId::new(1, 1), 1_000_000).unwrap()
+    Membership::create_cluster(ClusterId(Id::new(1, 2)), NodeId::new(1, 1), 1_000_000).unwrap()
 }
 
 #[test]
@@ -24,8 +24,8 @@ fn denials_are_passed_on_but_removed_servers_remain_issuers() {
     let denied = DenyList {
         nodes: [node].into(),
         certificates: [certificate].into(),
-        holders: [NodeId::new(1, 3)].into(),
-        all_but: None,
+        removed: [NodeId::new(1, 3)].into(),
+        allowlist: None,
     };
     assert_eq!(
         credentials(&member(), &denied).denied,

@@ -15,7 +15,7 @@ use crate::admission::{AdmissionMode, AdmissionRequest};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, contents, secrets, submit, workloads};
+use crate::{contents, response, secrets, submit, workloads};
 
 pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let reply = match first_reply(app, request).await? {
@@ -27,7 +27,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         CommandReply::Attached(id) => (id, false),
         other => return Err(unexpected(other)),
     };
-    answer::json(&AgentApplied {
+    response::json(&AgentApplied {
         created,
         agent: read::view(app, id).await?,
     })
@@ -35,7 +35,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 
 async fn create(app: &App, request: &ApiRequest) -> ApiResult<CommandReply> {
     let spec = parse(app, request, path_text(request, "name"), None).await?;
-    let (ms, entropy) = app.control.mint();
+    let (ms, entropy) = app.control.new_id_parts();
     let (id, digest) = (AgentId::new(ms, entropy), spec.request_digest());
     let mut new = Box::new(prism_state::new_agent(&spec, id, digest));
     // Attaching must work without the registry and the uploads.
@@ -92,7 +92,7 @@ pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Respon
         };
         admit_and_propose(app, request, agent.id, spec, command).await?;
     }
-    answer::json(&read::view(app, agent.id).await?)
+    response::json(&read::view(app, agent.id).await?)
 }
 
 async fn parse(
@@ -102,10 +102,10 @@ async fn parse(
     existing: Option<&Name>,
 ) -> ApiResult<AgentSpec> {
     let body = request.body.clone();
-    let mut spec = if body.len() <= submit::SMALL {
+    let mut spec = if body.len() <= submit::INLINE_PARSE_BYTES_MAX {
         parse_agent_request(&body)?
     } else {
-        let _turn = app.reader.lock().await;
+        let _turn = app.submission_lock.lock().await;
         let parsed = prism_spawn::blocking(move || parse_agent_request(&body)).await;
         parsed.map_err(|e| {
             ApiError::new(Reason::Internal, format!("the spec could not be read: {e}"))
@@ -128,7 +128,7 @@ async fn parse(
             None => app.namespace(request).await?,
         };
     }
-    submit::put_into(&visibility, namespace)?;
+    submit::apply_query_namespace(&visibility, namespace)?;
     app.control
         .read(|s| s.find_namespace(namespace.as_str(), &visibility).map(drop))
         .await?;
@@ -243,7 +243,7 @@ async fn admit(
         may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
     };
     Ok(!work
-        .run(app, request.query.given("fit"), mode)
+        .run(app, request.query.optional_flag("fit"), mode)
         .await?
         .is_empty())
 }

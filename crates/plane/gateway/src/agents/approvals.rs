@@ -13,7 +13,7 @@ use super::{find, path_id, propose, resolve, unexpected};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+use crate::{list, response};
 
 const TAG: &str = "approval";
 /// Bounds a response, because each approval can have 64 KiB of details.
@@ -31,7 +31,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             agent.id == root.id
                 || (agent.namespace == root.namespace && agent.name.is_descendant_of(&root.name))
         }
-        None => visibility.looks_in(&agent.namespace),
+        None => visibility.searches(&agent.namespace),
     };
     let select = |s: &State| {
         let rest = s
@@ -61,7 +61,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
                 .await?,
         );
     }
-    answer::json(&Page {
+    response::json(&Page {
         items,
         next: page.next,
     })
@@ -88,7 +88,7 @@ pub(crate) async fn decide(app: &App, request: &ApiRequest) -> ApiResult<Respons
         comment: comment.map(Text::from),
     };
     match propose(app, request, AgentCommand::Answer(agent.id, given)).await? {
-        CommandReply::Answered(first) => answer::json(&ApprovalDecision {
+        CommandReply::Answered(first) => response::json(&ApprovalDecision {
             id: first.id.to_string(),
             outcome: state,
             by: first.by.as_deref().map(str::to_owned),

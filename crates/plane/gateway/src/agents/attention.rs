@@ -45,7 +45,7 @@ pub(crate) fn list(app: &App, state: &State, request: &ApiRequest) -> Vec<Overvi
     let (mut parked, mut approvals) = (Vec::new(), Vec::new());
     for entry in agents
         .attention()
-        .filter(|entry| visibility.looks_in(entry.namespace))
+        .filter(|entry| visibility.searches(entry.namespace))
     {
         parked.extend(entry.parked.iter().rev().take(SHOWN).copied());
         approvals.extend(entry.approvals.iter().rev().take(SHOWN).cloned());
@@ -57,7 +57,7 @@ pub(crate) fn list(app: &App, state: &State, request: &ApiRequest) -> Vec<Overvi
         .blocked_agents(state)
         .into_iter()
         .rev()
-        .filter(|agent| visibility.looks_in(&agent.namespace))
+        .filter(|agent| visibility.searches(&agent.namespace))
         .filter_map(|agent| Some(row(agent, app.agents.blocked_save(agent)?)));
     let parked = parked.into_iter().rev().filter_map(|id| {
         let agent = agents.agent(id)?;

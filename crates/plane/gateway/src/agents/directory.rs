@@ -13,7 +13,7 @@ use crate::accept::BYTES;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, stream};
+use crate::{response, stream};
 
 pub(crate) async fn state(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = find(app, request).await?.id;
@@ -25,7 +25,7 @@ pub(crate) async fn state(app: &App, request: &ApiRequest) -> ApiResult<Response
         .filter(|entry| entry.path.split(|byte| *byte == b'/').next() != Some(WORKDIR_ORIGINALS))
         .map(|entry| file_view(&manifest, entry))
         .collect();
-    answer::json(&AgentStateView {
+    response::json(&AgentStateView {
         stashes,
         version: version(&agent),
         files,
@@ -61,7 +61,7 @@ pub(crate) async fn file(app: &App, request: &ApiRequest) -> ApiResult<Response<
         .read_file(&agent.namespace, &content, offset)
         .await
         .map_err(Rejection::from)?;
-    Ok(stream::answer(app, BYTES, move |sink| async move {
+    Ok(stream::response(app, BYTES, move |sink| async move {
         while !piece.is_empty() {
             offset += piece.len() as u64;
             if sink.send(piece).await.is_err() {
@@ -69,7 +69,7 @@ pub(crate) async fn file(app: &App, request: &ApiRequest) -> ApiResult<Response<
             }
             piece = match blobs.read_file(&agent.namespace, &content, offset).await {
                 Ok(piece) => piece,
-                Err(error) => return sink.break_off(&error.to_string()).await,
+                Err(error) => return sink.abort(&error.to_string()).await,
             };
         }
     }))

@@ -42,8 +42,8 @@ async fn admit(app: &App, request: &JobRequest<'_>) -> ApiResult<Submission> {
         WireKind::Sweep => Op::SweepSubmit,
     });
     let may_run_plain = check_rights(app, request, route).await?;
-    pipeline::refuse_when_full(app, route)?;
-    submit::refuse_without_memory(app).await?;
+    pipeline::check_disk_space(app, route)?;
+    submit::check_memory(app).await?;
     let prism_spec::Submission {
         mut spec, blobs, ..
     } = parse(app, request).await?;
@@ -67,7 +67,7 @@ async fn admit(app: &App, request: &JobRequest<'_>) -> ApiResult<Submission> {
         id: request.id,
         spec: Arc::new(spec),
         blobs: blobs.into_iter().collect(),
-        seed: submit::seed(app.control.mint().1),
+        seed: submit::seed(app.control.new_id_parts().1),
     })
 }
 
@@ -89,7 +89,7 @@ async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> Api
     let owner = owner.ok_or_else(|| forbidden("its owner's token was revoked or has expired; take it over with `prismctl agent upgrade`"))?;
     let mut may_run_plain = true;
     for token in std::iter::once(owner).chain(request.token) {
-        auth::recall(&app.control, token, None, route)
+        auth::reauthorize(&app.control, token, None, route)
             .await
             .map_err(|why| forbidden(&why.rejection.message))?;
         may_run_plain &= app
@@ -102,8 +102,8 @@ async fn check_rights(app: &App, request: &JobRequest<'_>, route: &Route) -> Api
 
 /// A job without `image` runs in the agent's environment: its image, files, variables and read-only paths.
 async fn parse(app: &App, request: &JobRequest<'_>) -> ApiResult<prism_spec::Submission> {
-    let _turn = match request.spec.as_str().len() > submit::SMALL {
-        true => Some(app.reader.lock().await),
+    let _turn = match request.spec.as_str().len() > submit::INLINE_PARSE_BYTES_MAX {
+        true => Some(app.submission_lock.lock().await),
         false => None,
     };
     let agent = &request.agent;

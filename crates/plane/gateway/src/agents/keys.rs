@@ -17,7 +17,7 @@ use super::{missing, path_text, propose, unexpected};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list, watch};
+use crate::{list, response, watch};
 
 const TAG: &str = "key";
 
@@ -50,7 +50,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         )
     };
     let items = app.control.read(select).await;
-    answer::json(&list::page(items, limit, TAG, |view| {
+    response::json(&list::page(items, limit, TAG, |view| {
         URL_SAFE_NO_PAD.encode(&view.key)
     }))
 }
@@ -104,7 +104,7 @@ pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Respons
         if_version: request.query.number("if_version"),
     };
     propose(app, request, AgentCommand::SetKey(namespace, write)).await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 fn respond(
@@ -116,7 +116,7 @@ fn respond(
     let size = value
         .as_ref()
         .map_or(0, |value| value.as_str().len() as u64);
-    answer::json(&KeyView {
+    response::json(&KeyView {
         key: key.to_owned(),
         namespace: namespace.to_string(),
         version,

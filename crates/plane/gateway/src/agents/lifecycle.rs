@@ -7,10 +7,10 @@ use prism_api::Op;
 use prism_api::agent::{ResumeBody, parse_body};
 
 use super::{find, first_reply, propose, read};
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
 pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let agent = find(app, request).await?;
@@ -21,7 +21,7 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
         _ => AgentCommand::Resume(agent.id, Box::new(resume(app, request, &agent).await?)),
     };
     propose(app, request, command).await?;
-    answer::json(&read::view(app, agent.id).await?)
+    response::json(&read::view(app, agent.id).await?)
 }
 
 fn is_release(request: &ApiRequest) -> ApiResult<bool> {
@@ -67,5 +67,5 @@ pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Respons
         let id = find(app, request).await?.id;
         propose(app, request, AgentCommand::Delete(id)).await?;
     }
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }

@@ -16,7 +16,7 @@ use super::{find, missing, path_id, path_text, propose, unexpected};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, watch};
+use crate::{response, watch};
 
 pub(crate) async fn send(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let agent = find(app, request).await?;
@@ -37,7 +37,7 @@ pub(crate) async fn send(app: &App, request: &ApiRequest) -> ApiResult<Response<
     )
     .await?
     {
-        CommandReply::Sent(id) => answer::json(&MessageSent { id: id.to_string() }),
+        CommandReply::Sent(id) => response::json(&MessageSent { id: id.to_string() }),
         other => Err(unexpected(other)),
     }
 }
@@ -58,7 +58,7 @@ pub(crate) async fn publish(app: &App, request: &ApiRequest) -> ApiResult<Respon
     )
     .await?
     {
-        CommandReply::Published(delivered) => answer::json(&Published { delivered }),
+        CommandReply::Published(delivered) => response::json(&Published { delivered }),
         other => Err(unexpected(other)),
     }
 }
@@ -72,7 +72,7 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     } = parse_body(&request.body)?;
     let body = body.unwrap_or_default();
     app.agents.check_call(&agent, &method, &body).await?;
-    let (ms, entropy) = app.control.mint();
+    let (ms, entropy) = app.control.new_id_parts();
     let command = AgentCommand::Call {
         agent: agent.id,
         id: Id::new(ms, entropy),
@@ -131,7 +131,7 @@ async fn await_reply(
         ),
         Some(Err(error)) => (CallState::Failed, None, Some(views::error(error))),
     };
-    answer::json(&CallView {
+    response::json(&CallView {
         id: id.to_string(),
         state,
         result,

@@ -58,7 +58,7 @@ pub(crate) async fn find(app: &App, request: &ApiRequest) -> ApiResult<Arc<Agent
 async fn resolve(app: &App, request: &ApiRequest, text: &str) -> ApiResult<Arc<AgentRecord>> {
     if let Ok(id) = text.parse::<AgentId>()
         && let Ok(agent) = app.agents.agent(id).await
-        && request.sees(&agent.namespace)
+        && request.can_see(&agent.namespace)
     {
         return Ok(agent);
     }
@@ -112,7 +112,7 @@ async fn first_reply(app: &App, request: &ApiRequest) -> ApiResult<Option<Comman
     };
     let reply = app
         .control
-        .read(|s| prism_state::answered(s, key, app.control.now()))
+        .read(|s| prism_state::stored_reply(s, key, app.control.now()))
         .await?;
     reply.map(agent_reply).transpose()
 }

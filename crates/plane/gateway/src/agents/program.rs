@@ -15,7 +15,7 @@ use super::{check_owner, find};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, watch};
+use crate::{response, watch};
 
 /// Above the service's long poll, to leave time for storage and image pulls.
 const CALL_LIMIT: Duration = Duration::from_secs(600);
@@ -30,7 +30,7 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         (_, Some(fence)) => fence,
         (AgentCall::Start(_), None) if agent.external => 0,
         (AgentCall::Start(start), None) if start.methods.is_none() => {
-            return answer::json(&app.agents.start_reply(agent.id, agent.fence).await?);
+            return response::json(&app.agents.start_reply(agent.id, agent.fence).await?);
         }
         _ => {
             return Err(
@@ -73,5 +73,5 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             .detail("state", state.as_str()));
     };
     request.effect.mark();
-    Ok(answer::of("application/json", reply.to_json()))
+    Ok(response::with_type("application/json", reply.to_json()))
 }

@@ -15,13 +15,13 @@ use super::{attention, find, missing, resolve};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list, watch};
+use crate::{list, response, watch};
 
 /// Approvals in an agent's view. `GET /approvals` lists all.
 const APPROVALS_SHOWN: usize = 100;
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (filter, limit) = (list::Filter::of(request)?, list::limit(request)?);
+    let (filter, limit) = (list::Filter::from_request(request)?, list::limit(request)?);
     let (tag, oldest_first) = (
         list::tag(request, "agent", "asc"),
         request.query.text("order") == Some("asc"),
@@ -53,11 +53,12 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
                 } else {
                     agent.id < after
                 }
-            }) && request.query.takes_state(agent.state().as_str())
+            }) && request.query.matches_state(agent.state().as_str())
                 && (agent.name.as_str().contains(&search) || searched_id == Some(agent.id))
-                && filter.takes_owner(s, agent.id.0)
-                && s.agent_program(agent)
-                    .is_some_and(|program| filter.takes(&program.instance.labels, &agent.namespace))
+                && filter.matches_owner(s, agent.id.0)
+                && s.agent_program(agent).is_some_and(|program| {
+                    filter.matches(&program.instance.labels, &agent.namespace)
+                })
         });
         Vec::from_iter(
             listed
@@ -66,7 +67,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         )
     };
     let items = app.control.read(select).await;
-    answer::json(&list::page(items, limit, &tag, |agent| {
+    response::json(&list::page(items, limit, &tag, |agent| {
         agent.id.to_string()
     }))
 }
@@ -81,7 +82,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         };
         watch::until(app, request, (id.0, limit), is_settled).await?;
     }
-    answer::json(&view(app, id).await?)
+    response::json(&view(app, id).await?)
 }
 
 /// An agent with its input, result and pending approvals.
@@ -170,7 +171,7 @@ pub(crate) async fn steps(app: &App, request: &ApiRequest) -> ApiResult<Response
             }
         });
     }
-    answer::json(&Page {
+    response::json(&Page {
         items,
         next: page.next,
     })

@@ -14,10 +14,10 @@ use prism_types::{AgentId, Id, Reason};
 use super::output::connect;
 use super::{missing, required};
 use crate::accept::BYTES;
-use crate::answer::{X_ATTEMPT, X_OFFSET};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response::{X_ATTEMPT, X_OFFSET};
 use crate::stream::{self, Sink};
 
 /// Nodes do not hold reads of a stream.
@@ -52,12 +52,12 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         reader.check(state)?;
     }
     let (held, follow) = (app.clone(), request.query.flag("follow"));
-    let mut response = stream::answer(app, BYTES, move |sink| async move {
+    let mut response = stream::response(app, BYTES, move |sink| async move {
         tokio::select! {
-            () = sink.gone() => {}
-            () = held.stop.cancelled() => sink.break_off("the server is shutting down").await,
+            () = sink.closed() => {}
+            () = held.stop.cancelled() => sink.abort("the server is shutting down").await,
             copied = reader.copy(&held, (state, text), follow, &sink) => if let Err(error) = copied {
-                sink.break_off(&error.rejection.message).await;
+                sink.abort(&error.rejection.message).await;
             },
         }
     });

@@ -32,7 +32,7 @@ fn unsupported(why: String) -> ApiError {
 }
 
 pub(super) fn refuse_pieces(route: &Route, headers: &HeaderMap) -> ApiResult<()> {
-    match route.changes() && headers.contains_key(CONTENT_RANGE) {
+    match route.is_mutating() && headers.contains_key(CONTENT_RANGE) {
         true => Err(ApiError::invalid(
             "partial uploads with Content-Range are not supported; nothing was changed: send the whole body, or stream a large file through a channel, as prismctl sandbox cp does",
         )),
@@ -98,7 +98,9 @@ impl BodyEncoding {
                 return Err(super::too_large(self.route));
             }
             drop(room);
-            room = super::room_for(app, body.len()).take(body.len()).await?;
+            room = super::budget_for(app, body.len())
+                .acquire(body.len())
+                .await?;
         }
         if !matches!(self.route.request, Payload::Raw | Payload::Empty) {
             body = self.json_in_utf8(body)?;

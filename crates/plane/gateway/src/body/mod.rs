@@ -21,22 +21,22 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
 use crate::memory_budget::{MemoryBudget, MemoryPermit};
 
-/// A body up to this many bytes is a small one.
-const SMALL: usize = 64 << 10;
-/// So many bytes a connection may hold without having taken room.
-const FREE: usize = 16 << 10;
-/// So long a body that is not whole may hold memory.
-const IN_MEMORY: Duration = Duration::from_secs(2);
+/// Maximum size of a body that uses the small-body budget, in bytes.
+const SMALL_BODY_BYTES: usize = 64 << 10;
+/// Bytes that a connection may buffer without reserving memory.
+const UNRESERVED_BYTES: usize = 16 << 10;
+/// How long an incomplete body may hold its memory reservation.
+const IN_MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
 
-fn room_for(app: &App, bytes: usize) -> &MemoryBudget {
-    if bytes <= SMALL {
+fn budget_for(app: &App, bytes: usize) -> &MemoryBudget {
+    if bytes <= SMALL_BODY_BYTES {
         &app.small_bodies
     } else {
         &app.bodies
     }
 }
 
-/// The body as it was meant, and the room that it takes.
+/// Reads and decodes a body. Also returns its memory reservation.
 pub(crate) async fn read(
     app: &App,
     route: &'static Route,
@@ -47,14 +47,14 @@ pub(crate) async fn read(
     if body.is_end_stream() {
         return Ok(Default::default());
     }
-    let wrapping = decode::BodyEncoding::of(route, headers)?;
+    let encoding = decode::BodyEncoding::of(route, headers)?;
     let upload = Upload {
         app,
         route,
         body,
         size: 0,
     };
-    wrapping.undo(app, upload.whole().await?).await
+    encoding.undo(app, upload.read_all().await?).await
 }
 
 struct Upload<'a> {
@@ -65,7 +65,7 @@ struct Upload<'a> {
 }
 
 impl Upload<'_> {
-    async fn whole(mut self) -> ApiResult<(Bytes, MemoryPermit)> {
+    async fn read_all(mut self) -> ApiResult<(Bytes, MemoryPermit)> {
         let announced = self
             .body
             .size_hint()
@@ -74,26 +74,26 @@ impl Upload<'_> {
         if announced.is_some_and(|n| n > self.route.body_max) {
             return Err(too_large(self.route));
         }
-        let mut room = announced.and_then(|n| room_for(self.app, n).try_take(n));
-        let (mut all, until) = (Vec::new(), Instant::now() + IN_MEMORY);
-        while room.is_some() || all.len() <= FREE {
-            let next = match room {
-                Some(_) => timeout_at(until, self.next()).await,
+        let mut permit = announced.and_then(|n| budget_for(self.app, n).try_acquire(n));
+        let (mut buffer, deadline) = (Vec::new(), Instant::now() + IN_MEMORY_TIMEOUT);
+        while permit.is_some() || buffer.len() <= UNRESERVED_BYTES {
+            let next = match permit {
+                Some(_) => timeout_at(deadline, self.next()).await,
                 None => Ok(self.next().await),
             };
             let Ok(next) = next else {
-                room = None;
+                permit = None;
                 continue;
             };
             match next? {
-                Some(piece) => all.extend_from_slice(&piece),
-                None => return Ok((all.into(), room.unwrap_or_default())),
+                Some(chunk) => buffer.extend_from_slice(&chunk),
+                None => return Ok((buffer.into(), permit.unwrap_or_default())),
             }
         }
-        self.by_disk(all.into()).await
+        self.spool_to_disk(buffer.into()).await
     }
 
-    async fn by_disk(mut self, first: Bytes) -> ApiResult<(Bytes, MemoryPermit)> {
+    async fn spool_to_disk(mut self, first: Bytes) -> ApiResult<(Bytes, MemoryPermit)> {
         let failed = |why| {
             ApiError::new(
                 Reason::Pressure,
@@ -105,21 +105,21 @@ impl Upload<'_> {
         };
         let mut file =
             File::from_std(tempfile::tempfile_in(&self.app.config.spool).map_err(failed)?);
-        file.set_max_buf_size(SMALL);
+        file.set_max_buf_size(SMALL_BODY_BYTES);
         let (mut next, mut disk) = (Some(first), MemoryPermit::default());
-        while let Some(piece) = next {
-            disk.add(self.app.spooled.take(piece.len()).await?);
+        while let Some(chunk) = next {
+            disk.merge(self.app.spooled.acquire(chunk.len()).await?);
             disk.shrink(self.size);
-            file.write_all(&piece).await.map_err(failed)?;
-            drop(piece);
+            file.write_all(&chunk).await.map_err(failed)?;
+            drop(chunk);
             next = self.next().await?;
         }
         file.flush().await.map_err(failed)?;
-        let room = room_for(self.app, self.size).take(self.size).await?;
-        let mut all = vec![0; self.size];
+        let permit = budget_for(self.app, self.size).acquire(self.size).await?;
+        let mut buffer = vec![0; self.size];
         file.rewind().await.map_err(failed)?;
-        file.read_exact(&mut all).await.map_err(failed)?;
-        Ok((all.into(), room))
+        file.read_exact(&mut buffer).await.map_err(failed)?;
+        Ok((buffer.into(), permit))
     }
 
     async fn next(&mut self) -> ApiResult<Option<Bytes>> {
@@ -133,11 +133,11 @@ impl Upload<'_> {
         })?;
         let frame = frame.transpose().map_err(|e| ApiError::broken_body(&e))?;
         // Trailers are not read.
-        let piece = frame.map(|frame| frame.into_data().unwrap_or_default());
-        self.size += piece.as_ref().map_or(0, Bytes::len);
+        let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
+        self.size += chunk.as_ref().map_or(0, Bytes::len);
         match self.size > self.route.body_max {
             true => Err(too_large(self.route)),
-            false => Ok(piece),
+            false => Ok(chunk),
         }
     }
 }

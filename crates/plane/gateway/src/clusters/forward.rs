@@ -65,7 +65,7 @@ pub(super) async fn serve(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
     };
     let (cluster, may_run_plain) = app.control.read(read).await?;
     // The body is not inspected, and the stored token may have this right.
-    if inner.changes() && !may_run_plain {
+    if inner.is_mutating() && !may_run_plain {
         let why = "changes on another cluster need an administrator token with --allow-plain";
         return Err(ApiError::new(Reason::Forbidden, why));
     }
@@ -77,7 +77,7 @@ pub(super) async fn serve(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
         .map(|part| format!("/{}", encode(part)))
         .collect();
     let remote = request_for(request, &encoded, &[]);
-    if !inner.changes() {
+    if !inner.is_mutating() {
         return relay(app, &cluster, &remote).await;
     }
     relay_change(app, request, Subject::Cluster, (&cluster, &remote)).await

@@ -15,7 +15,7 @@ use super::relay::{relay, relay_change, request_for};
 use super::sweep::sweep;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
-use crate::app::{App, to_the_end};
+use crate::app::{App, run_to_completion};
 use crate::remote::RemoteRequest;
 use crate::{jobs, sweeps, watch};
 
@@ -106,7 +106,7 @@ pub(crate) async fn dispatch(app: &Arc<App>, mut request: ApiRequest) -> ApiResu
     let Some((id, namespace, sent)) = found else {
         return crate::app::dispatch(app, route, request).await;
     };
-    request.means(&id.to_string(), namespace.as_str())?;
+    request.check_namespace(&id.to_string(), namespace.as_str())?;
     if !matches!(route.op, Op::JobRemove | Op::SweepRemove) {
         // The name may refer to a newer job by the time a handler looks it up.
         request.params = vec![("id".to_owned(), id.to_string())];
@@ -139,8 +139,12 @@ async fn serve(
             JobTasks | JobProgress | JobFiles | JobFile | SweepResults | SweepBeams | SweepAnalysis,
             Some(sent),
         ) => sent.relay(app, &sent.request(&request)).await,
-        (JobRetry | SweepFinish, Some(sent)) => to_the_end(act(app.clone(), request, sent)).await,
-        (JobCancel, Some(sent)) if has_tasks => to_the_end(act(app.clone(), request, sent)).await,
+        (JobRetry | SweepFinish, Some(sent)) => {
+            run_to_completion(act(app.clone(), request, sent)).await
+        }
+        (JobCancel, Some(sent)) if has_tasks => {
+            run_to_completion(act(app.clone(), request, sent)).await
+        }
         // These are committed here first, so they also work while the cluster is unreachable.
         (JobCancel | JobPause | JobResume | SweepCancel | SweepPause | SweepResume, Some(_)) => {
             jobs::change(app, &request, false).await?;

@@ -6,11 +6,11 @@ use prism_api::{RemoteClusterBody, Role};
 use prism_state::{ClusterRecord, Command, FederationCommand};
 use prism_types::{Name, Reason};
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::remote::{LinkError, RemoteLink};
+use crate::response;
 
 fn name_of(request: &ApiRequest) -> ApiResult<Name> {
     let parsed = request.param("name")?.parse();
@@ -101,5 +101,5 @@ pub(super) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let (name, force) = (name_of(request)?, request.query.flag("force"));
     let command = FederationCommand::RemoveCluster { name, force };
     app.propose(request, Command::Federation(command)).await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }

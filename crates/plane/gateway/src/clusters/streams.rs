@@ -17,7 +17,7 @@ use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::remote::RemoteRequest;
-use crate::{accept, answer, jobs};
+use crate::{accept, jobs, response};
 
 /// A longer line of an event stream is passed on in parts.
 const LINE_MAX: u64 = 1 << 20;
@@ -109,7 +109,7 @@ fn with_home_view(app: Arc<App>, id: JobId, body: Body) -> Body {
                     app.federation.refresh(id).await;
                     let view = |state: &State| Some(jobs::view(state, state.job(id)?, false));
                     let view = app.control.read(view).await;
-                    line = [b"data: ", &answer::line(&view)[..]].concat();
+                    line = [b"data: ", &response::line(&view)[..]].concat();
                 }
                 let is_end = line == b"event: end\n";
                 Ok(Some((Bytes::from(line), (reader, is_end))))

@@ -14,7 +14,7 @@ use super::jobs::SentJob;
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
 use crate::remote::RemoteRequest;
-use crate::{answer, sweeps};
+use crate::{response, sweeps};
 
 /// Largest sweep with all its beams that is relayed, in bytes.
 const SWEEP_MAX: usize = 64 << 20;
@@ -68,7 +68,7 @@ pub(super) async fn sweep(
         fields.remove(name);
         fields.extend(home.remove_entry(name));
     }
-    answer::json(&fields)
+    response::json(&fields)
 }
 
 type Fields = BTreeMap<String, Box<RawValue>>;

@@ -6,13 +6,13 @@ use prism_api::{ClusterCapacity, RemoteClusterList, RemoteClusterView, RemoteJob
 use prism_state::{ClusterRecord, Job, State};
 use prism_types::NodeState;
 
-use crate::answer;
 use crate::api_error::ApiResult;
 use crate::app::App;
+use crate::response;
 
 fn view(app: &App, state: &State, cluster: &ClusterRecord) -> RemoteClusterView {
     let health = app.federation.health(&cluster.name);
-    let (checked, summary) = health.answer.unzip();
+    let (checked, summary) = health.response.unzip();
     let active = state.jobs_on_cluster(&cluster.name).count();
     RemoteClusterView {
         name: cluster.name.to_string(),
@@ -65,7 +65,7 @@ pub(super) async fn list(app: &App) -> ApiResult<Response<Body>> {
     let (items, home) = app.control.read(read).await;
     let reachable = || items.iter().filter(|it| it.reachable);
     let missing = items.iter().filter(|it| !it.reachable);
-    answer::json(&RemoteClusterList {
+    response::json(&RemoteClusterList {
         total: reachable()
             .filter_map(RemoteClusterView::last_capacity)
             .fold(home.clone(), add),
@@ -79,7 +79,7 @@ pub(super) async fn list(app: &App) -> ApiResult<Response<Body>> {
 
 pub(super) async fn get(app: &App, name: &str) -> ApiResult<Response<Body>> {
     let read = |state: &State| state.find_cluster(name).map(|it| view(app, state, it));
-    answer::json(&app.control.read(read).await?)
+    response::json(&app.control.read(read).await?)
 }
 
 /// The `remote` field of a job's views.

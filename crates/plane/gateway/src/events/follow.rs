@@ -15,28 +15,29 @@ use crate::app::App;
 use crate::sse;
 use crate::stream::{self, Sink};
 
-/// About what an event takes, bytes.
+/// The approximate size of an event, in bytes.
 const EVENT_BYTES: usize = 512;
-/// A follower whose filter has passed over so many is told where it is: it would else go on from what is removed by then.
-const PASSED_MAX: u64 = 500;
+/// After its filter skips this many events, a client is sent its position. Otherwise it might
+/// resume from events that have since been removed.
+const SKIPPED_MAX: u64 = 500;
 
 pub(crate) fn follows(request: &ApiRequest) -> bool {
     request
         .query
-        .given("follow")
-        .unwrap_or_else(|| request.prefers(&[JSON, EVENTS]) == EVENTS)
+        .optional_flag("follow")
+        .unwrap_or_else(|| request.preferred_type(&[JSON, EVENTS]) == EVENTS)
 }
 
-/// What was removed, if any of it is from this number on.
-pub(crate) async fn gap(app: &App, wanted: &EventSelector, from: u64) -> Option<RemovedEvents> {
+/// The removed events, if any of them is numbered `from` or later.
+pub(crate) async fn gap(app: &App, selector: &EventSelector, from: u64) -> Option<RemovedEvents> {
     let removed = app
         .control
-        .read(|s| s.removed_events(&wanted.visibility))
+        .read(|s| s.removed_events(&selector.visibility))
         .await;
     removed.filter(|removed| removed.last >= from)
 }
 
-/// Stands in for the events up to `last` that are gone, whatever kinds are wanted.
+/// A placeholder for the removed events up to `last`, sent regardless of the kind filter.
 pub(crate) fn removed_event(seq: u64, last: u64, at: TimeMs) -> EventView {
     EventView {
         seq,
@@ -52,10 +53,10 @@ pub(crate) fn removed_event(seq: u64, last: u64, at: TimeMs) -> EventView {
     }
 }
 
-pub(super) async fn answer(
+pub(super) async fn respond(
     app: &Arc<App>,
     request: &ApiRequest,
-    wanted: EventSelector,
+    selector: EventSelector,
     from: u64,
 ) -> Response<Body> {
     let client = sse::Client::of(&request.headers);
@@ -69,39 +70,39 @@ pub(super) async fn answer(
         });
     let follower = EventFollower {
         app: app.clone(),
-        owes_position: wanted.name.is_some()
+        owes_position: selector.name.is_some()
             && request.last_event_id().is_none()
             && request.query.text("since").is_some(),
-        wanted,
+        selector,
         client,
         has_positions: client == sse::Client::EventSource || request.query.text("names").is_some(),
         named: names != "none",
         unnamed: names != "kind",
     };
-    // With an id from the start, a client that has had no event yet goes on from the right place too.
-    let has_place = request.last_event_id().is_some() || request.query.text("since").is_some();
-    let position = if has_place {
+    // Send an ID up front, so that a client that has seen no event also resumes at the right position.
+    let has_start = request.last_event_id().is_some() || request.query.text("since").is_some();
+    let position = if has_start {
         "\n".into()
     } else {
-        follower.position(named::position(app, &follower.wanted, from.saturating_sub(1)).await)
+        follower.position(named::position(app, &follower.selector, from.saturating_sub(1)).await)
     };
     let hello = [b": events follow\n", &*position].concat();
-    stream::answer(app, EVENTS, move |sink| follower.send(hello, from, sink))
+    stream::response(app, EVENTS, move |sink| follower.send(hello, from, sink))
 }
 
 struct EventFollower {
     app: Arc<App>,
-    wanted: EventSelector,
+    selector: EventSelector,
     client: sse::Client,
     has_positions: bool,
-    /// `since` does not say what a name has meant; an id does.
+    /// Whether a position must still be sent. Unlike an event ID, `since` does not fix which object a name refers to.
     owes_position: bool,
     named: bool,
     unnamed: bool,
 }
 
 impl EventFollower {
-    /// Released programs take all data for an event of the log.
+    /// Encodes a position marker. Released clients treat any `data` field as a logged event.
     fn position(&self, seq: u64) -> bytes::Bytes {
         match self.client {
             _ if self.has_positions => sse::position(&seq.to_string()),
@@ -113,42 +114,44 @@ impl EventFollower {
     async fn send(mut self, mut text: Vec<u8>, mut from: u64, sink: Sink) {
         let app = &self.app;
         let mut changed = app.control.changed();
-        let mut told = from.saturating_sub(1);
-        let mut whole_from = 0;
+        let mut last_sent = from.saturating_sub(1);
+        let mut gapless_from = 0;
         loop {
             changed.mark_unchanged();
-            let most = (sink.piece() / EVENT_BYTES).clamp(8, RANGE_ITEMS);
-            let mut events = match read(app, &self.wanted, from, most).await {
+            let limit = (sink.chunk_size() / EVENT_BYTES).clamp(8, RANGE_ITEMS);
+            let mut events = match read(app, &self.selector, from, limit).await {
                 Ok(events) => events,
-                Err(refusal) => return sink.break_off(&refusal.rejection.message).await,
+                Err(error) => return sink.abort(&error.rejection.message).await,
             };
-            if let Some(removed) = gap(app, &self.wanted, from.max(whole_from)).await {
-                whole_from = removed.last + 1;
-                // Who begins at the beginning asks for what is kept.
-                events.wanted.splice(
+            if let Some(removed) = gap(app, &self.selector, from.max(gapless_from)).await {
+                gapless_from = removed.last + 1;
+                // A client that starts at the beginning wants only the retained events, so it needs no placeholder.
+                events.matching.splice(
                     ..0,
                     (from > 1).then(|| removed_event(from - 1, removed.last, removed.at)),
                 );
             }
             from = events.next;
-            for event in &events.wanted {
-                (told, self.owes_position) = (event.seq, false);
+            for event in &events.matching {
+                (last_sent, self.owes_position) = (event.seq, false);
                 let names = self
                     .named
                     .then_some(&*event.kind)
                     .into_iter()
                     .chain(self.unnamed.then_some(""));
-                text.extend(names.flat_map(|name| sse::event(&told.to_string(), name, event)));
+                text.extend(names.flat_map(|name| sse::event(&last_sent.to_string(), name, event)));
             }
-            if from > told.saturating_add(PASSED_MAX) {
-                told = from - 1;
-                if named::holds_at(app, &self.wanted, told).await {
-                    text.extend(self.position(told));
+            if from > last_sent.saturating_add(SKIPPED_MAX) {
+                last_sent = from - 1;
+                if named::holds_at(app, &self.selector, last_sent).await {
+                    text.extend(self.position(last_sent));
                 }
             }
             if !events.is_full && std::mem::take(&mut self.owes_position) {
                 text.extend(
-                    self.position(named::position(app, &self.wanted, from.saturating_sub(1)).await),
+                    self.position(
+                        named::position(app, &self.selector, from.saturating_sub(1)).await,
+                    ),
                 );
             }
             if !text.is_empty() && sink.send(std::mem::take(&mut text).into()).await.is_err() {
@@ -158,7 +161,7 @@ impl EventFollower {
                 continue;
             }
             tokio::select! {
-                () = sink.gone() => return,
+                () = sink.closed() => return,
                 () = app.stop.cancelled() => return,
                 changed = changed.changed() => if changed.is_err() { return },
             }

@@ -10,7 +10,7 @@ pub(crate) fn check_kind(said: &str) -> ApiResult<String> {
     let kind = said.trim_end_matches(".*").to_ascii_lowercase();
     let audits = ROUTES
         .iter()
-        .filter(|route| route.changes())
+        .filter(|route| route.is_mutating())
         .map(|route| format!("audit.{}", crate::api_request::snake(route.op.name())));
     let audits: Vec<String> = audits.collect();
     let kinds = EVENT_KINDS

@@ -19,13 +19,13 @@ use prism_state::{
 use prism_store::{Key, KeyRange};
 use prism_types::{Reason, TokenId};
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list;
+use crate::response;
 
-/// Events that are read from the store at once.
+/// Number of events read from the store per page.
 const RANGE_ITEMS: usize = 256;
 
 fn subject(subject: &Subject) -> String {
@@ -77,10 +77,10 @@ fn view(record: EventRecord) -> EventView {
     }
 }
 
-/// Which events are wanted, and there for whoever asks.
+/// Selects the events that the caller requested and may see.
 pub(crate) struct EventSelector {
     subject: Option<String>,
-    /// What the subject was asked for by, unless by its id.
+    /// The name by which the subject was requested, if it was not an ID.
     name: Option<String>,
     kinds: Vec<String>,
     period: list::Period,
@@ -90,10 +90,10 @@ pub(crate) struct EventSelector {
 }
 
 impl EventSelector {
-    /// What a viewer of one namespace gets of these kinds.
+    /// Selects these kinds as a viewer of one namespace sees them.
     pub(crate) fn in_namespace(namespace: &prism_types::Name, kinds: Vec<String>) -> Self {
         let visibility = Visibility {
-            only: Some([namespace.clone()].into()),
+            allowed: Some([namespace.clone()].into()),
             within: Some(namespace.clone()),
         };
         Self::of_kinds(visibility, kinds)
@@ -111,10 +111,10 @@ impl EventSelector {
         }
     }
 
-    fn of(request: &ApiRequest) -> ApiResult<Self> {
+    fn from_request(request: &ApiRequest) -> ApiResult<Self> {
         let text = |name| request.query.text(name).map(str::to_owned);
         let caller = request.caller.as_ref();
-        let wanted = Self {
+        let selector = Self {
             subject: text("subject").map(|id| id.to_ascii_lowercase()),
             name: text("subject").filter(|text| !named::is_id(text)),
             kinds: request
@@ -122,57 +122,57 @@ impl EventSelector {
                 .words("kind")
                 .map(check_kind)
                 .collect::<ApiResult<_>>()?,
-            period: list::Period::of(request, "created")?,
+            period: list::Period::from_request(request, "created")?,
             visibility: request.visibility(),
             token: caller.map(|caller| caller.token),
             admin: caller.is_some_and(|caller| caller.role == Role::Admin),
         };
-        let audit = wanted.kinds.iter().any(|kind| within(kind, "audit"));
-        if audit && !wanted.admin {
+        let audit = selector.kinds.iter().any(|kind| within(kind, "audit"));
+        if audit && !selector.admin {
             return Err(ApiError::new(
                 Reason::Forbidden,
                 "reading audit events requires an administrator's token",
             ));
         }
-        Ok(wanted)
+        Ok(selector)
     }
 
-    /// Whether an event is there for whoever asks, in the namespace where they look.
-    fn sees(&self, state: &State, event: &EventRecord) -> bool {
+    /// Whether the caller may see this event in the requested namespace.
+    fn can_see(&self, state: &State, event: &EventRecord) -> bool {
         let is_own = matches!(&event.audit, Some(audit) if matches!(audit.origin.actor, Actor::Token { id, .. } if Some(id) == self.token));
         let is_of_token = matches!(event.subject, Subject::Token(_));
         let is_for_admins = event.audit.is_some() || is_of_token;
-        let is_own_deed = self.visibility.within.is_none() && is_own && event.namespace.is_none();
-        (state.shows_event(&self.visibility, event) || is_own_deed)
+        let is_own_action = self.visibility.within.is_none() && is_own && event.namespace.is_none();
+        (state.is_event_visible(&self.visibility, event) || is_own_action)
             && (self.admin || !is_for_admins)
     }
 
-    fn takes(&self, event: &EventView) -> bool {
+    fn matches(&self, event: &EventView) -> bool {
         let subject = self.subject.as_deref();
         subject.is_none_or(|id| within(&event.subject, id))
             && (self.kinds.is_empty() || self.kinds.iter().any(|k| within(&event.kind, k)))
-            && self.period.has(Some(event.at))
+            && self.period.contains(Some(event.at))
     }
 }
 
-/// Whether a dotted text is what was asked for, or beneath it: a task of the job, a kind of the family.
-fn within(text: &str, wanted: &str) -> bool {
-    text.strip_prefix(wanted)
+/// Whether `text` equals `prefix` or is a dotted child of it, such as a job's task or a kind in a family.
+fn within(text: &str, prefix: &str) -> bool {
+    text.strip_prefix(prefix)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// What a read of stored events has found.
+/// The result of reading one page of stored events.
 pub(crate) struct EventBatch {
-    pub(crate) wanted: Vec<EventView>,
-    /// Where the next one begins.
+    pub(crate) matching: Vec<EventView>,
+    /// The sequence number at which the next read starts.
     pub(crate) next: u64,
     pub(crate) is_full: bool,
 }
 
-/// Looks at `max` events from a number on, in order.
+/// Scans up to `max` events in order, starting at `from`, and returns those that match.
 pub(crate) async fn read(
     app: &App,
-    wanted: &EventSelector,
+    selector: &EventSelector,
     from: u64,
     max: usize,
 ) -> ApiResult<EventBatch> {
@@ -188,24 +188,24 @@ pub(crate) async fn read(
         .last()
         .map_or(from, |last| last.seq.saturating_add(1));
     app.control
-        .read(|s| events.retain(|event| wanted.sees(s, event)))
+        .read(|s| events.retain(|event| selector.can_see(s, event)))
         .await;
     Ok(EventBatch {
-        wanted: events
+        matching: events
             .into_iter()
             .map(view)
-            .filter(|e| wanted.takes(e))
+            .filter(|e| selector.matches(e))
             .collect(),
         next,
         is_full: page.more || page.items.len() == max,
     })
 }
 
-/// Whoever goes on from a number that this log has not given out would miss events in silence.
-async fn has_happened(app: &App, number: u64) -> ApiResult<()> {
+/// Rejects a resume position that this log never issued, because the client would silently miss events.
+async fn check_resume_position(app: &App, number: u64) -> ApiResult<()> {
     let next = app.control.read(|s| s.meta().events_next).await;
     let restored = next - next % State::RESTORE_STEP;
-    let refusal = if number >= next.max(1) {
+    let error = if number >= next.max(1) {
         ApiError::invalid(format!(
             "there is no event {number} in this cluster yet; to filter by time, use created_after"
         ))
@@ -226,56 +226,61 @@ async fn has_happened(app: &App, number: u64) -> ApiResult<()> {
     } else {
         return Ok(());
     };
-    Err(refusal.detail("field", "since"))
+    Err(error.detail("field", "since"))
 }
 
-/// More than `limit` of the events in a range if there are so many, oldest first.
+/// Collects the matching events in `range`, oldest first, stopping once there are more than `limit`.
 async fn forwards(
     app: &App,
-    wanted: &EventSelector,
+    selector: &EventSelector,
     mut range: Range<u64>,
     limit: usize,
 ) -> ApiResult<Vec<EventView>> {
     let mut items = Vec::new();
     while items.len() <= limit && !range.is_empty() {
-        let some = read(app, wanted, range.start, RANGE_ITEMS).await?;
+        let batch = read(app, selector, range.start, RANGE_ITEMS).await?;
         items.extend(
-            some.wanted
+            batch
+                .matching
                 .into_iter()
                 .filter(|event| event.seq < range.end),
         );
-        range.start = if some.is_full { some.next } else { range.end };
+        range.start = if batch.is_full { batch.next } else { range.end };
     }
     Ok(items)
 }
 
-/// The same newest first. The store reads forwards only, so this steps back, further each time that nothing is found.
+/// Like [`forwards`], but newest first. The store only reads forwards, so this steps back in
+/// windows that grow while nothing matches.
 async fn backwards(
     app: &App,
-    wanted: &EventSelector,
+    selector: &EventSelector,
     mut range: Range<u64>,
     limit: usize,
 ) -> ApiResult<Vec<EventView>> {
     let (mut items, mut step) = (Vec::new(), RANGE_ITEMS as u64);
     while items.len() <= limit && !range.is_empty() {
         let start = range.end.saturating_sub(step).max(range.start);
-        let some = forwards(app, wanted, start..range.end, 16 * RANGE_ITEMS).await?;
-        if some.len() > 16 * RANGE_ITEMS {
+        let batch = forwards(app, selector, start..range.end, 16 * RANGE_ITEMS).await?;
+        if batch.len() > 16 * RANGE_ITEMS {
             step /= 2;
             continue;
         }
-        step <<= u8::from(some.is_empty());
-        items.extend(some.into_iter().rev());
+        step <<= u8::from(batch.is_empty());
+        items.extend(batch.into_iter().rev());
         range.end = start;
     }
     Ok(items)
 }
 
-/// The newest event of a kind, whoever asks.
+/// The newest event of a kind, in any namespace.
 pub(crate) async fn last_of_kind(app: &App, kind: &str) -> ApiResult<Option<EventView>> {
-    let wanted = EventSelector::of_kinds(Visibility::everything(), vec![kind.to_owned()]);
+    let selector = EventSelector::of_kinds(Visibility::everything(), vec![kind.to_owned()]);
     let end = app.control.read(|s| s.meta().events_next).await;
-    Ok(backwards(app, &wanted, 0..end, 0).await?.into_iter().next())
+    Ok(backwards(app, &selector, 0..end, 0)
+        .await?
+        .into_iter()
+        .next())
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -286,13 +291,13 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let since = last.or(request.query.number("since"));
     let tag = list::tag(request, "v", "desc");
     let cursor: Option<u64> = list::cursor(request, &tag)?;
-    let mut wanted = EventSelector::of(request)?;
-    if let Some(name) = &wanted.name {
-        // Not `since`: programs note a number, submit, and then ask by the name.
-        wanted.subject = Some(named::resolve(app, &wanted, name, cursor.or(last)).await?);
+    let mut selector = EventSelector::from_request(request)?;
+    if let Some(name) = &selector.name {
+        // Ignore `since` here: clients note a sequence number, submit, and then query by name.
+        selector.subject = Some(named::resolve(app, &selector, name, cursor.or(last)).await?);
     }
     if let Some(since) = since {
-        has_happened(app, since).await?;
+        check_resume_position(app, since).await?;
     }
     let is_backwards = request.query.text("order") == Some("desc");
     let end = app.control.read(|s| s.meta().events_next).await;
@@ -304,33 +309,37 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
                     .detail("field", "order"),
             );
         }
-        // Without a place to start from, only what happens from now on.
-        let begin = request.query.number("created_after").map_or(end, |_| 0);
-        return Ok(
-            follow::answer(app, request, wanted, since.max(cursor).map_or(begin, after)).await,
-        );
+        // Without a start position, stream only new events.
+        let start = request.query.number("created_after").map_or(end, |_| 0);
+        return Ok(follow::respond(
+            app,
+            request,
+            selector,
+            since.max(cursor).map_or(start, after),
+        )
+        .await);
     }
     let limit = list::limit(request)?;
     let from = cursor.filter(|_| !is_backwards).or(since).map_or(0, after);
     let items = match is_backwards {
-        true => backwards(app, &wanted, from..cursor.unwrap_or(end).min(end), limit).await?,
-        false => forwards(app, &wanted, from..end, limit).await?,
+        true => backwards(app, &selector, from..cursor.unwrap_or(end).min(end), limit).await?,
+        false => forwards(app, &selector, from..end, limit).await?,
     };
-    let removed = gap(app, &wanted, from).await;
+    let removed = gap(app, &selector, from).await;
     let Page { items, next } = list::page(items, limit, &tag, |e| e.seq.to_string());
     let removed = removed.map(|r| RemovedEvents {
         count: r.count,
         last: r.last,
         at: r.at,
     });
-    answer::json(&EventPage {
+    response::json(&EventPage {
         items,
         next,
         removed,
     })
 }
 
-/// `GET /events/verify`: reads every stored event as of one moment, and follows the chain of the audit events.
+/// `GET /events/verify`: reads all stored events at one revision and verifies the audit hash chain.
 pub(crate) async fn verify(app: &Arc<App>) -> ApiResult<Response<Body>> {
     let store = app.control.store();
     let at = Some(store.status().revision);
@@ -346,7 +355,7 @@ pub(crate) async fn verify(app: &Arc<App>) -> ApiResult<Response<Body>> {
     loop {
         let page = store.range(range.clone(), at, RANGE_ITEMS).await?;
         for item in &page.items {
-            check.take(&item.key, &item.value)?;
+            check.check_event(&item.key, &item.value)?;
         }
         match page.items.last() {
             Some(last) if page.more => range = range.after(&last.key),
@@ -355,7 +364,7 @@ pub(crate) async fn verify(app: &Arc<App>) -> ApiResult<Response<Body>> {
     }
     let found = check.finish();
     let (broken_at, why) = found.broken.map(|b| (b.seq, b.why)).unzip();
-    answer::json(&prism_api::AuditCheck {
+    response::json(&prism_api::AuditCheck {
         ok: broken_at.is_none(),
         events: found.events,
         removed: Some(found.removed),

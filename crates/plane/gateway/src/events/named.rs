@@ -55,7 +55,7 @@ impl Lookup<'_> {
             .state
             .find_removed(noun, &id.to_string(), self.visibility);
         let (own, namespace) = kept.or(removed.map(|it| (it.name.as_ref(), &it.namespace)))?;
-        (own?.as_str() == name && self.visibility.looks_in(namespace)).then_some(id)
+        (own?.as_str() == name && self.visibility.searches(namespace)).then_some(id)
     }
 
     fn job(&self, text: &str) -> NameMatch {
@@ -77,7 +77,7 @@ impl Lookup<'_> {
                 Some((
                     MatchRank::Now,
                     state
-                        .job_called(name, visibility)
+                        .lookup_job(name, visibility)
                         .transpose()?
                         .map(|job| job.id().0),
                 ))
@@ -231,7 +231,7 @@ impl Lookup<'_> {
             .jobs()
             .rev()
             .take(1_000)
-            .filter(|job| self.visibility.sees(&job.spec().namespace));
+            .filter(|job| self.visibility.can_access(&job.spec().namespace));
         let nodes = self.state.nodes().map(|node| node.record().name.as_str());
         let near = nearest(name, jobs.map(|job| job.spec().name.as_str()).chain(nodes));
         let near = near.map_or(String::new(), |near| format!("; did you mean {near:?}?"));

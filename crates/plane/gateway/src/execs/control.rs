@@ -8,10 +8,10 @@ use prism_api::{SignalBody, TtySize};
 use prism_types::Reason;
 
 use super::{legacy, place};
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
 pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let place = place(app, &api_request, false).await?;
@@ -22,7 +22,7 @@ pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         .exec_input(place.id, exec, api_request.body.clone(), eof)
         .await
         .map_err(|why| legacy::with_exec_label(why, place.id))?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 fn signal_number(api_request: &ApiRequest) -> ApiResult<i32> {
@@ -72,7 +72,7 @@ pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> ApiResul
     };
     app.on_node(api_request, place.subject.clone(), work)
         .await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 pub(crate) async fn signal_all(
@@ -91,7 +91,7 @@ pub(crate) async fn signal_all(
             Err(e) => return Err(e),
         }
     }
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 pub(crate) async fn resize(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -109,5 +109,5 @@ pub(crate) async fn resize(app: &Arc<App>, api_request: &ApiRequest) -> ApiResul
         .exec_resize(place.id, exec, rows, columns)
         .await
         .map_err(|why| legacy::with_exec_label(why, place.id))?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }

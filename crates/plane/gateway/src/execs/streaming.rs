@@ -18,27 +18,27 @@ use crate::app::App;
 use crate::log_source::LogSource;
 use crate::sandboxes::LocatedInstance;
 use crate::stream::{self, ReaderGone, Sink};
-use crate::{answer, output};
+use crate::{output, response};
 
-/// Bytes of output in one event: escaped they stay below 64 KiB, the longest line of Go's scanner.
-pub(crate) const CHUNK: usize = 10 << 10;
+/// Output bytes per event. Even when escaped, they stay below 64 KiB, the line limit of Go's scanner.
+pub(crate) const CHUNK_BYTES: usize = 10 << 10;
 /// How long a node waits for output before it responds without any.
-const WAIT: Duration = Duration::from_secs(20);
+const POLL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The smallest output buffer that programs use.
 const BLOCK: usize = 256;
 /// How long to wait for the rest of a character after a write shorter than `BLOCK`.
-const REST: Duration = Duration::from_millis(50);
+const PARTIAL_CHAR_TIMEOUT: Duration = Duration::from_millis(50);
 
 pub(super) fn streamed(
     app: &Arc<App>,
-    place: LocatedInstance,
+    instance: LocatedInstance,
     info: prism_protocol::ExecInfo,
     api_request: ApiRequest,
 ) -> Response<Body> {
     let streamer = Streamer {
         app: app.clone(),
-        node: place.node,
-        instance: place.id,
+        node: instance.node,
+        instance: instance.id,
         exec: info.id,
         pid: info.pid,
         tail_bytes: api_request.query.number("tail_bytes"),
@@ -50,10 +50,10 @@ pub(super) fn streamed(
         request_id: api_request.request_id,
     };
     let stop = app.stop.clone();
-    stream::answer(app, "application/x-ndjson", move |sink| async move {
+    stream::response(app, "application/x-ndjson", move |sink| async move {
         tokio::select! {
-            () = stop.cancelled() => sink.break_off("the server is shutting down").await,
-            () = sink.gone() => {}
+            () = stop.cancelled() => sink.abort("the server is shutting down").await,
+            () = sink.closed() => {}
             () = streamer.run(&sink) => {}
         }
     })
@@ -75,13 +75,13 @@ struct Streamer {
 
 /// Why a stream ended early.
 enum ExecStreamEnd {
-    Gone,
+    Disconnected,
     Node(NodeError),
 }
 
 impl From<ReaderGone> for ExecStreamEnd {
     fn from(_: ReaderGone) -> Self {
-        Self::Gone
+        Self::Disconnected
     }
 }
 
@@ -93,8 +93,8 @@ impl From<NodeError> for ExecStreamEnd {
 
 impl Streamer {
     async fn run(&self, sink: &Sink) {
-        match self.all(sink).await {
-            Ok(()) | Err(ExecStreamEnd::Gone) => {}
+        match self.send_events(sink).await {
+            Ok(()) | Err(ExecStreamEnd::Disconnected) => {}
             Err(ExecStreamEnd::Node(error)) => {
                 let body = ErrorBody::new(&error, &self.request_id);
                 let event = ExecEvent {
@@ -102,12 +102,12 @@ impl Streamer {
                     ..ExecEvent::empty()
                 };
                 // The client may have disconnected.
-                let _sent = sink.send(answer::line(&event)).await;
+                let _ = sink.send(response::line(&event)).await;
             }
         }
     }
 
-    async fn all(&self, sink: &Sink) -> Result<(), ExecStreamEnd> {
+    async fn send_events(&self, sink: &Sink) -> Result<(), ExecStreamEnd> {
         // Before the first event, so that the client gets all output that it causes afterwards.
         let stdout_offset = self
             .first_offset(Stream::Stdout, self.stdout_offset)
@@ -120,7 +120,7 @@ impl Streamer {
             pid: self.pid,
             ..ExecEvent::empty()
         };
-        sink.send(answer::line(&first)).await?;
+        sink.send(response::line(&first)).await?;
         let (out, err) = futures::join!(
             self.copy(Stream::Stdout, stdout_offset, sink),
             self.copy(Stream::Stderr, stderr_offset, sink)
@@ -130,14 +130,14 @@ impl Streamer {
         loop {
             let info = self
                 .node
-                .exec_info(self.instance, self.exec.clone(), Some(WAIT));
+                .exec_info(self.instance, self.exec.clone(), Some(POLL_TIMEOUT));
             if let Some(mut report) = info.await?.report {
                 add_stop_reason(&self.app, self.instance, &mut report).await;
                 let last = ExecEvent {
                     exit: Some(output::exit(&report)),
                     ..ExecEvent::empty()
                 };
-                sink.send(answer::line(&last)).await?;
+                sink.send(response::line(&last)).await?;
                 return Ok(());
             }
         }
@@ -163,21 +163,21 @@ impl Streamer {
         let log_source = self.log_source(stream);
         // `held` is an incomplete character that ends at the offset `next`.
         let (mut next, mut held) = (offset, Bytes::new());
-        let mut patience = WAIT;
+        let mut timeout = POLL_TIMEOUT;
         loop {
-            let most = if self.bulk {
-                sink.piece()
+            let max_bytes = if self.bulk {
+                sink.chunk_size()
             } else {
-                CHUNK.min(sink.piece())
+                CHUNK_BYTES.min(sink.chunk_size())
             };
-            let chunk = log_source.read(next, most, Some(patience)).await?;
+            let chunk = log_source.read(next, max_bytes, Some(timeout)).await?;
             let dropped = chunk.offset > next;
-            let (mut data, mut begin) = (chunk.data.clone(), chunk.offset);
+            let (mut data, mut start) = (chunk.data.clone(), chunk.offset);
             if !held.is_empty() && dropped {
                 let line = line(stream, next - held.len() as u64, &held, false);
                 log_source.send(sink, line, next).await?;
             } else if !held.is_empty() {
-                begin = next - held.len() as u64;
+                start = next - held.len() as u64;
                 data = [&held[..], &data[..]].concat().into();
             }
             next = chunk.offset + chunk.data.len() as u64;
@@ -187,14 +187,15 @@ impl Streamer {
                 whole_characters(&data)
             };
             held = data.split_off(whole);
-            // Programs cut text where their buffer is full. A short piece may be bytes to which an answer is awaited.
-            patience = if held.is_empty() || whole >= BLOCK {
-                WAIT
+            // Programs split characters when their buffer fills. A short write may instead be
+            // binary data that awaits a reply.
+            timeout = if held.is_empty() || whole >= BLOCK {
+                POLL_TIMEOUT
             } else {
-                REST
+                PARTIAL_CHAR_TIMEOUT
             };
             if dropped || !data.is_empty() {
-                let line = line(stream, begin, &data, self.bulk && data.len() >= CHUNK);
+                let line = line(stream, start, &data, self.bulk && data.len() >= CHUNK_BYTES);
                 log_source.send(sink, line, next).await?;
             }
             if chunk.end {
@@ -217,7 +218,7 @@ pub(crate) fn line(stream: Stream, offset: u64, data: &[u8], as_bytes: bool) -> 
     let text = Some(data)
         .filter(|_| !as_bytes)
         .and_then(|data| str::from_utf8(data).ok());
-    let line = answer::line(&ExecEvent {
+    let line = response::line(&ExecEvent {
         stream: Some(stream),
         offset: Some(offset),
         text: text.map(str::to_owned),
@@ -226,10 +227,11 @@ pub(crate) fn line(stream: Stream, offset: u64, data: &[u8], as_bytes: bool) -> 
     if text.is_some() {
         return line;
     }
-    // Base 64 has nothing to escape, and looking for it takes longer than all else here.
+    // Splice the base64 in directly. It needs no escaping, and scanning it would take longer than
+    // everything else here.
     let (fields, end) = line.split_at(line.len() - "}\n".len());
-    let coded = Simd::standard(PAD).encode(data);
-    [fields, b",\"base64\":\"", coded.as_bytes(), b"\"", end]
+    let encoded = Simd::standard(PAD).encode(data);
+    [fields, b",\"base64\":\"", encoded.as_bytes(), b"\"", end]
         .concat()
         .into()
 }

@@ -17,7 +17,7 @@ pub(super) const REPLACED: &str = "the leader has changed";
 
 /// Comes back when the leader has been replaced, and had time to say its last: one that hangs closes no connection.
 pub(super) async fn given_up(seats: &LeaderWatch, leader: &str) {
-    seats.moved_from(leader).await;
+    seats.wait_replaced(leader).await;
     tokio::time::sleep(LAST_WORDS).await;
 }
 

@@ -11,7 +11,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::stacks::request::StackKey;
-use crate::{agents, answer, jobs, peers, pools, sandboxes, snapshots, workloads};
+use crate::{agents, jobs, peers, pools, response, sandboxes, snapshots, workloads};
 
 type Entries = ApiResult<Vec<DataImpactView>>;
 
@@ -40,7 +40,7 @@ pub(crate) async fn get(app: &App, mut request: ApiRequest) -> ApiResult<Respons
         Op::VolumeRemove => of_volume(app, &request).await?,
         _ => of_removal(app, &request, op).await?,
     };
-    answer::json(&DataImpactPreview { data_impact })
+    response::json(&DataImpactPreview { data_impact })
 }
 
 fn missing(parameter: &str) -> ApiError {
@@ -51,7 +51,11 @@ fn missing(parameter: &str) -> ApiError {
 async fn visible(app: &App, request: &ApiRequest, action: DataAction<'_>) -> Entries {
     let read = |s: &State| {
         let mut entries = data_impact(s, &action);
-        entries.retain(|it| it.namespace.as_ref().is_none_or(|name| request.sees(name)));
+        entries.retain(|it| {
+            it.namespace
+                .as_ref()
+                .is_none_or(|name| request.can_see(name))
+        });
         super::views(s, entries)
     };
     Ok(app.control.read(read).await)

@@ -80,7 +80,7 @@ impl LoginSecret {
         let login = login
             .filter(|login| login.kind == kind)
             .ok_or_else(invalid)?;
-        let caller = auth::recall(control, token, login.certificate.as_deref(), route).await?;
+        let caller = auth::reauthorize(control, token, login.certificate.as_deref(), route).await?;
         Ok(Caller {
             login: Some(hash),
             ..caller

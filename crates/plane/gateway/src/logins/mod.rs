@@ -8,23 +8,23 @@ use prism_api::{CallerView, LOGIN_PATH, LoginLink, SessionCreated};
 use prism_state::{Command, LoginKind, LoginRecord};
 use prism_types::{Reason, TimeMs};
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::auth::Caller;
-use crate::tokens::listed;
+use crate::response;
+use crate::tokens::to_list;
 pub(crate) use credential::{LoginSecret, has_logged_out};
 
 pub(crate) fn get_caller(request: &ApiRequest) -> ApiResult<Response<Body>> {
     let caller = caller(request)?;
-    answer::json(&CallerView {
+    response::json(&CallerView {
         token: caller.token,
         name: caller.name.clone(),
         role: caller.role,
-        namespaces: listed(caller.scope.namespaces.as_ref()),
-        resources: listed(caller.scope.nouns.as_ref()),
-        verbs: listed(caller.scope.verbs.as_ref()),
+        namespaces: to_list(caller.scope.namespaces.as_ref()),
+        resources: to_list(caller.scope.nouns.as_ref()),
+        verbs: to_list(caller.scope.verbs.as_ref()),
         expires: caller.expires,
     })
 }
@@ -38,13 +38,13 @@ pub(crate) async fn create_link(app: &App, request: &ApiRequest) -> ApiResult<Re
         .iter()
         .find_map(|frontend| frontend.public_url());
     let url = public_url.map(|base| format!("{base}{path}"));
-    answer::json(&LoginLink { path, url, expires })
+    response::json(&LoginLink { path, url, expires })
 }
 
 pub(crate) async fn create_session(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (secret, _) = create(app, request, LoginKind::Session).await?;
     let max_age = LoginKind::Session.lifetime().0 / 1000;
-    answer::json(&SessionCreated { secret, max_age })
+    response::json(&SessionCreated { secret, max_age })
 }
 
 /// A session ends itself, and a token ends all of its sessions.
@@ -55,7 +55,7 @@ pub(crate) async fn end_sessions(app: &App, request: &ApiRequest) -> ApiResult<R
         only: caller.login,
     };
     app.propose(request, command).await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 async fn create(app: &App, request: &ApiRequest, kind: LoginKind) -> ApiResult<(String, TimeMs)> {

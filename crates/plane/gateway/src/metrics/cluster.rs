@@ -15,7 +15,7 @@ pub(super) async fn collect(app: &App, scrape: &Registry) {
         }
     }
     if let Some(authority) = &app.config.authority {
-        for (reason, count) in authority.refused() {
+        for (reason, count) in authority.rejected_connections() {
             scrape.add(&catalog::REFUSED, ["members", reason], count);
         }
     }
@@ -24,7 +24,7 @@ pub(super) async fn collect(app: &App, scrape: &Registry) {
     scrape.set(&catalog::STORE_KEYS, [], status.keys as f64);
     scrape.set(&catalog::STORE_FENCE, [], status.fence.0 as f64);
     scrape.set(&catalog::STORE_LEADER, [], f64::from(status.leader));
-    let stats = app.control.numbers();
+    let stats = app.control.loop_stats();
     scrape.add(&catalog::CONTROL_COMMITS, [], stats.rounds);
     scrape.add(&catalog::CONTROL_COMMANDS, [], stats.commands);
     scrape.add(&catalog::CONTROL_REJECTED, [], stats.rejected);

@@ -32,10 +32,10 @@ pub(super) async fn collect(app: &App, scrape: &Registry) {
         scrape.add(&catalog::GOSSIP_DATAGRAMS, [direction], datagrams);
         scrape.add(&catalog::GOSSIP_BYTES, [direction], bytes);
     }
-    for &(reason, count) in &traffic.refused {
+    for &(reason, count) in &traffic.rejected {
         scrape.add(&catalog::GOSSIP_REFUSED, [reason], count);
     }
     scrape.add(&catalog::GOSSIP_UNSENT, [], traffic.unsent);
-    scrape.add(&catalog::GOSSIP_HELD_UP, [], traffic.held_up);
+    scrape.add(&catalog::GOSSIP_HELD_UP, [], traffic.stalls);
     scrape.add(&catalog::GOSSIP_REFUTED, [], traffic.refuted);
 }

@@ -13,7 +13,7 @@ use prism_types::NodeId;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+use crate::{list, response};
 
 /// A node's rank in the requested order, then its unique name.
 type SortKey<'a> = (u64, &'a str);
@@ -57,7 +57,7 @@ fn sort_key<'a>(node: &'a Node, sort: &str) -> SortKey<'a> {
 
 pub(crate) async fn list_nodes(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (filter, limit, query) = (
-        list::Filter::of(request)?,
+        list::Filter::from_request(request)?,
         list::limit(request)?,
         &request.query,
     );
@@ -84,14 +84,14 @@ pub(crate) async fn list_nodes(app: &App, request: &ApiRequest) -> ApiResult<Res
         for node in state.nodes() {
             let (record, key) = (node.record(), sort_key(node, sort));
             let is_found = record.name.as_str().contains(&search) || searched_id == Some(record.id);
-            if !is_found || !filter.takes_node(record) {
+            if !is_found || !filter.matches_node(record) {
                 continue;
             }
             *counts.entry(record.state.as_str()).or_default() += 1;
             let is_later = after
                 .as_ref()
                 .is_none_or(|last| compare(key, (last.rank, last.name.as_str())).is_gt());
-            if is_later && query.takes_state(record.state.as_str()) {
+            if is_later && query.matches_state(record.state.as_str()) {
                 nodes.push((key, node));
             }
         }
@@ -116,5 +116,5 @@ pub(crate) async fn list_nodes(app: &App, request: &ApiRequest) -> ApiResult<Res
         }
     };
     let page: CountedPage<prism_api::NodeView> = app.control.read(read).await;
-    answer::json(&page)
+    response::json(&page)
 }

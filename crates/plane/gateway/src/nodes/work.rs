@@ -8,7 +8,7 @@ use prism_state::{Node, Parent, State};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+use crate::{list, response};
 
 pub(crate) async fn list_work(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     if request.query.text("namespace").is_some() {
@@ -19,10 +19,12 @@ pub(crate) async fn list_work(app: &App, request: &ApiRequest) -> ApiResult<Resp
     let mut work = app.control.read(read).await?;
     let visibility = request.visibility();
     work.retain(|item| {
-        visibility.looks_in(&item.namespace) && request.may_call(read_op(item.kind))
+        visibility.searches(&item.namespace) && request.may_call(read_op(item.kind))
     });
     work.sort_unstable_by(|a, b| a.id.cmp(&b.id));
-    answer::json(&list::slice(request, work, "nw", |item| item.id.clone())?)
+    response::json(&list::paginate(request, work, "nw", |item| {
+        item.id.clone()
+    })?)
 }
 
 fn read_op(kind: WorkKind) -> Op {

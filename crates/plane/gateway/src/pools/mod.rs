@@ -14,7 +14,7 @@ use prism_types::{Name, nearest};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, idempotency, list};
+use crate::{idempotency, list, response};
 
 pub(crate) use admission::{check_names, reconsider};
 pub(crate) use apply::apply;
@@ -40,7 +40,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             .collect()
     };
     let all: Vec<PoolView> = app.control.read(views).await;
-    answer::json(&list::slice(request, all, "pool", |pool| {
+    response::json(&list::paginate(request, all, "pool", |pool| {
         pool.name.to_string()
     })?)
 }
@@ -50,7 +50,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     let view = |s: &State| {
         find(s, name).map(|pool| view::pool(s, pool, explain_pool(s, pool, now), request, now))
     };
-    answer::json(&app.control.read(view).await?)
+    response::json(&app.control.read(view).await?)
 }
 
 pub(crate) async fn name_of(app: &App, request: &ApiRequest) -> ApiResult<Name> {
@@ -95,7 +95,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             .await?;
     }
     let remaining = app.control.read(machines).await.unwrap_or_default();
-    answer::json(&PoolRemoval {
+    response::json(&PoolRemoval {
         remaining,
         forgotten,
     })

@@ -22,9 +22,9 @@ pub struct ClusterSummary {
 /// Another cluster's latest capacity and failure, kept in the leader's memory.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterHealth {
-    /// The latest answer and its time.
-    pub answer: Option<(TimeMs, ClusterSummary)>,
-    /// Since when checks fail, and the latest error.
+    /// The latest response and its time.
+    pub response: Option<(TimeMs, ClusterSummary)>,
+    /// The time at which checks started failing, and the latest error.
     pub failure: Option<(TimeMs, String)>,
     /// When the latest finished check began.
     pub checked: Option<Instant>,
@@ -33,7 +33,7 @@ pub struct ClusterHealth {
 impl ClusterHealth {
     /// The result of the latest check.
     pub fn reachability(&self) -> Reachability {
-        match (&self.failure, &self.answer) {
+        match (&self.failure, &self.response) {
             (Some((since, why)), _) => Reachability::Silent(*since, why.clone()),
             (None, Some(_)) => Reachability::Reachable,
             (None, None) => Reachability::Unchecked,

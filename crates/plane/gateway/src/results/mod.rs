@@ -21,30 +21,34 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::stream::{self, Sink, StreamAbort};
-use crate::{answer, jobs, sse, tasks};
+use crate::{jobs, response, sse, tasks};
 
-/// Shortest time between two looks at a job that is followed.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// An attempt that is not the last has no record: its error is looked for in events and on nodes, for so long in one answer.
-const LOOK_UP_MAX: Duration = Duration::from_secs(3);
-/// Bytes of lines that are sent in one piece.
-const PIECE: usize = 64 << 10;
+/// Minimum interval between polls of a followed job.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Total time per response for looking up the errors of earlier attempts. Those have no result
+/// record, so events and nodes are searched.
+const ERROR_LOOKUP_BUDGET: Duration = Duration::from_secs(3);
+/// Lines are sent in chunks of about this many bytes.
+const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let follow = request.query.flag("follow");
-    // Released programs read lines, whatever their session accepts. A generated client cannot, and who names both types has chosen.
-    let says = |header, word| {
+    // Released clients expect lines regardless of their session's `Accept` header. Generated
+    // clients cannot read lines, and a client that lists both types gets its preference.
+    let header_contains = |header, word| {
         request
             .header(header)
             .is_some_and(|text| text.contains(word))
     };
-    let kind = request.prefers(if !follow && says("user-agent", "OpenAPI-Generator") {
-        &[JSON, LINES, EVENTS]
-    } else if follow || !says("accept", LINES) {
-        &[LINES, EVENTS]
-    } else {
-        &[LINES, JSON, EVENTS]
-    });
+    let kind = request.preferred_type(
+        if !follow && header_contains("user-agent", "OpenAPI-Generator") {
+            &[JSON, LINES, EVENTS]
+        } else if follow || !header_contains("accept", LINES) {
+            &[LINES, EVENTS]
+        } else {
+            &[LINES, JSON, EVENTS]
+        },
+    );
     if follow && kind == JSON {
         return Err(ApiError::invalid("follow does not work with a JSON array: use format=ndjson or sse, or wait with GET /api/v1/jobs/ID?wait=60s").detail("field", "format"));
     }
@@ -56,20 +60,20 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
                 .ok_or_else(sse::foreign_id)
         })
         .transpose()?;
-    let id = jobs::followed(app, request, resumed.map(|at| at.job)).await?;
-    let held = app.control.hold(id);
-    let (now, spec, job) = look(app, id).await?;
+    let id = jobs::streamed_job(app, request, resumed.map(|at| at.job)).await?;
+    let hold = app.control.hold(id);
+    let (now, spec, job) = read_position(app, id).await?;
     match resumed {
         Some(at) if at.restored != now.restored || at.until > now.until => {
             return Err(sse::expired("the cluster has been restored from a backup"));
         }
-        // This alone keeps an EventSource from asking again.
+        // Only an empty response (204) stops an EventSource from reconnecting.
         Some(at) if at.next == Position::END && at.finished == now.finished && now.finished > 0 => {
-            return Ok(answer::nothing());
+            return Ok(response::no_content());
         }
         _ => {}
     }
-    let is_named = |state: &TaskState| {
+    let is_requested = |state: &TaskState| {
         request
             .query
             .words("state")
@@ -77,24 +81,32 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
     };
     let reader = Reader {
         app: app.clone(),
-        at: resumed.unwrap_or(now),
-        _held: held,
+        position: resumed.unwrap_or(now),
+        _hold: hold,
         job,
         spec,
         from: request.query.number("from").unwrap_or(0) as u32,
-        wanted: TaskState::ALL.iter().copied().filter(is_named).collect(),
-        told: ReportedTasks::default(),
-        has_begun: false,
-        goes_on: follow || resumed.is_some(),
+        states: TaskState::ALL
+            .iter()
+            .copied()
+            .filter(is_requested)
+            .collect(),
+        reported: ReportedTasks::default(),
+        sent_first_item: false,
+        has_next_pass: follow || resumed.is_some(),
         follow,
         kind,
     };
-    Ok(stream::answer(app, kind, |sink| reader.run(sink)))
+    Ok(stream::response(app, kind, |sink| reader.run(sink)))
 }
 
-/// The beginning of a pass over all that is recorded now. No commit is under way while the state is read.
-async fn look(app: &App, id: prism_types::JobId) -> ApiResult<(Position, Arc<JobSpec>, JobView)> {
-    let look = |s: &State| {
+/// Returns the starting position for a pass over everything recorded so far. No commit is in
+/// progress while the state is read.
+async fn read_position(
+    app: &App,
+    id: prism_types::JobId,
+) -> ApiResult<(Position, Arc<JobSpec>, JobView)> {
+    let read_position = |s: &State| {
         let job = jobs::by_id_in(s, id)?;
         let ended = job.record().finished.map_or(1, |at| at.0.max(1));
         let at = Position {
@@ -111,70 +123,74 @@ async fn look(app: &App, id: prism_types::JobId) -> ApiResult<(Position, Arc<Job
         };
         Ok((at, job.spec().clone(), jobs::view(s, job, false)))
     };
-    app.control.read(look).await
+    app.control.read(read_position).await
 }
 
 struct Reader {
     app: Arc<App>,
-    at: Position,
-    _held: prism_control::JobHold,
+    position: Position,
+    _hold: prism_control::JobHold,
     spec: Arc<JobSpec>,
-    /// As it was before the pass: what it counts as over is told.
+    /// The job as of the start of the pass. Every task that it counts as finished is reported.
     job: JobView,
     from: u32,
-    /// Empty: all that are over.
-    wanted: Vec<TaskState>,
-    told: ReportedTasks,
-    has_begun: bool,
+    /// The task states to report. Empty means all finished tasks.
+    states: Vec<TaskState>,
+    reported: ReportedTasks,
+    sent_first_item: bool,
     follow: bool,
     /// Whether another pass may come after this one.
-    goes_on: bool,
+    has_next_pass: bool,
     kind: &'static str,
 }
 
 impl Reader {
     async fn run(mut self, sink: Sink) {
-        if let Err(StreamAbort::Refused(refusal)) = self.all(&sink).await {
-            sink.break_off(&refusal.rejection.message).await;
+        if let Err(StreamAbort::Failed(error)) = self.send_all(&sink).await {
+            sink.abort(&error.rejection.message).await;
         }
     }
 
-    async fn all(&mut self, sink: &Sink) -> Result<(), StreamAbort> {
+    async fn send_all(&mut self, sink: &Sink) -> Result<(), StreamAbort> {
         match self.kind {
             JSON => sink.send("[".into()).await?,
-            EVENTS => sink.send(sse::position(&self.at.to_string())).await?,
+            EVENTS => sink.send(sse::position(&self.position.to_string())).await?,
             _ => {}
         }
         let mut changed = self.app.control.changed();
         changed.mark_changed();
         loop {
-            let began = Instant::now();
+            let started = Instant::now();
             self.pass(sink).await?;
-            // It may have been retried during the pass.
-            if !self.goes_on
-                || self.at.finished > 0
-                    && self.at.finished == look(&self.app, self.at.job).await?.0.finished
+            // The job may have been retried during the pass.
+            if !self.has_next_pass
+                || self.position.finished > 0
+                    && self.position.finished
+                        == read_position(&self.app, self.position.job)
+                            .await?
+                            .0
+                            .finished
             {
                 return self.end(sink).await;
             }
             // Blocks with failures are read at each pass, and there may be many.
-            let pause = (began.elapsed() * 4).clamp(LOOK_EVERY, LOOK_EVERY * 10);
+            let pause = (started.elapsed() * 4).clamp(POLL_INTERVAL, POLL_INTERVAL * 10);
             let next = async {
-                let _closed = changed.changed().await;
+                let _ = changed.changed().await;
                 tokio::time::sleep(pause).await;
             };
             tokio::select! {
-                () = sink.gone() => return Ok(()),
+                () = sink.closed() => return Ok(()),
                 () = self.app.stop.cancelled() => return Err(ApiError::new(prism_types::Reason::NotLeader, "the server is shutting down").into()),
                 () = next => {}
             }
             changed.mark_unchanged();
-            self.goes_on = self.follow;
-            let (now, spec, job) = look(&self.app, self.at.job).await?;
+            self.has_next_pass = self.follow;
+            let (now, spec, job) = read_position(&self.app, self.position.job).await?;
             self.job = job;
-            (self.at, self.spec) = (
+            (self.position, self.spec) = (
                 Position {
-                    told: self.at.until,
+                    told: self.position.until,
                     ..now
                 },
                 spec,
@@ -186,11 +202,11 @@ impl Reader {
         match self.kind {
             JSON => sink.send("]\n".into()).await?,
             EVENTS => {
-                let at = Position {
+                let position = Position {
                     next: Position::END,
-                    ..self.at
+                    ..self.position
                 };
-                sink.send(sse::event(&at.to_string(), "end", &self.job))
+                sink.send(sse::event(&position.to_string(), "end", &self.job))
                     .await?;
             }
             _ => {}
@@ -198,29 +214,32 @@ impl Reader {
         Ok(())
     }
 
-    /// The blocks that may have something to tell: following costs what has begun, not what there is.
+    /// Returns the blocks that may have results, so that the cost of following depends on the
+    /// started tasks rather than on all tasks.
     async fn blocks(&self) -> ApiResult<Vec<u32>> {
-        let all = self.from.max(self.at.next) / BLOCK..self.spec.task_count().div_ceil(BLOCK);
+        let range =
+            self.from.max(self.position.next) / BLOCK..self.spec.task_count().div_ceil(BLOCK);
         let blocks = |state: &State| {
-            let touched = jobs::by_id_in(state, self.at.job)?.touched_blocks();
-            Ok(match self.wanted.contains(&TaskState::Queued) {
-                true => all.collect(),
-                false => touched.filter(|block| all.contains(block)).collect(),
+            let touched = jobs::by_id_in(state, self.position.job)?.touched_blocks();
+            Ok(match self.states.contains(&TaskState::Queued) {
+                true => range.collect(),
+                false => touched.filter(|block| range.contains(block)).collect(),
             })
         };
         self.app.control.read(blocks).await
     }
 
-    /// Sends every task that is over and was not told yet.
+    /// Sends every finished task that has not been reported yet.
     async fn pass(&mut self, sink: &Sink) -> Result<(), StreamAbort> {
         for block in self.blocks().await? {
-            if self.told.is_whole(block) {
+            if self.reported.is_whole(block) {
                 continue;
             }
             let count = (self.spec.task_count() - block * BLOCK).min(BLOCK);
-            let rows = tasks::rows(&self.app, self.at.job, block * BLOCK, count as usize).await;
+            let rows =
+                tasks::rows(&self.app, self.position.job, block * BLOCK, count as usize).await;
             if rows.is_empty() {
-                // It was removed; this says by whom.
+                // The job was removed. This call fails with an error that says by whom.
                 self.blocks().await?;
             }
             self.block(sink, &rows).await?;
@@ -232,37 +251,38 @@ impl Reader {
             };
             let is_done = |row: &tasks::TaskRow| {
                 row.task.state == TaskState::Completed
-                    && self.told.has(&row.task)
+                    && self.reported.has(&row.task)
                     && !is_aggregate(row.task.index)
             };
-            if !self.goes_on || count == BLOCK && rows.iter().all(is_done) {
-                self.told.close(block);
+            if !self.has_next_pass || count == BLOCK && rows.iter().all(is_done) {
+                self.reported.close(block);
             }
         }
         Ok(())
     }
 
     async fn block(&mut self, sink: &Sink, rows: &[tasks::TaskRow]) -> Result<(), StreamAbort> {
-        let (mut records, mut piece) = (tasks::Records::none(0), Vec::new());
+        let (mut records, mut chunk) = (tasks::Records::empty(0), Vec::new());
         for row in rows {
             let (index, state) = (row.task.index, row.task.state);
-            // Those that are not over are told when they are asked for.
-            let is_named = self.wanted.contains(&state);
-            if index < self.from.max(self.at.next)
-                || !state.is_final() && !is_named
-                || self.told.has(&row.task)
+            // Unfinished tasks are reported only if their state was requested.
+            let is_requested = self.states.contains(&state);
+            if index < self.from.max(self.position.next)
+                || !state.is_final() && !is_requested
+                || self.reported.has(&row.task)
             {
                 continue;
             }
-            if !is_named && !self.wanted.is_empty() {
-                self.told.add(&row.task);
+            if !is_requested && !self.states.is_empty() {
+                self.reported.add(&row.task);
                 continue;
             }
             if index >= records.until {
-                records = tasks::records(&self.app, self.at.job, index, sink.piece()).await?;
+                records =
+                    tasks::records(&self.app, self.position.job, index, sink.chunk_size()).await?;
             }
             let record = tasks::record_of(row, &mut records);
-            // One without a record of its end has no revision, and is told again after a break.
+            // A task without a result record has no revision, so it is reported again after a reconnect.
             let has_revision =
                 self.kind == EVENTS && record.as_ref().is_some_and(|record| record.state == state);
             let revision = records
@@ -270,49 +290,53 @@ impl Reader {
                 .get(&index)
                 .copied()
                 .filter(|_| has_revision);
-            if revision > Some(self.at.until)
-                || !self.told.add(&row.task)
-                || revision.is_some_and(|revision| revision <= self.at.told)
+            if revision > Some(self.position.until)
+                || !self.reported.add(&row.task)
+                || revision.is_some_and(|revision| revision <= self.position.told)
             {
                 continue;
             }
-            piece.extend(self.item(row, record).await?);
-            if piece.len() >= PIECE.min(sink.piece()) {
-                sink.send(std::mem::take(&mut piece).into()).await?;
+            chunk.extend(self.encode_item(row, record).await?);
+            if chunk.len() >= CHUNK_BYTES.min(sink.chunk_size()) {
+                sink.send(std::mem::take(&mut chunk).into()).await?;
             }
         }
-        if !piece.is_empty() {
-            sink.send(piece.into()).await?;
+        if !chunk.is_empty() {
+            sink.send(chunk.into()).await?;
         }
         Ok(())
     }
 
-    /// A task in the form of the answer.
-    async fn item(
+    /// Encodes a task in the response's format.
+    async fn encode_item(
         &mut self,
         row: &tasks::TaskRow,
         record: Option<ResultRecord>,
     ) -> ApiResult<Vec<u8>> {
         let result = record.as_ref().and_then(|record| record.result.clone());
-        let mut view = tasks::view((self.at.job, &self.spec), row, record);
+        let mut view = tasks::view((self.position.job, &self.spec), row, record);
         if row.task.state == TaskState::Retrying
             && row.task.failures > 0
-            && self.told.looked_up < LOOK_UP_MAX
+            && self.reported.looked_up < ERROR_LOOKUP_BUDGET
         {
-            let began = Instant::now();
-            view.message = crate::history::last_failure(&self.app, self.at.job, &row.task).await?;
-            self.told.looked_up += began.elapsed();
+            let started = Instant::now();
+            view.message =
+                crate::history::last_failure(&self.app, self.position.job, &row.task).await?;
+            self.reported.looked_up += started.elapsed();
         }
         let line = tasks::line(view, result, row.beam(&self.spec).map(|beam| beam.point));
         let line =
             line.map_err(|why| ApiError::new(prism_types::Reason::Internal, why.to_string()))?;
         Ok(
-            match (self.kind, std::mem::replace(&mut self.has_begun, true)) {
+            match (
+                self.kind,
+                std::mem::replace(&mut self.sent_first_item, true),
+            ) {
                 (JSON, true) => [b",", &line[..]].concat(),
                 (EVENTS, _) => sse::of_line(
                     &Position {
                         next: row.task.index + 1,
-                        ..self.at
+                        ..self.position
                     }
                     .to_string(),
                     "",

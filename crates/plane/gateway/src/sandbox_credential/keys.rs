@@ -10,10 +10,10 @@ use prism_state::{Command, DataFormat, SecretRecord, State};
 use prism_types::{Name, Reason, TokenId};
 use tokio::sync::Mutex;
 
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
 const SECRET_NAME: &str = ".sandbox-tokens";
 
@@ -103,7 +103,7 @@ pub(crate) async fn get_key(app: &App, request: &ApiRequest) -> ApiResult<Respon
         .filter(|caller| caller.client.is_none() && caller.login.is_none());
     let caller =
         caller.ok_or_else(|| ApiError::invalid("only a bearer token has a sandbox key"))?;
-    answer::json(
+    response::json(
         &ClusterKey::load_or_create(app, request)
             .await?
             .derive(caller.token),

@@ -7,10 +7,10 @@ use prism_protocol::{InstanceAnswer, InstanceCall};
 use prism_types::Reason;
 
 use super::{place_of, with_files};
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let sandbox = with_files(app, request).await?;
@@ -27,7 +27,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             "the node did not report the usage",
         ));
     };
-    answer::json(&SandboxUsage {
+    response::json(&SandboxUsage {
         at: app.control.now(),
         cpu_millis,
         cpu_us: reading.cpu_us,

@@ -25,8 +25,8 @@ pub(crate) async fn apply(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
 }
 
 async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
-    let _turn = match request.body.len() > submit::SMALL {
-        true => Some(app.reader.lock().await),
+    let _turn = match request.body.len() > submit::INLINE_PARSE_BYTES_MAX {
+        true => Some(app.submission_lock.lock().await),
         false => None,
     };
     let body = request.body.clone();
@@ -43,13 +43,13 @@ async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
         return Err(ApiError::invalid(message).detail("field", "schedule"));
     };
     let mut spec = parsed.spec;
-    submit::put_into(&request.visibility(), &mut spec.namespace)?;
+    submit::apply_query_namespace(&request.visibility(), &mut spec.namespace)?;
     check_spec(request.param("name")?, &spec)?;
     app.control
         .read(|s| check_rights(app, s, request, &spec))
         .await?;
-    submit::refuse_without_memory(app).await?;
-    let (ms, entropy) = app.control.mint();
+    submit::check_memory(app).await?;
+    let (ms, entropy) = app.control.new_id_parts();
     let id = JobId::new(ms, entropy);
     let may_run_plain = app.control.read(|s| request.may_run_plain(s)).await;
     submit::admit_job(
@@ -58,7 +58,7 @@ async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
         id,
         &mut spec,
         may_run_plain,
-        request.query.given("fit"),
+        request.query.optional_flag("fit"),
     )
     .await?;
     let job = Submission {

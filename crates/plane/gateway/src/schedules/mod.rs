@@ -14,7 +14,7 @@ use prism_types::ScheduleId;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, jobs, list};
+use crate::{jobs, list, response};
 
 pub(crate) use apply::apply;
 
@@ -65,13 +65,13 @@ fn view(state: &State, record: &ScheduleRecord, runs: usize) -> ScheduleView {
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let filter = list::Filter::of(request)?;
+    let filter = list::Filter::from_request(request)?;
     let mut all: Vec<ScheduleView> = app
         .control
         .read(|s| {
             let is_listed = |id| {
                 s.scheduled_spec(id)
-                    .is_some_and(|spec| filter.takes(&spec.labels, &spec.namespace))
+                    .is_some_and(|spec| filter.matches(&spec.labels, &spec.namespace))
             };
             s.schedules()
                 .filter(|it| is_listed(it.id))
@@ -81,7 +81,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         .await;
     let key = |it: &ScheduleView| format!("{}.{}", it.namespace, it.name);
     all.sort_by_cached_key(key);
-    answer::json(&list::slice(request, all, "cron", key)?)
+    response::json(&list::paginate(request, all, "cron", key)?)
 }
 
 /// As for secrets, a name refers to the request's namespace.
@@ -99,7 +99,7 @@ async fn by_id(app: &App, id: ScheduleId) -> ApiResult<Response<Body>> {
         .control
         .read(|s| s.schedule(id).map(|it| view(s, it, usize::MAX)))
         .await;
-    answer::json(&found.ok_or_else(|| ApiError::not_found(format!("schedule {id} was removed")))?)
+    response::json(&found.ok_or_else(|| ApiError::not_found(format!("schedule {id} was removed")))?)
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -113,7 +113,7 @@ async fn first_reply(app: &App, request: &ApiRequest) -> ApiResult<Option<Reply>
     };
     Ok(app
         .control
-        .read(|s| prism_state::answered(s, key, app.control.now()))
+        .read(|s| prism_state::stored_reply(s, key, app.control.now()))
         .await?)
 }
 
@@ -136,7 +136,7 @@ pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
     };
     match reply {
         Reply::JobCreated { id } => jobs::by_id(app, id).await,
-        _ if change == ScheduleChange::Remove => Ok(answer::nothing()),
+        _ if change == ScheduleChange::Remove => Ok(response::no_content()),
         _ => get(app, request).await,
     }
 }

@@ -13,7 +13,7 @@ use prism_store::BoxFuture;
 use serde_json::json;
 
 use super::api_connection::connect;
-use crate::{GatewayConfig, accept, answer, body};
+use crate::{GatewayConfig, accept, body, response};
 
 pub(super) fn route(
     config: &GatewayConfig,
@@ -70,7 +70,7 @@ fn index(version: &str) -> Response<Body> {
         path.rsplit_once('/')
             .is_some_and(|(parent, name)| parent == PREFIX && !name.contains('.'))
     };
-    let reads = ROUTES.iter().filter(|route| !route.changes());
+    let reads = ROUTES.iter().filter(|route| !route.is_mutating());
     let resources: Vec<&str> = reads.map(|route| route.path).filter(is_top_level).collect();
     let index = json!({
         "name": "prism",
@@ -81,7 +81,7 @@ fn index(version: &str) -> Response<Body> {
         "metrics": "/metrics",
         "resources": resources,
     });
-    let mut response = answer::of(accept::JSON, answer::line(&index));
+    let mut response = response::with_type(accept::JSON, response::line(&index));
     response
         .headers_mut()
         .insert(VARY, HeaderValue::from_static("accept"));

@@ -47,7 +47,7 @@ impl AcceptedClient {
     ) where
         S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     {
-        let (api, peer, slot) = (self.service, self.peer, self.place.clone());
+        let (api, peer, slot) = (self.service, self.peer, self.slot.clone());
         let is_anonymous = client.is_none();
         let api = client.map(|client| connect(api, peer, Some(client)));
         let service = service_fn(move |mut request: Request<Incoming>| {
@@ -58,7 +58,7 @@ impl AcceptedClient {
             let response = TowerToHyperService::new(service.clone()).call(request);
             async move {
                 let response = response.await;
-                response.map(|response| response.map(|body| connections::holding(body, busy)))
+                response.map(|response| response.map(|body| connections::with_guard(body, busy)))
             }
         });
         let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
@@ -71,7 +71,7 @@ impl AcceptedClient {
                 tracing::debug!(%peer, %error, "an HTTP/2 connection failed");
             },
             () = tokio::time::sleep(anonymous_limit), if is_anonymous => {}
-            () = self.place.given_away() => {}
+            () = self.slot.evicted() => {}
         }
     }
 }

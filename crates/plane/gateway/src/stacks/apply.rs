@@ -17,7 +17,7 @@ use super::secrets::SavedRequest;
 use super::{StackKey, background, detailed_view, plan, tagged_json};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
-use crate::app::{App, to_the_end};
+use crate::app::{App, run_to_completion};
 use crate::{auth, contents, impact, submit, workloads};
 
 pub(crate) async fn apply(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
@@ -47,7 +47,7 @@ pub(super) async fn deploy(
     let loaded = background::load(app, &request, &key, &body).await?;
     let app = app.clone();
     // A client that hangs up must not leave new secrets beside the old services.
-    to_the_end(async move {
+    run_to_completion(async move {
         let _lock = key.lock(&app).await;
         if let Some(applied) = already_applied(&app, &request, &key, &body).await? {
             return respond(&applied);
@@ -77,7 +77,7 @@ async fn already_applied(
 ) -> ApiResult<Option<StackApplied>> {
     let now = app.control.now();
     if let Some(caller) = &request.caller
-        && !auth::is_good(&app.control, caller).await
+        && !auth::is_still_valid(&app.control, caller).await
     {
         return Err(ApiError::new(
             Reason::Unauthenticated,
@@ -87,7 +87,7 @@ async fn already_applied(
     if let Some(used) = &request.key
         && let Some(reply) = app
             .control
-            .read(|s| prism_state::answered(s, used, now))
+            .read(|s| prism_state::stored_reply(s, used, now))
             .await?
     {
         return outcome(app, key, reply).await.map(Some);

@@ -186,7 +186,8 @@ pub(super) async fn load(
         .read(|s| (request.may_run_plain(s), key.version(s)))
         .await;
     let token = request.caller.as_ref().map(|caller| caller.token);
-    let identity = crate::answer::line(&(request.route.op.name(), &key.name, version, token, body));
+    let identity =
+        crate::response::line(&(request.route.op.name(), &key.name, version, token, body));
     let id: LoadKey = (key.namespace.clone(), Sha256::digest(identity).into());
     let task = LoadTask::new(app, key, body, host_access);
     let mut progress = app.stack_loads.join_or_start(&id, task)?;

@@ -30,7 +30,7 @@ use prism_types::Reason;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, conditions, idempotency, list, watch, workloads};
+use crate::{conditions, idempotency, list, response, watch, workloads};
 pub(crate) use apply::{apply, redeploy};
 pub(crate) use background::BackgroundLoads;
 pub(crate) use binds::locate_binds;
@@ -44,15 +44,15 @@ const POLL_PAUSE: Duration = Duration::from_millis(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let filter = list::Filter::of(request)?;
+    let filter = list::Filter::from_request(request)?;
     let position = |stack: &StackRecord| format!("{}.{}", stack.namespace, stack.name);
     let read = |s: &State| {
         let mut all: Vec<_> = s
             .stacks()
-            .filter(|it| filter.takes(&view::labels(s, it), &it.namespace))
+            .filter(|it| filter.matches(&view::labels(s, it), &it.namespace))
             .collect();
         all.sort_by_cached_key(|it| position(it));
-        let page = list::slice(request, all, "stack", |it| position(it))?;
+        let page = list::paginate(request, all, "stack", |it| position(it))?;
         let items = page
             .items
             .into_iter()
@@ -63,7 +63,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             next: page.next,
         })
     };
-    answer::json(&app.control.read(read).await?)
+    response::json(&app.control.read(read).await?)
 }
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -144,7 +144,7 @@ async fn detailed_view(app: &App, key: &StackKey) -> ApiResult<StackView> {
 
 fn tagged_json(body: &impl serde::Serialize, version: u64) -> ApiResult<Response<Body>> {
     Ok(conditions::tagged(
-        answer::json(body)?,
+        response::json(body)?,
         Some(&request::etag(version)),
     ))
 }

@@ -15,10 +15,10 @@ use prism_types::{PublishedPort, TimeMs, Verb};
 use super::prepare::{PreparedStack, is_skipped};
 use super::request::{authorize, etag, parse_body, require_verb};
 use super::{StackKey, background};
-use crate::answer;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 use crate::workloads::plan::{changes, placeable_spec, rollout, volume_step};
 use crate::workloads::{network, pinned_image};
 
@@ -31,7 +31,7 @@ pub(crate) async fn plan(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         |s: &State| is_skipped(s, &key, &body, app.control.now()).then(|| empty_plan(s, &key));
     if let Some(mut plan) = app.control.read(skipped).await {
         plan.warnings.push(SKIPPED.to_owned());
-        return answer::json(&plan);
+        return response::json(&plan);
     }
     let loaded = background::load(app, request, &key, &body).await?;
     let docker_reasons = loaded
@@ -52,7 +52,7 @@ pub(crate) async fn plan(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         .control
         .read(|s| dry_run(s, request, &key, &prepared, app.control.now()))
         .await?;
-    answer::json(&StackPlan {
+    response::json(&StackPlan {
         docker_reasons,
         permissions,
         ..plan

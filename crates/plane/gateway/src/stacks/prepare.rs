@@ -81,7 +81,7 @@ impl PreparedStack {
             let service = service.map_err(|e| about_service(&name, e))?;
             services.push((name, service));
         }
-        let (ms, entropy) = app.control.mint();
+        let (ms, entropy) = app.control.new_id_parts();
         let mut prepared = Self {
             header,
             services,

@@ -163,7 +163,7 @@ pub(super) fn check_conditions(request: &ApiRequest, stack: Option<&StackRecord>
                 tags.any(|tag| tag == "*" || tag == stack.version.to_string())
             }))
         };
-    if request.route.changes() && holds("if-none-match") == Some(true) {
+    if request.route.is_mutating() && holds("if-none-match") == Some(true) {
         return Err(failed("If-None-Match failed: the stack already exists"));
     }
     match (holds("if-match"), stack.map(|stack| etag(stack.version))) {

@@ -13,11 +13,11 @@ use prism_types::TaskState;
 
 use super::column::{BeamColumn, ColumnValue, SweepSnapshot, fields};
 use super::ranking::{Ranking, first_distinct};
-use super::{curves, gone, id_of, objective};
-use crate::answer;
+use super::{curves, id_of, objective, removed_error};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
 /// Default number of dots in all charts together.
 const DOTS: usize = 2400;
@@ -34,8 +34,12 @@ pub(crate) async fn analysis(app: &Arc<App>, request: &ApiRequest) -> ApiResult<
         let best = job.sweep()?.best().map(|best| best.index);
         Some((SweepSnapshot::of(app, job), objective(job), best))
     };
-    let (sweep, objective, best) = app.control.read(read).await.ok_or_else(|| gone(id))?;
-    let work = sweep.reader.spec.sweep().ok_or_else(|| gone(id))?;
+    let (sweep, objective, best) = app
+        .control
+        .read(read)
+        .await
+        .ok_or_else(|| removed_error(id))?;
+    let work = sweep.reader.spec.sweep().ok_or_else(|| removed_error(id))?;
     let values = match objective {
         Some(_) => sweep.column(app, &BeamColumn::Objective).await?,
         None => Vec::new(),
@@ -59,8 +63,12 @@ pub(crate) async fn analysis(app: &Arc<App>, request: &ApiRequest) -> ApiResult<
     // With `repeat`, the best beam need not have the best value.
     shown.extend(best);
     let read = |state: &State| Some(samples(state.job(id)?, &shown, &values, &parameters));
-    let samples = app.control.read(read).await.ok_or_else(|| gone(id))?;
-    let curve_metric = work.watched().map(|(metric, _)| metric.to_owned());
+    let samples = app
+        .control
+        .read(read)
+        .await
+        .ok_or_else(|| removed_error(id))?;
+    let curve_metric = work.tracked_metric().map(|(metric, _)| metric.to_owned());
     let curves = match &curve_metric {
         Some(metric) => {
             let beams = curve_beams(request, &sweep, &ranking, &started, best);
@@ -70,7 +78,7 @@ pub(crate) async fn analysis(app: &Arc<App>, request: &ApiRequest) -> ApiResult<
         None => Vec::new(),
     };
     let started = started.len() as u32;
-    answer::json(&SweepAnalysis {
+    response::json(&SweepAnalysis {
         objective,
         best,
         started,

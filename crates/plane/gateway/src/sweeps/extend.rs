@@ -22,7 +22,7 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
         let why = "expected either ?points=N or a sweep as the body";
         return Err(ApiError::invalid(why));
     }
-    let _turn = app.reader.lock().await;
+    let _turn = app.submission_lock.lock().await;
     // A repeat would be worked out from what the first has made of the sweep.
     if crate::idempotency::is_repeat(app, request).await? {
         return Ok(id);
@@ -56,7 +56,7 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
             )
         })
     });
-    let (old, seed, chosen) = old.await.ok_or_else(|| super::gone(id))?;
+    let (old, seed, chosen) = old.await.ok_or_else(|| super::removed_error(id))?;
     let next = prism_spawn::blocking(move || {
         let moved = file
             .as_ref()

@@ -31,7 +31,7 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::job_list::JobQuery;
 use crate::tasks::TaskRow;
-use crate::{answer, jobs, stream};
+use crate::{jobs, response, stream};
 
 fn best(job: &Job) -> Option<BestBeam> {
     let best = job.best()?;
@@ -52,8 +52,8 @@ fn summary(state: &State, job: &Job) -> SweepSummary {
         id: record.id,
         name: spec.name.to_string(),
         namespace: spec.namespace.to_string(),
-        owner: state.owner(record.id.0).map(|by| by.name.to_string()),
-        owner_token: state.owner(record.id.0).map(|by| by.token),
+        owner: state.owner(record.id.0).map(|owner| owner.name.to_string()),
+        owner_token: state.owner(record.id.0).map(|owner| owner.token),
         task: spec.task.clone(),
         status: record.state,
         paused: record.paused,
@@ -79,27 +79,27 @@ fn objective(job: &Job) -> Option<ObjectiveView> {
     })
 }
 
-/// The best beam as JSON that has lost nothing.
-fn best_text(job: &Job) -> Option<String> {
+/// Serialises the best beam, preserving the exact JSON of its point and result.
+fn best_json(job: &Job) -> Option<String> {
     let best = job.best()?;
-    let texts = [("point", &*best.point), ("result", best.result.as_deref()?)];
-    Some(with_texts(&self::best(job)?, &texts))
+    let raw_fields = [("point", &*best.point), ("result", best.result.as_deref()?)];
+    Some(with_raw_fields(&self::best(job)?, &raw_fields))
 }
 
-/// What is to be sent, with some of its fields as the JSON that these texts are.
-fn with_texts(view: &impl Serialize, texts: &[(&str, &str)]) -> String {
+/// Serialises `view`, replacing the fields named in `raw_fields` with that raw JSON.
+fn with_raw_fields(view: &impl Serialize, raw_fields: &[(&str, &str)]) -> String {
     let Ok(Value::Object(fields)) = serde_json::to_value(view) else {
         return "null".to_owned();
     };
     let fields = fields.iter().map(|(name, value)| {
-        let text = texts.iter().find(|(known, _)| known == name);
+        let text = raw_fields.iter().find(|(known, _)| known == name);
         let text = text.map_or_else(|| value.to_string(), |(_, text)| (*text).to_owned());
         format!("{}:{text}", Value::from(name.as_str()))
     });
     format!("{{{}}}", fields.collect::<Vec<_>>().join(","))
 }
 
-/// The sweep without its beams, and the best one as JSON.
+/// Returns the sweep's view without beams, and the best beam as JSON.
 fn frame(state: &State, job: &Job) -> Option<(SweepView, Option<String>)> {
     let (record, spec) = (job.record(), job.spec());
     let work = spec.sweep()?;
@@ -107,8 +107,8 @@ fn frame(state: &State, job: &Job) -> Option<(SweepView, Option<String>)> {
         id: record.id,
         name: spec.name.to_string(),
         namespace: spec.namespace.to_string(),
-        owner: state.owner(record.id.0).map(|by| by.name.to_string()),
-        owner_token: state.owner(record.id.0).map(|by| by.token),
+        owner: state.owner(record.id.0).map(|owner| owner.name.to_string()),
+        owner_token: state.owner(record.id.0).map(|owner| owner.token),
         task: spec.task.clone(),
         status: record.state,
         paused: record.paused,
@@ -125,7 +125,7 @@ fn frame(state: &State, job: &Job) -> Option<(SweepView, Option<String>)> {
         counts: jobs::counts(job.counts()),
         truncated: false,
         reason: record.cancel,
-        message: jobs::some(&record.message),
+        message: jobs::non_empty(&record.message),
         message_beam: record.notes.task,
         after_jobs: jobs::after_jobs(state, job),
         labels: spec.labels.clone(),
@@ -133,7 +133,7 @@ fn frame(state: &State, job: &Job) -> Option<(SweepView, Option<String>)> {
         started: record.started,
         finished: record.finished,
     };
-    Some((view, best_text(job)))
+    Some((view, best_json(job)))
 }
 
 fn status_of(row: &TaskRow) -> Option<BeamStatus> {
@@ -154,13 +154,13 @@ async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<JobId> {
         jobs::find(s, text, &request.visibility(), true).map(|job| (job.id(), job.spec().clone()))
     };
     let (id, spec) = app.control.read(found).await?;
-    request.means(&id.to_string(), spec.namespace.as_str())?;
+    request.check_namespace(&id.to_string(), spec.namespace.as_str())?;
     Ok(id)
 }
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = id_of(app, request).await?;
-    let _kept_until_read = app.control.hold(id);
+    let _hold = app.control.hold(id);
     if let Some(limit) = request.query.duration("wait") {
         crate::watch::job_end(app, request, id, limit).await?;
     }
@@ -177,52 +177,52 @@ pub(crate) async fn respond(
         return by_id(app, id).await;
     }
     let found = app.control.read(|s| frame(s, s.job(id)?)).await;
-    let (view, best) = found.ok_or_else(|| gone(id))?;
+    let (view, best) = found.ok_or_else(|| removed_error(id))?;
     let view = SweepView {
         truncated: true,
         ..view
     };
     let best = best.as_deref().unwrap_or("null");
-    Ok(answer::of(
+    Ok(response::with_type(
         "application/json",
-        with_texts(&view, &[("best", best)]),
+        with_raw_fields(&view, &[("best", best)]),
     ))
 }
 
-fn gone(id: JobId) -> ApiError {
+fn removed_error(id: JobId) -> ApiError {
     ApiError::not_found(format!("sweep {id} no longer exists"))
 }
 
-/// A sweep with all its beams; also the answer about one that was just submitted or changed.
+/// Streams a sweep with all its beams. Also used to respond after a submission or change.
 pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> ApiResult<Response<Body>> {
     let found = app
         .control
         .read(|s| {
             let job = jobs::by_id_in(s, id)?;
-            let frame = frame(s, job).ok_or_else(|| gone(id))?;
+            let frame = frame(s, job).ok_or_else(|| removed_error(id))?;
             Ok::<_, ApiError>((frame, BeamReader::of(app, job)))
         })
         .await;
     let (frame, beams) = found?;
-    Ok(stream::answer(app, "application/json", |sink| {
+    Ok(stream::response(app, "application/json", |sink| {
         whole::write(beams, frame, sink)
     }))
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let query = JobQuery::of(request)?;
-    let exact = |s: &State, job: &Job| {
-        with_texts(
+    let summary_json = |s: &State, job: &Job| {
+        with_raw_fields(
             &summary(s, job),
-            &[("best", best_text(job).as_deref().unwrap_or("null"))],
+            &[("best", best_json(job).as_deref().unwrap_or("null"))],
         )
     };
     let page = app
         .control
-        .read(|s| query.page(s, |job| exact(s, job)))
+        .read(|s| query.page(s, |job| summary_json(s, job)))
         .await;
-    answer::json(&prism_api::CountedPage {
-        items: answer::verbatim(page.items.into_iter())?,
+    response::json(&prism_api::CountedPage {
+        items: response::verbatim(page.items.into_iter())?,
         next: page.next,
         counts: page.counts,
     })
@@ -242,15 +242,15 @@ pub(crate) async fn results(app: &Arc<App>, request: &ApiRequest) -> ApiResult<R
     let beams = app
         .control
         .read(|s| s.job(id).map(|job| BeamReader::of(app, job)));
-    let beams = beams.await.ok_or_else(|| gone(id))?;
-    if request.prefers(&["application/json", "text/csv"]) != "text/csv" {
-        return Ok(stream::answer(app, "application/json", |sink| {
+    let beams = beams.await.ok_or_else(|| removed_error(id))?;
+    if request.preferred_type(&["application/json", "text/csv"]) != "text/csv" {
+        return Ok(stream::response(app, "application/json", |sink| {
             whole::write_completed(beams, sink)
         }));
     }
-    // The last beam may have a column of its own, so they are read twice.
+    // Any beam, even the last, may add a column, so the beams are read twice.
     let columns = whole::columns(beams.clone()).await?;
-    Ok(stream::answer(app, "text/csv; charset=utf-8", |sink| {
+    Ok(stream::response(app, "text/csv; charset=utf-8", |sink| {
         whole::write_rows(beams, columns, sink)
     }))
 }

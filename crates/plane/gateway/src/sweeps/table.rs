@@ -10,11 +10,11 @@ use prism_types::{TaskRef, TaskState};
 
 use super::column::{BeamColumn, SweepSnapshot, fields};
 use super::whole::{BeamEntry, word};
-use super::{gone, id_of, status_of};
+use super::{id_of, removed_error, status_of};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+use crate::{list, response};
 
 const CURSOR_TAG: &str = "beam";
 const RESULT_FIELDS_MAX: usize = 32;
@@ -28,15 +28,15 @@ pub(crate) async fn beams(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
     let sweep = app
         .control
         .read(|s| s.job(id).map(|job| SweepSnapshot::of(app, job)));
-    let sweep = sweep.await.ok_or_else(|| gone(id))?;
-    let work = sweep.reader.spec.sweep().ok_or_else(|| gone(id))?;
+    let sweep = sweep.await.ok_or_else(|| removed_error(id))?;
+    let work = sweep.reader.spec.sweep().ok_or_else(|| removed_error(id))?;
     let column = sort_column(work, request.query.text("sort"))?;
     let descending = match request.query.text("order") {
         Some(order) => order == "desc",
         None => column == Some(BeamColumn::Objective) && sweep.maximizes(),
     };
     let mut states = TaskState::ALL.to_vec();
-    states.retain(|state| request.query.takes_state(state.as_str()));
+    states.retain(|state| request.query.matches_state(state.as_str()));
     let mut indexes = sweep.beams(|cell| states.contains(&cell.state));
     let end = offset.saturating_add(limit).min(indexes.len());
     let next = (end < indexes.len()).then(|| format!("{CURSOR_TAG}.{end}"));
@@ -62,7 +62,7 @@ pub(crate) async fn beams(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
         }
         items.push(beam);
     }
-    answer::json(&Page { items, next })
+    response::json(&Page { items, next })
 }
 
 /// The column that `sort` names, or `None` to sort by index.
@@ -101,8 +101,8 @@ async fn read_beam(app: &App, sweep: &SweepSnapshot, index: u32) -> ApiResult<Be
         return Ok(beam);
     }
     let entry = sweep.reader.range(index..index + 1).next().await?;
-    let entry = entry.ok_or_else(|| gone(job))?;
-    let beam = summary(&sweep.reader.spec, &entry).ok_or_else(|| gone(job))?;
+    let entry = entry.ok_or_else(|| removed_error(job))?;
+    let beam = summary(&sweep.reader.spec, &entry).ok_or_else(|| removed_error(job))?;
     if entry.record.is_some() {
         task.attempt = entry.row.task.attempt;
         let all = beam.point.iter().chain(&beam.result);

@@ -11,7 +11,7 @@ use prism_state::{BLOCK, Job, ResultRecord};
 use prism_types::{JobId, Reason};
 use serde_json::{Map, Value};
 
-use super::{gone, status_of, with_texts};
+use super::{removed_error, status_of, with_raw_fields};
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
 use crate::stream::{ReaderGone, Sink, StreamAbort};
@@ -81,11 +81,11 @@ impl BeamReader {
         let most = usize::try_from(end - self.next).unwrap_or(0);
         let rows = tasks::rows(&self.app, self.id, self.next, most).await;
         if rows.is_empty() {
-            return Err(gone(self.id));
+            return Err(removed_error(self.id));
         }
         let mut records = match rows.iter().any(|row| row.task.state.is_final()) {
             true => tasks::records(&self.app, self.id, self.next, BATCH).await?,
-            false => tasks::Records::none(end),
+            false => tasks::Records::empty(end),
         };
         let until = records.until.min(end);
         for row in rows.into_iter().take_while(|row| row.task.index < until) {
@@ -138,7 +138,10 @@ impl BeamReader {
             memory_peak: report.map(|r| r.memory_peak),
         };
         let result = found.result.as_deref().unwrap_or("null");
-        Some(with_texts(&view, &[("point", &point), ("result", result)]))
+        Some(with_raw_fields(
+            &view,
+            &[("point", &point), ("result", result)],
+        ))
     }
 
     fn pending(&self, row: &TaskRow) -> Option<String> {
@@ -158,7 +161,7 @@ impl BeamReader {
                 .as_ref()
                 .and_then(|line| serde_json::from_str(line).ok()),
         };
-        Some(with_texts(&view, &[("point", &point)]))
+        Some(with_raw_fields(&view, &[("point", &point)]))
     }
 
     /// One beam as runner, output and status.
@@ -171,7 +174,10 @@ impl BeamReader {
             output: None,
             status: status.unwrap_or_else(|| word(&found.row)),
         };
-        Some(with_texts(&view, &[("output", output.unwrap_or("null"))]))
+        Some(with_raw_fields(
+            &view,
+            &[("output", output.unwrap_or("null"))],
+        ))
     }
 
     fn row(&self, found: &BeamEntry) -> Option<BeamRow> {
@@ -198,7 +204,7 @@ fn aggregate(found: &BeamEntry) -> String {
         notes: found.record.as_ref().and_then(tasks::notes),
     };
     let result = found.result.as_deref().unwrap_or("null");
-    with_texts(&view, &[("result", result)])
+    with_raw_fields(&view, &[("result", result)])
 }
 
 /// Text on its way, sent in pieces.
@@ -215,7 +221,7 @@ impl<'a> Writer<'a> {
 
     async fn add(&mut self, text: &str) -> Result<(), ReaderGone> {
         self.text.push_str(text);
-        match self.text.len() >= PIECE.min(self.sink.piece()) {
+        match self.text.len() >= PIECE.min(self.sink.chunk_size()) {
             true => self.flush().await,
             false => Ok(()),
         }
@@ -242,8 +248,8 @@ impl<'a> Writer<'a> {
 
 /// What ends as it should is whole; a reader of anything else sees that it is not.
 async fn end(done: Result<(), StreamAbort>, sink: &Sink) {
-    if let Err(StreamAbort::Refused(refusal)) = done {
-        sink.break_off(&refusal.rejection.message).await;
+    if let Err(StreamAbort::Failed(refusal)) = done {
+        sink.abort(&refusal.rejection.message).await;
     }
 }
 
@@ -332,7 +338,7 @@ pub(super) async fn columns(mut beams: BeamReader) -> ApiResult<Columns> {
     let mut columns = Columns::new(parameters, objective.map(|o| o.metric.as_str()));
     while let Some(found) = beams.next().await? {
         if let Some(row) = beams.row(&found) {
-            let seen = columns.see(&row);
+            let seen = columns.scan_row(&row);
             seen.map_err(|why| ApiError::new(Reason::Unsupported, why.to_string()))?;
         }
     }

@@ -6,10 +6,10 @@ use prism_state::{Command, State, Subject, VolumeCommand, VolumeRecord};
 use prism_types::Reason;
 
 use super::{change, named, select};
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, key) = named(app, request).await?;
@@ -28,7 +28,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
         app.on_node(request, Subject::Namespace(namespace), deletion)
             .await?;
     }
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 /// Nothing mounts a lost or replaced copy, so only an available one can be in use.

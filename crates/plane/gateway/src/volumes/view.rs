@@ -13,7 +13,7 @@ use super::{named, select};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+use crate::{list, response};
 
 type UsersByKey = BTreeMap<String, BTreeSet<VolumeUser>>;
 
@@ -105,7 +105,7 @@ impl VolumeUsage {
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let is_meant = |name: &str| {
-        name.parse().is_ok_and(|name| request.sees(&name))
+        name.parse().is_ok_and(|name| request.can_see(&name))
             && request
                 .query
                 .text("namespace")
@@ -126,7 +126,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         format!("{}.{}.{}", view.name, view.node, scope.unwrap_or_default())
     };
     all.sort_by_cached_key(key);
-    answer::json(&list::slice(request, all, "v", key)?)
+    response::json(&list::paginate(request, all, "v", key)?)
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -137,5 +137,5 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         .control
         .read(|s| usage.view(s, &volume, &s.volume_users()))
         .await;
-    answer::json(&found)
+    response::json(&found)
 }

@@ -32,10 +32,10 @@ const STORE_EVERY: Duration = Duration::from_secs(60);
 
 /// Whenever this server leads, resumes received pushes and delivers outgoing webhooks.
 pub(crate) async fn deliver(router: Arc<LeaderRouter>) {
-    let mut seats = router.deps.seats.clone();
+    let mut seats = router.deps.leader_watch.clone();
     loop {
-        if matches!(seats.look(), prism_control::LeaderState::Here(_))
-            && let Ok(RouteTarget::Here(app)) = router.place().await
+        if matches!(seats.observe(), prism_control::LeaderState::Local(_))
+            && let Ok(RouteTarget::Local(app)) = router.target().await
         {
             crate::stacks::resume_pushes(&app).await;
             app.stop.run_until_cancelled(supervise(&app)).await;
@@ -158,7 +158,7 @@ async fn take_new(
         let judged: Vec<_> = app
             .control
             .read(|s| {
-                read.wanted
+                read.matching
                     .iter()
                     .map(|event| (event.seq, has_labels(app, s, hook, event)))
                     .collect()
@@ -218,7 +218,7 @@ async fn attempt(
         1,
     )
     .await?
-    .wanted
+    .matching
     .pop();
     let event = found
         .filter(|event| event.seq == seq && !is_gap)

@@ -15,7 +15,7 @@ pub(crate) use removed::RemovedViews;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, events, list};
+use crate::{events, list, response};
 
 const USUAL_EVENTS: [&str; 5] = [
     "job.completed",
@@ -104,23 +104,23 @@ async fn find(app: &App, request: &ApiRequest) -> ApiResult<WebhookRecord> {
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let filter = list::Filter::of(request)?;
+    let filter = list::Filter::from_request(request)?;
     let mut all: Vec<_> = app
         .control
         .read(|s| {
             s.webhooks()
-                .filter(|hook| filter.takes(&hook.labels, &hook.namespace))
+                .filter(|hook| filter.matches(&hook.labels, &hook.namespace))
                 .map(view)
                 .collect()
         })
         .await;
     let key = |hook: &WebhookView| format!("{}.{}", hook.namespace, hook.name);
     all.sort_by_key(key);
-    answer::json(&list::slice(request, all, "w", key)?)
+    response::json(&list::paginate(request, all, "w", key)?)
 }
 
 pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    answer::json(&view(&find(app, request).await?))
+    response::json(&view(&find(app, request).await?))
 }
 
 fn kinds(said: Option<Vec<String>>) -> ApiResult<Vec<String>> {
@@ -171,7 +171,7 @@ async fn admit(app: &App, request: &ApiRequest, url: &str) -> ApiResult<bool> {
             "expected a URL that starts with https:// or http://",
         ));
     }
-    let allow_private = caller.role >= Role::Operator && caller.scope.is_everywhere()
+    let allow_private = caller.role >= Role::Operator && caller.scope.allows_all_namespaces()
         || app.control.read(|s| request.may_run_plain(s)).await;
     if !allow_private && let Err(why) = message::destination(url, false).await {
         let why = format!(
@@ -202,7 +202,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         ));
     }
     // One that no work can have would hide all.
-    prism_spec::parse_sandbox_wire(&answer::line(&serde_json::json!({"labels": body.labels})))?;
+    prism_spec::parse_sandbox_wire(&response::line(&serde_json::json!({"labels": body.labels})))?;
     let (events, allow_private) = (kinds(body.events)?, admit(app, request, &body.url).await?);
 
     let sealed_as = message::sealed_as(&name);
@@ -224,11 +224,11 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
                 )
             })?,
         (None, Err(_)) => [(); 2]
-            .map(|()| app.control.mint().1.to_le_bytes())
+            .map(|()| app.control.new_id_parts().1.to_le_bytes())
             .concat(),
     };
     let sealed = app.control.seal(&namespace, &sealed_as, &key).await?;
-    let (ms, entropy) = app.control.mint();
+    let (ms, entropy) = app.control.new_id_parts();
     let record = WebhookRecord {
         namespace,
         name,
@@ -249,7 +249,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 
     app.propose(request, Command::SetWebhook(Box::new(record)))
         .await?;
-    answer::json(&WebhookView {
+    response::json(&WebhookView {
         secret: Some(message::secret_of(&key)),
         ..view(&find(app, request).await?)
     })
@@ -259,7 +259,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let (namespace, name) = named(app, request).await?;
     app.propose(request, Command::RemoveWebhook(namespace, name))
         .await?;
-    Ok(answer::nothing())
+    Ok(response::no_content())
 }
 
 pub(crate) async fn test(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -281,7 +281,7 @@ pub(crate) async fn test(app: &App, request: &ApiRequest) -> ApiResult<Response<
     let subject = Subject::Namespace(hook.namespace.clone());
     let sent = app.on_node(request, subject, attempt).await?;
     let error = sent.err().map(|failure| failure.why);
-    answer::json(&WebhookTested {
+    response::json(&WebhookTested {
         delivered: error.is_none(),
         error,
     })

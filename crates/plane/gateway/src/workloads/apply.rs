@@ -71,7 +71,7 @@ pub(super) async fn replay(app: &App, request: &ApiRequest) -> ApiResult<Option<
     };
     let first = |s: &State| {
         (
-            prism_state::answered(s, key, now),
+            prism_state::stored_reply(s, key, now),
             s.key_used(&key.key, now),
         )
     };

@@ -152,7 +152,7 @@ fn resolve(
 fn may_delete_volumes(request: &ApiRequest) -> bool {
     request.caller.as_ref().is_none_or(|caller| {
         ROUTES.iter().any(|route| {
-            route.op == Op::VolumeRemove && route.admits(caller.role, &caller.scope).is_ok()
+            route.op == Op::VolumeRemove && route.authorize(caller.role, &caller.scope).is_ok()
         })
     })
 }

@@ -11,11 +11,11 @@ use serde_json::json;
 use super::locate;
 use super::status::{SlotInstance, listed_instances};
 use super::view::instance_view;
-use crate::answer;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::explain::candidates;
+use crate::response;
 
 /// Adds the scheduler's reason to the first pending instance, and to those with the same needs.
 /// Only one is explained, because that takes a scheduling round.
@@ -52,7 +52,7 @@ pub(super) async fn add_wait_reason(
 
 pub(crate) async fn explain(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = super::id_of(app, request).await?;
-    answer::json(&explanation(app, id).await?)
+    response::json(&explanation(app, id).await?)
 }
 
 pub(crate) async fn explanation(app: &App, id: WorkloadId) -> ApiResult<ExplainView> {

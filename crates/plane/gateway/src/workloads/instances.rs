@@ -18,7 +18,7 @@ use super::{explain, wait};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list, watch};
+use crate::{list, response, watch};
 
 const CURSOR_TAG: &str = "wi";
 
@@ -43,14 +43,14 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         let found = listed_instances(s, id)
             .filter(|i| Some(ListPosition(i.slot, i.record.id)) > last)
             .filter(|i| slot.is_none_or(|slot| slot == u64::from(i.slot)))
-            .filter(|i| request.query.takes_state(i.state().as_str()));
+            .filter(|i| request.query.matches_state(i.state().as_str()));
         first_views(s, found.collect(), limit + 1, |i| {
             ListPosition(i.slot, i.record.id)
         })
     };
     let mut items = app.control.read(read).await;
     explain::add_wait_reason(app, &mut items).await;
-    answer::json(&list::page(items, limit, CURSOR_TAG, |i| {
+    response::json(&list::page(items, limit, CURSOR_TAG, |i| {
         format!("{}.{}", i.slot, i.id)
     }))
 }

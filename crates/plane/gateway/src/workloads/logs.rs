@@ -14,7 +14,7 @@ use super::locate::{connect, node_of};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, sse};
+use crate::{response, sse};
 
 /// Serves the output as bytes.
 pub(crate) async fn raw(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -22,7 +22,7 @@ pub(crate) async fn raw(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     let node = connect(app, workload, &instance).await?.node;
     let mut response =
         crate::logs::from_node(app, request, node, LogOf::Instance(instance.id)).await?;
-    answer::set_instance(&mut response, instance.id);
+    response::set_instance(&mut response, instance.id);
     Ok(response)
 }
 

@@ -31,7 +31,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{Filter, cursor, limit, page, tag};
-use crate::{answer, conditions};
+use crate::{conditions, response};
 
 pub(crate) use apply::apply;
 pub(crate) use change::{change, delete, deletes_volumes, impact_of_change, keep_last_view};
@@ -54,7 +54,9 @@ pub(crate) fn state_of(state: &State, workload: &WorkloadRecord) -> WorkloadStat
 
 fn with_id(state: &State, text: &str, visibility: &Visibility) -> Option<WorkloadId> {
     let record = state.workload(text.parse().ok()?)?;
-    visibility.sees(&record.namespace).then_some(record.id)
+    visibility
+        .can_access(&record.namespace)
+        .then_some(record.id)
 }
 
 /// Looks up an ID or name in all visible namespaces, for routes that take any type of resource.
@@ -84,7 +86,9 @@ pub(crate) async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<Workload
             return Ok(record.id);
         }
         let message = format!("there is no workload {text:?} in namespace {namespace}");
-        let mut visible = s.workloads().filter(|w| visibility.sees(&w.namespace));
+        let mut visible = s
+            .workloads()
+            .filter(|w| visibility.can_access(&w.namespace));
         if let Some(other) = visible.find(|w| w.name.as_str() == text) {
             let hint = format!("did you mean --namespace {}?", other.namespace);
             return Err(ApiError::not_found(format!("{message}; {hint}")));
@@ -111,7 +115,7 @@ fn may_read_spec(request: &ApiRequest) -> bool {
 
 fn tagged_json(body: &impl serde::Serialize, workload: &WorkloadView) -> ApiResult<Response<Body>> {
     Ok(conditions::tagged(
-        answer::json(body)?,
+        response::json(body)?,
         Some(&workload.tag().to_string()),
     ))
 }
@@ -136,15 +140,17 @@ pub(crate) async fn explain_pending(app: &App, found: &mut WorkloadView) {
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (filter, limit) = (Filter::of(request)?, limit(request)?);
+    let (filter, limit) = (Filter::from_request(request)?, limit(request)?);
     let tag = tag(request, "wl", "asc");
     let last: Option<WorkloadId> = cursor(request, &tag)?;
     let name = request.query.text("name");
     let is_ascending = request.query.text("order") == Some("asc");
     let read = |s: &State| {
         let mut ids: Vec<WorkloadId> = with_specs(s)
-            .filter(|(w, spec)| filter.takes(&spec.labels, &w.namespace))
-            .filter(|(w, _)| filter.created.has(Some(w.created)) && filter.takes_owner(s, w.id.0))
+            .filter(|(w, spec)| filter.matches(&spec.labels, &w.namespace))
+            .filter(|(w, _)| {
+                filter.created.contains(Some(w.created)) && filter.matches_owner(s, w.id.0)
+            })
             .filter(|(w, _)| name.is_none_or(|name| name == w.name.as_str()))
             .map(|(w, _)| w.id)
             .filter(|id| last.is_none_or(|last| if is_ascending { *id > last } else { *id < last }))
@@ -154,12 +160,12 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         }
         ids.into_iter()
             .filter_map(|id| live_view(app, s, id, 0))
-            .filter(|w| request.query.takes_state(w.status.as_str()))
+            .filter(|w| request.query.matches_state(w.status.as_str()))
             .take(limit + 1)
             .collect()
     };
     let items: Vec<WorkloadView> = app.control.read(read).await;
-    answer::json(&page(items, limit, &tag, |w| w.id.to_string()))
+    response::json(&page(items, limit, &tag, |w| w.id.to_string()))
 }
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {

@@ -22,7 +22,7 @@ use crate::admission::VolumeChange;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, impact, submit};
+use crate::{impact, response, submit};
 
 /// The fields of a request that belong to neither the revision nor the policy.
 const WORKLOAD_FIELDS: [&str; 2] = ["replicas", "revision_id"];
@@ -47,7 +47,7 @@ pub(crate) async fn plan(app: &App, request: &ApiRequest) -> ApiResult<Response<
     plan.nodes_total = count(plan.nodes.len());
     plan.nodes.truncate(INLINE_ITEMS_MAX);
     (plan.unplaced, plan.unplaced_reason) = (placed.unplaced, placed.reason);
-    answer::json(&plan)
+    response::json(&plan)
 }
 
 /// No node has a volume that is yet to be created, so a constraint on its future node stands in.

@@ -37,7 +37,7 @@ pub(super) fn check(
     workload: Option<&WorkloadRecord>,
 ) -> ApiResult<Option<ExpectedVersion>> {
     if let Some((header, workload)) = request.header("if-none-match").zip(workload)
-        && request.route.changes()
+        && request.route.is_mutating()
         && (header == "*" || matching_tag(&header, workload).is_some())
     {
         return Err(failed(&format!(

@@ -34,7 +34,7 @@ pub(crate) struct PreparedApply {
 
 impl PreparedApply {
     fn unchecked(app: &App, request: &ApiRequest, spec: WorkloadSpec) -> Self {
-        let (ms, entropy) = app.control.mint();
+        let (ms, entropy) = app.control.new_id_parts();
         Self {
             new_id: WorkloadId::new(ms, entropy),
             spec,
@@ -237,7 +237,7 @@ impl PreparedApply {
         // Scaling down must work after the last suitable node has left.
         let fit = match app.control.read(|s| self.adds_instances(s)).await {
             // A stack is refused if no node's operator permits one of its services.
-            true => request.query.given("fit").or(self
+            true => request.query.optional_flag("fit").or(self
                 .spec
                 .instance
                 .service
@@ -377,7 +377,7 @@ async fn parse(app: &App, request: &ApiRequest) -> ApiResult<WorkloadSpec> {
     if namespace.as_str() == "default" {
         *namespace = app.namespace(request).await?;
     }
-    submit::put_into(&visibility, namespace)?;
+    submit::apply_query_namespace(&visibility, namespace)?;
     let quota = |s: &State| {
         s.find_namespace(namespace.as_str(), &visibility)
             .map(|record| record.quota.disk)

@@ -11,7 +11,7 @@ use super::view::{failure_view, pinned_image};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+use crate::{list, response};
 
 const CURSOR_TAG: &str = "wr";
 
@@ -61,7 +61,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         .enumerate()
         .map(|(at, revision)| revision_view(&workload, revision, revisions.get(at + 1), shows_spec))
         .collect();
-    answer::json(&list::page(items, limit, CURSOR_TAG, |item| {
+    response::json(&list::page(items, limit, CURSOR_TAG, |item| {
         item.revision.to_string()
     }))
 }

@@ -9,11 +9,11 @@ use prism_protocol::{DiskSnapshotCall, InstanceAnswer, InstanceCall, NodeError};
 use prism_types::Name;
 
 use super::{instances, locate};
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::channels::unexpected;
+use crate::response;
 use crate::sandboxes::LocatedInstance;
 
 async fn call_node(
@@ -41,7 +41,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
     let instance = locate::connect(app, workload, &instance).await?;
     let mut all = call_node(&instance, DiskSnapshotCall::List).await?;
     all.sort_by_key(sort_key);
-    answer::json(&crate::list::slice(request, all, "ds", sort_key)?)
+    response::json(&crate::list::paginate(request, all, "ds", sort_key)?)
 }
 
 pub(crate) async fn change(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
@@ -60,5 +60,5 @@ pub(crate) async fn change(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     let affected = app
         .on_node(&request, instance.subject.clone(), work)
         .await?;
-    answer::json(affected.first().ok_or_else(unexpected)?)
+    response::json(affected.first().ok_or_else(unexpected)?)
 }

@@ -186,7 +186,7 @@ fn is_frozen(state: &State, workload: &WorkloadRecord, instance: &SlotInstance<'
     let node = instance.record.node.and_then(|id| state.node(id));
     node.zip(state.workload_spec(workload.id))
         .is_some_and(|(node, spec)| {
-            !node.is_open() || instance_misfit(node.record(), spec).is_some()
+            !node.is_schedulable() || instance_misfit(node.record(), spec).is_some()
         })
 }
 

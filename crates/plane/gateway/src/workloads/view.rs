@@ -180,7 +180,7 @@ pub(super) fn instance_view(state: &State, instance: &SlotInstance<'_>) -> Insta
         node: record
             .node
             .and_then(|id| Some(state.node(id)?.record().name.to_string())),
-        placement: jobs::some(&record.placement_note),
+        placement: jobs::non_empty(&record.placement_note),
         restarts: record.restarts,
         next_restart: record.next_restart,
         created: record.created,
@@ -228,7 +228,13 @@ fn diagnose(state: &State, instance: &SlotInstance<'_>) -> Diagnosis {
             Some(waiting_for(node)),
         ),
         (ReplicaState::Pending, ..) => (Reason::NoPlacement, WorkloadReason::NoCapacity, None),
-        _ => return (record.reason, record.cause, jobs::some(&record.message)),
+        _ => {
+            return (
+                record.reason,
+                record.cause,
+                jobs::non_empty(&record.message),
+            );
+        }
     };
     (Some(reason), Some(cause), message)
 }

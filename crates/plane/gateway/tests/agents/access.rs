@@ -27,7 +27,7 @@ async fn another_submitter_cannot_drive_or_upgrade_an_agent() {
 #[tokio::test]
 async fn job_steps_fail_between_a_revocation_and_a_takeover() {
     let server = server().await;
-    let (id, token) = server.scoped(Role::Submitter, Scope::default()).await;
+    let (id, token) = server.scoped_token(Role::Submitter, Scope::default()).await;
     Client {
         server: &server,
         token,
@@ -64,7 +64,7 @@ async fn a_job_step_needs_the_right_to_submit_jobs() {
     };
     let client = Client {
         server: &server,
-        token: server.scoped(Role::Submitter, scope).await.1,
+        token: server.scoped_token(Role::Submitter, scope).await.1,
     };
     client.start("a", json!({})).await;
     assert_eq!(
@@ -105,7 +105,7 @@ async fn agents_approvals_and_keys_are_hidden_from_other_namespaces() {
     };
     let other = Client {
         server: &server,
-        token: server.scoped(Role::Admin, scope).await.1,
+        token: server.scoped_token(Role::Admin, scope).await.1,
     };
     for path in [
         "agents/a",

@@ -24,7 +24,7 @@ async fn parked(server: &Server) -> Client<'_> {
 }
 
 pub(super) async fn limited(server: &Server, scope: Scope) -> Client<'_> {
-    let token = server.scoped(Role::Submitter, scope).await.1;
+    let token = server.scoped_token(Role::Submitter, scope).await.1;
     Client { server, token }
 }
 

@@ -14,7 +14,7 @@ async fn a_publication_wakes_a_waiting_step() {
         .await;
     let publish = async {
         server
-            .until(|control| async move {
+            .wait_until(|control| async move {
                 control
                     .read(|s| s.agents().agents().any(|agent| agent.counts.open_steps > 0))
                     .await

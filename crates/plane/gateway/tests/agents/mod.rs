@@ -10,7 +10,7 @@ mod steps;
 use prism_api::Role;
 use serde_json::{Value, json};
 
-use crate::harness::{Answer, Request, Server, server};
+use crate::harness::{HttpResponse, Request, Server, server};
 
 /// An API client with one token.
 struct Client<'a> {
@@ -38,26 +38,26 @@ impl<'a> Client<'a> {
             .ok();
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    async fn get(&self, path: &str) -> HttpResponse {
         self.server
-            .ask(Request::get(&format!("/api/v1/{path}")).token(&self.token))
+            .send(Request::get(&format!("/api/v1/{path}")).token(&self.token))
             .await
     }
 
-    async fn put(&self, path: &str, body: Value) -> Answer {
+    async fn put(&self, path: &str, body: Value) -> HttpResponse {
         self.server
-            .ask(Request::put(&format!("/api/v1/{path}"), body.to_string()).token(&self.token))
+            .send(Request::put(&format!("/api/v1/{path}"), body.to_string()).token(&self.token))
             .await
     }
 
-    async fn post(&self, path: &str, body: impl ToString) -> Answer {
+    async fn post(&self, path: &str, body: impl ToString) -> HttpResponse {
         self.server
-            .ask(Request::post(&format!("/api/v1/{path}"), body.to_string()).token(&self.token))
+            .send(Request::post(&format!("/api/v1/{path}"), body.to_string()).token(&self.token))
             .await
     }
 
     /// A call of the first run of `a`.
-    async fn call(&self, name: &str, body: impl ToString) -> Answer {
+    async fn call(&self, name: &str, body: impl ToString) -> HttpResponse {
         self.post(&format!("agents/a/{name}?fence=1"), body).await
     }
 

@@ -8,7 +8,7 @@ use prism_gateway::GatewayConfig;
 use prism_store_kit::FakeStore;
 use serde_json::Value;
 
-use crate::harness::{Answer, Request, Server, config, with_store};
+use crate::harness::{HttpResponse, Request, Server, config, with_store};
 
 /// Scenarios send this as confidential data, so no event may contain it.
 pub const SECRET: &str = "hunter2";
@@ -46,7 +46,7 @@ impl Auditor {
 
     pub async fn get(&self, path: &str) -> Value {
         let request = Request::get(&format!("/api/v1/{path}")).token(&self.token);
-        self.server.ask(request).await.ok().json()
+        self.server.send(request).await.ok().json()
     }
 
     /// `target` has the path parameters, separated by spaces, and then an optional `?query`.
@@ -68,7 +68,7 @@ impl Auditor {
     }
 
     /// Expects success and an audit event.
-    pub async fn audited(&self, op: Op, target: &str, body: &str) -> Answer {
+    pub async fn audited(&self, op: Op, target: &str, body: &str) -> HttpResponse {
         self.send_audited(op, self.request(op, target, body.as_bytes()))
             .await
     }
@@ -80,7 +80,7 @@ impl Auditor {
         assert!(events.is_empty(), "{op:?}: {events:?}");
     }
 
-    pub async fn send_audited(&self, op: Op, request: Request) -> Answer {
+    pub async fn send_audited(&self, op: Op, request: Request) -> HttpResponse {
         let (answer, events) = self.send(op, request).await;
         assert_audited(op, &events);
         answer
@@ -89,22 +89,22 @@ impl Auditor {
     /// A restore ends the leader's term, so its event is read from a restarted server.
     pub async fn audited_restore(&mut self, backup: &[u8]) {
         let (op, before) = (Op::ClusterRestore, self.events().await);
-        self.server.ask(self.request(op, "", backup)).await.ok();
+        self.server.send(self.request(op, "", backup)).await.ok();
         self.server.stop.cancel();
         self.server = with_store(config(), self.store.clone()).await;
         assert_audited(op, &self.new_events(op, &before).await);
     }
 
     /// Returns the response and the new audit events.
-    async fn send(&self, op: Op, request: Request) -> (Answer, Vec<Value>) {
+    async fn send(&self, op: Op, request: Request) -> (HttpResponse, Vec<Value>) {
         let before = self.events().await;
-        let answer = self.server.ask(request).await;
+        let answer = self.server.send(request).await;
         assert!(answer.status < 300, "{op:?}: {}", answer.text());
         if op == Op::StackPush {
             // A push is deployed after the response.
             let known = before.len();
             self.server
-                .until(|_| async move { self.events().await.len() > known })
+                .wait_until(|_| async move { self.events().await.len() > known })
                 .await;
         }
         (answer, self.new_events(op, &before).await)
@@ -150,6 +150,6 @@ fn assert_audited(op: Op, events: &[Value]) {
     }
 }
 
-pub fn id_of(answer: Answer) -> String {
+pub fn id_of(answer: HttpResponse) -> String {
     answer.json()["id"].as_str().unwrap().to_owned()
 }

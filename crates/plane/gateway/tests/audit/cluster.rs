@@ -106,7 +106,7 @@ fn voter(number: u64) -> Peer {
         leader: number == 1,
         voter: true,
         behind: Some(0),
-        heard: Some(Duration::ZERO),
+        last_contact: Some(Duration::ZERO),
     }
 }
 
@@ -126,7 +126,7 @@ pub async fn members() -> Vec<Op> {
     // The request waits until the store has dropped the server's vote.
     let drop_vote = async {
         a.server
-            .until(|control| async move { control.read(|s| s.servers().count() == 1).await })
+            .wait_until(|control| async move { control.read(|s| s.servers().count() == 1).await })
             .await;
         voters.store(1, Ordering::SeqCst);
     };

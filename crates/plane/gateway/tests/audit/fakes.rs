@@ -34,7 +34,11 @@ impl Gossip for FakeGossip {
         Box::pin(async { Vec::new() })
     }
 
-    fn changed(&self, now: &GossipRecord, change: KeyChange) -> Result<GossipRecord, Rejection> {
+    fn apply_key_change(
+        &self,
+        now: &GossipRecord,
+        change: KeyChange,
+    ) -> Result<GossipRecord, Rejection> {
         let mut next = now.clone();
         next.revision += 1;
         match change {
@@ -47,7 +51,7 @@ impl Gossip for FakeGossip {
 }
 
 pub fn new_root() -> Vec<u8> {
-    let root = Root::found(ClusterId(Id::new(1, 1)), Lifetime::decade(1_700_000_000));
+    let root = Root::generate(ClusterId(Id::new(1, 1)), Lifetime::decade(1_700_000_000));
     root.unwrap().certificate().to_vec()
 }
 
@@ -80,11 +84,11 @@ impl Authority for FakeAuthority {
         None
     }
 
-    fn may_finish(&self) -> Result<(), Rejection> {
+    fn check_can_finish_rotation(&self) -> Result<(), Rejection> {
         Ok(())
     }
 
-    fn refused(&self) -> BTreeMap<&'static str, u64> {
+    fn rejected_connections(&self) -> BTreeMap<&'static str, u64> {
         BTreeMap::new()
     }
 }

@@ -44,7 +44,7 @@ async fn every_writing_route_is_audited_as_designed() {
     assert_eq!(failures, 0, "see the panics above");
     let missing = ROUTES
         .iter()
-        .filter(|route| route.changes() && !checked.contains(&route.op));
+        .filter(|route| route.is_mutating() && !checked.contains(&route.op));
     let missing = Vec::from_iter(missing.map(|route| route.op.name()));
     assert!(missing.is_empty(), "no scenario calls {missing:?}");
 }

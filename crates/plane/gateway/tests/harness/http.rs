@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// A request.
+/// An HTTP request.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub method: String,
@@ -67,15 +67,15 @@ impl Request {
     }
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub head: String,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|e| {
             panic!(
@@ -109,13 +109,13 @@ impl Answer {
         self
     }
 
-    /// Expects an error with a whole error body, and answers with it.
+    /// Expects `status` with a complete error body, and returns the body.
     #[track_caller]
     pub fn error(&self, status: u16) -> Value {
         self.error_with(status, "not_applied")
     }
 
-    /// The same with another outcome.
+    /// Like `error`, but expects the given outcome.
     #[track_caller]
     pub fn error_with(&self, status: u16, outcome: &str) -> Value {
         let body = self.json();
@@ -163,29 +163,29 @@ pub async fn raw(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
         .expect("an answer within 30 s")
 }
 
-pub async fn ask(address: SocketAddr, request: Request) -> Answer {
+pub async fn send(address: SocketAddr, request: Request) -> HttpResponse {
     parse(&raw(address, &request.bytes()).await)
 }
 
-pub fn parse(bytes: &[u8]) -> Answer {
+pub fn parse(bytes: &[u8]) -> HttpResponse {
     let end = bytes
         .windows(4)
         .position(|w| w == b"\r\n\r\n")
         .unwrap_or_else(|| panic!("no head in {:?}", String::from_utf8_lossy(bytes)));
     let head = String::from_utf8(bytes[..end].to_vec()).unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-    let mut answer = Answer {
+    let mut response = HttpResponse {
         status,
         head,
         body: bytes[end + 4..].to_vec(),
     };
-    if answer.header("transfer-encoding") == Some("chunked") {
-        answer.body = dechunk(&answer.body);
+    if response.header("transfer-encoding") == Some("chunked") {
+        response.body = dechunk(&response.body);
     }
-    answer
+    response
 }
 
-/// Undoes chunking; stops where the answer broke off.
+/// Decodes a chunked body. Stops at the first incomplete chunk.
 pub fn dechunk(mut bytes: &[u8]) -> Vec<u8> {
     let mut all = Vec::new();
     while let Some(at) = bytes.windows(2).position(|w| w == b"\r\n") {

@@ -21,7 +21,7 @@ use prism_types::{Scope, TimeMs, TokenId};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-pub use http::{Answer, Request};
+pub use http::{HttpResponse, Request};
 pub use node::FakeNode;
 
 /// A server for one test.
@@ -38,7 +38,7 @@ impl Drop for Server {
     }
 }
 
-/// Settings with short times.
+/// A configuration with short timeouts.
 pub fn config() -> GatewayConfig {
     GatewayConfig {
         start_wait: Duration::from_secs(10),
@@ -50,7 +50,7 @@ pub fn config() -> GatewayConfig {
 }
 
 /// A server without a node.
-pub async fn bare(config: GatewayConfig) -> Server {
+pub async fn without_node(config: GatewayConfig) -> Server {
     with_store(config, Arc::new(FakeStore::default())).await
 }
 
@@ -61,7 +61,7 @@ pub async fn with_store(config: GatewayConfig, store: Arc<FakeStore>) -> Server 
     tokio::spawn(leader.run(stop.clone()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let deps = GatewayDeps::alone(control.clone());
+    let deps = GatewayDeps::standalone(control.clone());
     let gateway = Gateway::new(address, deps, config, stop.clone());
     tokio::spawn(serve(listener, gateway));
     Server {
@@ -72,18 +72,19 @@ pub async fn with_store(config: GatewayConfig, store: Arc<FakeStore>) -> Server 
     }
 }
 
-/// A server with a node that runs what it is given.
+/// Starts a server with a connected fake node.
 pub async fn server() -> Server {
-    let server = bare(config()).await;
+    let server = without_node(config()).await;
     server.connect().await;
     server
 }
 
 impl Server {
-    /// Connects the played node.
+    /// Connects the fake node.
     pub async fn connect(&self) {
         let (control_end, worker_end) = prism_protocol::pair();
-        let _first_only = self
+        // Only the first session is recorded.
+        let _ = self
             .node
             .data
             .session
@@ -92,9 +93,9 @@ impl Server {
         let service = self.node.clone();
         let session = async move { control.serve_worker(control_end, service).await };
         tokio::spawn(session);
-        tokio::spawn(node::work(worker_end, self.stop.clone()));
-        self.until(|c| async move {
-            c.read(|s| s.nodes().any(|n| n.is_open())).await && {
+        tokio::spawn(node::run_session(worker_end, self.stop.clone()));
+        self.wait_until(|c| async move {
+            c.read(|s| s.nodes().any(|n| n.is_schedulable())).await && {
                 let ids: Vec<_> = c.read(|s| s.nodes().map(|n| n.record().id).collect()).await;
                 ids.into_iter().all(|id| c.node(id).is_some())
             }
@@ -102,24 +103,24 @@ impl Server {
         .await;
     }
 
-    /// A token of a role.
+    /// Creates a token with `role`.
     pub async fn token(&self, role: Role) -> String {
-        self.scoped(role, Scope::default()).await.1
+        self.scoped_token(role, Scope::default()).await.1
     }
 
-    /// A token of a role with a scope, and its id.
-    pub async fn scoped(&self, role: Role, scope: Scope) -> (TokenId, String) {
+    /// Creates a token with `role` and `scope`. Returns its ID and text.
+    pub async fn scoped_token(&self, role: Role, scope: Scope) -> (TokenId, String) {
         self.token_until(role, scope, None).await
     }
 
-    /// The same, good until a moment.
+    /// Like `scoped_token`, with an optional expiry time.
     pub async fn token_until(
         &self,
         role: Role,
         scope: Scope,
         expires: Option<TimeMs>,
     ) -> (TokenId, String) {
-        let (ms, entropy) = self.control.mint();
+        let (ms, entropy) = self.control.new_id_parts();
         let id = TokenId::new(ms, entropy);
         let secret: [u8; 32] = std::array::from_fn(|i| (entropy >> (i % 16 * 8)) as u8);
         let token = new_token(id, secret);
@@ -143,7 +144,7 @@ impl Server {
         (id, token.text)
     }
 
-    /// Makes a namespace without a quota.
+    /// Creates a namespace without a quota.
     pub async fn namespace(&self, name: &str) {
         let command = Command::PutNamespace {
             require_microvm: None,
@@ -154,11 +155,11 @@ impl Server {
         self.control.propose(command, None).await.unwrap();
     }
 
-    /// Waits until something committed makes this true, at most 20 s.
-    pub async fn until<F: Future<Output = bool>>(&self, test: impl Fn(Control) -> F) {
+    /// Waits up to 20 s for `condition` to become true.
+    pub async fn wait_until<F: Future<Output = bool>>(&self, condition: impl Fn(Control) -> F) {
         let mut changed = self.control.changed();
         let wait = async {
-            while !test(self.control.clone()).await {
+            while !condition(self.control.clone()).await {
                 let _ = tokio::time::timeout(Duration::from_millis(50), changed.changed()).await;
             }
         };
@@ -167,9 +168,9 @@ impl Server {
             .expect("it comes true within 20 s");
     }
 
-    /// Sends a request on a connection of its own.
-    pub async fn ask(&self, request: Request) -> Answer {
-        http::ask(self.address, request).await
+    /// Sends a request on a new connection.
+    pub async fn send(&self, request: Request) -> HttpResponse {
+        http::send(self.address, request).await
     }
 }
 

@@ -19,7 +19,7 @@ use prism_types::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Its id, which never changes.
+/// The fake node's fixed ID.
 pub fn id() -> NodeId {
     NodeId::new(1_700_000_000_000, 1)
 }
@@ -39,7 +39,7 @@ pub fn report(exit: ExitStatus) -> RunReport {
     }
 }
 
-/// What a task prints: an accuracy that grows with its index; every seventh fails.
+/// A task's outcome: an accuracy that grows with its index. Every seventh task fails.
 fn outcome(task: TaskRef) -> TaskOutcome {
     let fails = task.index % 7 == 6;
     TaskOutcome {
@@ -55,7 +55,7 @@ fn outcome(task: TaskRef) -> TaskOutcome {
     }
 }
 
-/// What it says first.
+/// The node's first message in a session.
 pub(super) fn hello() -> Hello {
     Hello {
         capacity: Resources {
@@ -77,14 +77,14 @@ pub(super) fn hello() -> Hello {
     }
 }
 
-/// The worker's end of the session.
-pub async fn work(end: WorkerEnd, stop: CancellationToken) {
+/// Runs the worker's end of the session.
+pub async fn run_session(end: WorkerEnd, stop: CancellationToken) {
     let WorkerEnd {
         to_control,
         mut from_control,
         ..
     } = end;
-    let beat = || ToControl::Heartbeat {
+    let heartbeat = || ToControl::Heartbeat {
         readings: Readings {
             cpu: Some(0.25),
             ..Readings::default()
@@ -92,12 +92,12 @@ pub async fn work(end: WorkerEnd, stop: CancellationToken) {
         credits: 10_000,
     };
     let _ = to_control.send(ToControl::Hello(Box::new(hello()))).await;
-    let _ = to_control.send(beat()).await;
+    let _ = to_control.send(heartbeat()).await;
     let mut ticks = tokio::time::interval(Duration::from_millis(200));
     loop {
         let message = tokio::select! {
             () = stop.cancelled() => return,
-            _ = ticks.tick() => { let _ = to_control.send(beat()).await; continue }
+            _ = ticks.tick() => { let _ = to_control.send(heartbeat()).await; continue }
             message = from_control.recv() => message,
         };
         let reply = match message {
@@ -163,7 +163,7 @@ struct Exec {
     input: Vec<u8>,
 }
 
-/// Its service.
+/// The fake node's RPC service.
 #[derive(Debug, Default)]
 pub struct FakeNode {
     execs: Mutex<BTreeMap<(InstanceId, String), Exec>>,
@@ -174,7 +174,7 @@ pub struct FakeNode {
 }
 
 impl FakeNode {
-    /// What was fed to an exec.
+    /// Returns the input written to an exec.
     pub fn input_of(&self, exec: &str) -> Vec<u8> {
         let execs = self.execs.lock().unwrap();
         execs
@@ -184,7 +184,7 @@ impl FakeNode {
             .unwrap_or_default()
     }
 
-    /// Execs that were started.
+    /// Returns the number of started execs.
     pub fn started(&self) -> usize {
         self.execs.lock().unwrap().len()
     }
@@ -252,12 +252,12 @@ impl FakeNode {
                 let execs = self.execs.lock().unwrap();
                 let found = execs.get(&(*sandbox, exec.clone()));
                 let exec = found.ok_or_else(|| not_found("there is no such exec"))?;
-                let over = exec.info.as_ref().is_some_and(|i| i.report.is_some());
+                let has_exited = exec.info.as_ref().is_some_and(|i| i.report.is_some());
                 let data = match stream {
                     Stream::Stdout => &exec.stdout,
                     Stream::Stderr => &exec.stderr,
                 };
-                (data.clone(), over)
+                (data.clone(), has_exited)
             }
         };
         let from = usize::try_from(offset).unwrap().min(data.len());
@@ -285,7 +285,7 @@ impl FakeNode {
     }
 }
 
-fn now<'a, T: Send + 'a>(value: T) -> BoxFuture<'a, T> {
+fn ready_future<'a, T: Send + 'a>(value: T) -> BoxFuture<'a, T> {
     Box::pin(std::future::ready(value))
 }
 
@@ -299,7 +299,7 @@ impl NodeRpc for FakeNode {
         _: InstanceId,
         call: ChannelCall,
     ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
-        now(self.serve_channel(call))
+        ready_future(self.serve_channel(call))
     }
 
     fn instance_call(
@@ -307,7 +307,7 @@ impl NodeRpc for FakeNode {
         _: InstanceId,
         call: InstanceCall,
     ) -> BoxFuture<'_, Result<InstanceAnswer, NodeError>> {
-        now(self.serve_instance(call))
+        ready_future(self.serve_instance(call))
     }
 
     fn snapshot_call(&self, call: SnapshotCall) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
@@ -329,10 +329,10 @@ impl NodeRpc for FakeNode {
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
         Box::pin(async move {
-            let until = tokio::time::Instant::now() + wait.unwrap_or_default();
+            let deadline = tokio::time::Instant::now() + wait.unwrap_or_default();
             loop {
                 let info = self.info(sandbox, &exec)?;
-                if info.report.is_some() || tokio::time::Instant::now() >= until {
+                if info.report.is_some() || tokio::time::Instant::now() >= deadline {
                     return Ok(info);
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -342,8 +342,8 @@ impl NodeRpc for FakeNode {
 
     fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
         let execs = self.execs.lock().unwrap();
-        let of = execs.iter().filter(|((s, _), _)| *s == sandbox);
-        now(Ok(of.filter_map(|(_, e)| e.info.clone()).collect()))
+        let in_sandbox = execs.iter().filter(|((s, _), _)| *s == sandbox);
+        ready_future(Ok(in_sandbox.filter_map(|(_, e)| e.info.clone()).collect()))
     }
 
     fn exec_input(
@@ -355,14 +355,14 @@ impl NodeRpc for FakeNode {
     ) -> BoxFuture<'_, Result<(), NodeError>> {
         let mut execs = self.execs.lock().unwrap();
         let Some(entry) = execs.get_mut(&(sandbox, exec)) else {
-            return now(Err(not_found("there is no such exec")));
+            return ready_future(Err(not_found("there is no such exec")));
         };
         entry.input.extend_from_slice(&data);
         entry.stdout.extend_from_slice(&data);
         if let (true, Some(info)) = (eof, &mut entry.info) {
             info.report = Some(report(ExitStatus::Code(0)));
         }
-        now(Ok(()))
+        ready_future(Ok(()))
     }
 
     fn exec_signal(
@@ -379,7 +379,7 @@ impl NodeRpc for FakeNode {
         {
             info.report = Some(report(ExitStatus::Signal(signal)));
         }
-        now(Ok(()))
+        ready_future(Ok(()))
     }
 
     fn exec_resize(
@@ -389,7 +389,7 @@ impl NodeRpc for FakeNode {
         _: u16,
         _: u16,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        now(Ok(()))
+        ready_future(Ok(()))
     }
 
     fn output(
@@ -401,10 +401,10 @@ impl NodeRpc for FakeNode {
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
         Box::pin(async move {
-            let until = tokio::time::Instant::now() + wait.unwrap_or_default();
+            let deadline = tokio::time::Instant::now() + wait.unwrap_or_default();
             loop {
                 let chunk = self.chunk(&of, stream, offset, max)?;
-                if chunk.end || !chunk.data.is_empty() || tokio::time::Instant::now() >= until {
+                if chunk.end || !chunk.data.is_empty() || tokio::time::Instant::now() >= deadline {
                     return Ok(chunk);
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -421,11 +421,11 @@ impl NodeRpc for FakeNode {
     ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
         let files = self.files.lock().unwrap();
         let Some(data) = files.get(&path) else {
-            return now(Err(not_found(format!("there is no file {path:?}"))));
+            return ready_future(Err(not_found(format!("there is no file {path:?}"))));
         };
         let from = usize::try_from(offset).unwrap().min(data.len());
         let to = (from + max).min(data.len());
-        now(Ok(Chunk {
+        ready_future(Ok(Chunk {
             offset,
             data: data.slice(from..to),
             end: to == data.len(),
@@ -440,7 +440,7 @@ impl NodeRpc for FakeNode {
         _: u32,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
         self.files.lock().unwrap().insert(path, data);
-        now(Ok(()))
+        ready_future(Ok(()))
     }
 
     fn file_list(
@@ -449,7 +449,7 @@ impl NodeRpc for FakeNode {
         _: String,
     ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
         let names: Vec<String> = self.files.lock().unwrap().keys().cloned().collect();
-        now(names.iter().map(|n| self.entry(n)).collect())
+        ready_future(names.iter().map(|n| self.entry(n)).collect())
     }
 
     fn file_stat(
@@ -457,18 +457,20 @@ impl NodeRpc for FakeNode {
         _: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
-        now(self.entry(&path))
+        ready_future(self.entry(&path))
     }
 
     fn file_mkdir(&self, _: InstanceId, _: String) -> BoxFuture<'_, Result<(), NodeError>> {
-        now(Ok(()))
+        ready_future(Ok(()))
     }
 
     fn file_remove(&self, _: InstanceId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
-        let gone = self.files.lock().unwrap().remove(&path);
-        now(gone
-            .map(drop)
-            .ok_or_else(|| not_found(format!("there is no file {path:?}"))))
+        let removed = self.files.lock().unwrap().remove(&path);
+        ready_future(
+            removed
+                .map(drop)
+                .ok_or_else(|| not_found(format!("there is no file {path:?}"))),
+        )
     }
 
     fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
@@ -482,14 +484,14 @@ impl NodeRpc for FakeNode {
             upload_failed: false,
         };
         all.push(info.clone());
-        now(Ok(info))
+        ready_future(Ok(info))
     }
 
     fn snapshots(
         &self,
         _: Option<InstanceId>,
     ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
-        now(Ok(self.snapshots.lock().unwrap().clone()))
+        ready_future(Ok(self.snapshots.lock().unwrap().clone()))
     }
 
     fn image_load(
@@ -497,14 +499,14 @@ impl NodeRpc for FakeNode {
         path: String,
         name: Option<String>,
     ) -> BoxFuture<'_, Result<String, NodeError>> {
-        now(Ok(name.unwrap_or(path)))
+        ready_future(Ok(name.unwrap_or(path)))
     }
 
     fn is_stopped(&self, _: InstanceId) -> BoxFuture<'_, Result<bool, NodeError>> {
-        now(Ok(true))
+        ready_future(Ok(true))
     }
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>> {
-        now(Ok(vec!["host".to_owned()]))
+        ready_future(Ok(vec!["host".to_owned()]))
     }
 }

@@ -8,8 +8,8 @@ async fn with_jobs(jobs: &[(&str, u32)]) -> (Server, String) {
     let token = server.token(Role::Submitter).await;
     for (name, tasks) in jobs {
         let body = json!({"job": name, "command": ["x"], "array": tasks});
-        let job = submit(&server, &token, JOB, &body).await;
-        finished(&server, &job["id"]).await;
+        let job = submit(&server, &token, JOBS_PATH, &body).await;
+        wait_until_finished(&server, &job["id"]).await;
     }
     (server, token)
 }
@@ -28,7 +28,7 @@ async fn sorted_and_filtered_lists_page_through_each_job_once() {
             let page = get(
                 &server,
                 &token,
-                &format!("{JOB}?{query}&limit=1&cursor={cursor}"),
+                &format!("{JOBS_PATH}?{query}&limit=1&cursor={cursor}"),
             )
             .await;
             names.push(page["items"][0]["name"].as_str().unwrap().to_owned());
@@ -47,7 +47,7 @@ async fn counts_ignore_the_state_filter_and_paging() {
     let page = get(
         &server,
         &token,
-        &format!("{JOB}?counts=true&state=FAILED&name=a&limit=1"),
+        &format!("{JOBS_PATH}?counts=true&state=FAILED&name=a&limit=1"),
     )
     .await;
     assert_eq!(page["counts"]["COMPLETED"], 2);
@@ -57,13 +57,13 @@ async fn counts_ignore_the_state_filter_and_paging() {
 #[tokio::test]
 async fn progress_leads_to_the_failed_tasks_of_a_range_and_node() {
     let (server, token) = with_jobs(&[("a", 401)]).await;
-    let progress = get(&server, &token, &format!("{JOB}/a/progress")).await;
+    let progress = get(&server, &token, &format!("{JOBS_PATH}/a/progress")).await;
     assert_eq!(progress["range_size"], 2);
     assert_eq!(progress["ranges"][150]["failed"], 1);
     assert_eq!(progress["ranges"][200]["total"], 1);
     assert_eq!(progress["nodes"][0]["counts"]["failed"], 57);
     let node = progress["nodes"][0]["name"].as_str().unwrap();
-    let target = format!("{JOB}/a/tasks?from=300&state=FAILED&node={node}");
+    let target = format!("{JOBS_PATH}/a/tasks?from=300&state=FAILED&node={node}");
     assert_eq!(
         get(&server, &token, &target).await["items"][0]["index"],
         300
@@ -79,7 +79,7 @@ async fn tail_bytes_skips_to_the_end_of_a_log() {
         ("tail_bytes=999", "output of 0 attempt 1\n"),
         ("tail_bytes=0", ""),
     ] {
-        let request = Request::get(&format!("{JOB}/a/logs?{query}")).token(&token);
-        assert_eq!(server.ask(request).await.ok().text(), expected, "{query}");
+        let request = Request::get(&format!("{JOBS_PATH}/a/logs?{query}")).token(&token);
+        assert_eq!(server.send(request).await.ok().text(), expected, "{query}");
     }
 }

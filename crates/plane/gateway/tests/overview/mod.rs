@@ -11,7 +11,7 @@ use crate::harness::{Request, Server, server};
 
 async fn get(server: &Server, token: &str, path: &str) -> Value {
     server
-        .ask(Request::get(&format!("/api/v1/{path}")).token(token))
+        .send(Request::get(&format!("/api/v1/{path}")).token(token))
         .await
         .ok()
         .json()
@@ -19,7 +19,7 @@ async fn get(server: &Server, token: &str, path: &str) -> Value {
 
 async fn post(server: &Server, token: &str, path: &str, body: Value) -> Value {
     server
-        .ask(Request::post(&format!("/api/v1/{path}"), body.to_string()).token(token))
+        .send(Request::post(&format!("/api/v1/{path}"), body.to_string()).token(token))
         .await
         .ok()
         .json()
@@ -31,7 +31,7 @@ async fn viewer_of(server: &Server, namespace: &str) -> String {
         namespaces: Some([namespace.parse().unwrap()].into()),
         ..Scope::default()
     };
-    server.scoped(Role::Viewer, scope).await.1
+    server.scoped_token(Role::Viewer, scope).await.1
 }
 
 /// Runs a job of which 12 tasks complete and 2 fail.
@@ -68,7 +68,7 @@ async fn throughput_still_counts_a_removed_job() {
     let token = server.token(Role::Admin).await;
     run_job(&server, &token).await;
     server
-        .ask(Request::new("DELETE", "/api/v1/jobs/count").token(&token))
+        .send(Request::new("DELETE", "/api/v1/jobs/count").token(&token))
         .await
         .ok();
     let overview = get(&server, &token, "overview").await;
@@ -87,7 +87,7 @@ async fn the_overview_omits_work_outside_the_tokens_scope() {
         nouns: Some([Noun::Cluster].into()),
         ..Scope::default()
     };
-    let (_, token) = server.scoped(Role::Viewer, scope).await;
+    let (_, token) = server.scoped_token(Role::Viewer, scope).await;
     assert_eq!(
         get(&server, &token, "overview").await["failing"]["newest"],
         json!([])
@@ -99,7 +99,7 @@ async fn an_unknown_namespace_has_no_overview() {
     let server = server().await;
     let token = server.token(Role::Viewer).await;
     server
-        .ask(Request::get("/api/v1/overview?namespace=missing").token(&token))
+        .send(Request::get("/api/v1/overview?namespace=missing").token(&token))
         .await
         .error(404);
 }

@@ -61,7 +61,7 @@ async fn a_cursor_is_refused_in_another_order() {
         "n.gpu-a"
     );
     server
-        .ask(Request::get("/api/v1/nodes?sort=cpu&cursor=n.gpu-a").token(&token))
+        .send(Request::get("/api/v1/nodes?sort=cpu&cursor=n.gpu-a").token(&token))
         .await
         .error(400);
 }

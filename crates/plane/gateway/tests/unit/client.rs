@@ -4,7 +4,7 @@ use prism_gateway::internals::Client;
 use prism_types::{NodeId, TokenId};
 
 #[test]
-fn it_comes_back_and_nothing_else_is_one() {
+fn a_client_round_trips_and_malformed_text_is_rejected() {
     let client = Client {
         id: TokenId::new(1, 2),
         key: [7; 32],

@@ -3,7 +3,7 @@
 use prism_gateway::internals::whole_characters;
 
 #[test]
-fn a_character_is_not_cut_in_two() {
+fn a_utf8_character_is_not_split() {
     let text = "a\u{20ac}".as_bytes();
     assert_eq!(whole_characters(text), 4);
     assert_eq!(whole_characters(&text[..3]), 1);

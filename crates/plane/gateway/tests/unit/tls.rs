@@ -1,10 +1,10 @@
 //! Tests of `tls`.
 
-use prism_gateway::internals::HINT;
+use prism_gateway::internals::TLS_REQUIRED_RESPONSE;
 
 #[test]
-fn the_hint_is_as_long_as_it_says() {
-    let text = String::from_utf8(HINT.to_vec()).unwrap();
+fn the_tls_hint_has_the_right_content_length() {
+    let text = String::from_utf8(TLS_REQUIRED_RESPONSE.to_vec()).unwrap();
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     assert!(
         head.contains(&format!("content-length: {}", body.len())),

@@ -85,7 +85,7 @@ async fn a_preview_shows_nothing_of_other_namespaces() {
         namespaces: Some(["other".parse().unwrap()].into()),
         ..Scope::default()
     };
-    client.token = client.server.scoped(Role::Admin, scope).await.1;
+    client.token = client.server.scoped_token(Role::Admin, scope).await.1;
     client
         .get(&format!("{PREVIEW}&namespace=default"))
         .await
@@ -129,7 +129,7 @@ async fn renaming_a_volume_after_down_needs_consent() {
     client.send(Request::new("DELETE", SHOP)).await.ok();
     client
         .server
-        .until(|c| async move { c.read(|s| s.stacks().next().is_none()).await })
+        .wait_until(|c| async move { c.read(|s| s.stacks().next().is_none()).await })
         .await;
     let error = client
         .send(Request::put(SHOP, file("new")))

@@ -129,7 +129,7 @@ async fn an_instance_is_explained_only_within_its_namespace() {
         namespaces: Some(["birch".parse().unwrap()].into()),
         ..Scope::default()
     };
-    client.token = client.server.scoped(Role::Viewer, scope).await.1;
+    client.token = client.server.scoped_token(Role::Viewer, scope).await.1;
     client.get(&path).await.error(404);
 }
 
@@ -179,7 +179,7 @@ async fn a_driver_error_is_reported_on_the_node_and_by_apply() {
     let node = || client.json("nodes/n1");
     client
         .server
-        .until(|_| async move { node().await["drivers"][2]["kind"] == "docker" })
+        .wait_until(|_| async move { node().await["drivers"][2]["kind"] == "docker" })
         .await;
     assert_eq!(
         pick(&node().await["drivers"][2], "available error"),

@@ -11,7 +11,7 @@ fn compose(keys: &str) -> String {
     format!("services:\n  web:\n    image: web\n    command: [serve]\n    {keys}\n")
 }
 
-async fn up(client: &TestClient, body: Value) -> Answer {
+async fn up(client: &TestClient, body: Value) -> HttpResponse {
     client.send(Request::put(SHOP, body.to_string())).await
 }
 
@@ -77,7 +77,7 @@ async fn a_memory_quota_requires_a_limit() {
     let client = TestClient::new().await;
     let admin = client.server.token(Role::Admin).await;
     let quota = Request::put("/api/v1/namespaces/default", r#"{"memory": "1Gi"}"#);
-    client.server.ask(quota.token(&admin)).await.ok();
+    client.server.send(quota.token(&admin)).await.ok();
     up(&client, json!({"compose": compose("")}))
         .await
         .error(400);
@@ -117,7 +117,7 @@ async fn a_restarted_server_deploys_an_unfinished_push() {
     let token = old.token(Role::Submitter).await;
     commit(repository.path(), "");
     let body = json!({"git": {"url": repository.path()}});
-    old.ask(Request::put(SHOP, body.to_string()).token(&token))
+    old.send(Request::put(SHOP, body.to_string()).token(&token))
         .await
         .ok();
     commit(repository.path(), "environment: [A=b]");
@@ -137,13 +137,13 @@ async fn a_restarted_server_deploys_an_unfinished_push() {
     let mut new = with_store(config(), store).await;
     new.node = node;
     new.connect().await;
-    new.until(|control| async move {
+    new.wait_until(|control| async move {
         control
             .read(|s| s.secrets().all(|it| it.name != ".push.shop"))
             .await
     })
     .await;
-    let stack = new.ask(Request::get(SHOP).token(&token)).await.ok().json();
+    let stack = new.send(Request::get(SHOP).token(&token)).await.ok().json();
     assert_eq!(stack["version"], 2, "{stack}");
 }
 
@@ -192,7 +192,7 @@ async fn push(client: &TestClient) -> Value {
     )
     .header("x-gitlab-event", "Push Hook")
     .header("x-gitlab-token", hook["secret"].as_str().unwrap());
-    assert_eq!(client.server.ask(request).await.status, 202);
+    assert_eq!(client.server.send(request).await.status, 202);
     client.json("stacks/shop?wait=20s").await
 }
 
@@ -201,14 +201,14 @@ async fn a_push_redeploys_until_the_author_is_revoked() {
     let (client, repository) = (TestClient::new().await, tempfile::tempdir().unwrap());
     let (id, author) = client
         .server
-        .scoped(Role::Submitter, Scope::default())
+        .scoped_token(Role::Submitter, Scope::default())
         .await;
     let quick = "x-prism: {update: {min_healthy: 1ms}}";
     commit(repository.path(), quick);
     let body = json!({"git": {"url": repository.path()}});
     client
         .server
-        .ask(Request::put(SHOP, body.to_string()).token(&author))
+        .send(Request::put(SHOP, body.to_string()).token(&author))
         .await
         .ok();
     commit(

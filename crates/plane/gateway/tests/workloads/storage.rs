@@ -15,7 +15,7 @@ impl TestClient {
             .json()
     }
 
-    async fn delete(&self, path: &str) -> Answer {
+    async fn delete(&self, path: &str) -> HttpResponse {
         self.send(Request::new("DELETE", &format!("/api/v1/{path}")))
             .await
     }
@@ -171,7 +171,7 @@ async fn deleting_volumes_needs_access_to_volumes() {
         nouns: Some([prism_types::Noun::Workloads].into()),
         ..Scope::default()
     };
-    client.token = client.server.scoped(Role::Submitter, scope).await.1;
+    client.token = client.server.scoped_token(Role::Submitter, scope).await.1;
     client.delete("workloads/web?volumes=true").await.error(403);
     assert_eq!(client.settled().await["status"], "RUNNING");
 }

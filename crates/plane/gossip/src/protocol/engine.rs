@@ -9,36 +9,36 @@ use foca::{AccumulatingRuntime, Foca, NoCustomBroadcast, PostcardCodec};
 use prism_types::{Id, NodeId};
 use rand::rngs::SmallRng;
 
-use crate::protocol::ask::{NodeAnswer, PendingQuery};
-use crate::protocol::noise::GossipRng;
+use crate::protocol::drop_reason::{Counts, DropReason};
 use crate::protocol::peer::{Peer, PeerError};
 use crate::protocol::profile::{MemberIdentity, Profile, Tags};
-use crate::protocol::refusal::{Counts, DropReason};
+use crate::protocol::query::{PendingQuery, QueryResponse};
 use crate::protocol::ring::KeyRing;
+use crate::protocol::rng::GossipRng;
 use crate::protocol::seal::{BootNonce, Sealer, open};
 use crate::protocol::swim::{self, MAX_PACKET};
-use crate::protocol::timers::{Job, Timers};
+use crate::protocol::timers::{TimerJob, Timers};
 use crate::protocol::view::ObservedPeer;
 use crate::protocol::window::ReplayWindows;
 use crate::protocol::wire::{Body, SWIM, read};
 
-/// Most addresses that are looked for until a member answers there.
+/// Maximum number of seed addresses.
 pub(crate) const MAX_SEEDS: usize = 64;
-/// How often one transmits an update: members × retransmissions of SWIM, for up to some hundred members.
+/// How many times SWIM transmits each update. Sized for up to a few hundred members.
 const TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(12).expect("not zero");
 const THREE: NonZeroUsize = NonZeroUsize::new(3).expect("not zero");
 const ONE: NonZeroUsize = NonZeroUsize::new(1).expect("not zero");
 
-/// The failure detector's times.
+/// Failure detector intervals and timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Each period one member is probed. Default 1 s.
+    /// Interval at which one member is probed. Default 1 s.
     pub probe_period: Duration,
-    /// After this long without an answer others are asked to probe it. At most half a period. Default 400 ms.
+    /// Probe timeout, after which other members probe indirectly. At most half a period. Default 400 ms.
     pub probe_rtt: Duration,
-    /// How long a suspect may take to say that it lives. Default 5 s.
+    /// Time that a suspected member has to refute the suspicion. Default 5 s.
     pub suspicion: Duration,
-    /// How long those that are down or have left are remembered. Default 72 h.
+    /// How long members that are down or have left stay listed. Default 72 h.
     pub forget_after: Duration,
 }
 
@@ -54,8 +54,8 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Whether the failure detector can work with them.
-    pub fn is_sound(&self) -> bool {
+    /// Whether the values are consistent with each other.
+    pub fn is_valid(&self) -> bool {
         !self.probe_rtt.is_zero()
             && self.probe_rtt * 2 <= self.probe_period
             && self.suspicion >= self.probe_period
@@ -69,7 +69,7 @@ impl Timing {
             num_indirect_probes: THREE,
             max_transmissions: TRANSMISSIONS,
             suspect_to_down_after: self.suspicion,
-            // The sweep forgets them.
+            // The engine expires down members itself.
             remove_down_after: None,
             max_packet_size: NonZeroUsize::new(MAX_PACKET).expect("not zero"),
             notify_down_members: true,
@@ -77,7 +77,7 @@ impl Timing {
                 frequency: self.probe_period * 5,
                 num_members: ONE,
             }),
-            // Our own search reaches them when nobody is left, too.
+            // The engine contacts down members itself, which also works when no live member is left.
             periodic_announce_to_down_members: None,
             periodic_gossip: Some(foca::PeriodicParams {
                 frequency: self.probe_period / 5,
@@ -87,52 +87,53 @@ impl Timing {
     }
 }
 
-/// What an engine begins with.
+/// Parameters for creating an engine.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// The cluster.
+    /// The cluster ID.
     pub cluster: Id,
-    /// Who this node is.
-    pub who: MemberIdentity,
-    /// Higher than at any earlier start: Unix milliseconds will do. If it is not, the node finds out from others and goes beyond.
+    /// This node's identity.
+    pub identity: MemberIdentity,
+    /// Should be higher than at any earlier start, as Unix milliseconds are. Otherwise the node
+    /// learns the higher value from others and exceeds it.
     pub incarnation: u64,
-    /// Where others reach its gossip.
+    /// The advertised gossip address.
     pub address: SocketAddr,
-    /// Its tags.
+    /// This node's tags.
     pub tags: Tags,
-    /// Its keys.
+    /// The encryption keys.
     pub ring: KeyRing,
     /// 16 random bytes, new at each start: no two starts may share them.
     pub boot: BootNonce,
-    /// For choices that are no secrets.
+    /// Seed for non-cryptographic random choices.
     pub seed: u64,
-    /// Most members that are remembered, this one not counted.
+    /// Maximum number of tracked members, excluding this node.
     pub max_members: usize,
-    /// Times.
+    /// Failure detector intervals and timeouts.
     pub timing: Timing,
 }
 
-/// What the shell should know of.
+/// A notification for the I/O task that drives the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// [`Engine::members`] differs.
+    /// [`Engine::members`] changed.
     Members,
-    /// [`Engine::ring`] differs: it should be kept.
+    /// [`Engine::ring`] changed and should be persisted.
     Keys,
-    /// A question to all has been answered, as far as it will be.
-    Answered {
-        /// Which.
+    /// A cluster-wide query completed or timed out.
+    QueryFinished {
+        /// The query's ID.
         request: u64,
-        /// This node's part first.
-        answers: Vec<NodeAnswer>,
+        /// The responses, this node's first.
+        responses: Vec<QueryResponse>,
     },
-    /// Another process, at this address, says that it is this node.
-    SameId(SocketAddr),
+    /// Another process, at this address, claims this node's ID.
+    DuplicateId(SocketAddr),
 }
 
 pub(crate) type Detector = Foca<Peer, PostcardCodec, SmallRng, NoCustomBroadcast>;
 
-/// One node's gossip.
+/// One node's gossip state machine.
 pub struct Engine {
     pub(crate) cluster: Id,
     pub(crate) timing: Timing,
@@ -144,53 +145,53 @@ pub struct Engine {
     pub(crate) detector: Detector,
     pub(crate) effects: AccumulatingRuntime<Peer>,
     pub(crate) timers: Timers,
-    pub(crate) noise: GossipRng,
+    pub(crate) rng: GossipRng,
     pub(crate) now: Duration,
-    /// This node as it tells of itself.
-    pub(crate) mine: Profile,
+    /// The profile that this node publishes.
+    pub(crate) own_profile: Profile,
     pub(crate) since: Duration,
     pub(crate) leaving: bool,
-    pub(crate) gone: bool,
-    /// All others, as last looked at.
-    pub(crate) seen: BTreeMap<NodeId, ObservedPeer>,
+    pub(crate) has_left: bool,
+    /// All other members, as last read from the failure detector.
+    pub(crate) peers: BTreeMap<NodeId, ObservedPeer>,
     pub(crate) profiles: BTreeMap<NodeId, Profile>,
-    /// Addresses to look at, and who answered there.
+    /// Seed addresses, each with the node that responded there.
     pub(crate) seeds: Vec<(SocketAddr, Option<NodeId>)>,
-    /// Hellos that may still be answered: echo, address.
+    /// Unanswered hellos, as (echo nonce, address).
     pub(crate) hellos: VecDeque<(u64, SocketAddr)>,
-    pub(crate) asks: BTreeMap<u64, PendingQuery>,
-    pub(crate) next_ask: u64,
-    /// The newest question of each member: an older one comes too late.
-    pub(crate) asked: BTreeMap<NodeId, (u64, u64)>,
-    /// How often this node was said to be elsewhere.
-    pub(crate) elsewhere: u32,
-    pub(crate) out: Vec<(SocketAddr, Vec<u8>)>,
+    pub(crate) queries: BTreeMap<u64, PendingQuery>,
+    pub(crate) next_query_id: u64,
+    /// The latest query from each member, as (incarnation, ID). Older ones are stale.
+    pub(crate) latest_queries: BTreeMap<NodeId, (u64, u64)>,
+    /// How often this node's ID was reported at another address.
+    pub(crate) address_conflicts: u32,
+    pub(crate) outgoing: Vec<(SocketAddr, Vec<u8>)>,
     pub(crate) events: Vec<Event>,
     pub(crate) members_changed: bool,
-    /// When each was last probed and has not answered yet.
+    /// Send time of the outstanding probe to each member.
     pub(crate) probed: BTreeMap<NodeId, Duration>,
-    /// How long each took to answer a probe, smoothed.
+    /// Smoothed probe round-trip time of each member.
     pub(crate) round_trips: BTreeMap<NodeId, Duration>,
 }
 
 impl std::fmt::Debug for Engine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Engine")
-            .field("id", &self.mine.who.id)
-            .field("members", &self.seen.len())
+            .field("id", &self.own_profile.who.id)
+            .field("members", &self.peers.len())
             .finish_non_exhaustive()
     }
 }
 
 impl Engine {
-    /// A node alone. `now` is any clock that never goes back.
+    /// Creates an engine without other members. `now` may come from any monotonic clock.
     ///
     /// # Errors
-    /// When others could not send to its address, or the incarnation is out of range.
+    /// Fails if other nodes cannot send to the address, or the incarnation is out of range.
     pub fn new(setup: Setup, now: Duration) -> Result<Self, PeerError> {
-        let me = Peer::new(setup.who.id, setup.incarnation, setup.address)?;
-        let mut noise = GossipRng::new(setup.seed);
-        let random = noise.split();
+        let me = Peer::new(setup.identity.id, setup.incarnation, setup.address)?;
+        let mut rng = GossipRng::new(setup.seed);
+        let random = rng.split();
         let detector = Foca::new(me, setup.timing.detector(), random, PostcardCodec);
         let mut engine = Self {
             cluster: setup.cluster,
@@ -203,10 +204,10 @@ impl Engine {
             detector,
             effects: AccumulatingRuntime::new(),
             timers: Timers::new(setup.timing.probe_period / 4),
-            noise,
+            rng,
             now,
-            mine: Profile {
-                who: setup.who,
+            own_profile: Profile {
+                who: setup.identity,
                 incarnation: setup.incarnation,
                 version: 1,
                 left: false,
@@ -214,38 +215,38 @@ impl Engine {
             },
             since: now,
             leaving: false,
-            gone: false,
-            seen: BTreeMap::new(),
+            has_left: false,
+            peers: BTreeMap::new(),
             profiles: BTreeMap::new(),
             seeds: Vec::new(),
             hellos: VecDeque::new(),
-            asks: BTreeMap::new(),
-            next_ask: 1,
-            asked: BTreeMap::new(),
-            elsewhere: 0,
-            out: Vec::new(),
+            queries: BTreeMap::new(),
+            next_query_id: 1,
+            latest_queries: BTreeMap::new(),
+            address_conflicts: 0,
+            outgoing: Vec::new(),
             events: vec![Event::Members],
             members_changed: false,
             probed: BTreeMap::new(),
             round_trips: BTreeMap::new(),
         };
-        for job in [Job::Sync, Job::Seek, Job::Sweep] {
-            engine.again(job);
+        for job in [TimerJob::Sync, TimerJob::Reconnect, TimerJob::Sweep] {
+            engine.reschedule(job);
         }
         Ok(engine)
     }
 
-    /// This node as the detector knows it now.
+    /// This node's current identity in the failure detector.
     pub fn me(&self) -> Peer {
         *self.detector.identity()
     }
 
-    /// Its keys.
+    /// The local keyring.
     pub fn ring(&self) -> &KeyRing {
         &self.ring
     }
 
-    /// Replaces this node's ring by one that was agreed upon elsewhere.
+    /// Replaces the local keyring with one that was agreed outside gossip.
     pub fn set_ring(&mut self, ring: KeyRing) {
         if self.ring != ring {
             self.ring = ring;
@@ -253,17 +254,17 @@ impl Engine {
         }
     }
 
-    /// What went in and was refused; what went out is counted by who sends it.
+    /// Counts of received and dropped datagrams. The caller counts the sent ones.
     pub fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// Datagrams to be sent.
-    pub fn take_out(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
-        std::mem::take(&mut self.out)
+    /// Takes the datagrams that are waiting to be sent.
+    pub fn take_outgoing(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
+        std::mem::take(&mut self.outgoing)
     }
 
-    /// What happened since the last call.
+    /// Takes the events since the last call.
     pub fn take_events(&mut self) -> Vec<Event> {
         if std::mem::take(&mut self.members_changed) {
             self.events.push(Event::Members);
@@ -271,89 +272,93 @@ impl Engine {
         std::mem::take(&mut self.events)
     }
 
-    /// How many things are kept, of all kinds that a peer could make grow: for the tests of bounds.
-    pub fn kept(&self) -> usize {
+    /// Total size of all collections that a peer could grow, for tests of memory bounds.
+    pub fn entry_count(&self) -> usize {
         self.timers.len()
             + self.windows.len()
-            + self.seen.len()
+            + self.peers.len()
             + self.profiles.len()
-            + self.asked.len()
-            + self.asks.len()
+            + self.latest_queries.len()
+            + self.queries.len()
             + self.hellos.len()
             + self.seeds.len()
             + self.detector.updates_backlog()
             + self.detector.iter_membership_state().len()
     }
 
-    /// A datagram came in. It is opened in place.
+    /// Decrypts a received datagram in place and handles it.
     ///
     /// # Errors
-    /// Why it was refused; it is counted, and changed nothing.
+    /// Returns why the datagram was dropped. It is counted and has no other effect.
     pub fn receive(&mut self, now: Duration, datagram: &mut [u8]) -> Result<(), DropReason> {
         self.now = now;
         self.counts.received += 1;
         self.counts.received_bytes += datagram.len() as u64;
-        let taken = self.take_in(datagram);
-        if let Err(why) = taken {
-            self.counts.refused[why.index()] += 1;
+        let result = self.handle_datagram(datagram);
+        if let Err(why) = result {
+            self.counts.dropped[why.index()] += 1;
         }
-        taken
+        result
     }
 
-    fn take_in(&mut self, datagram: &mut [u8]) -> Result<(), DropReason> {
+    fn handle_datagram(&mut self, datagram: &mut [u8]) -> Result<(), DropReason> {
         let (boot, counter, body) = open(self.cluster, &self.ring, datagram)?;
         if boot == self.sealer.boot() {
-            return Err(DropReason::Ourselves);
+            return Err(DropReason::FromSelf);
         }
         self.windows.accept(boot, counter)?;
         match read(body)? {
-            Body::Swim(packet) => self.swim_in(packet),
-            Body::Letter(letter) => self.letter_in(*letter),
+            Body::Swim(packet) => self.handle_swim(packet),
+            Body::Message(envelope) => self.handle_message(*envelope),
         }
     }
 
     /// When [`Self::tick`] should be called next.
     pub fn next_due(&self) -> Option<Duration> {
-        if self.gone {
+        if self.has_left {
             return None;
         }
-        let asks = self.asks.values().map(|a| a.again.min(a.deadline)).min();
-        match (self.timers.next(), asks) {
+        let next_query = self
+            .queries
+            .values()
+            .map(|a| a.retransmit_at.min(a.deadline))
+            .min();
+        match (self.timers.next(), next_query) {
             (Some(a), Some(b)) => Some(a.min(b)),
             (a, b) => a.or(b),
         }
     }
 
-    /// Does what is due. Datagrams that have arrived should be handed in first: they may hold the answers that are waited for.
+    /// Runs due timers. Pass in any received datagrams first, because they may contain awaited responses.
     pub fn tick(&mut self, now: Duration) {
         self.now = now;
-        if self.gone {
+        if self.has_left {
             return;
         }
-        if self.timers.notice(now) {
-            self.counts.held_up += 1;
+        if self.timers.detect_stall(now) {
+            self.counts.stalls += 1;
         }
-        while let Some(job) = self.timers.take(now) {
+        while let Some(job) = self.timers.pop_due(now) {
             match job {
-                Job::Swim(_) if self.leaving => continue,
-                Job::Swim(timer) if self.is_refuted(&timer) => continue,
-                Job::Swim(timer) => {
-                    // What it may complain of (a round that was not whole) it puts right itself.
+                TimerJob::Swim(_) if self.leaving => continue,
+                TimerJob::Swim(timer) if self.is_refuted(&timer) => continue,
+                TimerJob::Swim(timer) => {
+                    // The only error is an incomplete probe cycle, from which the detector recovers by itself.
                     let _ = self.detector.handle_timer(timer, &mut self.effects);
-                    self.settle(true);
+                    self.apply_effects(true);
                     continue;
                 }
-                Job::Sync => self.sync(),
-                Job::Seek => self.seek(),
-                Job::Sweep => self.sweep(),
+                TimerJob::Sync => self.sync(),
+                TimerJob::Reconnect => self.reconnect(),
+                TimerJob::Sweep => self.sweep(),
             }
-            self.again(job);
+            self.reschedule(job);
         }
-        self.ask_again();
+        self.poll_queries();
     }
 
-    /// Whether a suspicion whose time is over was answered. The library (2.0.0) would tell the suspect that it is dead all the same, and
-    /// each suspicion would cost its subject an incarnation.
+    /// Whether an expired suspicion has already been refuted. foca 2.0.0 would still tell the
+    /// suspect that it is down, so every suspicion would cost it an incarnation.
     fn is_refuted(&self, timer: &foca::Timer<Peer>) -> bool {
         let foca::Timer::ChangeSuspectToDown {
             member_id,
@@ -370,18 +375,18 @@ impl Engine {
         })
     }
 
-    fn again(&mut self, job: Job) {
+    fn reschedule(&mut self, job: TimerJob) {
         let period = self.timing.probe_period;
         let after = match job {
-            Job::Seek => period * 3,
-            Job::Sweep => period * 10,
+            TimerJob::Reconnect => period * 3,
+            TimerJob::Sweep => period * 10,
             _ => period,
         };
         self.timers.add(self.now, after, job);
     }
 
-    /// Carries out what the detector wants: datagrams, timers, a new incarnation.
-    pub(crate) fn settle(&mut self, look: bool) {
+    /// Applies the detector's pending effects: datagrams, timers and a new incarnation.
+    pub(crate) fn apply_effects(&mut self, refresh: bool) {
         let mut renewed = None;
         while let Some(note) = self.effects.to_notify() {
             if let foca::OwnedNotification::Rejoin(me) = note {
@@ -390,14 +395,14 @@ impl Engine {
         }
         if let Some(incarnation) = renewed {
             self.counts.refuted += 1;
-            self.renewed(incarnation);
+            self.publish_incarnation(incarnation);
         }
         while let Some((after, timer)) = self.effects.to_schedule() {
-            self.timers.add(self.now, after, Job::Swim(timer));
+            self.timers.add(self.now, after, TimerJob::Swim(timer));
         }
         while let Some((to, packet)) = self.effects.to_send() {
-            if swim::is_obituary(&packet) {
-                self.correct(to);
+            if swim::is_down_notice(&packet) {
+                self.send_correction(to);
                 continue;
             }
             if swim::is_probe(&packet) {
@@ -408,13 +413,13 @@ impl Engine {
             body.extend_from_slice(&packet);
             self.send(to.address, &body);
         }
-        if look {
-            self.look();
+        if refresh {
+            self.refresh_members();
         }
     }
 
     pub(crate) fn send(&mut self, to: SocketAddr, body: &[u8]) {
         let datagram = self.sealer.seal(&self.ring, body);
-        self.out.push((to, datagram));
+        self.outgoing.push((to, datagram));
     }
 }

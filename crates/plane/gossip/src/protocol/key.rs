@@ -8,13 +8,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// What every text form begins with; scanners for leaked secrets know it by that.
+/// Prefix of the text form, which secret scanners can match.
 const PREFIX: &str = "pk1";
 
-/// Hex digits of the check.
-const CHECK: usize = 8;
+/// Length of the checksum, in hex digits.
+const CHECKSUM_DIGITS: usize = 8;
 
-/// A key's public name: the first four bytes of a hash of it. Every datagram names its key by it.
+/// A key's public ID: the first four bytes of its hash. Every datagram carries the ID of its key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyId(pub [u8; 4]);
 
@@ -43,20 +43,21 @@ impl FromStr for KeyId {
     }
 }
 
-/// Why a text is no key, or none could be made.
+/// An error from parsing or generating a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid gossip key: {0}")]
 pub struct KeyError(&'static str);
 
-/// A secret of 32 bytes that the servers of one cluster share. Who has it can read and write their gossip; it opens nothing else.
+/// A 32-byte secret shared by the servers of a cluster. It grants read and write access to their
+/// gossip and nothing else.
 #[derive(Clone)]
 pub struct GossipKey([u8; 32]);
 
 impl GossipKey {
-    /// A new one.
+    /// Generates a random key.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
+    /// Fails if the system random number generator fails.
     pub fn generate() -> Result<Self, KeyError> {
         let mut key = [0; 32];
         getrandom::fill(&mut key)
@@ -64,24 +65,24 @@ impl GossipKey {
         Ok(Self(key))
     }
 
-    /// One that was kept or derived. The 32 bytes must be random.
+    /// Wraps a stored or derived key. The 32 bytes must be random.
     pub fn from_bytes(key: [u8; 32]) -> Self {
         Self(key)
     }
 
-    /// The bytes, to be kept where only this node can read them.
+    /// The secret bytes. Store them where only this node can read them.
     pub fn expose_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 
-    /// The text form, `pk1.KEY.CHECK`. Whoever has it can read and write the cluster's gossip.
+    /// The secret text form, `pk1.KEY.CHECK`. It grants read and write access to the cluster's gossip.
     pub fn expose_text(&self) -> String {
         let body = format!("{PREFIX}.{}", BASE64.encode(self.0));
-        let check = check(&body);
-        format!("{body}.{check}")
+        let sum = checksum(&body);
+        format!("{body}.{sum}")
     }
 
-    /// Its public name.
+    /// The key's public ID.
     pub fn id(&self) -> KeyId {
         let mut digest = Sha256::new();
         digest.update(b"prism gossip key id 1");
@@ -105,12 +106,12 @@ impl fmt::Debug for GossipKey {
     }
 }
 
-/// Tells a text that was cut or mistyped from a wrong key.
-fn check(body: &str) -> String {
+/// Computes the checksum that distinguishes a truncated or mistyped key from a wrong one.
+fn checksum(body: &str) -> String {
     let digest = Sha256::digest(body.as_bytes());
     digest
         .iter()
-        .take(CHECK / 2)
+        .take(CHECKSUM_DIGITS / 2)
         .map(|b| format!("{b:02x}"))
         .collect()
 }
@@ -126,7 +127,7 @@ impl FromStr for GossipKey {
             .strip_prefix(PREFIX)
             .and_then(|rest| rest.strip_prefix('.'))
             .ok_or(KeyError("expected pk1.KEY.CHECK"))?;
-        if check(body) != sum {
+        if checksum(body) != sum {
             return Err(KeyError(
                 "its checksum does not match, so it was truncated or altered; copy the whole key",
             ));

@@ -7,16 +7,17 @@ use prism_types::{Name, NodeId};
 
 use crate::protocol::profile::Tags;
 
-/// What gossip believes of a member. A hint: the Raft configuration says who is a server, leases say who works.
+/// A member's state according to gossip. This is only a hint: the Raft configuration defines the
+/// servers, and leases define the live workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MemberState {
-    /// It answers.
+    /// The member responds to probes.
     Alive,
-    /// It did not answer, directly or through others; it has some time to say that it lives.
+    /// The member failed direct and indirect probes, and has some time to refute the suspicion.
     Suspect,
-    /// It did not say so.
+    /// The member did not refute the suspicion in time.
     Down,
-    /// It said that it goes.
+    /// The member left gracefully.
     Left,
 }
 
@@ -31,31 +32,32 @@ impl std::fmt::Display for MemberState {
     }
 }
 
-/// One member, at one moment.
+/// A snapshot of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// The node ID.
     pub id: NodeId,
-    /// Its name; not known for the first moments.
+    /// The node name. `None` until the member's profile arrives.
     pub name: Option<Name>,
-    /// What is believed of it.
+    /// The state as seen by this node.
     pub state: MemberState,
-    /// Where its gossip is received.
+    /// The gossip address.
     pub address: SocketAddr,
-    /// Where else it listens.
+    /// The member's other listen addresses.
     pub addresses: Vec<SocketAddr>,
-    /// Its number in the Raft configuration, or 0.
+    /// The member's number in the Raft configuration, or 0.
     pub raft: u64,
-    /// What it is for.
+    /// The member's roles.
     pub roles: Vec<Name>,
-    /// Its tags.
+    /// The member's tags.
     pub tags: Tags,
-    /// Its incarnation: renewed at each start, and when it heard that it was thought dead.
+    /// Increases at each start, and when the member learns that it was declared down.
     pub incarnation: u64,
-    /// Since when it is in this state: in the engine's time here, in Unix time from [`crate::Gossip::members`].
+    /// When the member entered this state: in engine time, or in Unix time if it comes from
+    /// [`crate::Gossip::members`].
     pub since: Duration,
-    /// Whether it is this node.
-    pub me: bool,
-    /// How long it takes to answer a probe, smoothed; `None` when it never has, and of this node.
+    /// Whether this is the local node.
+    pub is_local: bool,
+    /// Smoothed probe round-trip time. `None` for the local node and before the first response.
     pub round_trip: Option<Duration>,
 }

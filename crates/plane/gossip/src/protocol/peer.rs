@@ -8,39 +8,39 @@ use serde::{Deserialize, Serialize};
 /// Incarnations stay below this, so that there is always a next one.
 pub(crate) const MAX_INCARNATION: u64 = 1 << 60;
 
-/// A node at one of its starts.
+/// One incarnation of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Raw")]
 pub struct Peer {
-    /// Who: for life.
+    /// The node's permanent ID.
     pub id: NodeId,
-    /// Renewed at each start, and when the node hears that it is thought dead: the higher one is right.
+    /// Increases at each start, and when the node learns that it was declared down. The higher one wins.
     pub incarnation: u64,
-    /// Where its gossip is received.
+    /// The gossip address.
     pub address: SocketAddr,
 }
 
-/// Why an address or an incarnation is none that a member can have.
+/// An invalid member address or incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
-    /// Nothing can be sent there.
+    /// The address is not a usable destination.
     #[error("other nodes cannot send to {0}: {1}")]
     Address(SocketAddr, &'static str),
-    /// Out of range.
+    /// The incarnation is out of range.
     #[error("the incarnation {0} is out of range")]
     Incarnation(u64),
 }
 
 impl Peer {
-    /// A node at one of its starts.
+    /// Creates a validated identity.
     ///
     /// # Errors
-    /// When nothing can be sent to the address, or the incarnation is 2⁶⁰ or more.
+    /// Fails if the address is not a usable destination, or the incarnation is 2⁶⁰ or more.
     pub fn new(id: NodeId, incarnation: u64, address: SocketAddr) -> Result<Self, PeerError> {
         if incarnation >= MAX_INCARNATION {
             return Err(PeerError::Incarnation(incarnation));
         }
-        match unfit(address) {
+        match address_problem(address) {
             Some(why) => Err(PeerError::Address(address, why)),
             None => Ok(Self {
                 id,
@@ -51,8 +51,8 @@ impl Peer {
     }
 }
 
-/// Why nothing can be sent to an address, if so.
-pub(crate) fn unfit(address: SocketAddr) -> Option<&'static str> {
+/// Returns why `address` is not a usable destination, or `None` if it is.
+pub(crate) fn address_problem(address: SocketAddr) -> Option<&'static str> {
     let ip = address.ip();
     match ip {
         _ if ip.is_unspecified() => Some("it is a wildcard address; use a specific one"),
@@ -93,7 +93,7 @@ impl foca::Identity for Peer {
     }
 
     fn win_addr_conflict(&self, other: &Self) -> bool {
-        // The address only so that all agree on one of two processes that use one node's id.
+        // The address is only a tie-breaker, so that all nodes agree when two processes use the same ID.
         (self.incarnation, self.address) > (other.incarnation, other.address)
     }
 }

@@ -7,24 +7,24 @@ use prism_types::{Name, NodeId};
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::peer::{MAX_INCARNATION, unfit};
+use crate::protocol::peer::{MAX_INCARNATION, address_problem};
 
-/// Why what a node says about itself is not carried.
+/// Why a node's metadata is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProfileError {
     /// Too many tags.
     #[error("{0} tags; the limit is {max}", max = Tags::MAX_ENTRIES)]
     TooManyTags(usize),
-    /// Tags that are too long together.
+    /// The total size of the tags is too large.
     #[error("the tags total {0} bytes; the limit is {max}", max = Tags::MAX_BYTES)]
     TagsTooLong(usize),
     /// A tag that has no name, or control characters.
     #[error("the tag {0:?} has an empty name or contains a control character")]
     Tag(String),
-    /// Too many addresses or one that nothing can be sent to.
+    /// Too many addresses, or one that is not a usable destination.
     #[error("at most {max} addresses are allowed, and each must be a valid unicast address", max = MemberIdentity::MAX_ADDRESSES)]
     Addresses,
-    /// Too many roles, or too long ones.
+    /// Too many roles, or a role name that is too long.
     #[error("at most {max} roles of up to {length} characters are allowed", max = MemberIdentity::MAX_ROLES, length = MemberIdentity::MAX_ROLE)]
     Roles,
     /// An incarnation or version out of range.
@@ -32,20 +32,20 @@ pub enum ProfileError {
     Number,
 }
 
-/// Small facts about a node, for people and for placement hints. Nothing is decided by them.
+/// Small key-value facts about a node, for display and placement hints. They are not authoritative.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tags(BTreeMap<String, String>);
 
 impl Tags {
-    /// Most of them.
+    /// Maximum number of tags.
     pub const MAX_ENTRIES: usize = 64;
-    /// Longest they may be together: names and values, in bytes.
+    /// Maximum total size of names and values, in bytes.
     pub const MAX_BYTES: usize = 512;
 
-    /// Checks and wraps.
+    /// Validates `tags`.
     ///
     /// # Errors
-    /// When there are too many, or they are too long, or one has no name or a control character in it.
+    /// Fails if they exceed the count or size limit, or one has an empty name or a control character.
     pub fn new(tags: BTreeMap<String, String>) -> Result<Self, ProfileError> {
         if tags.len() > Self::MAX_ENTRIES {
             return Err(ProfileError::TooManyTags(tags.len()));
@@ -63,12 +63,12 @@ impl Tags {
         }
     }
 
-    /// The value of one.
+    /// Returns a tag's value.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
-    /// All of them, by name.
+    /// Iterates over the tags in name order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(k, v)| (k.as_str(), v.as_str()))
     }
@@ -82,7 +82,7 @@ impl Serialize for Tags {
 
 impl<'de> Deserialize<'de> for Tags {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        let list: Vec<(String, String)> = few::<_, _, { Self::MAX_ENTRIES }>(d)?;
+        let list: Vec<(String, String)> = bounded_list::<_, _, { Self::MAX_ENTRIES }>(d)?;
         let count = list.len();
         let tags: BTreeMap<String, String> = list.into_iter().collect();
         if tags.len() != count {
@@ -92,73 +92,67 @@ impl<'de> Deserialize<'de> for Tags {
     }
 }
 
-/// Who a node is, as far as gossip tells. The Raft configuration and certificates are the truth.
+/// A node's identity according to gossip. The Raft configuration and certificates are authoritative.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberIdentity {
-    /// Its id, kept in its data directory for life.
+    /// The node's permanent ID, stored in its data directory.
     pub id: NodeId,
-    /// Its name.
+    /// The node name.
     pub name: Name,
-    /// Where else it listens, besides gossip.
+    /// The node's listen addresses other than gossip.
     #[serde(deserialize_with = "addresses")]
     pub addresses: Vec<SocketAddr>,
-    /// Its number in the Raft configuration, or 0.
+    /// The node's number in the Raft configuration, or 0.
     pub raft: u64,
-    /// What it is for: `server`, `worker`.
+    /// The node's roles: `server`, `worker`.
     #[serde(deserialize_with = "roles")]
     pub roles: Vec<Name>,
 }
 
 impl MemberIdentity {
-    /// Most addresses.
+    /// Maximum number of addresses.
     pub const MAX_ADDRESSES: usize = 4;
-    /// Most roles.
+    /// Maximum number of roles.
     pub const MAX_ROLES: usize = 4;
-    /// Longest role, in bytes.
+    /// Maximum length of a role name, in bytes.
     pub const MAX_ROLE: usize = 16;
 
-    /// Whether it can be carried.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Validates the addresses and roles.
     pub fn check(&self) -> Result<(), ProfileError> {
-        let many = self.addresses.len() > Self::MAX_ADDRESSES;
-        if many || self.addresses.iter().any(|a| unfit(*a).is_some()) {
+        let too_many = self.addresses.len() > Self::MAX_ADDRESSES;
+        if too_many || self.addresses.iter().any(|a| address_problem(*a).is_some()) {
             return Err(ProfileError::Addresses);
         }
-        let long = |r: &Name| r.as_str().len() > Self::MAX_ROLE;
-        if self.roles.len() > Self::MAX_ROLES || self.roles.iter().any(long) {
+        let is_too_long = |r: &Name| r.as_str().len() > Self::MAX_ROLE;
+        if self.roles.len() > Self::MAX_ROLES || self.roles.iter().any(is_too_long) {
             return Err(ProfileError::Roles);
         }
         Ok(())
     }
 }
 
-/// What a member says about itself, at one moment.
+/// One version of a member's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Profile {
-    /// Who.
+    /// The member's identity.
     pub who: MemberIdentity,
-    /// The incarnation that says so.
+    /// The incarnation that published this profile.
     pub incarnation: u64,
     /// Grows with each change within an incarnation.
     pub version: u64,
-    /// Whether it has left on purpose.
+    /// Whether the member left gracefully.
     pub left: bool,
-    /// Its tags.
+    /// The member's tags.
     pub tags: Tags,
 }
 
 impl Profile {
-    /// Which of two is newer: the greater.
-    pub fn age(&self) -> (u64, u64) {
+    /// The key for comparing profiles. A greater one is newer.
+    pub fn version_key(&self) -> (u64, u64) {
         (self.incarnation, self.version)
     }
 
-    /// Whether it can be carried.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Validates the incarnation, version and identity.
     pub fn check(&self) -> Result<(), ProfileError> {
         if self.incarnation >= MAX_INCARNATION || self.version >= MAX_INCARNATION {
             return Err(ProfileError::Number);
@@ -168,15 +162,15 @@ impl Profile {
 }
 
 fn addresses<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<SocketAddr>, D::Error> {
-    few::<_, _, { MemberIdentity::MAX_ADDRESSES }>(d)
+    bounded_list::<_, _, { MemberIdentity::MAX_ADDRESSES }>(d)
 }
 
 fn roles<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Name>, D::Error> {
-    few::<_, _, { MemberIdentity::MAX_ROLES }>(d)
+    bounded_list::<_, _, { MemberIdentity::MAX_ROLES }>(d)
 }
 
-/// A list of at most N: a count that promises more is refused before anything is allocated for it.
-pub(crate) fn few<'de, T, D, const N: usize>(d: D) -> Result<Vec<T>, D::Error>
+/// Deserialises a list of at most `N` items. A larger declared length is rejected before allocating.
+pub(crate) fn bounded_list<'de, T, D, const N: usize>(d: D) -> Result<Vec<T>, D::Error>
 where
     T: Deserialize<'de>,
     D: Deserializer<'de>,

@@ -2,19 +2,19 @@
 
 use crate::protocol::key::{GossipKey, KeyId};
 
-/// Most keys in a ring. Two are needed while a key is replaced.
+/// Maximum number of keys in a keyring. Rotation needs two.
 pub const MAX_KEYS: usize = 8;
 
-/// Why a ring was not changed. It is as it was.
+/// Why a keyring change was rejected. The keyring is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RingError {
-    /// There are as many keys as there may be.
+    /// The keyring is full.
     #[error("the keyring already holds {MAX_KEYS} keys: remove one first")]
     Full,
     /// There is no such key.
     #[error("key {0} is not in the keyring: install it first")]
     Unknown(KeyId),
-    /// The key is the one that seals.
+    /// The key is the primary.
     #[error("key {0} is the primary encryption key: switch to another key first")]
     Primary(KeyId),
     /// Another key has the same id.
@@ -30,18 +30,18 @@ pub struct KeyRing {
 }
 
 impl KeyRing {
-    /// A ring with one key, which seals.
+    /// Creates a keyring with only a primary key.
     pub fn new(primary: GossipKey) -> Self {
         Self {
             keys: vec![primary],
         }
     }
 
-    /// A ring as it was kept: the first key seals.
+    /// Restores a keyring from stored keys.
     ///
     /// # Errors
-    /// When there are too many keys or two share an id.
-    pub fn with(primary: GossipKey, others: &[GossipKey]) -> Result<Self, RingError> {
+    /// Fails if there are too many keys or two share an ID.
+    pub fn from_keys(primary: GossipKey, others: &[GossipKey]) -> Result<Self, RingError> {
         let mut ring = Self::new(primary);
         for key in others {
             ring.install(key.clone())?;
@@ -49,17 +49,17 @@ impl KeyRing {
         Ok(ring)
     }
 
-    /// The key that seals.
+    /// The key used for encryption.
     pub fn primary(&self) -> &GossipKey {
         &self.keys[0]
     }
 
-    /// The key with an id.
+    /// Finds a key by ID.
     pub fn find(&self, id: KeyId) -> Option<&GossipKey> {
         self.keys.iter().find(|k| k.id() == id)
     }
 
-    /// All keys, the primary first: what is to be kept.
+    /// All keys, primary first, for persisting.
     pub fn keys(&self) -> &[GossipKey] {
         &self.keys
     }
@@ -69,13 +69,13 @@ impl KeyRing {
         self.keys.iter().map(GossipKey::id).collect()
     }
 
-    /// Adds a key that opens but does not seal yet. Whether anything changed.
+    /// Adds a key for decryption only. Returns whether the keyring changed.
     ///
     /// # Errors
-    /// When the ring is full, or another key has the same id.
+    /// Fails if the keyring is full or another key has the same ID.
     pub fn install(&mut self, key: GossipKey) -> Result<bool, RingError> {
         match self.find(key.id()) {
-            Some(there) if *there == key => Ok(false),
+            Some(existing) if *existing == key => Ok(false),
             Some(_) => Err(RingError::Clash(key.id())),
             None if self.keys.len() >= MAX_KEYS => Err(RingError::Full),
             None => {
@@ -85,21 +85,21 @@ impl KeyRing {
         }
     }
 
-    /// Makes a key the one that seals. Whether anything changed.
+    /// Makes a key the primary. Returns whether the keyring changed.
     ///
     /// # Errors
-    /// When it is not in the ring.
+    /// Fails if the key is not installed.
     pub fn use_key(&mut self, id: KeyId) -> Result<bool, RingError> {
-        let at = self.keys.iter().position(|k| k.id() == id);
-        let at = at.ok_or(RingError::Unknown(id))?;
-        self.keys.swap(0, at);
-        Ok(at != 0)
+        let index = self.keys.iter().position(|k| k.id() == id);
+        let index = index.ok_or(RingError::Unknown(id))?;
+        self.keys.swap(0, index);
+        Ok(index != 0)
     }
 
-    /// Takes a key out. Whether anything changed: one that is not there is as good as removed.
+    /// Removes a key, if present. Returns whether the keyring changed.
     ///
     /// # Errors
-    /// When it is the primary.
+    /// Fails if the key is the primary.
     pub fn remove(&mut self, id: KeyId) -> Result<bool, RingError> {
         if self.primary().id() == id {
             return Err(RingError::Primary(id));

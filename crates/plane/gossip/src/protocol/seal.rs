@@ -15,32 +15,32 @@ use aws_lc_rs::hmac;
 use prism_types::Id;
 use sha2::{Digest, Sha256};
 
+use crate::protocol::drop_reason::DropReason;
 use crate::protocol::key::{GossipKey, KeyId};
-use crate::protocol::refusal::DropReason;
 use crate::protocol::ring::KeyRing;
 
 /// The only version of the format so far.
 pub const VERSION: u8 = 1;
-/// Longest datagram, in bytes: fits an Ethernet frame with room for tunnels.
+/// Maximum datagram size, in bytes. Fits an Ethernet frame with room for tunnel headers.
 pub const MAX_DATAGRAM: usize = 1400;
-/// Length of the head.
-pub const HEAD: usize = 33;
-/// Length of the seal's tag.
-pub const TAG: usize = 16;
-/// Longest body.
-pub const MAX_BODY: usize = MAX_DATAGRAM - HEAD - TAG;
+/// Length of the header, in bytes.
+pub const HEADER_LEN: usize = 33;
+/// Length of the authentication tag, in bytes.
+pub const TAG_LEN: usize = 16;
+/// Maximum body size, in bytes.
+pub const MAX_BODY: usize = MAX_DATAGRAM - HEADER_LEN - TAG_LEN;
 
-/// Where the fields of the head begin.
-pub const CLUSTER: usize = 1;
-const KEY: usize = 5;
-const BOOT: usize = 9;
-const COUNTER: usize = 25;
+/// Offsets of the header fields.
+pub const CLUSTER_OFFSET: usize = 1;
+const KEY_OFFSET: usize = 5;
+const BOOT_OFFSET: usize = 9;
+const COUNTER_OFFSET: usize = 25;
 
-/// Drawn at random at each start of a process; half of what tells a replay.
+/// A random value chosen at process start. Together with the counter, it identifies replays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BootNonce(pub [u8; 16]);
 
-/// Seals what this process sends.
+/// Encrypts this process's outgoing datagrams.
 #[derive(Debug)]
 pub struct Sealer {
     cluster: Id,
@@ -51,7 +51,7 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// For one start of a process. `boot` must be random and new.
+    /// Creates the sealer for this process. `boot` must be random and never reused.
     pub fn new(cluster: Id, boot: BootNonce, ring: &KeyRing) -> Self {
         let key = ring.primary();
         Self {
@@ -62,15 +62,15 @@ impl Sealer {
         }
     }
 
-    /// Its boot id.
+    /// This process's boot nonce.
     pub fn boot(&self) -> BootNonce {
         self.boot
     }
 
-    /// A datagram of a body of at most [`MAX_BODY`] bytes, sealed with the ring's primary.
+    /// Encrypts a body of at most [`MAX_BODY`] bytes with the primary key, and returns the datagram.
     ///
     /// # Panics
-    /// When the body is too long, or after 2⁶⁴ datagrams.
+    /// Panics if the body is too long, or after 2⁶⁴ datagrams.
     pub fn seal(&mut self, ring: &KeyRing, body: &[u8]) -> Vec<u8> {
         assert!(body.len() <= MAX_BODY, "a body of {} bytes", body.len());
         let key = ring.primary();
@@ -79,29 +79,31 @@ impl Sealer {
             self.derived = (id, derive(key, self.cluster, self.boot));
         }
         self.counter += 1;
-        let mut datagram = Vec::with_capacity(HEAD + body.len() + TAG);
+        let mut datagram = Vec::with_capacity(HEADER_LEN + body.len() + TAG_LEN);
         datagram.push(VERSION);
         datagram.extend_from_slice(&cluster_hint(self.cluster));
         datagram.extend_from_slice(&id.0);
         datagram.extend_from_slice(&self.boot.0);
         datagram.extend_from_slice(&self.counter.to_be_bytes());
-        let aad = additional(&datagram, self.cluster);
+        let aad = additional_data(&datagram, self.cluster);
         datagram.extend_from_slice(body);
         let tag = self
             .derived
             .1
-            .seal_in_place_separate_tag(nonce(self.counter), Aad::from(aad), &mut datagram[HEAD..])
+            .seal_in_place_separate_tag(
+                nonce(self.counter),
+                Aad::from(aad),
+                &mut datagram[HEADER_LEN..],
+            )
             .expect("a body far below the limits of AES-GCM is sealed");
         datagram.extend_from_slice(tag.as_ref());
         datagram
     }
 }
 
-/// Opens a datagram in place: its sender's boot, its counter and its body. Whether it was seen before is not judged here. The cheap
-/// checks come first; nothing is allocated for one whose head is wrong.
+/// Decrypts a datagram in place, and returns the sender's boot nonce, the counter and the body.
 ///
-/// # Errors
-/// Why it is refused.
+/// Does not check for replays. Cheap checks come first, and an invalid header causes no allocation.
 pub fn open<'d>(
     cluster: Id,
     ring: &KeyRing,
@@ -115,26 +117,26 @@ pub fn open<'d>(
         return Err(DropReason::Version(version));
     }
     // The shortest body has one byte.
-    if datagram.len() <= HEAD + TAG {
+    if datagram.len() <= HEADER_LEN + TAG_LEN {
         return Err(DropReason::TooShort);
     }
-    if field::<4>(datagram, CLUSTER) != cluster_hint(cluster) {
+    if field::<4>(datagram, CLUSTER_OFFSET) != cluster_hint(cluster) {
         return Err(DropReason::Cluster);
     }
-    let id = KeyId(field(datagram, KEY));
+    let id = KeyId(field(datagram, KEY_OFFSET));
     let key = ring.find(id).ok_or(DropReason::UnknownKey(id))?;
-    let boot = BootNonce(field(datagram, BOOT));
-    let counter = u64::from_be_bytes(field(datagram, COUNTER));
-    let (head, sealed) = datagram.split_at_mut(HEAD);
-    let aad = additional(head, cluster);
+    let boot = BootNonce(field(datagram, BOOT_OFFSET));
+    let counter = u64::from_be_bytes(field(datagram, COUNTER_OFFSET));
+    let (header, ciphertext) = datagram.split_at_mut(HEADER_LEN);
+    let aad = additional_data(header, cluster);
     let body = derive(key, cluster, boot)
-        .open_in_place(nonce(counter), Aad::from(aad), sealed)
-        .map_err(|_| DropReason::Seal)?;
+        .open_in_place(nonce(counter), Aad::from(aad), ciphertext)
+        .map_err(|_| DropReason::AuthFailed)?;
     Ok((boot, counter, body))
 }
 
-fn field<const N: usize>(datagram: &[u8], at: usize) -> [u8; N] {
-    datagram[at..at + N]
+fn field<const N: usize>(datagram: &[u8], offset: usize) -> [u8; N] {
+    datagram[offset..offset + N]
         .try_into()
         .expect("the length was checked")
 }
@@ -145,11 +147,11 @@ fn nonce(counter: u64) -> Nonce {
     Nonce::assume_unique_for_key(nonce)
 }
 
-/// The head and the whole cluster id.
-fn additional(head: &[u8], cluster: Id) -> [u8; HEAD + 16] {
-    let mut aad = [0; HEAD + 16];
-    aad[..HEAD].copy_from_slice(head);
-    aad[HEAD..].copy_from_slice(&cluster.0.to_be_bytes());
+/// Builds the additional authenticated data: the header and the full cluster ID.
+fn additional_data(header: &[u8], cluster: Id) -> [u8; HEADER_LEN + 16] {
+    let mut aad = [0; HEADER_LEN + 16];
+    aad[..HEADER_LEN].copy_from_slice(header);
+    aad[HEADER_LEN..].copy_from_slice(&cluster.0.to_be_bytes());
     aad
 }
 
@@ -162,7 +164,7 @@ pub fn cluster_hint(cluster: Id) -> [u8; 4] {
     [digest[0], digest[1], digest[2], digest[3]]
 }
 
-/// One sender's own key.
+/// Derives the encryption key of one sender process.
 fn derive(key: &GossipKey, cluster: Id, boot: BootNonce) -> LessSafeKey {
     let mac = hmac::Key::new(hmac::HMAC_SHA256, key.expose_bytes());
     let mut context = hmac::Context::with_key(&mac);

@@ -3,35 +3,35 @@
 
 use foca::{Codec, Header, Member, Message, PostcardCodec};
 
+use crate::protocol::drop_reason::DropReason;
 use crate::protocol::peer::Peer;
-use crate::protocol::refusal::DropReason;
 use crate::protocol::seal::MAX_BODY;
 
-/// Longest packet: a body less its byte of kind.
+/// Maximum packet size: a body minus its type byte.
 pub(crate) const MAX_PACKET: usize = MAX_BODY - 1;
 
-/// A packet as it was read.
+/// A decoded SWIM packet.
 pub(crate) struct Packet {
     pub(crate) header: Header<Peer>,
     pub(crate) updates: Vec<Member<Peer>>,
 }
 
-/// Reads a whole packet; nothing may be left over.
+/// Decodes a packet. Trailing bytes are an error.
 pub(crate) fn read(mut bytes: &[u8]) -> Result<Packet, DropReason> {
     let header: Header<Peer> = PostcardCodec
         .decode_header(&mut bytes)
         .map_err(|_| DropReason::Malformed)?;
-    let bare = header.message == Message::Announce;
+    let is_header_only = header.message == Message::Announce;
     let mut updates = Vec::new();
     match *bytes {
-        // We have letters of our own for profiles, and for telling a node that it is thought dead.
+        // Prism uses its own messages for profiles and for notifying a node that it was declared down.
         _ if matches!(header.message, Message::Broadcast | Message::TurnUndead) => {
             return Err(DropReason::Malformed);
         }
         [] => {}
-        [high, low, ref rest @ ..] if !bare => {
+        [high, low, ref rest @ ..] if !is_header_only => {
             bytes = rest;
-            // Grows by what is really there, never by what the count promises.
+            // The count is untrusted, so do not preallocate.
             for _ in 0..u16::from_be_bytes([high, low]) {
                 let member = PostcardCodec
                     .decode_member(&mut bytes)
@@ -47,19 +47,19 @@ pub(crate) fn read(mut bytes: &[u8]) -> Result<Packet, DropReason> {
     Ok(Packet { header, updates })
 }
 
-/// Whether a packet that the detector wants to send tells a node that it is thought dead.
-pub(crate) fn is_obituary(mut packet: &[u8]) -> bool {
+/// Whether an outgoing packet notifies a node that it was declared down.
+pub(crate) fn is_down_notice(mut packet: &[u8]) -> bool {
     let header: Result<Header<Peer>, _> = PostcardCodec.decode_header(&mut packet);
     header.is_ok_and(|h| h.message == Message::TurnUndead)
 }
 
-/// Whether a packet that the detector wants to send is a probe, which its receiver answers at once.
+/// Whether an outgoing packet is a direct probe, which the receiver acknowledges immediately.
 pub(crate) fn is_probe(mut packet: &[u8]) -> bool {
     let header: Result<Header<Peer>, _> = PostcardCodec.decode_header(&mut packet);
     header.is_ok_and(|h| matches!(h.message, Message::Ping(_)))
 }
 
-/// The same packet without some of its updates.
+/// Encodes a packet again after some of its updates were removed.
 pub(crate) fn write(packet: &Packet) -> Result<Vec<u8>, DropReason> {
     let mut bytes = Vec::new();
     let count = u16::try_from(packet.updates.len()).map_err(|_| DropReason::Malformed)?;

@@ -9,86 +9,88 @@ use foca::Timer;
 
 use crate::protocol::peer::Peer;
 
-/// More than the detector ever has at once; further ones are dropped, and it begins anew at the next change of members.
-const MOST: usize = 8192;
+/// More timers than the detector ever needs at once. Any excess is dropped, and the detector
+/// restarts at the next membership change.
+const MAX_TIMERS: usize = 8192;
 
-/// What is to be done.
+/// The work to do when a timer fires.
 #[derive(Clone, Debug)]
-pub(crate) enum Job {
-    /// Of the failure detector.
+pub(crate) enum TimerJob {
+    /// A failure detector timer.
     Swim(Timer<Peer>),
     /// Compare profiles with one member.
     Sync,
-    /// Look for those that are not reached.
-    Seek,
-    /// Forget those that are long gone.
+    /// Contact seeds and members that are unreachable.
+    Reconnect,
+    /// Remove members that have long been down or left.
     Sweep,
 }
 
 #[derive(Debug)]
 pub(crate) struct Timers {
-    due: BTreeMap<(Duration, u8, u64), Job>,
-    /// Time that this node was held up for, in all.
-    held: Duration,
+    due: BTreeMap<(Duration, u8, u64), TimerJob>,
+    /// Total time that this process was stalled.
+    stalled: Duration,
     tolerance: Duration,
     token: u8,
     count: u64,
 }
 
 impl Timers {
-    /// `tolerance`: lateness that is taken for normal.
+    /// A delay of up to `tolerance` does not count as a stall.
     pub(crate) fn new(tolerance: Duration) -> Self {
         Self {
             due: BTreeMap::new(),
-            held: Duration::ZERO,
+            stalled: Duration::ZERO,
             tolerance,
             token: 0,
             count: 0,
         }
     }
 
-    pub(crate) fn add(&mut self, now: Duration, after: Duration, job: Job) {
-        if let Job::Swim(timer) = &job {
+    pub(crate) fn add(&mut self, now: Duration, after: Duration, job: TimerJob) {
+        if let TimerJob::Swim(timer) = &job {
             let Some(token) = token(timer) else {
-                // Those that are gone are forgotten by the sweep.
+                // The periodic sweep removes down members instead.
                 return;
             };
             if token != self.token {
                 self.token = token;
-                // Of an earlier life of the detector: it would ignore them.
-                self.due
-                    .retain(|_, job| !matches!(job, Job::Swim(t) if self::token(t) != Some(token)));
+                // Drop timers from an earlier generation of the detector, which would ignore them.
+                self.due.retain(
+                    |_, job| !matches!(job, TimerJob::Swim(t) if self::token(t) != Some(token)),
+                );
             }
         }
-        if self.due.len() >= MOST {
+        if self.due.len() >= MAX_TIMERS {
             return;
         }
         self.count += 1;
-        let at = now.saturating_sub(self.held) + after;
+        let at = now.saturating_sub(self.stalled) + after;
         self.due.insert((at, order(&job), self.count), job);
     }
 
-    /// When the next is due.
+    /// When the next timer is due.
     pub(crate) fn next(&self) -> Option<Duration> {
-        self.due.keys().next().map(|(at, ..)| *at + self.held)
+        self.due.keys().next().map(|(at, ..)| *at + self.stalled)
     }
 
-    /// Moves the clock back if this node was held up; whether it was.
-    pub(crate) fn notice(&mut self, now: Duration) -> bool {
+    /// Moves the clock back if the process was stalled. Returns whether it was.
+    pub(crate) fn detect_stall(&mut self, now: Duration) -> bool {
         let late = self
             .next()
             .map_or(Duration::ZERO, |at| now.saturating_sub(at));
-        let held = late > self.tolerance;
-        if held {
-            self.held += late;
+        let was_stalled = late > self.tolerance;
+        if was_stalled {
+            self.stalled += late;
         }
-        held
+        was_stalled
     }
 
-    /// The next that is due, if one is.
-    pub(crate) fn take(&mut self, now: Duration) -> Option<Job> {
+    /// Removes and returns the next due timer, if any.
+    pub(crate) fn pop_due(&mut self, now: Duration) -> Option<TimerJob> {
         let first = self.due.first_entry()?;
-        if first.key().0 + self.held > now {
+        if first.key().0 + self.stalled > now {
             return None;
         }
         Some(first.remove())
@@ -99,7 +101,7 @@ impl Timers {
     }
 }
 
-/// The detector's own number of its life.
+/// The detector generation that a timer belongs to.
 fn token(timer: &Timer<Peer>) -> Option<u8> {
     match timer {
         Timer::ProbeRandomMember(token)
@@ -112,12 +114,12 @@ fn token(timer: &Timer<Peer>) -> Option<u8> {
     }
 }
 
-/// Of those due at once, a probe's second step comes before the next probe.
-fn order(job: &Job) -> u8 {
+/// Orders timers that are due at the same time. An indirect probe comes before the next probe.
+fn order(job: &TimerJob) -> u8 {
     match job {
-        Job::Swim(Timer::SendIndirectProbe { .. }) => 0,
-        Job::Swim(Timer::ProbeRandomMember(_)) => 1,
-        Job::Swim(Timer::ChangeSuspectToDown { .. }) => 2,
+        TimerJob::Swim(Timer::SendIndirectProbe { .. }) => 0,
+        TimerJob::Swim(Timer::ProbeRandomMember(_)) => 1,
+        TimerJob::Swim(Timer::ChangeSuspectToDown { .. }) => 2,
         _ => 3,
     }
 }

@@ -3,20 +3,20 @@
 
 use std::collections::BTreeMap;
 
-use crate::protocol::refusal::DropReason;
+use crate::protocol::drop_reason::DropReason;
 use crate::protocol::seal::BootNonce;
 
-/// How far a datagram may be behind the newest of its sender.
+/// How far a datagram's counter may lag behind its sender's highest.
 pub const WINDOW: u64 = 1024;
 
 const WORDS: usize = WINDOW as usize / 64;
 
-/// Of all senders, at most as many as it was made for.
+/// The replay windows of a bounded number of senders.
 #[derive(Debug)]
 pub struct ReplayWindows {
     #[doc(hidden)]
     pub senders: BTreeMap<BootNonce, ReplayWindow>,
-    most: usize,
+    capacity: usize,
     uses: u64,
 }
 
@@ -25,39 +25,39 @@ pub struct ReplayWindows {
 pub struct ReplayWindow {
     highest: u64,
     seen: [u64; WORDS],
-    /// When it was used last, in datagrams.
-    used: u64,
+    /// The datagram count at its last use, for LRU eviction.
+    last_used: u64,
 }
 
 impl ReplayWindows {
-    /// For at most so many senders; beyond, the one that was silent for longest is forgotten. A datagram of a forgotten one is judged
-    /// by the start of the node that it names.
-    pub fn new(most: usize) -> Self {
+    /// Tracks up to `capacity` senders and evicts the least recently seen. A datagram from an
+    /// evicted sender is checked only by the incarnation that it names.
+    pub fn new(capacity: usize) -> Self {
         Self {
             senders: BTreeMap::new(),
-            most: most.max(1),
+            capacity: capacity.max(1),
             uses: 0,
         }
     }
 
-    /// How many senders are remembered.
+    /// Number of tracked senders.
     pub fn len(&self) -> usize {
         self.senders.len()
     }
 
-    /// Whether none is.
+    /// Whether no sender is tracked.
     pub fn is_empty(&self) -> bool {
         self.senders.is_empty()
     }
 
-    /// Takes note of a datagram whose seal is good.
+    /// Records an authenticated datagram.
     ///
     /// # Errors
-    /// When it was seen before, or is too old to tell.
+    /// Fails if it is a duplicate or older than the window.
     pub fn accept(&mut self, boot: BootNonce, counter: u64) -> Result<(), DropReason> {
         self.uses += 1;
-        if !self.senders.contains_key(&boot) && self.senders.len() >= self.most {
-            let oldest = self.senders.iter().min_by_key(|(_, w)| w.used);
+        if !self.senders.contains_key(&boot) && self.senders.len() >= self.capacity {
+            let oldest = self.senders.iter().min_by_key(|(_, w)| w.last_used);
             if let Some(boot) = oldest.map(|(b, _)| *b) {
                 self.senders.remove(&boot);
             }
@@ -65,9 +65,9 @@ impl ReplayWindows {
         let window = self.senders.entry(boot).or_insert(ReplayWindow {
             highest: 0,
             seen: [0; WORDS],
-            used: 0,
+            last_used: 0,
         });
-        window.used = self.uses;
+        window.last_used = self.uses;
         window.accept(counter)
     }
 }
@@ -91,20 +91,20 @@ impl ReplayWindow {
         Ok(())
     }
 
-    fn place(counter: u64) -> (usize, u64) {
+    fn bit_position(counter: u64) -> (usize, u64) {
         let at = counter % WINDOW;
         let word = usize::try_from(at / 64).expect("a word of the window");
         (word, 1 << (at % 64))
     }
 
     fn get(&self, counter: u64) -> bool {
-        let (word, bit) = Self::place(counter);
+        let (word, bit) = Self::bit_position(counter);
         self.seen[word] & bit != 0
     }
 
-    fn set(&mut self, counter: u64, to: bool) {
-        let (word, bit) = Self::place(counter);
-        if to {
+    fn set(&mut self, counter: u64, value: bool) {
+        let (word, bit) = Self::bit_position(counter);
+        if value {
             self.seen[word] |= bit;
         } else {
             self.seen[word] &= !bit;

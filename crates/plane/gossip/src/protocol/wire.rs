@@ -3,174 +3,175 @@
 use prism_types::NodeId;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::protocol::ask::Op;
+use crate::protocol::drop_reason::DropReason;
 use crate::protocol::key::KeyId;
 use crate::protocol::peer::Peer;
-use crate::protocol::profile::{Profile, few};
-use crate::protocol::refusal::DropReason;
+use crate::protocol::profile::{Profile, bounded_list};
+use crate::protocol::query::Op;
 use crate::protocol::ring::MAX_KEYS;
 use crate::protocol::seal::MAX_BODY;
 
-/// Kinds of body.
+/// Values of the kind byte.
 pub(crate) const SWIM: u8 = 0;
-pub(crate) const LETTER: u8 = 1;
+pub(crate) const MESSAGE: u8 = 1;
 
-/// Most entries of a digest: they fit a datagram at their longest.
-pub const MAX_HAVES: usize = 30;
-/// Most profiles in one letter.
+/// Maximum number of entries in a digest. They fit in one datagram even at their largest.
+pub const MAX_DIGEST_ENTRIES: usize = 30;
+/// Maximum number of profiles in one message.
 pub(crate) const MAX_PROFILES: usize = 16;
 
-/// Whom a letter is for: bound to a start of that node, so that it says nothing to a later one.
+/// The recipient of a message. It includes the incarnation, so that a later one ignores the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageTarget {
-    /// The node.
+    /// The recipient's ID.
     pub id: NodeId,
-    /// Its incarnation.
+    /// The recipient's incarnation.
     pub incarnation: u64,
 }
 
-/// A message of ours.
+/// A Prism message with its sender and recipient.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GossipEnvelope {
-    /// Who says it.
+    /// The sender.
     pub from: Peer,
-    /// Whom it is for; only a [`PeerMsg::Hello`] is for whoever is there.
+    /// The recipient. `None` only for a [`PeerMsg::Hello`], which any node may accept.
     pub to: Option<MessageTarget>,
-    /// What.
+    /// The message.
     pub say: PeerMsg,
 }
 
-/// What is said.
+/// A message between gossip peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerMsg {
-    /// "I am here; who is at this address?"
+    /// Introduces the sender to the node at an address.
     Hello {
-        /// To be sent back.
+        /// A nonce that the response must echo.
         echo: u64,
     },
-    /// The answer to a hello.
+    /// The response to a hello.
     Welcome {
-        /// As in the hello.
+        /// The nonce from the hello.
         echo: u64,
-        /// The highest incarnation of the asker that is known here, or 0.
+        /// The recipient's highest incarnation known to the sender, or 0.
         known: u64,
-        /// Whether that one is down or has left.
+        /// Whether that incarnation is down or has left.
         over: bool,
     },
-    /// "This is how you are known here, and that one is down, or newer than you say."
+    /// The recipient's identity as known to the sender. It is either down or newer than the one
+    /// that the recipient used.
     Known(Peer),
-    /// "I have these profiles; tell me newer ones, and ask for those that you lack."
+    /// The sender's profile versions. The recipient sends newer profiles and requests those that it lacks.
     Digest(#[serde(deserialize_with = "haves")] Vec<ProfileVersion>),
-    /// Profiles.
+    /// Member profiles for the recipient to merge.
     Profiles(#[serde(deserialize_with = "profiles")] Vec<Profile>),
-    /// Something to be done and answered.
+    /// A query.
     Ask {
-        /// Grows with each question of an asker.
+        /// The query ID, which increases with each query from the sender.
         request: u64,
-        /// What.
+        /// The requested operation.
         op: Op,
     },
-    /// The answer.
+    /// The response to a query.
     Answer {
-        /// As in the question.
+        /// The query ID.
         request: u64,
-        /// What came of it.
+        /// The result.
         reply: Reply,
     },
 }
 
-/// How new the profile is that a node has of another.
+/// The version that a node holds of a member's profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProfileVersion {
-    /// Of whom.
+    /// The member.
     pub id: NodeId,
-    /// See [`Profile::age`].
+    /// The incarnation and version. See [`Profile::version_key`].
     pub age: (u64, u64),
 }
 
-/// What came of a question.
+/// The result of a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Done, or it was so already.
+    /// The operation succeeded or had already been applied.
     Done,
-    /// These keys are in the ring, the primary first.
+    /// The installed keys, primary first.
     Keys(#[serde(deserialize_with = "keys")] Vec<KeyId>),
-    /// No such key there.
+    /// The key is not installed.
     Unknown,
-    /// The key is the primary there.
+    /// The key is the responder's primary.
     Primary,
-    /// No room for another key.
+    /// The keyring is full.
     Full,
-    /// Another key with the same id is there.
+    /// Another key with the same ID is installed.
     Clash,
 }
 
 fn haves<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<ProfileVersion>, D::Error> {
-    few::<_, _, MAX_HAVES>(d)
+    bounded_list::<_, _, MAX_DIGEST_ENTRIES>(d)
 }
 
 fn profiles<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Profile>, D::Error> {
-    few::<_, _, MAX_PROFILES>(d)
+    bounded_list::<_, _, MAX_PROFILES>(d)
 }
 
 fn keys<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<KeyId>, D::Error> {
-    few::<_, _, MAX_KEYS>(d)
+    bounded_list::<_, _, MAX_KEYS>(d)
 }
 
-/// The body of a letter, to be sealed.
+/// Encodes a message as a plaintext datagram body.
 ///
 /// # Panics
-/// When the letter is longer than a datagram: the bounds of what a letter holds keep it shorter.
-pub fn letter_body(letter: &GossipEnvelope) -> Vec<u8> {
-    let body = postcard::to_extend(letter, vec![LETTER]).expect("plain data is encoded");
+/// Panics if it does not fit in a datagram, which the limits on its contents prevent.
+pub fn encode_envelope(envelope: &GossipEnvelope) -> Vec<u8> {
+    let body = postcard::to_extend(envelope, vec![MESSAGE]).expect("plain data is encoded");
     assert!(body.len() <= MAX_BODY, "a letter of {} bytes", body.len());
     body
 }
 
-/// What a body is.
+/// A decoded datagram body.
 #[derive(Debug)]
 #[doc(hidden)]
 pub enum Body<'b> {
     Swim(&'b [u8]),
-    Letter(Box<GossipEnvelope>),
+    Message(Box<GossipEnvelope>),
 }
 
-/// Reads a body; nothing may be left over.
+/// Decodes a body. Trailing bytes are an error.
 pub fn read(body: &[u8]) -> Result<Body<'_>, DropReason> {
     match body.split_first() {
         Some((&SWIM, packet)) => Ok(Body::Swim(packet)),
-        Some((&LETTER, text)) => {
-            let (letter, rest) = postcard::take_from_bytes::<GossipEnvelope>(text)
+        Some((&MESSAGE, encoded)) => {
+            let (envelope, rest) = postcard::take_from_bytes::<GossipEnvelope>(encoded)
                 .map_err(|_| DropReason::Malformed)?;
             if !rest.is_empty() {
                 return Err(DropReason::Malformed);
             }
-            check(&letter)?;
-            Ok(Body::Letter(Box::new(letter)))
+            check(&envelope)?;
+            Ok(Body::Message(Box::new(envelope)))
         }
         _ => Err(DropReason::Malformed),
     }
 }
 
-/// What the types do not say.
-fn check(letter: &GossipEnvelope) -> Result<(), DropReason> {
-    let ok = match &letter.say {
+/// Checks the invariants that the types do not enforce.
+fn check(envelope: &GossipEnvelope) -> Result<(), DropReason> {
+    let ok = match &envelope.say {
         PeerMsg::Profiles(list) => list.iter().all(|p| p.check().is_ok()),
-        // Nobody speaks for others when it leaves.
+        // A node may announce only its own departure.
         PeerMsg::Ask {
             op: Op::Left(profile),
             ..
         } => {
             profile.check().is_ok()
                 && profile.left
-                && profile.who.id == letter.from.id
-                && profile.incarnation == letter.from.incarnation
+                && profile.who.id == envelope.from.id
+                && profile.incarnation == envelope.from.incarnation
         }
-        PeerMsg::Known(known) => letter.to.is_some_and(|to| to.id == known.id),
+        PeerMsg::Known(known) => envelope.to.is_some_and(|to| to.id == known.id),
         _ => true,
     };
-    let hello = matches!(letter.say, PeerMsg::Hello { .. });
-    if ok && hello == letter.to.is_none() {
+    let hello = matches!(envelope.say, PeerMsg::Hello { .. });
+    if ok && hello == envelope.to.is_none() {
         Ok(())
     } else {
         Err(DropReason::Malformed)

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A varint of postcard.
+/// Encodes a postcard varint.
 fn varint(mut n: u128) -> Vec<u8> {
     let mut bytes = Vec::new();
     while n >= 0x80 {
@@ -13,24 +13,24 @@ fn varint(mut n: u128) -> Vec<u8> {
     bytes
 }
 
-/// A letter of member 1 to the victim, up to what it says.
-fn beginning(stage: &mut Stage) -> Vec<u8> {
-    let (from, to) = (stage.peer(1), Some(stage.me()));
+/// Encodes an envelope from member 1 to the victim, without its message.
+fn envelope_prefix(fixture: &mut Fixture) -> Vec<u8> {
+    let (from, to) = (fixture.peer(1), Some(fixture.me()));
     [vec![1], postcard::to_stdvec(&(from, to)).unwrap()].concat()
 }
 
-/// All are malformed.
-fn malformed(stage: &mut Stage, bodies: Vec<(&str, Vec<u8>)>) -> usize {
+/// Asserts that every body is dropped as malformed. Returns their number.
+fn assert_malformed(fixture: &mut Fixture, bodies: Vec<(&str, Vec<u8>)>) -> usize {
     let seal =
-        |(what, body): (&str, Vec<u8>)| case(what, stage.sealed(&body), DropReason::Malformed);
+        |(label, body): (&str, Vec<u8>)| case(label, fixture.encrypt(&body), DropReason::Malformed);
     let cases = bodies.into_iter().map(seal).collect();
-    stage.all_refused(cases)
+    fixture.assert_all_dropped(cases)
 }
 
 #[test]
-fn no_count_is_believed() {
-    let mut stage = Stage::new();
-    let head = beginning(&mut stage);
+fn oversized_length_prefixes_are_dropped() {
+    let mut fixture = Fixture::new();
+    let head = envelope_prefix(&mut fixture);
     let body = |parts: &[&[u8]]| [&head[..], &parts.concat()].concat();
     let mut bodies: Vec<(&str, Vec<u8>)> = vec![
         ("a kind alone", vec![1]),
@@ -42,7 +42,8 @@ fn no_count_is_believed() {
         ("a letter of kind 300", body(&[&varint(300)])),
         ("more than a letter", body(&[&[3, 0, 0]])),
     ];
-    // 3 is a digest, 4 are profiles, 6 an answer; a profile is of id, name, addresses, number, roles, ...
+    // Variant 3 is `Digest`, 4 is `Profiles` and 6 is `Answer`. A profile starts with the ID, name,
+    // addresses, Raft number and roles.
     for n in [u128::from(u64::MAX), 1 << 40, 1 << 20, 65_536, 1000, 31] {
         let n = varint(n);
         let named: &[u8] = &[4, 1, 1, 1, b'a'];
@@ -56,24 +57,24 @@ fn no_count_is_believed() {
             ("keys", body(&[&[6, 1, 1], &n, &[1; 60]])),
         ]);
     }
-    assert!(malformed(&mut stage, bodies) >= 50);
+    assert!(assert_malformed(&mut fixture, bodies) >= 50);
 }
 
 #[test]
-fn profiles_that_make_no_sense_are_refused() {
-    let mut stage = Stage::new();
-    let head = beginning(&mut stage);
+fn invalid_profiles_are_dropped() {
+    let mut fixture = Fixture::new();
+    let head = envelope_prefix(&mut fixture);
     let profile = |rest: &[u8]| [&head[..], &[4, 1, 1], rest].concat();
     let ok: &[u8] = &[1, b'a', 0, 1, 0, 1, 1, 0];
     let with = |tags: &[u8]| profile(&[ok, tags].concat());
-    // This one would be taken.
-    let mut good = stage.sealed(&with(&[1, 1, b'k', 1, b'v']));
-    let now = stage.world.now;
-    assert_eq!(stage.world.engine(0).receive(now, &mut good), Ok(()));
+    // Control case: this one is valid.
+    let mut valid = fixture.encrypt(&with(&[1, 1, b'k', 1, b'v']));
+    let now = fixture.world.now;
+    assert_eq!(fixture.world.engine(0).receive(now, &mut valid), Ok(()));
     let long_role = [&[1, b'a', 0, 1, 1, 17][..], &[b'r'; 17], &[1, 1, 0, 0]].concat();
-    let late = [&[1, b'a', 0, 1, 0][..], &varint(1 << 60), &[1, 0, 0]].concat();
+    let high_incarnation = [&[1, b'a', 0, 1, 0][..], &varint(1 << 60), &[1, 0, 0]].concat();
     let port_0 = [1, b'a', 1, 0, 1, 2, 3, 4, 0, 1, 0, 1, 1, 0, 0];
-    let everywhere = [1, b'a', 1, 0, 0, 0, 0, 0, 9, 1, 0, 1, 1, 0, 0];
+    let wildcard = [1, b'a', 1, 0, 0, 0, 0, 0, 9, 1, 0, 1, 1, 0, 0];
     let bodies = vec![
         (
             "a name that is none",
@@ -85,7 +86,7 @@ fn profiles_that_make_no_sense_are_refused() {
         ),
         ("no name", profile(&[0, 0, 1, 0, 1, 1, 0, 0])),
         ("an address with port 0", profile(&port_0)),
-        ("an address that is all", profile(&everywhere)),
+        ("an address that is all", profile(&wildcard)),
         ("a role too long", profile(&long_role)),
         (
             "two tags of one name",
@@ -94,10 +95,10 @@ fn profiles_that_make_no_sense_are_refused() {
         ("a tag without a name", with(&[1, 0, 1, b'v'])),
         ("a tag with a line end", with(&[1, 1, b'k', 1, b'\n'])),
         ("a bool that is 2", profile(&[1, b'a', 0, 1, 0, 1, 1, 2, 0])),
-        ("an incarnation too high", profile(&late)),
+        ("an incarnation too high", profile(&high_incarnation)),
     ];
-    assert_eq!(malformed(&mut stage, bodies), 11);
-    let one = stage.peer(1);
+    assert_eq!(assert_malformed(&mut fixture, bodies), 11);
+    let one = fixture.peer(1);
     for bad in [
         "0.0.0.0:7",
         "[::]:7",
@@ -115,20 +116,20 @@ fn profiles_that_make_no_sense_are_refused() {
             1u8,
         );
         let body = [vec![1], postcard::to_stdvec(&hello).unwrap()].concat();
-        malformed(&mut stage, vec![("a sender at no address", body)]);
+        assert_malformed(&mut fixture, vec![("a sender at no address", body)]);
     }
 }
 
 #[test]
-fn packets_that_make_no_sense_are_refused() {
-    let mut stage = Stage::new();
-    let (victim, one) = (stage.peer(0), stage.peer(1));
+fn invalid_swim_packets_are_dropped() {
+    let mut fixture = Fixture::new();
+    let (victim, one) = (fixture.peer(0), fixture.peer(1));
     let mut update = Vec::new();
     let member = foca::Member::new(one, 0, State::Alive);
     PostcardCodec.encode_member(&member, &mut update).unwrap();
     let with = |count: [u8; 2], more: &[u8]| [&count[..], &update, more].concat();
     let mut cases = Vec::new();
-    for (what, message, rest) in [
+    for (label, message, rest) in [
         ("with half a count", Message::Gossip, vec![0]),
         ("that promises updates", Message::Gossip, vec![255, 255]),
         ("that promises more", Message::Gossip, with([255, 255], &[])),
@@ -143,12 +144,12 @@ fn packets_that_make_no_sense_are_refused() {
         ("that broadcasts nothing", Message::Broadcast, vec![]),
         ("that is an obituary", Message::TurnUndead, vec![]),
     ] {
-        let packet = stage.packet(one, victim, message, &rest);
+        let packet = fixture.packet(one, victim, message, &rest);
         cases.push(case(
-            format!("a packet {what}"),
+            format!("a packet {label}"),
             packet,
             DropReason::Malformed,
         ));
     }
-    assert_eq!(stage.all_refused(cases), 9);
+    assert_eq!(fixture.assert_all_dropped(cases), 9);
 }

@@ -12,27 +12,27 @@ mod strangers;
 use std::net::SocketAddr;
 
 use foca::{Codec, Message, PostcardCodec, State};
-use kit::stage::{Stage, case, ring, sealer};
-use kit::{CLUSTER, Dice, World, address, id, key, who};
+use kit::stage::{Fixture, case, ring, sealer};
+use kit::{CLUSTER, SplitMix64, World, address, id, identity, key};
 use prism_gossip::protocol::{
-    GossipEnvelope, HEAD, MAX_BODY, MAX_DATAGRAM, MessageTarget, Op, Peer, PeerMsg, Profile,
-    ProfileVersion, Reply, TAG, WINDOW, letter_body,
+    GossipEnvelope, HEADER_LEN, MAX_BODY, MAX_DATAGRAM, MessageTarget, Op, Peer, PeerMsg, Profile,
+    ProfileVersion, Reply, TAG_LEN, WINDOW, encode_envelope,
 };
 use prism_gossip::{DropReason, GossipKey, KeyId, KeyRing, Tags};
 use prism_types::Id;
 use proptest::prelude::*;
 
-fn ask(op: Op) -> PeerMsg {
+fn query(op: Op) -> PeerMsg {
     PeerMsg::Ask { request: 1, op }
 }
 
 const NO_KEY: DropReason = DropReason::UnknownKey(KeyId([0; 4]));
 
-/// A last profile of a member, as it would write it itself.
-fn leaving(stage: &mut Stage, n: usize) -> Profile {
+/// The profile that member `n` would publish when it leaves.
+fn leave_profile(fixture: &mut Fixture, n: usize) -> Profile {
     Profile {
-        who: who(n),
-        incarnation: stage.peer(n).incarnation,
+        who: identity(n),
+        incarnation: fixture.peer(n).incarnation,
         version: 1 << 40,
         left: true,
         tags: Tags::default(),

@@ -6,19 +6,19 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_is_sealed_never_panics_and_never_grows_beyond_bounds(
+    fn arbitrary_encrypted_bodies_cause_no_panic_or_unbounded_growth(
         bodies in proptest::collection::vec(
             (0u8..3, proptest::collection::vec(any::<u8>(), 0..300)), 1..20),
         flips in proptest::collection::vec((0usize..400, any::<u8>()), 0..20),
     ) {
-        let mut stage = Stage::new();
-        let one = stage.peer(1);
-        let to = Some(stage.me());
-        let haves = vec![ProfileVersion { id: id(1), age: (1, 1) }; 5];
+        let mut fixture = Fixture::new();
+        let one = fixture.peer(1);
+        let to = Some(fixture.me());
+        let versions = vec![ProfileVersion { id: id(1), age: (1, 1) }; 5];
         let seeds = [
-            letter_body(&GossipEnvelope { from: one, to, say: PeerMsg::Digest(haves) }),
-            letter_body(&GossipEnvelope { from: one, to, say: PeerMsg::Profiles(vec![leaving(&mut stage, 2)]) }),
-            letter_body(&GossipEnvelope { from: one, to, say: PeerMsg::Ask { request: 1, op: Op::Report } }),
+            encode_envelope(&GossipEnvelope { from: one, to, say: PeerMsg::Digest(versions) }),
+            encode_envelope(&GossipEnvelope { from: one, to, say: PeerMsg::Profiles(vec![leave_profile(&mut fixture, 2)]) }),
+            encode_envelope(&GossipEnvelope { from: one, to, say: PeerMsg::Ask { request: 1, op: Op::Report } }),
         ];
         let random = bodies.into_iter().map(|(kind, rest)| [&[kind][..], &rest].concat());
         let changed = seeds.iter().cloned().map(|mut body| {
@@ -29,32 +29,32 @@ proptest! {
             body
         });
         let all: Vec<Vec<u8>> = random.chain(changed).collect();
-        let kept = stage.world.engine(0).kept();
+        let entries = fixture.world.engine(0).entry_count();
         for body in all {
-            let mut datagram = stage.sealed(&body);
-            let _ = stage.world.with(0, |e, now| e.receive(now, &mut datagram));
+            let mut datagram = fixture.encrypt(&body);
+            let _ = fixture.world.with(0, |e, now| e.receive(now, &mut datagram));
         }
-        prop_assert!(stage.world.engine(0).kept() < kept + 64);
-        stage.world.run(kit::PERIOD * 3);
+        prop_assert!(fixture.world.engine(0).entry_count() < entries + 64);
+        fixture.world.run(kit::PERIOD * 3);
     }
 
     #[test]
-    fn whatever_comes_unsealed_is_refused(
+    fn arbitrary_unencrypted_datagrams_are_dropped(
         datagram in proptest::collection::vec(any::<u8>(), 0..2000),
         head in any::<bool>(),
     ) {
-        let mut stage = Stage::new();
+        let mut fixture = Fixture::new();
         let mut datagram = datagram;
-        if head && datagram.len() > HEAD {
-            let true_head = stage.sealed(&[1]);
-            datagram[..HEAD].copy_from_slice(&true_head[..HEAD]);
+        if head && datagram.len() > HEADER_LEN {
+            let valid_header = fixture.encrypt(&[1]);
+            datagram[..HEADER_LEN].copy_from_slice(&valid_header[..HEADER_LEN]);
         }
-        let taken = stage.world.with(0, |e, now| e.receive(now, &mut datagram));
-        prop_assert!(taken.is_err());
+        let result = fixture.world.with(0, |e, now| e.receive(now, &mut datagram));
+        prop_assert!(result.is_err());
     }
 
     #[test]
-    fn a_key_survives_its_text_form_and_nothing_else_is_one(bytes in any::<[u8; 32]>(), text in "\\PC{0,80}") {
+    fn keys_round_trip_and_arbitrary_text_is_rejected(bytes in any::<[u8; 32]>(), text in "\\PC{0,80}") {
         let key = GossipKey::from_bytes(bytes);
         prop_assert_eq!(key.expose_text().parse::<GossipKey>().unwrap(), key);
         prop_assert!(text.parse::<GossipKey>().is_err());

@@ -17,14 +17,14 @@ use prism_types::{Id, NodeId};
 
 pub const CLUSTER: Id = Id(0x0123_4567_89ab_cdef);
 pub const PERIOD: Duration = Duration::from_secs(1);
-/// Datagrams that the kernel holds for a node that is stopped.
+/// Number of datagrams that the simulated kernel buffers for a paused node.
 const BACKLOG: usize = 200;
 
 /// SplitMix64 (prng.di.unimi.it/splitmix64.c).
-pub struct Dice(pub u64);
+pub struct SplitMix64(pub u64);
 
-impl Dice {
-    pub fn roll(&mut self) -> u64 {
+impl SplitMix64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -33,7 +33,7 @@ impl Dice {
     }
 
     pub fn below(&mut self, n: u64) -> u64 {
-        self.roll() % n.max(1)
+        self.next_u64() % n.max(1)
     }
 
     pub fn percent(&mut self, percent: u64) -> bool {
@@ -60,7 +60,7 @@ pub fn address(n: usize) -> SocketAddr {
     }
 }
 
-pub fn who(n: usize) -> MemberIdentity {
+pub fn identity(n: usize) -> MemberIdentity {
     MemberIdentity {
         id: id(n),
         name: format!("srv-{n}").parse().unwrap(),
@@ -83,7 +83,7 @@ pub fn setup(n: usize, incarnation: u64, boot: u64) -> Setup {
     random[8..].copy_from_slice(&boot.to_be_bytes());
     Setup {
         cluster: CLUSTER,
-        who: who(n),
+        identity: identity(n),
         incarnation,
         address: address(n),
         tags: tags(&[("rack", "r1")]),
@@ -110,23 +110,23 @@ pub struct Node {
 pub struct World {
     pub now: Duration,
     pub nodes: Vec<Node>,
-    pub dice: Dice,
-    pub loss: u64,
-    pub twice: u64,
-    /// Slowest delivery in milliseconds.
-    pub slow: u64,
-    /// Pairs that do not reach each other: from, to.
+    pub rng: SplitMix64,
+    pub loss_percent: u64,
+    pub duplicate_percent: u64,
+    /// Maximum delivery delay, in milliseconds.
+    pub max_delay_ms: u64,
+    /// Broken links, as (from, to).
     pub cut: BTreeSet<(usize, usize)>,
-    under_way: BTreeMap<(Duration, u64), (usize, Vec<u8>)>,
+    in_flight: BTreeMap<(Duration, u64), (usize, Vec<u8>)>,
     count: u64,
     boots: u64,
-    /// Datagrams sent, if they are to be kept.
+    /// All sent datagrams, if recording is enabled.
     pub record: Option<Vec<Vec<u8>>>,
-    /// A hash of all that was sent, when and to whom.
+    /// A hash of every sent datagram, with its time and destination.
     pub trace: u64,
-    /// Whom somebody saw in these states while it watched: observer, observed, state.
-    pub seen: BTreeSet<(usize, NodeId, MemberState)>,
-    places: BTreeMap<SocketAddr, usize>,
+    /// Every observed member state, as (observer, member, state).
+    pub observations: BTreeSet<(usize, NodeId, MemberState)>,
+    index_by_address: BTreeMap<SocketAddr, usize>,
 }
 
 impl World {
@@ -134,18 +134,18 @@ impl World {
         let mut world = Self {
             now: Duration::from_secs(1),
             nodes: Vec::new(),
-            dice: Dice(seed),
-            loss: 0,
-            twice: 0,
-            slow: 20,
+            rng: SplitMix64(seed),
+            loss_percent: 0,
+            duplicate_percent: 0,
+            max_delay_ms: 20,
             cut: BTreeSet::new(),
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             count: 0,
             boots: seed << 20,
             record: None,
             trace: 0,
-            seen: BTreeSet::new(),
-            places: BTreeMap::new(),
+            observations: BTreeSet::new(),
+            index_by_address: BTreeMap::new(),
         };
         for n in 0..nodes {
             world.add(n, |_| {});
@@ -153,7 +153,7 @@ impl World {
         world
     }
 
-    /// All nodes know the first one's address.
+    /// Creates nodes that all use node 0 as their seed.
     pub fn joined(nodes: usize, seed: u64) -> Self {
         let mut world = Self::new(nodes, seed);
         for n in 1..nodes {
@@ -166,8 +166,8 @@ impl World {
         self.boots += 1;
         let mut setup = setup(n, 1000 + self.boots, self.boots);
         change(&mut setup);
-        let place = self.nodes.len().min(n);
-        self.places.insert(setup.address, place);
+        let index = self.nodes.len().min(n);
+        self.index_by_address.insert(setup.address, index);
         let engine = Engine::new(setup, self.now).unwrap();
         let node = Node {
             engine: Some(engine),
@@ -186,7 +186,7 @@ impl World {
         self.nodes[n].engine.as_mut().unwrap()
     }
 
-    /// Does something to an engine and carries out what it wants.
+    /// Calls `act` on an engine, then collects its datagrams and events.
     pub fn with<R>(&mut self, n: usize, act: impl FnOnce(&mut Engine, Duration) -> R) -> R {
         let now = self.now;
         let result = act(self.engine(n), now);
@@ -202,8 +202,8 @@ impl World {
         self.nodes[n].engine = None;
     }
 
-    /// Two groups do not hear each other.
-    pub fn split(&mut self, one: &[usize], other: &[usize]) {
+    /// Partitions two groups from each other.
+    pub fn partition(&mut self, one: &[usize], other: &[usize]) {
         for a in one {
             for b in other {
                 self.cut.extend([(*a, *b), (*b, *a)]);
@@ -215,11 +215,11 @@ impl World {
         let Some(engine) = &mut self.nodes[n].engine else {
             return;
         };
-        let out = engine.take_out();
+        let out = engine.take_outgoing();
         let events = engine.take_events();
         if events.contains(&Event::Members) {
             for member in engine.members() {
-                self.seen.insert((n, member.id, member.state));
+                self.observations.insert((n, member.id, member.state));
             }
         }
         self.nodes[n].events.extend(events);
@@ -236,25 +236,25 @@ impl World {
         if let Some(record) = &mut self.record {
             record.push(datagram.to_vec());
         }
-        let Some(to) = self.places.get(&to).copied() else {
+        let Some(to) = self.index_by_address.get(&to).copied() else {
             return;
         };
         if self.cut.contains(&(from, to)) {
             return;
         }
-        let copies = 1 + u64::from(self.dice.percent(self.twice));
+        let copies = 1 + u64::from(self.rng.percent(self.duplicate_percent));
         for _ in 0..copies {
-            if self.dice.percent(self.loss) {
+            if self.rng.percent(self.loss_percent) {
                 continue;
             }
-            let delay = 1 + self.dice.below(self.slow);
+            let delay = 1 + self.rng.below(self.max_delay_ms);
             self.count += 1;
             let at = (self.now + Duration::from_millis(delay), self.count);
-            self.under_way.insert(at, (to, datagram.to_vec()));
+            self.in_flight.insert(at, (to, datagram.to_vec()));
         }
     }
 
-    fn hand_in(&mut self, n: usize, mut datagram: Vec<u8>) {
+    fn deliver(&mut self, n: usize, mut datagram: Vec<u8>) {
         let now = self.now;
         if let Some(engine) = &mut self.nodes[n].engine {
             let _ = engine.receive(now, &mut datagram);
@@ -262,7 +262,7 @@ impl World {
         self.collect(n);
     }
 
-    /// When a node wants to be called.
+    /// When node `n` needs its next tick.
     fn due(&self, n: usize) -> Option<Duration> {
         let node = &self.nodes[n];
         let due = node.engine.as_ref()?.next_due();
@@ -272,9 +272,9 @@ impl World {
         }
     }
 
-    /// One step: the next datagram or timer. No later than a time.
+    /// Processes the next datagram or timer. Returns false if none is due before the deadline.
     fn step(&mut self, until: Duration) -> bool {
-        let arrival = self.under_way.keys().next().copied();
+        let arrival = self.in_flight.keys().next().copied();
         let timers = (0..self.nodes.len()).filter_map(|n| self.due(n).map(|at| (at, n)));
         let timer = timers.min();
         let next = match (arrival, timer) {
@@ -291,20 +291,20 @@ impl World {
         if let Some((at, _)) = arrival
             && at <= self.now
         {
-            let (_, (to, datagram)) = self.under_way.pop_first().unwrap();
+            let (_, (to, datagram)) = self.in_flight.pop_first().unwrap();
             if self.nodes[to].stopped_until.is_some_and(|u| u > self.now) {
                 if self.nodes[to].backlog.len() < BACKLOG {
                     self.nodes[to].backlog.push(datagram);
                 }
             } else {
-                self.hand_in(to, datagram);
+                self.deliver(to, datagram);
             }
             return true;
         }
         let (_, n) = timer.unwrap();
         self.nodes[n].stopped_until = None;
         for datagram in std::mem::take(&mut self.nodes[n].backlog) {
-            self.hand_in(n, datagram);
+            self.deliver(n, datagram);
         }
         self.with(n, |e, now| e.tick(now));
         true
@@ -315,18 +315,26 @@ impl World {
         while self.step(until) {}
     }
 
-    /// Runs until something holds; panics when it does not within so many periods. How many it took.
-    pub fn until(&mut self, what: &str, periods: u32, holds: impl Fn(&mut Self) -> bool) -> u32 {
+    /// Runs until `condition` holds and returns the number of periods that took. Panics after `periods`.
+    pub fn until(
+        &mut self,
+        description: &str,
+        periods: u32,
+        condition: impl Fn(&mut Self) -> bool,
+    ) -> u32 {
         for n in 0..=periods {
-            if holds(self) {
+            if condition(self) {
                 return n;
             }
             self.run(PERIOD);
         }
-        panic!("not within {periods} periods: {what}\n{}", self.picture());
+        panic!(
+            "not within {periods} periods: {description}\n{}",
+            self.debug_dump()
+        );
     }
 
-    pub fn picture(&mut self) -> String {
+    pub fn debug_dump(&mut self) -> String {
         let mut text = String::new();
         for n in 0..self.nodes.len() {
             let Some(engine) = &self.nodes[n].engine else {
@@ -347,7 +355,7 @@ impl World {
             text.push_str(&format!(
                 "{} {:?}\n",
                 states.join(" "),
-                engine.counts().refused
+                engine.counts().dropped
             ));
         }
         text
@@ -357,9 +365,9 @@ impl World {
         self.engine(n).members()
     }
 
-    pub fn state(&mut self, n: usize, of: usize) -> Option<MemberState> {
+    pub fn state(&mut self, n: usize, member: usize) -> Option<MemberState> {
         let members = self.members(n);
-        members.iter().find(|m| m.id == id(of)).map(|m| m.state)
+        members.iter().find(|m| m.id == id(member)).map(|m| m.state)
     }
 
     pub fn live(&self) -> Vec<usize> {
@@ -367,35 +375,36 @@ impl World {
         (0..self.nodes.len()).filter(live).collect()
     }
 
-    /// Whether all that live see one node in a state.
-    pub fn all_see(&mut self, of: usize, state: MemberState) -> bool {
+    /// Whether all other live nodes see `member` in `state`.
+    pub fn all_see(&mut self, member: usize, state: MemberState) -> bool {
         let live = self.live();
-        let mut others = live.into_iter().filter(|n| *n != of);
-        others.all(|n| self.state(n, of) == Some(state))
+        let mut others = live.into_iter().filter(|n| *n != member);
+        others.all(|n| self.state(n, member) == Some(state))
     }
 
-    /// Whether all that live see all that live as alive, with their profiles.
-    pub fn whole(&mut self) -> bool {
+    /// Whether all live nodes see each other as alive and have each other's profiles.
+    pub fn is_converged(&mut self) -> bool {
         let live = self.live();
         live.iter().all(|n| {
             let members = self.members(*n);
-            live.iter().all(|of| {
-                members
-                    .iter()
-                    .any(|m| m.id == id(*of) && m.state == MemberState::Alive && m.name.is_some())
+            live.iter().all(|member| {
+                members.iter().any(|m| {
+                    m.id == id(*member) && m.state == MemberState::Alive && m.name.is_some()
+                })
             })
         })
     }
 
-    /// What came of a question to all.
-    pub fn answers(&mut self, n: usize, request: u64) -> Vec<prism_gossip::NodeAnswer> {
-        let of = |e: &Event| matches!(e, Event::Answered { request: r, .. } if *r == request);
+    /// Runs until a query finishes, and returns its responses.
+    pub fn responses(&mut self, n: usize, request: u64) -> Vec<prism_gossip::QueryResponse> {
+        let is_result =
+            |e: &Event| matches!(e, Event::QueryFinished { request: r, .. } if *r == request);
         self.until("the question ends", 30, |w| {
-            w.nodes[n].events.iter().any(of)
+            w.nodes[n].events.iter().any(is_result)
         });
-        let found = self.nodes[n].events.iter().find(|e| of(e)).cloned();
+        let found = self.nodes[n].events.iter().find(|e| is_result(e)).cloned();
         match found {
-            Some(Event::Answered { answers, .. }) => answers,
+            Some(Event::QueryFinished { responses, .. }) => responses,
             other => panic!("{other:?}"),
         }
     }

@@ -2,21 +2,21 @@
 
 use foca::{Codec, Header, Message, PostcardCodec};
 use prism_gossip::protocol::{
-    BootNonce, GossipEnvelope, MessageTarget, Peer, PeerMsg, Sealer, letter_body,
+    BootNonce, GossipEnvelope, MessageTarget, Peer, PeerMsg, Sealer, encode_envelope,
 };
 use prism_gossip::{DropReason, KeyRing};
 use prism_types::Id;
 
 use super::{CLUSTER, World, key};
 
-/// A victim among members, and one who can seal what it likes.
-pub struct Stage {
+/// A cluster in which node 0 is the victim, and a sealer that can encrypt arbitrary bodies.
+pub struct Fixture {
     pub world: World,
     pub sealer: Sealer,
     pub boots: u64,
 }
 
-/// A datagram that is refused: what it is, its bytes, why it is refused.
+/// A datagram that must be dropped, as (label, bytes, expected reason).
 pub type Case = (String, Vec<u8>, DropReason);
 
 pub fn ring() -> KeyRing {
@@ -29,10 +29,10 @@ pub fn sealer(n: u64, cluster: Id, ring: &KeyRing) -> Sealer {
     Sealer::new(cluster, BootNonce(boot), ring)
 }
 
-impl Stage {
+impl Fixture {
     pub fn new() -> Self {
         let mut world = World::joined(3, 1);
-        world.until("all see all", 60, World::whole);
+        world.until("all see all", 60, World::is_converged);
         let sealer = sealer(0, CLUSTER, &ring());
         Self {
             world,
@@ -53,23 +53,27 @@ impl Stage {
         }
     }
 
-    /// Sealed well, whatever it is.
-    pub fn sealed(&mut self, body: &[u8]) -> Vec<u8> {
+    /// Correctly encrypts an arbitrary body.
+    pub fn encrypt(&mut self, body: &[u8]) -> Vec<u8> {
         self.sealer.seal(&ring(), body)
     }
 
-    pub fn letter(&mut self, from: Peer, to: Option<MessageTarget>, say: PeerMsg) -> Vec<u8> {
-        let body = letter_body(&GossipEnvelope { from, to, say });
-        self.sealed(&body)
+    pub fn message(&mut self, from: Peer, to: Option<MessageTarget>, payload: PeerMsg) -> Vec<u8> {
+        let body = encode_envelope(&GossipEnvelope {
+            from,
+            to,
+            say: payload,
+        });
+        self.encrypt(&body)
     }
 
-    /// A letter of a member to the victim.
-    pub fn letter_of(&mut self, member: usize, say: PeerMsg) -> Vec<u8> {
+    /// Builds a message from `member` to the victim.
+    pub fn message_from(&mut self, member: usize, payload: PeerMsg) -> Vec<u8> {
         let (from, to) = (self.peer(member), self.me());
-        self.letter(from, Some(to), say)
+        self.message(from, Some(to), payload)
     }
 
-    /// A packet of the failure detector, with bytes after its header.
+    /// Builds a SWIM packet with `rest` after its header.
     pub fn packet(&mut self, src: Peer, dst: Peer, message: Message<Peer>, rest: &[u8]) -> Vec<u8> {
         let header = Header {
             src,
@@ -80,46 +84,46 @@ impl Stage {
         let mut body = vec![0];
         PostcardCodec.encode_header(&header, &mut body).unwrap();
         body.extend_from_slice(rest);
-        self.sealed(&body)
+        self.encrypt(&body)
     }
 
-    /// Hands a datagram to the victim; it must be refused so, and change nothing.
-    pub fn refused(&mut self, (what, datagram, why): &Case) {
+    /// Asserts that the victim drops a datagram for the expected reason, with no other effect.
+    pub fn assert_dropped(&mut self, (label, datagram, reason): &Case) {
         let now = self.world.now;
         let engine = self.world.engine(0);
-        engine.take_out();
+        engine.take_outgoing();
         engine.take_events();
         let (members, counts) = (engine.members(), engine.counts());
-        let (kept, keys) = (engine.kept(), engine.ring().ids());
+        let (entries, keys) = (engine.entry_count(), engine.ring().ids());
         let me = engine.me();
         let mut datagram = datagram.clone();
         let got = engine.receive(now, &mut datagram);
-        assert_eq!(got.map_err(DropReason::name), Err(why.name()), "{what}");
+        assert_eq!(got.map_err(DropReason::name), Err(reason.name()), "{label}");
         let after = engine.counts();
         assert_eq!(
-            after.refused_as(*why),
-            counts.refused_as(*why) + 1,
-            "{what}"
+            after.dropped_for(*reason),
+            counts.dropped_for(*reason) + 1,
+            "{label}"
         );
-        assert_eq!(after.refused_all(), counts.refused_all() + 1, "{what}");
-        assert_eq!(engine.take_out(), [], "{what}: an answer");
-        assert_eq!(engine.take_events(), [], "{what}");
-        assert_eq!(engine.members(), members, "{what}");
-        assert_eq!(engine.ring().ids(), keys, "{what}");
-        assert_eq!(engine.me(), me, "{what}");
-        // The window of a sender whose seal is good.
-        assert!(engine.kept() <= kept + 1, "{what}");
+        assert_eq!(after.dropped_total(), counts.dropped_total() + 1, "{label}");
+        assert_eq!(engine.take_outgoing(), [], "{label}: an answer");
+        assert_eq!(engine.take_events(), [], "{label}");
+        assert_eq!(engine.members(), members, "{label}");
+        assert_eq!(engine.ring().ids(), keys, "{label}");
+        assert_eq!(engine.me(), me, "{label}");
+        // An authenticated sender may add one replay window.
+        assert!(engine.entry_count() <= entries + 1, "{label}");
     }
 
-    pub fn all_refused(&mut self, cases: Vec<Case>) -> usize {
+    pub fn assert_all_dropped(&mut self, cases: Vec<Case>) -> usize {
         for case in &cases {
-            self.refused(case);
+            self.assert_dropped(case);
         }
         println!("{} datagrams refused", cases.len());
         cases.len()
     }
 }
 
-pub fn case(what: impl Into<String>, datagram: Vec<u8>, why: DropReason) -> Case {
-    (what.into(), datagram, why)
+pub fn case(label: impl Into<String>, datagram: Vec<u8>, reason: DropReason) -> Case {
+    (label.into(), datagram, reason)
 }

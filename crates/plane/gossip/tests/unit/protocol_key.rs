@@ -3,7 +3,7 @@
 use prism_gossip::{GossipKey, KeyId};
 
 #[test]
-fn a_key_survives_its_text_form() {
+fn a_key_round_trips_through_text() {
     let key = GossipKey::generate().unwrap();
     let text = key.expose_text();
     assert!(text.starts_with("pk1."));
@@ -12,7 +12,7 @@ fn a_key_survives_its_text_form() {
 }
 
 #[test]
-fn a_text_that_was_cut_or_changed_is_refused() {
+fn truncated_or_altered_text_is_rejected() {
     let text = GossipKey::from_bytes([7; 32]).expose_text();
     for at in 0..text.len() {
         assert!(text[..at].parse::<GossipKey>().is_err(), "cut at {at}");
@@ -30,7 +30,7 @@ fn a_text_that_was_cut_or_changed_is_refused() {
 }
 
 #[test]
-fn what_is_printed_for_debugging_hides_the_key() {
+fn debug_output_hides_the_key() {
     let key = GossipKey::from_bytes([0xab; 32]);
     let shown = format!("{key:?}");
     assert!(!shown.contains(&key.expose_text()[4..20]));

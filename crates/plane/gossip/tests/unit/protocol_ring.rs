@@ -21,7 +21,7 @@ fn a_key_is_installed_then_used_then_the_old_one_removed() {
 }
 
 #[test]
-fn the_primary_stays_and_unknown_keys_are_not_used() {
+fn removing_the_primary_or_using_an_unknown_key_fails() {
     let mut ring = KeyRing::new(key(1));
     assert_eq!(
         ring.remove(key(1).id()),
@@ -35,7 +35,7 @@ fn the_primary_stays_and_unknown_keys_are_not_used() {
 }
 
 #[test]
-fn a_ring_has_a_bound() {
+fn a_keyring_has_a_size_limit() {
     let mut ring = KeyRing::new(key(0));
     for n in 1..u8::try_from(MAX_KEYS).unwrap() {
         assert_eq!(ring.install(key(n)), Ok(true));

@@ -1,7 +1,7 @@
 //! Tests of the `protocol::seal` module.
 
-use prism_gossip::internals::{CLUSTER, cluster_hint};
-use prism_gossip::protocol::{BootNonce, HEAD, MAX_BODY, MAX_DATAGRAM, Sealer, open};
+use prism_gossip::internals::{CLUSTER_OFFSET, cluster_hint};
+use prism_gossip::protocol::{BootNonce, HEADER_LEN, MAX_BODY, MAX_DATAGRAM, Sealer, open};
 use prism_gossip::{DropReason, GossipKey, KeyRing};
 use prism_types::Id;
 
@@ -10,7 +10,7 @@ fn ring() -> KeyRing {
 }
 
 #[test]
-fn what_is_sealed_is_opened_by_those_of_the_same_cluster_and_key() {
+fn a_datagram_decrypts_with_the_same_cluster_and_key() {
     let mut sealer = Sealer::new(Id(5), BootNonce([1; 16]), &ring());
     for body in [&b"x"[..], &[7; MAX_BODY]] {
         let mut datagram = sealer.seal(&ring(), body);
@@ -32,18 +32,18 @@ fn two_processes_and_two_datagrams_never_share_key_and_nonce() {
         one.seal(&ring(), &[0; 64]),
         two.seal(&ring(), &[0; 64]),
     );
-    assert_ne!(a[HEAD..], b[HEAD..]);
-    assert_ne!(a[HEAD..], c[HEAD..]);
-    assert_ne!(b[HEAD..], c[HEAD..]);
+    assert_ne!(a[HEADER_LEN..], b[HEADER_LEN..]);
+    assert_ne!(a[HEADER_LEN..], c[HEADER_LEN..]);
+    assert_ne!(b[HEADER_LEN..], c[HEADER_LEN..]);
 }
 
 #[test]
-fn the_whole_cluster_id_is_bound() {
-    // Same head, same key: only the bound id differs.
+fn the_full_cluster_id_is_authenticated() {
+    // The header and key match. Only the authenticated cluster ID differs.
     let mut datagram = Sealer::new(Id(5), BootNonce([1; 16]), &ring()).seal(&ring(), b"x");
-    datagram[CLUSTER..CLUSTER + 4].copy_from_slice(&cluster_hint(Id(6)));
+    datagram[CLUSTER_OFFSET..CLUSTER_OFFSET + 4].copy_from_slice(&cluster_hint(Id(6)));
     assert_eq!(
         open(Id(6), &ring(), &mut datagram).unwrap_err(),
-        DropReason::Seal
+        DropReason::AuthFailed
     );
 }

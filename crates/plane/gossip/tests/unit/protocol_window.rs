@@ -7,17 +7,17 @@ use proptest::prelude::*;
 
 proptest! {
     #[test]
-    fn each_counter_is_taken_once_and_recent_ones_always(
+    fn each_counter_in_the_window_is_accepted_exactly_once(
         counters in proptest::collection::vec(1u64..4000, 1..400),
     ) {
         let mut windows = ReplayWindows::new(4);
         let mut seen = BTreeSet::new();
         let mut highest = 0;
         for counter in counters {
-            let taken = windows.accept(BootNonce([1; 16]), counter).is_ok();
+            let accepted = windows.accept(BootNonce([1; 16]), counter).is_ok();
             let recent = counter + WINDOW > highest;
-            prop_assert_eq!(taken, recent && !seen.contains(&counter));
-            if taken {
+            prop_assert_eq!(accepted, recent && !seen.contains(&counter));
+            if accepted {
                 seen.insert(counter);
                 highest = highest.max(counter);
             }
@@ -26,7 +26,7 @@ proptest! {
 }
 
 #[test]
-fn the_ends_of_the_counters_do_no_harm() {
+fn extreme_counter_values_are_handled() {
     let mut windows = ReplayWindows::new(4);
     let boot = BootNonce([1; 16]);
     assert!(windows.accept(boot, 0).is_err());
@@ -38,7 +38,7 @@ fn the_ends_of_the_counters_do_no_harm() {
 }
 
 #[test]
-fn senders_have_a_bound_and_the_silent_one_goes_first() {
+fn the_least_recently_seen_sender_is_evicted() {
     let mut windows = ReplayWindows::new(3);
     for n in 0..3 {
         windows.accept(BootNonce([n; 16]), 1).unwrap();

@@ -3,26 +3,27 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use prism_gossip::internals::{Body, MAX_HAVES, read};
+use prism_gossip::internals::{Body, MAX_DIGEST_ENTRIES, read};
 use prism_gossip::protocol::{
-    GossipEnvelope, MessageTarget, Op, Peer, PeerMsg, Profile, ProfileVersion, Reply, letter_body,
+    GossipEnvelope, MessageTarget, Op, Peer, PeerMsg, Profile, ProfileVersion, Reply,
+    encode_envelope,
 };
 use prism_gossip::{KeyId, MAX_KEYS, MemberIdentity, Tags};
 use prism_types::{Id, NodeId};
 
-/// The longest profile that there can be.
-fn longest() -> Profile {
+/// The largest valid profile.
+fn largest_profile() -> Profile {
     let tags: BTreeMap<String, String> = (0..Tags::MAX_ENTRIES)
         .map(|n| (format!("{n:04}"), "v".repeat(4)))
         .collect();
-    let far: SocketAddr = "[fd00:ffff:ffff:ffff:ffff:ffff:ffff:ffff]:65535"
+    let address: SocketAddr = "[fd00:ffff:ffff:ffff:ffff:ffff:ffff:ffff]:65535"
         .parse()
         .unwrap();
     Profile {
         who: MemberIdentity {
             id: NodeId(Id(u128::MAX)),
             name: "n".repeat(63).parse().unwrap(),
-            addresses: vec![far; MemberIdentity::MAX_ADDRESSES],
+            addresses: vec![address; MemberIdentity::MAX_ADDRESSES],
             raft: u64::MAX,
             roles: vec![
                 "r".repeat(MemberIdentity::MAX_ROLE).parse().unwrap();
@@ -37,8 +38,8 @@ fn longest() -> Profile {
 }
 
 #[test]
-fn the_longest_letters_fit_a_datagram() {
-    let profile = longest();
+fn the_largest_messages_fit_in_a_datagram() {
+    let profile = largest_profile();
     profile.check().unwrap();
     let from = Peer::new(
         profile.who.id,
@@ -46,13 +47,13 @@ fn the_longest_letters_fit_a_datagram() {
         profile.who.addresses[0],
     )
     .unwrap();
-    let have = ProfileVersion {
+    let version = ProfileVersion {
         id: profile.who.id,
         age: (u64::MAX, u64::MAX),
     };
-    for say in [
+    for message in [
         PeerMsg::Profiles(vec![profile.clone()]),
-        PeerMsg::Digest(vec![have; MAX_HAVES]),
+        PeerMsg::Digest(vec![version; MAX_DIGEST_ENTRIES]),
         PeerMsg::Ask {
             request: u64::MAX,
             op: Op::Left(Box::new(profile)),
@@ -66,11 +67,15 @@ fn the_longest_letters_fit_a_datagram() {
             id: from.id,
             incarnation: u64::MAX,
         });
-        let letter = GossipEnvelope { from, to, say };
-        let body = letter_body(&letter);
+        let envelope = GossipEnvelope {
+            from,
+            to,
+            say: message,
+        };
+        let body = encode_envelope(&envelope);
         match read(&body) {
-            Ok(Body::Letter(read)) => assert_eq!(*read, letter),
-            _ => panic!("{letter:?}"),
+            Ok(Body::Message(read)) => assert_eq!(*read, envelope),
+            _ => panic!("{envelope:?}"),
         }
     }
 }

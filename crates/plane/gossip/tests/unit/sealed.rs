@@ -5,11 +5,11 @@ use prism_types::Id;
 
 fn ring(n: u8) -> KeyRing {
     let others: Vec<_> = (2..=n).map(|i| GossipKey::from_bytes([i; 32])).collect();
-    KeyRing::with(GossipKey::from_bytes([1; 32]), &others).unwrap()
+    KeyRing::from_keys(GossipKey::from_bytes([1; 32]), &others).unwrap()
 }
 
 #[test]
-fn a_ring_comes_back_in_its_order_and_for_nobody_else() {
+fn a_keyring_round_trips_only_with_its_cluster_and_secret() {
     let secret = [7; 32];
     for n in 1..=8 {
         let sealed = seal_ring(&ring(n), Id(5), &secret).unwrap();
@@ -22,7 +22,7 @@ fn a_ring_comes_back_in_its_order_and_for_nobody_else() {
 }
 
 #[test]
-fn every_change_and_every_cut_shows() {
+fn any_alteration_or_truncation_is_detected() {
     let secret = [7; 32];
     let sealed = seal_ring(&ring(2), Id(5), &secret).unwrap();
     for at in 0..sealed.len() {

@@ -7,27 +7,27 @@ use std::time::Duration;
 
 use bytes::Bytes as Blob;
 use prism_protocol::*;
-use prism_transport::{Link, WireError, carry_control, carry_worker};
+use prism_transport::{Link, WireError, relay_control, relay_worker};
 use prism_types::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::task::JoinHandle;
 
-/// A node whose answers tell what it was asked.
+/// A node whose responses echo the request.
 #[derive(Default)]
 pub struct Echo {
-    /// Calls that are being waited in.
+    /// Number of calls that are currently blocked.
     pub waiting: AtomicU32,
 }
 
-struct Counted<'a>(&'a AtomicU32);
+struct WaitGuard<'a>(&'a AtomicU32);
 
-impl Drop for Counted<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
-fn answer<'a, T: Send + 'a>(value: T) -> BoxFuture<'a, Result<T, NodeError>> {
+fn respond<'a, T: Send + 'a>(value: T) -> BoxFuture<'a, Result<T, NodeError>> {
     Box::pin(async { Ok(value) })
 }
 
@@ -53,13 +53,13 @@ fn entry(name: String, size: u64) -> FileEntry {
 
 impl NodeRpc for Echo {
     fn exec(&self, _: InstanceId, exec: ExecRequest) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
-        answer(ExecInfo {
+        respond(ExecInfo {
             argv: exec.argv,
             ..info(exec.id)
         })
     }
 
-    /// With `wait`, never answers.
+    /// Never responds if `wait` is set.
     fn exec_info(
         &self,
         _: InstanceId,
@@ -69,7 +69,7 @@ impl NodeRpc for Echo {
         Box::pin(async move {
             if wait.is_some() {
                 self.waiting.fetch_add(1, Ordering::SeqCst);
-                let _counted = Counted(&self.waiting);
+                let _guard = WaitGuard(&self.waiting);
                 std::future::pending::<()>().await;
             }
             Ok(info(exec))
@@ -77,7 +77,7 @@ impl NodeRpc for Echo {
     }
 
     fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
-        answer(vec![info(sandbox.to_string())])
+        respond(vec![info(sandbox.to_string())])
     }
 
     fn exec_input(
@@ -120,7 +120,7 @@ impl NodeRpc for Echo {
         max: usize,
         _: Option<Duration>,
     ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
-        answer(Chunk {
+        respond(Chunk {
             offset,
             data: vec![7; max].into(),
             end: true,
@@ -134,7 +134,7 @@ impl NodeRpc for Echo {
         offset: u64,
         _: usize,
     ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
-        answer(Chunk {
+        respond(Chunk {
             offset,
             data: path.into(),
             end: false,
@@ -156,7 +156,7 @@ impl NodeRpc for Echo {
         _: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
-        answer(vec![entry(path, 1), entry("b".into(), 2)])
+        respond(vec![entry(path, 1), entry("b".into(), 2)])
     }
 
     fn file_stat(
@@ -164,11 +164,11 @@ impl NodeRpc for Echo {
         _: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
-        answer(entry(path, 3))
+        respond(entry(path, 3))
     }
 
     fn file_mkdir(&self, _: InstanceId, _: String) -> BoxFuture<'_, Result<(), NodeError>> {
-        answer(())
+        respond(())
     }
 
     fn file_remove(&self, _: InstanceId, path: String) -> BoxFuture<'_, Result<(), NodeError>> {
@@ -176,7 +176,7 @@ impl NodeRpc for Echo {
     }
 
     fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
-        answer(SnapshotInfo {
+        respond(SnapshotInfo {
             id: "s".into(),
             sandbox,
             bytes: 1,
@@ -190,7 +190,7 @@ impl NodeRpc for Echo {
         &self,
         _: Option<InstanceId>,
     ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
-        answer(Vec::new())
+        respond(Vec::new())
     }
 
     fn image_load(
@@ -198,39 +198,39 @@ impl NodeRpc for Echo {
         path: String,
         name: Option<String>,
     ) -> BoxFuture<'_, Result<String, NodeError>> {
-        answer(name.unwrap_or(path))
+        respond(name.unwrap_or(path))
     }
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>> {
-        answer(vec!["host".into()])
+        respond(vec!["host".into()])
     }
 }
 
 /// Both ends of a session over a pipe.
-pub struct Both {
+pub struct SessionPair {
     pub control: ControlEnd,
     pub worker: WorkerEnd,
     pub link: Link,
     pub echo: Arc<Echo>,
-    pub at_worker: JoinHandle<WireError>,
-    pub at_control: JoinHandle<WireError>,
+    pub worker_task: JoinHandle<WireError>,
+    pub control_task: JoinHandle<WireError>,
 }
 
-pub async fn both(pipe: usize) -> Both {
-    let (here, there) = duplex(pipe);
-    connect(here, there).await
+pub async fn session_pair(pipe_bytes: usize) -> SessionPair {
+    let (local, peer) = duplex(pipe_bytes);
+    connect(local, peer).await
 }
 
 /// A session in which each end sees a peer whose newest version is `version`.
-pub async fn both_at(version: u16, pipe: usize) -> Both {
-    let (here, mut near) = duplex(pipe);
-    let (mut far, there) = duplex(pipe);
+pub async fn session_pair_at(version: u16, pipe_bytes: usize) -> SessionPair {
+    let (local, mut near) = duplex(pipe_bytes);
+    let (mut far, peer) = duplex(pipe_bytes);
     tokio::spawn(async move {
         handshake(&mut near, version).await;
         handshake(&mut far, version).await;
         tokio::io::copy_bidirectional(&mut near, &mut far).await
     });
-    connect(here, there).await
+    connect(local, peer).await
 }
 
 async fn handshake(stream: &mut DuplexStream, version: u16) {
@@ -239,20 +239,20 @@ async fn handshake(stream: &mut DuplexStream, version: u16) {
     stream.read_exact(&mut [0; 8]).await.unwrap();
 }
 
-async fn connect(here: DuplexStream, there: DuplexStream) -> Both {
+async fn connect(local: DuplexStream, peer: DuplexStream) -> SessionPair {
     let (control_far, worker) = pair();
     let (control, worker_far) = pair();
     let echo = Arc::new(Echo::default());
     let service = Arc::clone(&echo);
-    let at_worker = tokio::spawn(async move { carry_worker(here, control_far, service).await });
-    let (link, carried) = carry_control(there, worker_far).await.unwrap();
-    Both {
+    let worker_task = tokio::spawn(async move { relay_worker(local, control_far, service).await });
+    let (link, relay) = relay_control(peer, worker_far).await.unwrap();
+    SessionPair {
         control,
         worker,
         link,
         echo,
-        at_worker,
-        at_control: tokio::spawn(carried),
+        worker_task,
+        control_task: tokio::spawn(relay),
     }
 }
 
@@ -269,42 +269,42 @@ pub fn started(n: u64) -> ToControl {
     ToControl::Started(vec![(task, TimeMs(n))])
 }
 
-pub async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), what)
+pub async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), future)
         .await
         .unwrap()
 }
 
-/// A control plane's end whose other end is read frame by frame.
-pub async fn raw_worker(pipe: usize) -> (Link, DuplexStream, JoinHandle<WireError>) {
-    raw_worker_at(10, pipe).await
+/// Creates a control plane link whose peer the test drives frame by frame.
+pub async fn raw_worker(pipe_bytes: usize) -> (Link, DuplexStream, JoinHandle<WireError>) {
+    raw_worker_at(10, pipe_bytes).await
 }
 
 pub async fn raw_worker_at(
     version: u16,
-    pipe: usize,
+    pipe_bytes: usize,
 ) -> (Link, DuplexStream, JoinHandle<WireError>) {
-    let (here, mut there) = duplex(pipe);
+    let (local, mut peer) = duplex(pipe_bytes);
     let (control, worker_far) = pair();
-    let greet = handshake(&mut there, version);
-    let (begun, ()) = tokio::join!(carry_control(here, worker_far), greet);
-    let (link, carried) = begun.unwrap();
-    let carried = tokio::spawn(async move {
-        let _stays = control;
-        carried.await
+    let greet = handshake(&mut peer, version);
+    let (connected, ()) = tokio::join!(relay_control(local, worker_far), greet);
+    let (link, relay) = connected.unwrap();
+    let relay = tokio::spawn(async move {
+        let _control = control;
+        relay.await
     });
-    (link, there, carried)
+    (link, peer, relay)
 }
 
-/// The next frame: its kind, whether it is its message's last, its number and its body.
+/// Reads the next frame, as (kind, is last, number, body).
 pub async fn next_frame(from: &mut DuplexStream) -> (u8, bool, u64, Vec<u8>) {
-    let mut head = [0; 16];
-    soon(from.read_exact(&mut head)).await.unwrap();
-    let length = u32::from_le_bytes(head[..4].try_into().unwrap());
+    let mut header = [0; 16];
+    with_timeout(from.read_exact(&mut header)).await.unwrap();
+    let length = u32::from_le_bytes(header[..4].try_into().unwrap());
     let mut body = vec![0; usize::try_from(length).unwrap()];
-    soon(from.read_exact(&mut body)).await.unwrap();
-    let number = u64::from_le_bytes(head[8..].try_into().unwrap());
-    (head[4], head[5] == 1, number, body)
+    with_timeout(from.read_exact(&mut body)).await.unwrap();
+    let number = u64::from_le_bytes(header[8..].try_into().unwrap());
+    (header[4], header[5] == 1, number, body)
 }
 
 pub fn frame(kind: u8, last: u8, number: u64, body: &[u8]) -> Vec<u8> {
@@ -315,7 +315,7 @@ pub fn frame(kind: u8, last: u8, number: u64, body: &[u8]) -> Vec<u8> {
     out
 }
 
-pub fn greeted(frames: &[Vec<u8>]) -> Vec<u8> {
+pub fn after_handshake(frames: &[Vec<u8>]) -> Vec<u8> {
     let mut out = b"PRSM\x03\0\x0a\0".to_vec();
     frames.iter().for_each(|frame| out.extend(frame));
     out

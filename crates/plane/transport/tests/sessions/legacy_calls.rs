@@ -5,7 +5,7 @@ use prism_transport::RemoteNode;
 use prism_types::{FailureCause, Id, InstanceId, Reason, RunNote, RunNotes};
 use tokio::io::AsyncWriteExt;
 
-use super::kit::{frame, next_frame, raw_worker_at, soon};
+use super::kit::{frame, next_frame, raw_worker_at, with_timeout};
 
 const SANDBOX: InstanceId = InstanceId(Id(8));
 
@@ -24,7 +24,7 @@ async fn exchange<T>(request: &[u8], answer: &[u8], call: impl AsyncFnOnce(Remot
             .await
             .unwrap();
     };
-    tokio::join!(soon(call(link.node)), worker).0
+    tokio::join!(with_timeout(call(link.node)), worker).0
 }
 
 #[tokio::test]

@@ -4,21 +4,24 @@ use prism_protocol::*;
 use prism_transport::WireError;
 use prism_types::*;
 
-use super::kit::{both, soon, started};
+use super::kit::{session_pair, started, with_timeout};
 
 #[tokio::test]
 async fn messages_arrive_in_order_both_ways() {
-    let mut b = both(512).await;
+    let mut session = session_pair(512).await;
     let sending = tokio::spawn(async move {
         for n in 0..3_000 {
-            b.worker.to_control.send(started(n)).await.unwrap();
+            session.worker.to_control.send(started(n)).await.unwrap();
         }
-        b.worker
+        session.worker
     });
     for n in 0..3_000 {
-        assert_eq!(soon(b.control.from_worker.recv()).await, Some(started(n)));
+        assert_eq!(
+            with_timeout(session.control.from_worker.recv()).await,
+            Some(started(n))
+        );
     }
-    let mut worker = soon(sending).await.unwrap();
+    let mut worker = with_timeout(sending).await.unwrap();
     let large = ToWorker::Assign {
         job: JobId::new(1, 1),
         lanes: 1,
@@ -28,36 +31,43 @@ async fn messages_arrive_in_order_both_ways() {
             input: Some(vec![9; 3 << 20].into()),
         }],
     };
-    b.control.to_worker.send(large.clone()).await.unwrap();
-    b.control
+    session.control.to_worker.send(large.clone()).await.unwrap();
+    session
+        .control
         .to_worker
         .send(ToWorker::Ack(Vec::new()))
         .await
         .unwrap();
-    assert_eq!(soon(worker.from_control.recv()).await, Some(large));
+    assert_eq!(with_timeout(worker.from_control.recv()).await, Some(large));
     assert_eq!(
-        soon(worker.from_control.recv()).await,
+        with_timeout(worker.from_control.recv()).await,
         Some(ToWorker::Ack(Vec::new()))
     );
 }
 
 #[tokio::test]
-async fn what_was_said_before_the_end_arrives() {
-    let mut b = both(512).await;
+async fn messages_sent_before_closing_are_delivered() {
+    let mut session = session_pair(512).await;
     for n in 0..100 {
-        b.worker.to_control.send(started(n)).await.unwrap();
+        session.worker.to_control.send(started(n)).await.unwrap();
     }
-    drop(b.worker);
+    drop(session.worker);
     for n in 0..100 {
-        assert_eq!(soon(b.control.from_worker.recv()).await, Some(started(n)));
+        assert_eq!(
+            with_timeout(session.control.from_worker.recv()).await,
+            Some(started(n))
+        );
     }
-    assert!(matches!(soon(b.at_worker).await.unwrap(), WireError::Over));
     assert!(matches!(
-        soon(b.at_control).await.unwrap(),
+        with_timeout(session.worker_task).await.unwrap(),
+        WireError::ClosedLocally
+    ));
+    assert!(matches!(
+        with_timeout(session.control_task).await.unwrap(),
         WireError::Closed
     ));
-    assert_eq!(soon(b.control.from_worker.recv()).await, None);
-    let refused = soon(b.link.node.images()).await.unwrap_err();
-    assert_eq!(refused.reason, Reason::Lost);
-    assert!(refused.retryable && refused.outcome == Outcome::NotApplied);
+    assert_eq!(with_timeout(session.control.from_worker.recv()).await, None);
+    let rejection = with_timeout(session.link.node.images()).await.unwrap_err();
+    assert_eq!(rejection.reason, Reason::Lost);
+    assert!(rejection.retryable && rejection.outcome == Outcome::NotApplied);
 }

@@ -1,37 +1,39 @@
 //! Tests of the `calls` module.
 
-use prism_transport::internals::{AT_ONCE, CallGuard, PendingCalls};
+use prism_transport::internals::{CallGuard, PENDING_CALLS_MAX, PendingCalls};
 use prism_types::Reason;
 
 #[test]
-fn only_what_is_on_the_wire_is_cancelled() {
+fn only_sent_calls_need_a_cancellation() {
     let calls = PendingCalls::new();
-    let (waits, written, answered) = (
-        calls.begin().unwrap(),
-        calls.begin().unwrap(),
-        calls.begin().unwrap(),
+    let (queued, written, completed) = (
+        calls.register().unwrap(),
+        calls.register().unwrap(),
+        calls.register().unwrap(),
     );
-    assert!(calls.write(written.number) && calls.write(answered.number));
+    assert!(calls.mark_sent(written.number) && calls.mark_sent(completed.number));
     let number = written.number;
     drop(written);
-    calls.answered(answered.number, vec![1]);
-    drop(answered);
-    let early = waits.number;
-    drop(waits);
-    assert_eq!(calls.take_given_up(), [number]);
-    assert!(calls.take_given_up().is_empty());
-    assert!(!calls.write(early), "given up before it was written");
+    calls.complete(completed.number, vec![1]);
+    drop(completed);
+    let early = queued.number;
+    drop(queued);
+    assert_eq!(calls.take_cancelled(), [number]);
+    assert!(calls.take_cancelled().is_empty());
+    assert!(!calls.mark_sent(early), "given up before it was written");
     assert!(!calls.expects(number));
 }
 
 #[test]
-fn there_are_only_so_many_and_one_that_is_over_makes_room() {
+fn pending_calls_are_limited_and_a_finished_one_frees_its_slot() {
     let calls = PendingCalls::new();
-    let mut all: Vec<CallGuard> = (0..AT_ONCE).map(|_| calls.begin().unwrap()).collect();
-    let refused = calls.begin().unwrap_err();
-    assert_eq!(refused.reason, Reason::Overloaded);
+    let mut all: Vec<CallGuard> = (0..PENDING_CALLS_MAX)
+        .map(|_| calls.register().unwrap())
+        .collect();
+    let rejection = calls.register().unwrap_err();
+    assert_eq!(rejection.reason, Reason::Overloaded);
     all.pop();
-    calls.begin().unwrap();
-    calls.end();
-    assert_eq!(calls.begin().unwrap_err().reason, Reason::Lost);
+    calls.register().unwrap();
+    calls.close();
+    assert_eq!(calls.register().unwrap_err().reason, Reason::Lost);
 }

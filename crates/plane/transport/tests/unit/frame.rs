@@ -1,11 +1,11 @@
 //! Tests of the `frame` module.
 
-use prism_transport::internals::{Assembler, BODY_MAX, FrameHeader, FrameKind, HEAD, Limits};
+use prism_transport::internals::{Assembler, BODY_MAX, FrameHeader, FrameKind, HEADER_LEN, Limits};
 use proptest::prelude::*;
 
 const SMALL: Limits = Limits {
     message: 100,
-    all: 150,
+    total: 150,
     count: 3,
 };
 
@@ -26,33 +26,33 @@ proptest! {
     }
 
     #[test]
-    fn no_head_breaks_the_reader(bytes: [u8; HEAD]) {
+    fn arbitrary_headers_cause_no_panic(bytes: [u8; HEADER_LEN]) {
         if let Ok(head) = FrameHeader::decode(bytes) {
             prop_assert_eq!(head.encode(), bytes);
         }
     }
 
     #[test]
-    fn no_more_is_held_than_allowed(frames in prop::collection::vec((0u64..6, any::<bool>(), 0usize..80), 1..60)) {
-        let mut all = Assembler::new(SMALL);
+    fn buffering_stays_within_the_limits(frames in prop::collection::vec((0u64..6, any::<bool>(), 0usize..80), 1..60)) {
+        let mut assembler = Assembler::new(SMALL);
         for (number, last, length) in frames {
-            if all.take(head(number, last, length), vec![7; length]).is_err() {
+            if assembler.push(head(number, last, length), vec![7; length]).is_err() {
                 break;
             }
-            prop_assert!(all.held <= SMALL.all && all.parts.len() <= SMALL.count);
-            prop_assert_eq!(all.held, all.parts.values().map(Vec::len).sum::<usize>());
+            prop_assert!(assembler.buffered <= SMALL.total && assembler.parts.len() <= SMALL.count);
+            prop_assert_eq!(assembler.buffered, assembler.parts.values().map(Vec::len).sum::<usize>());
         }
     }
 }
 
 #[test]
-fn parts_of_several_messages_take_turns() {
-    let mut all = Assembler::new(SMALL);
+fn interleaved_messages_are_reassembled() {
+    let mut assembler = Assembler::new(SMALL);
     let mut take = |number, last, text: &str| {
-        let whole = all.take(head(number, last, text.len()), text.into());
-        whole
+        let message = assembler.push(head(number, last, text.len()), text.into());
+        message
             .unwrap()
-            .map(|whole| String::from_utf8(whole).unwrap())
+            .map(|message| String::from_utf8(message).unwrap())
     };
     assert_eq!(take(1, false, "one "), None);
     assert_eq!(take(2, false, "two "), None);
@@ -60,27 +60,27 @@ fn parts_of_several_messages_take_turns() {
     assert_eq!(take(2, true, "more"), Some("two more".into()));
     assert_eq!(take(1, false, "and "), None);
     assert_eq!(take(1, true, ""), Some("one and ".into()));
-    assert!(all.parts.is_empty() && all.held == 0);
+    assert!(assembler.parts.is_empty() && assembler.buffered == 0);
 }
 
 #[test]
-fn what_is_too_much_ends_it() {
+fn exceeding_a_limit_is_an_error() {
     let overlong = vec![head(1, false, 60), head(1, true, 41)];
-    let together = (1..=3).map(|n| head(n, false, 51)).collect();
+    let over_total = (1..=3).map(|n| head(n, false, 51)).collect();
     let many = (1..=4).map(|n| head(n, false, 1)).collect();
     let empty = vec![head(1, false, 0)];
-    for frames in [overlong, together, many, empty] {
-        let mut all = Assembler::new(SMALL);
-        let refused = |head: FrameHeader| all.take(head, vec![0; head.length]).is_err();
-        let verdicts: Vec<bool> = frames.into_iter().map(refused).collect();
-        let (last, others) = verdicts.split_last().unwrap();
-        assert!(last & others.iter().all(|refused| !refused), "{verdicts:?}");
+    for frames in [overlong, over_total, many, empty] {
+        let mut assembler = Assembler::new(SMALL);
+        let refused = |head: FrameHeader| assembler.push(head, vec![0; head.length]).is_err();
+        let results: Vec<bool> = frames.into_iter().map(refused).collect();
+        let (last, others) = results.split_last().unwrap();
+        assert!(last & others.iter().all(|refused| !refused), "{results:?}");
     }
 }
 
 #[test]
-fn bad_heads_are_refused() {
-    let good = head(7, true, 5).encode();
+fn invalid_headers_are_rejected() {
+    let valid = head(7, true, 5).encode();
     for (at, byte) in [
         (3, 1),
         (1, 0x81),
@@ -92,18 +92,18 @@ fn bad_heads_are_refused() {
         (7, 255),
         (4, 5),
     ] {
-        let mut bad = good;
+        let mut bad = valid;
         bad[at] = byte;
         assert!(FrameHeader::decode(bad).is_err(), "byte {at} is {byte}");
     }
-    let sign = FrameHeader {
+    let ping = FrameHeader {
         kind: FrameKind::Ping,
         ..head(7, true, 0)
     };
-    assert!(FrameHeader::decode(sign.encode()).is_ok());
-    let cut = FrameHeader {
+    assert!(FrameHeader::decode(ping.encode()).is_ok());
+    let fragmented = FrameHeader {
         last: false,
-        ..sign
+        ..ping
     };
-    assert!(FrameHeader::decode(cut.encode()).is_err());
+    assert!(FrameHeader::decode(fragmented.encode()).is_err());
 }

@@ -1,7 +1,7 @@
 //! Tests of the `greet` module.
 
 use prism_transport::WireError;
-use prism_transport::internals::{OURS, choose, greeting};
+use prism_transport::internals::{OURS, choose_version, greeting};
 
 #[test]
 fn the_newest_common_version_is_chosen() {
@@ -17,7 +17,7 @@ fn the_newest_common_version_is_chosen() {
         (OURS, (11, 12), None),
     ] {
         assert_eq!(
-            choose(ours, greeting(theirs)).ok(),
+            choose_version(ours, greeting(theirs)).ok(),
             chosen,
             "{ours:?} {theirs:?}"
         );
@@ -25,7 +25,7 @@ fn the_newest_common_version_is_chosen() {
 }
 
 #[test]
-fn strangers_are_told_apart() {
+fn other_protocols_are_detected() {
     for bytes in [
         *b"GET / HT",
         *b"\x16\x03\x01\x02\x00\x01\x00\x01",
@@ -35,7 +35,10 @@ fn strangers_are_told_apart() {
         greeting((3, 2)),
     ] {
         assert!(
-            matches!(choose((1, 1), bytes), Err(WireError::Stranger)),
+            matches!(
+                choose_version((1, 1), bytes),
+                Err(WireError::UnknownProtocol)
+            ),
             "{bytes:?}"
         );
     }

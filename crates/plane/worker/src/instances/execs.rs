@@ -57,7 +57,7 @@ pub(super) fn on_exit(
             let start = &record.spec.attached.start;
             crate::staging::images::note_unapplied(shared, record.image(), start, &mut report);
         }
-        if let Err(e) = shared.table.exec_over(id, &exec, report.clone()) {
+        if let Err(e) = shared.table.exec_finished(id, &exec, report.clone()) {
             // The driver replays an exit that is not released.
             tracing::warn!(sandbox = %id, exec, error = %e, "could not save an exec record");
             return;

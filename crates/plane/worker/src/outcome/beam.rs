@@ -98,7 +98,7 @@ pub(super) fn value_lost(
     if has_it || report.failure().is_some() {
         return None;
     }
-    logs::first_kept(dir, Stream::Stdout).filter(|from| *from > 0)?;
+    logs::oldest_offset(dir, Stream::Stdout).filter(|from| *from > 0)?;
     Some(format!(
         "its {metric} {may_be_missing} because early output was dropped: print it last, or send other output to standard error",
         may_be_missing = MessageMarker::MaybeMissing

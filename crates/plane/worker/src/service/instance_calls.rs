@@ -6,7 +6,7 @@ use prism_protocol::{DiskSnapshotCall, InstanceAnswer, NodeError, not_found};
 use prism_types::{DiskSnapshot, EgressRule, InstanceId, Name, Reason, Rejection, RunId};
 
 use super::workloads::read_usage;
-use super::{Service, gone, rejection, running_or_paused};
+use super::{Service, not_running_error, rejection, running_or_paused};
 use crate::session::WorkerShared;
 
 /// The time between the two readings that give a CPU rate.
@@ -23,9 +23,13 @@ impl Service {
             Ok(files.and_then(|files| files.disk_used(id, &spec)))
         });
         let disk = disk.await?;
-        let first = read_usage(&self.shared, id).await.ok_or_else(|| gone(id))?;
+        let first = read_usage(&self.shared, id)
+            .await
+            .ok_or_else(|| not_running_error(id))?;
         tokio::time::sleep(CPU_WINDOW).await;
-        let reading = read_usage(&self.shared, id).await.ok_or_else(|| gone(id))?;
+        let reading = read_usage(&self.shared, id)
+            .await
+            .ok_or_else(|| not_running_error(id))?;
         let elapsed_ms = reading.sampled_ms.saturating_sub(first.sampled_ms).max(1);
         Ok(InstanceAnswer::Usage {
             reading,

@@ -17,27 +17,29 @@ use crate::launch;
 use crate::lease::boot_now;
 use crate::redact::Redactor;
 
-/// First and longest pause between two looks for new output; the end of a command interrupts it.
-const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
-/// From this pause on a command's output is watched; most commands are over before.
-const WATCH_FROM: Duration = Duration::from_millis(4);
-/// What every other reader that looks often adds to the pause, so that looking costs the node the same with many.
-const LOOK_EACH: Duration = Duration::from_micros(250);
+/// Initial and maximum interval between polls for new output. A command's exit ends the wait early.
+const POLL_INTERVAL_RANGE: (Duration, Duration) =
+    (Duration::from_millis(1), Duration::from_millis(50));
+/// Once the poll interval reaches this, an exec's output directory is watched. Most commands finish sooner.
+const WATCH_THRESHOLD: Duration = Duration::from_millis(4);
+/// Added to the interval for each other fast poller, so that the node's total polling cost stays constant.
+const DELAY_PER_POLLER: Duration = Duration::from_micros(250);
 
-/// Where output is kept, its length when nothing will be added, and what tells that this has changed.
+/// An output's directory, its final length once it is complete (`u64::MAX` if unknown), and a
+/// receiver that signals the exec's exit.
 struct LogSource {
     dir: PathBuf,
-    over: Option<u64>,
+    final_len: Option<u64>,
     ended: Option<watch::Receiver<ExecRecord>>,
 }
 
-/// How many readers look often: those that do not wait for long yet.
+/// Counts the readers that have not yet backed off to the maximum poll interval.
 #[derive(Debug, Default)]
 pub struct FastPollers(AtomicU32);
 
 impl FastPollers {
-    /// One more, until what is returned is dropped; how many did before it.
-    pub fn one_more(&self) -> (FastPollGuard<'_>, u32) {
+    /// Registers a poller until the guard is dropped. Also returns the previous count.
+    pub fn register(&self) -> (FastPollGuard<'_>, u32) {
         let before = self.0.fetch_add(1, Ordering::Relaxed);
         (FastPollGuard(self), before)
     }
@@ -61,8 +63,8 @@ fn name_of(stream: Stream) -> &'static str {
 }
 
 /// The owner of the secrets that may not yet be redacted on disk.
-fn secret_owner(table: &InstanceTable, of: &LogOf, over: Option<u64>) -> Option<Id> {
-    match (of, over) {
+fn secret_owner(table: &InstanceTable, target: &LogOf, final_len: Option<u64>) -> Option<Id> {
+    match (target, final_len) {
         (LogOf::Task(task), None) => Some(task.job.0),
         (LogOf::Instance(id), _) => Some(id.0),
         (LogOf::Agent(agent), _) => table.run_of(*agent).map(|run| run.0),
@@ -71,9 +73,9 @@ fn secret_owner(table: &InstanceTable, of: &LogOf, over: Option<u64>) -> Option<
 }
 
 impl Service {
-    fn log_source(&self, of: &LogOf, stream: Stream) -> Result<LogSource, NodeError> {
+    fn log_source(&self, target: &LogOf, stream: Stream) -> Result<LogSource, NodeError> {
         let data_dir = &self.shared.config.data_dir;
-        match of {
+        match target {
             LogOf::Task(task) => {
                 let live = self
                     .shared
@@ -83,13 +85,13 @@ impl Service {
                     .contains(task);
                 Ok(LogSource {
                     dir: launch::task_logs(data_dir, *task),
-                    over: (!live).then_some(u64::MAX),
+                    final_len: (!live).then_some(u64::MAX),
                     ended: None,
                 })
             }
             LogOf::Instance(id) => Ok(LogSource {
                 dir: launch::exec_logs(data_dir, *id, MAIN_LOG),
-                over: (!self.shared.table.is_active(*id)).then_some(u64::MAX),
+                final_len: (!self.shared.table.is_active(*id)).then_some(u64::MAX),
                 ended: None,
             }),
             LogOf::Agent(agent) => {
@@ -97,7 +99,7 @@ impl Service {
                 let is_active = table.run_of(*agent).is_some_and(|run| table.is_active(run));
                 Ok(LogSource {
                     dir: launch::exec_logs(data_dir, InstanceId(agent.0), MAIN_LOG),
-                    over: (!is_active).then_some(u64::MAX),
+                    final_len: (!is_active).then_some(u64::MAX),
                     ended: None,
                 })
             }
@@ -106,7 +108,7 @@ impl Service {
                     .map_err(|e| Rejection::new(Reason::Invalid, e.to_string()))?;
                 let dir = launch::exec_logs(data_dir, *sandbox, exec);
                 let ended = self.shared.table.exec(*sandbox, exec);
-                let over = match &ended {
+                let final_len = match &ended {
                     Some(record) => record.borrow().report.as_ref().map(|report| match stream {
                         Stream::Stdout => report.stdout_bytes,
                         Stream::Stderr => report.stderr_bytes,
@@ -116,75 +118,91 @@ impl Service {
                         return Err(not_found(format!("sandbox {sandbox} has no exec {exec:?}")));
                     }
                 };
-                Ok(LogSource { dir, over, ended })
+                Ok(LogSource {
+                    dir,
+                    final_len,
+                    ended,
+                })
             }
         }
     }
 
     pub(super) async fn read_output(
         &self,
-        of: LogOf,
+        target: LogOf,
         stream: Stream,
         offset: u64,
         max: usize,
         wait: Option<Duration>,
     ) -> Result<Chunk, NodeError> {
-        let reads = |ended| {
-            if let LogOf::Exec(sandbox, exec) = &of {
+        let record_read = |ended| {
+            if let LogOf::Exec(sandbox, exec) = &target {
                 self.shared
                     .table
                     .reads(*sandbox, (exec.clone(), stream), ended);
             }
         };
         if max == 0 && wait.is_none() {
-            let (dir, followers) = (self.log_source(&of, stream)?.dir, self.followers.clone());
-            let leaves = move || followers.leaves((&dir, name_of(stream)), offset, boot_now());
-            let _else_its_time_runs_out = prism_spawn::blocking(leaves).await;
+            let (dir, followers) = (
+                self.log_source(&target, stream)?.dir,
+                self.followers.clone(),
+            );
+            let unfollow = move || followers.leaves((&dir, name_of(stream)), offset, boot_now());
+            // On failure, the follower's entry times out.
+            let _ = prism_spawn::blocking(unfollow).await;
         }
-        reads(false);
-        let chunk = self.next_output(&of, stream, (offset, max), wait).await?;
-        reads(chunk.end);
+        record_read(false);
+        let chunk = self
+            .next_output(&target, stream, (offset, max), wait)
+            .await?;
+        record_read(chunk.end);
         Ok(chunk)
     }
 
     async fn next_output(
         &self,
-        of: &LogOf,
+        target: &LogOf,
         stream: Stream,
         (offset, max): (u64, usize),
         wait: Option<Duration>,
     ) -> Result<Chunk, NodeError> {
         let mut watch = None;
         let deadline = wait.map(|w| Instant::now() + w);
-        let mut pause = LOOK.0;
+        let mut pause = POLL_INTERVAL_RANGE.0;
         loop {
             let task_ended = self.shared.task_ended.notified();
-            // First whether it is over, then what there is: the other way round the last bytes could be missed.
-            let LogSource { dir, over, ended } = self.log_source(of, stream)?;
-            if over.is_some_and(|length| length != u64::MAX && offset >= length) {
+            // Check for completion before reading. The reverse order could miss the last bytes.
+            let LogSource {
+                dir,
+                final_len,
+                ended,
+            } = self.log_source(target, stream)?;
+            if final_len.is_some_and(|length| length != u64::MAX && offset >= length) {
                 return Ok(Chunk {
                     offset,
                     end: true,
                     ..Chunk::default()
                 });
             }
-            if watch.is_none() && ended.is_some() && over.is_none() && pause >= WATCH_FROM {
+            if watch.is_none() && ended.is_some() && final_len.is_none() && pause >= WATCH_THRESHOLD
+            {
                 for missing in dir.parent().into_iter().chain([&*dir]) {
-                    let _there_already = tokio::fs::create_dir(missing).await;
+                    // The directory may already exist.
+                    let _ = tokio::fs::create_dir(missing).await;
                 }
                 watch = self.changes.watch(&dir);
             }
-            let keep = self.shared.config.log_bytes;
+            let retained_bytes = self.shared.config.log_bytes;
             // A slow reader must not block a service's output.
-            let holds_output = wait.is_some() && matches!(of, LogOf::Task(_) | LogOf::Exec(..));
-            let followers = (holds_output && over.is_none()).then(|| self.followers.clone());
+            let holds_output = wait.is_some() && matches!(target, LogOf::Task(_) | LogOf::Exec(..));
+            let followers = (holds_output && final_len.is_none()).then(|| self.followers.clone());
             let shared = self.shared.clone();
-            let owner = secret_owner(&shared.table, of, over);
+            let owner = secret_owner(&shared.table, target, final_len);
             let read = move || {
                 let redactor = owner.map(|owner| Redactor::of_owner(&shared.config, owner));
                 let redactor = redactor.unwrap_or_default();
-                let follows = followers.as_deref().map(|all| (all, keep));
-                read_at(&redactor, &dir, stream, (offset, max), over, follows)
+                let follower = followers.as_deref().map(|all| (all, retained_bytes));
+                read_at(&redactor, &dir, stream, (offset, max), final_len, follower)
             };
             let mut chunk = prism_spawn::blocking(read)
                 .await
@@ -193,47 +211,55 @@ impl Service {
                 })?
                 .map_err(|e| disk_error("read the output", &e))?;
             let next = chunk.offset + chunk.data.len() as u64;
-            chunk.end = match over {
+            chunk.end = match final_len {
                 Some(u64::MAX) => chunk.data.len() < max,
-                // Of what the disk did not take nothing comes any more.
+                // Output that could not be written to disk will never arrive.
                 Some(length) => next >= length || chunk.data.is_empty() && max > 0,
                 None => false,
             };
             if !chunk.data.is_empty() || chunk.end || deadline.is_none_or(|d| Instant::now() >= d) {
                 return Ok(chunk);
             }
-            let hurries = (pause < LOOK.1).then(|| self.readers.one_more());
-            let before = hurries.as_ref().map_or(0, |(_, before)| *before);
-            let look = pause.max((LOOK_EACH * before).min(LOOK.1));
+            let fast_poll = (pause < POLL_INTERVAL_RANGE.1).then(|| self.readers.register());
+            let before = fast_poll.as_ref().map_or(0, |(_, before)| *before);
+            let interval = pause.max((DELAY_PER_POLLER * before).min(POLL_INTERVAL_RANGE.1));
             match ended {
                 Some(mut ended) => {
                     tokio::select! {
-                        _ = tokio::time::timeout(look, ended.changed()) => {}
+                        _ = tokio::time::timeout(interval, ended.changed()) => {}
                         Some(()) = async { watch.as_mut()?.changed().await } => {}
                     }
                 }
-                None if hurries.is_some() => drop(tokio::time::timeout(look, task_ended).await),
-                None => tokio::time::sleep(look).await,
+                None if fast_poll.is_some() => {
+                    drop(tokio::time::timeout(interval, task_ended).await)
+                }
+                None => tokio::time::sleep(interval).await,
             }
-            pause = (pause * 2).min(LOOK.1);
+            pause = (pause * 2).min(POLL_INTERVAL_RANGE.1);
         }
     }
 }
 
-/// Reads a piece of a stream whose length is `over` by now; for a reader that follows, with what it still wants kept for it.
+/// Reads a chunk. `final_len` is set if the stream is complete. For a following reader, also
+/// records its position so that unread output is retained.
 fn read_at(
     redactor: &Redactor,
     dir: &Path,
     stream: Stream,
     (offset, max): (u64, usize),
-    over: Option<u64>,
-    follows: Option<(&LogFollowers, u64)>,
+    final_len: Option<u64>,
+    follower: Option<(&LogFollowers, u64)>,
 ) -> std::io::Result<Chunk> {
-    let moves = |to| {
-        let noted = follows
-            .map(|(all, keep)| all.moves((dir, name_of(stream)), (offset, to), (keep, boot_now())));
-        match noted {
-            // Whoever frees a full disk must see what is printed; a gap shows in the offsets.
+    let advance = |to| {
+        let recorded = follower.map(|(all, retained_bytes)| {
+            all.moves(
+                (dir, name_of(stream)),
+                (offset, to),
+                (retained_bytes, boot_now()),
+            )
+        });
+        match recorded {
+            // Output must stay readable on a full disk, so that users can free space. Gaps show in the offsets.
             Some(Err(e))
                 if !matches!(e.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
             {
@@ -242,13 +268,13 @@ fn read_at(
             _ => Ok(()),
         }
     };
-    moves(offset)?;
+    advance(offset)?;
     let mut chunk = redactor.read(dir, stream, offset, max)?;
     let next = chunk.offset + chunk.data.len() as u64;
     if next > offset {
-        moves(next)?;
-    } else if let Some(length) = over.filter(|length| *length != u64::MAX && !dir.exists()) {
-        // All of it has made room for later output.
+        advance(next)?;
+    } else if let Some(length) = final_len.filter(|length| *length != u64::MAX && !dir.exists()) {
+        // All of this output was deleted to make space for newer output.
         chunk.offset = length;
     }
     Ok(chunk)

@@ -12,7 +12,7 @@ use prism_content::{Bucket, entries, replace};
 use prism_protocol::{NodeError, Snapshot};
 use prism_types::{Id, Millis, Reason, Rejection};
 
-use super::snapshots::{read_record, record_of, snapshot_file};
+use super::snapshots::{read_record, record_path, snapshot_file};
 use crate::{Config, Disk};
 
 const RECORD_MAX: u64 = 64 << 10;
@@ -93,7 +93,7 @@ impl<'a> SnapshotBucket<'a> {
             return Ok(());
         }
         self.bucket.put(&self.key(id, "tar.zst"), &archive)?;
-        let record = record_of(&archive);
+        let record = record_path(&archive);
         let sent = self.bucket.overwrite(&self.key(id, "json"), &record);
         // The snapshot may have been removed during the upload.
         if !record.try_exists()? {
@@ -155,7 +155,7 @@ impl<'a> SnapshotBucket<'a> {
     pub(crate) fn fetch(&self, id: Id) -> io::Result<()> {
         let directory = self.config.data_dir.join("snapshots");
         let archive = directory.join(format!("{id}.tar.zst"));
-        let record = record_of(&archive);
+        let record = record_path(&archive);
         // Sandboxes that start together share one download.
         let lock = File::open(&directory)?;
         lock.lock()?;

@@ -9,7 +9,7 @@ use prism_spec::BATCH_BYTES;
 use prism_types::{Id, InstanceId};
 
 use super::SnapshotBucket;
-use super::snapshots::{record_of, snapshot_file};
+use super::snapshots::{record_path, snapshot_file};
 use crate::Disk;
 use crate::session::WorkerShared;
 
@@ -17,7 +17,7 @@ pub(super) fn read_part(data_dir: &Path, id: &str, part: SnapshotPart) -> io::Re
     let removed = || io::Error::new(ErrorKind::NotFound, "the snapshot was removed");
     let archive = snapshot_file(data_dir, id).ok_or_else(removed)?;
     let (path, offset) = match part {
-        SnapshotPart::Record => (record_of(&archive), 0),
+        SnapshotPart::Record => (record_path(&archive), 0),
         SnapshotPart::Archive(offset) => (archive, offset),
     };
     let (mut file, mut bytes) = (File::open(path)?, Vec::new());
@@ -33,7 +33,7 @@ pub(crate) fn fetch_snapshot(
     id: Id,
 ) -> Result<(), String> {
     let local = snapshot_file(&shared.config.data_dir, &id.to_string());
-    if local.is_some_and(|archive| record_of(&archive).exists()) {
+    if local.is_some_and(|archive| record_path(&archive).exists()) {
         return Ok(());
     }
     let bucket_failure = match SnapshotBucket::open(&shared.config).map(|bucket| bucket.fetch(id)) {
@@ -52,7 +52,7 @@ fn fetch_from_node(shared: &WorkerShared, instance: InstanceId, id: Id) -> io::R
     // Sandboxes that start together share one download.
     let lock = File::open(&directory)?;
     lock.lock()?;
-    if record_of(&archive).exists() {
+    if record_path(&archive).exists() {
         return Ok(());
     }
     // Half of the free space remains for the unpacked files.
@@ -82,7 +82,7 @@ fn download(
         let (_, bytes) = ask(Some(holder), SnapshotPart::Archive(offset))?;
         if bytes.is_empty() {
             file.sync_all()?;
-            return prism_content::replace(&record_of(archive), &record);
+            return prism_content::replace(&record_path(archive), &record);
         }
         file.write_all(&bytes)?;
         offset += bytes.len() as u64;

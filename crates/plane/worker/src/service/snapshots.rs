@@ -5,23 +5,23 @@ use std::path::{Path, PathBuf};
 
 use prism_faults::point;
 use prism_protocol::{NodeError, SavedMemory, Snapshot, SnapshotInfo, SnapshotOrigin, not_found};
-use prism_runtime::sealed;
+use prism_runtime::checksummed;
 use prism_spec::ImageRef;
 use prism_types::{Id, InstanceId, Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use super::fork_snapshots::FORK_DIR;
 use super::snapshot_bucket::{SnapshotBucket, bucket_error};
-use super::{disk_error, gone, rejection, running_or_paused};
+use super::{disk_error, not_running_error, rejection, running_or_paused};
 use crate::session::{WorkerShared, now};
 
-/// A record as JSON; earlier versions wrote, and read, `info` alone.
+/// A snapshot's JSON metadata. Earlier versions write and read only `info`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {
     #[serde(flatten)]
     info: SnapshotInfo,
     origin: Option<SnapshotOrigin>,
-    /// Whether its image is of a registry; the control plane knows such a one by its digest.
+    /// Whether the image came from a registry. The control plane identifies such images by digest.
     #[serde(default)]
     is_pulled: bool,
 }
@@ -45,7 +45,7 @@ impl From<Record> for Snapshot {
     }
 }
 
-/// The archive of a snapshot, if it is here.
+/// The path of a snapshot's archive, if it is on this node.
 pub(crate) fn snapshot_file(data_dir: &Path, id: &str) -> Option<PathBuf> {
     let id: Id = id.parse().ok()?;
     ["snapshots", FORK_DIR]
@@ -72,9 +72,9 @@ pub(crate) fn unpinned(image: &ImageRef) -> ImageRef {
     }
 }
 
-/// The image that a snapshot was taken on, if that was written down.
+/// The image that a snapshot is based on, if it was recorded.
 pub(crate) fn snapshot_image(data_dir: &Path, id: &str) -> Option<ImageRef> {
-    let record = read_record(&record_of(&snapshot_file(data_dir, id)?)).ok()?;
+    let record = read_record(&record_path(&snapshot_file(data_dir, id)?)).ok()?;
     Some(record.origin?.image)
 }
 
@@ -94,7 +94,7 @@ pub(super) fn take(
 ) -> Result<Snapshot, NodeError> {
     let reading = shared.readers.begin(sandbox);
     let instance = shared.table.get(sandbox).filter(|record| record.has_disk);
-    let instance = instance.ok_or_else(|| gone(sandbox))?;
+    let instance = instance.ok_or_else(|| not_running_error(sandbox))?;
     let facet = shared
         .drivers
         .snapshots(&instance.spec)
@@ -144,7 +144,7 @@ pub(super) fn take(
         origin,
         is_pulled,
     };
-    keep_record(&archive, &record).map_err(|e| disk_error("save the snapshot record", &e))?;
+    write_record(&archive, &record).map_err(|e| disk_error("save the snapshot record", &e))?;
     drop(reading);
     if !is_fork && let Some(bucket) = SnapshotBucket::open(&shared.config) {
         record.info.upload_failed = !bucket.upload(id);
@@ -152,21 +152,21 @@ pub(super) fn take(
     Ok(record.into())
 }
 
-/// Where the record of a snapshot is.
-pub(super) fn record_of(archive: &Path) -> PathBuf {
+/// The path of an archive's metadata record.
+pub(super) fn record_path(archive: &Path) -> PathBuf {
     archive.with_extension("").with_extension("json")
 }
 
-/// Writes the record of a snapshot, durably: without it the archive does not count and is removed at the next start.
-fn keep_record(archive: &Path, info: &Record) -> std::io::Result<()> {
-    let record = record_of(archive);
-    let beside = record.with_extension("new");
+/// Writes a snapshot's record durably. An archive without a record is ignored, and removed at the next start.
+fn write_record(archive: &Path, info: &Record) -> std::io::Result<()> {
+    let record = record_path(archive);
+    let temporary = record.with_extension("new");
     point!("worker.record.before_write")?;
-    let mut file = std::fs::File::create(&beside)?;
-    file.write_all(&sealed::seal(serde_json::to_vec(info)?))?;
+    let mut file = std::fs::File::create(&temporary)?;
+    file.write_all(&checksummed::append_checksum(serde_json::to_vec(info)?))?;
     file.sync_all()?;
     point!("worker.record.before_rename")?;
-    std::fs::rename(&beside, &record)?;
+    std::fs::rename(&temporary, &record)?;
     let dir = record.parent().unwrap_or(Path::new("."));
     std::fs::File::open(dir)?.sync_all()?;
     point!("worker.record.after_rename")
@@ -175,11 +175,11 @@ fn keep_record(archive: &Path, info: &Record) -> std::io::Result<()> {
 /// Reads the record of a snapshot.
 pub(super) fn read_record(path: &Path) -> std::io::Result<Record> {
     let bytes = std::fs::read(path)?;
-    serde_json::from_slice(sealed::unseal(path, &bytes)?)
-        .map_err(|e| sealed::damaged(path, e.column(), &e.to_string()))
+    serde_json::from_slice(checksummed::verify_checksum(path, &bytes)?)
+        .map_err(|e| checksummed::damaged(path, e.column(), &e.to_string()))
 }
 
-/// Removes what an interrupted snapshot left: archives without a record, and files that did not come to their place.
+/// Removes the leftovers of interrupted snapshots: archives without a record, and temporary files.
 pub(crate) fn sweep_snapshots(data_dir: &Path) -> std::io::Result<u32> {
     let dir = data_dir.join("snapshots");
     let mut keep = std::collections::BTreeSet::new();
@@ -219,7 +219,7 @@ pub(super) fn list(shared: &WorkerShared) -> Result<Vec<Snapshot>, NodeError> {
     Ok(found)
 }
 
-/// The time of change of an archive is that of its last use.
+/// Lists the snapshots unused for at least `age`. An archive's modification time marks its last use.
 pub(super) fn unused(shared: &WorkerShared, age: Millis) -> Result<Vec<Snapshot>, NodeError> {
     let idle = |snapshot: &Snapshot| {
         let archive = snapshot_file(&shared.config.data_dir, &snapshot.info.id)?;
@@ -249,13 +249,13 @@ pub(super) fn remove(shared: &WorkerShared, id: &str) -> Result<Snapshot, NodeEr
     Ok(snapshot)
 }
 
-/// The record goes first: an archive without one is a leftover.
+/// Removes the record first, so that an interruption leaves only an orphaned archive.
 fn remove_local(shared: &WorkerShared, id: &str) -> Result<Snapshot, NodeError> {
     let archive = snapshot_file(&shared.config.data_dir, id)
         .ok_or_else(|| not_found(format!("there is no snapshot {id:?} on this node")))?;
     let remove = || {
-        let record = read_record(&record_of(&archive))?;
-        std::fs::remove_file(record_of(&archive))?;
+        let record = read_record(&record_path(&archive))?;
+        std::fs::remove_file(record_path(&archive))?;
         std::fs::remove_file(&archive)?;
         Ok(record.into())
     };

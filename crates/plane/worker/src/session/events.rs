@@ -36,19 +36,20 @@ impl Worker {
                 },
                 RunEvent::Exited { id, report } => match id.as_task() {
                     Some(task) => {
-                        self.queue.took(task.job, report.wall);
-                        if self.queue.over(task) {
+                        self.queue.record_duration(task.job, report.wall);
+                        if self.queue.finish(task) {
                             let wall = Duration::from_millis(report.wall.0);
                             global().observe(&catalog::TASK_DURATION, [], wall);
                             let spec = self.jobs.get(&task.job).cloned();
-                            let counts = spec.as_ref().is_some_and(|s| s.max_failures.is_some());
-                            if counts && report.failure().is_some() {
+                            let counts_failures =
+                                spec.as_ref().is_some_and(|s| s.max_failures.is_some());
+                            if counts_failures && report.failure().is_some() {
                                 self.unrecorded_failures.insert(task);
                             }
-                            self.reports.task_over(task, report, spec);
-                        } else if !self.reports.knows(task) {
+                            self.reports.task_finished(task, report, spec);
+                        } else if !self.reports.has_outcome(task) {
                             self.unexpected.insert(task);
-                            self.reports.task_over(task, report, None);
+                            self.reports.task_finished(task, report, None);
                         }
                     }
                     None => tracing::warn!(%id, "the runtime reported an unknown run"),
@@ -59,21 +60,22 @@ impl Worker {
                 }
             }
         }
-        self.give_back(returned);
+        self.return_tasks(returned);
     }
 
-    /// The supervisor died and was replaced. The new one tells of what had begun; what was only handed to the old one is lost too.
+    /// Handles a supervisor restart. The new supervisor reports the runs that had started. Tasks
+    /// that the old one had only queued are reported as lost here.
     fn on_restarted(&mut self) {
         tracing::warn!("the supervisor died and was replaced; its runs are reported as lost");
         global().add(&catalog::SUPERVISOR_RESTARTS, [], 1);
         self.capabilities.clear();
-        if self.look_again.is_some() {
-            self.greet_again();
+        if self.reprobe_at.is_some() {
+            self.resend_hello();
         }
         let known: BTreeSet<RunId> = match self.shared.runtime.observe() {
             Ok(observed) => observed.into_iter().map(|o| o.id).collect(),
             Err(e) => {
-                // It dies again and again: the next one asks again.
+                // The supervisor may be crash-looping. The next restart retries this.
                 tracing::warn!(error = %e, "the new supervisor did not list its runs");
                 return;
             }
@@ -84,10 +86,10 @@ impl Worker {
         };
         let tasks: Vec<TaskRef> = self.queue.running().collect();
         for task in tasks {
-            if !known.contains(&RunId::task(task)) && self.queue.over(task) {
+            if !known.contains(&RunId::task(task)) && self.queue.finish(task) {
                 let spec = self.jobs.get(&task.job).cloned();
                 self.shared.gpus.release(&RunId::task(task));
-                self.reports.task_over(task, lost(), spec);
+                self.reports.task_finished(task, lost(), spec);
             }
         }
     }
@@ -97,7 +99,7 @@ impl Worker {
         let Some(sweep) = self.jobs.get(&task.job).and_then(|spec| spec.sweep()) else {
             return;
         };
-        if sweep.watched().is_some() && !sweep.is_aggregate(task.index) {
+        if sweep.tracked_metric().is_some() && !sweep.is_aggregate(task.index) {
             let dir = launch::task_logs(&self.shared.config.data_dir, task);
             self.reports.watch(task, dir, sweep);
         }

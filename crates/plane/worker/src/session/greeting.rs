@@ -12,10 +12,10 @@ use super::Worker;
 use crate::facts;
 use crate::instances::InstanceHoldings;
 
-/// After so long a node that could make no sandbox tries again: a full disk or too little memory pass.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+/// Delay before a node without sandbox support probes again. A full disk or low memory may be temporary.
+const REPROBE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A nonce that nobody knew before.
+/// Generates a random nonce.
 fn nonce() -> Nonce {
     let mut nonce = Nonce::default();
     let n = rustix::rand::getrandom(&mut nonce, rustix::rand::GetRandomFlags::empty());
@@ -24,18 +24,20 @@ fn nonce() -> Nonce {
 }
 
 impl Worker {
-    /// What is said first: a sum of what is held, if the control plane can make use of one, or all of it.
+    /// Builds a session's first message: a summary of the node's work if the control plane can
+    /// resume, otherwise the full list.
     ///
     /// # Errors
-    /// When the runtime does not say what runs. Without that nothing may be said: the control plane would give it all to others.
-    pub(super) fn opening(
+    /// Fails if the runtime cannot list its runs. Nothing may be sent then, because the control
+    /// plane would reschedule all of them.
+    pub(super) fn opening_message(
         &mut self,
         resumes: bool,
         instances: InstanceHoldings,
     ) -> Result<ToControl, RuntimeError> {
-        self.told = None;
+        self.reported_inventory = None;
         self.capabilities.clear();
-        self.limits = self.limits.read_again(&*self.shared.runtime);
+        self.limits = self.limits.refresh(&*self.shared.runtime);
         let mut hello = self.hello()?;
         if !resumes {
             let started = instances
@@ -45,45 +47,47 @@ impl Worker {
             return Ok(ToControl::Hello(Box::new(hello)));
         }
         let tasks = std::mem::take(&mut hello.tasks);
-        // One whose files could not be written is to come again.
+        // Omit jobs whose files could not be written, so that they are sent again.
         let jobs = self.jobs.keys();
-        let jobs = jobs.filter(|job| !self.unwritten.contains_key(job));
-        let jobs = jobs.map(|job| (*job, self.queue.lanes(*job)));
-        let holdings = WorkerInventory {
+        let jobs = jobs.filter(|job| !self.input_errors.contains_key(job));
+        let jobs = jobs.map(|job| (*job, self.queue.slots(*job)));
+        let inventory = WorkerInventory {
             tasks,
             instances,
             jobs: jobs.collect(),
         };
-        let told = ReportedInventory::new(nonce(), holdings);
-        let summary = told.summary();
-        self.told = Some(told);
+        let reported = ReportedInventory::new(nonce(), inventory);
+        let summary = reported.summary();
+        self.reported_inventory = Some(reported);
         Ok(ToControl::Resume(Box::new(Resume { hello, summary })))
     }
 
-    /// The control plane sees something else: it is told what is held where that differs.
+    /// Handles a summary mismatch by sending the parts of the inventory that differ.
     pub(super) fn on_compare(&mut self, sums: &[HashSum]) -> Result<(), String> {
-        let told = self.told.as_ref();
-        let told = told.ok_or("received a comparison outside a session handshake")?;
-        let answer = told.answer(sums).map_err(|why| why.to_string())?;
-        self.reports.answer(ToControl::Held(Box::new(answer)));
+        let reported = self.reported_inventory.as_ref();
+        let reported = reported.ok_or("received a comparison outside a session handshake")?;
+        let response = reported.diff_against(sums).map_err(|why| why.to_string())?;
+        self.reports
+            .push_handshake(ToControl::Held(Box::new(response)));
         Ok(())
     }
 
-    /// What was held as the session began is wanted, but for this. What came to be held otherwise since then is not: the control
-    /// plane does not know of it.
+    /// Retains the work reported at the start of the session, except for the listed items. Work
+    /// acquired since then is also unwanted, because the control plane does not know about it.
     pub(super) fn on_unwanted(
         &mut self,
         tasks: &[TaskRef],
         instances: &[InstanceId],
     ) -> Result<(), String> {
-        let told = self.told.take();
-        let told = told.ok_or("received a list of unwanted work outside a session handshake")?;
-        let (tasks, instances) = told.keep(tasks, instances);
+        let reported = self.reported_inventory.take();
+        let reported =
+            reported.ok_or("received a list of unwanted work outside a session handshake")?;
+        let (tasks, instances) = reported.retained_work(tasks, instances);
         self.on_desired(&tasks, instances);
         Ok(())
     }
 
-    /// What is held, from the runtime's own account.
+    /// Builds a hello with the queued tasks and those that the runtime reports.
     fn hello(&mut self) -> Result<Hello, RuntimeError> {
         let observed = self.shared.runtime.observe()?;
         let mut tasks: Vec<(TaskRef, TaskPhase)> = self
@@ -96,7 +100,7 @@ impl Worker {
                 match o.exited {
                     Some(report) => {
                         tasks.push((task, TaskPhase::Over));
-                        self.reports.task_over(task, report, None);
+                        self.reports.task_finished(task, report, None);
                     }
                     None => {
                         tasks.push((task, TaskPhase::Running(o.started)));
@@ -106,31 +110,31 @@ impl Worker {
                 }
             }
         }
-        Ok(self.greeting(tasks))
+        Ok(self.build_hello(tasks))
     }
 
-    /// Tells the control plane anew what this node is and can do.
-    pub(super) fn greet_again(&mut self) {
-        let hello = self.greeting(Vec::new());
+    /// Sends the node's current facts and offers again.
+    pub(super) fn resend_hello(&mut self) {
+        let hello = self.build_hello(Vec::new());
         self.reports.push(ToControl::Hello(Box::new(hello)));
     }
 
-    fn greeting(&mut self, tasks: Vec<(TaskRef, TaskPhase)>) -> Hello {
+    fn build_hello(&mut self, tasks: Vec<(TaskRef, TaskPhase)>) -> Hello {
         let config = &self.shared.config;
-        if self.capabilities.is_empty() || self.look_again.is_some() {
+        if self.capabilities.is_empty() || self.reprobe_at.is_some() {
             self.capabilities = self.shared.runtime.capabilities();
         }
         let capabilities = &self.capabilities;
         let mut facts = facts::facts(&config.data_dir, capabilities, config.allow_plain);
-        self.group = self.shared.runtime.group();
+        self.cgroup = self.shared.runtime.group();
         self.hostname.clone_from(&facts.hostname);
-        self.look_again = match facts.isolation {
+        self.reprobe_at = match facts.isolation {
             true => None,
-            // The supervisor did not answer.
+            // The supervisor did not respond.
             false if capabilities.iter().all(|c| !c.works) => Some(Instant::now()),
-            false => Some(Instant::now() + LOOK_AGAIN),
+            false => Some(Instant::now() + REPROBE_INTERVAL),
         };
-        facts.isolation |= config.plain_instead == crate::PlainInstead::All;
+        facts.isolation |= config.unsandboxed_fallback == crate::UnsandboxedFallback::All;
         facts.images = self.shared.files.images().unwrap_or_default();
         facts
             .images
@@ -138,11 +142,11 @@ impl Worker {
         self.granted = *config.granted.borrow();
         facts.borrowed = config.borrowed.is_some();
         facts.cpus = self.limits.cpus;
-        let own = || prism_types::Resources {
+        let detected = || prism_types::Resources {
             cpu: self.limits.cpu,
             ..facts::capacity(&config.data_dir)
         };
-        let mut capacity = self.granted.or(config.capacity).unwrap_or_else(own);
+        let mut capacity = self.granted.or(config.capacity).unwrap_or_else(detected);
         // Servers take the GPU capacity from the offers.
         capacity.gpu = prism_types::MilliGpu::NONE;
         self.offered_disk = capacity.disk.0;

@@ -72,7 +72,7 @@ impl Worker {
             self.reports.push(ToControl::Stopping);
             self.stop_all_tasks();
         }
-        self.give_back_waiting();
+        self.return_queued_tasks();
         let is_done = self.queue.counts() == (0, 0) && self.reports.is_settled();
         if progress.phase == LeavePhase::Stopping && (is_done || notice.deadline <= Instant::now())
         {

@@ -9,14 +9,16 @@ use prism_protocol::{CallerConnection, JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, Launch, RuntimeError};
 use prism_types::{InstanceId, JobId, Millis, RunId, RunReport, TaskRef};
 
-use super::{LAUNCH_BATCH, Worker, is_single, now, services};
+use super::{LAUNCH_BATCH, Worker, is_single_instance, now, services};
 use crate::lease::boot_now;
 use crate::queue::MayStart;
 use crate::{inputs, launch};
 
 impl Worker {
+    /// Handles a batch of control plane messages.
+    ///
     /// # Errors
-    /// When the control plane says what makes no sense.
+    /// Fails if a message violates the protocol.
     pub(super) async fn on_orders(
         &mut self,
         orders: impl Iterator<Item = ToWorker>,
@@ -26,7 +28,7 @@ impl Worker {
         for order in orders {
             match order {
                 ToWorker::Desired { tasks, instances } => {
-                    self.told = None;
+                    self.reported_inventory = None;
                     self.on_desired(
                         &tasks.into_iter().collect(),
                         instances.into_iter().collect(),
@@ -35,8 +37,14 @@ impl Worker {
                 ToWorker::Compare(sums) => self.on_compare(&sums)?,
                 ToWorker::Unwanted { tasks, instances } => self.on_unwanted(&tasks, &instances)?,
                 ToWorker::Job(bundle) => self.on_job(*bundle).await,
-                ToWorker::Assign { job, lanes, tasks } => {
-                    if is_single(&self.jobs, &job) && self.lease.at(boot_now()).is_none() {
+                ToWorker::Assign {
+                    job,
+                    lanes: slots,
+                    tasks,
+                } => {
+                    if is_single_instance(&self.jobs, &job)
+                        && self.lease.valid_until(boot_now()).is_none()
+                    {
                         self.reports.renew(boot_now());
                     }
                     self.live().extend(tasks.iter().map(|t| TaskRef {
@@ -44,15 +52,15 @@ impl Worker {
                         index: t.index,
                         attempt: t.attempt,
                     }));
-                    self.queue.assign(job, lanes, tasks);
+                    self.queue.assign(job, slots, tasks);
                 }
                 ToWorker::Stop { tasks, .. } => self.on_stop(&tasks),
                 ToWorker::Ack(tasks) => self.on_ack(&tasks),
                 ToWorker::Recall(job) => {
                     let tasks = self.queue.recall(job);
-                    self.give_back(tasks);
+                    self.return_tasks(tasks);
                 }
-                ToWorker::JobOver(job) => self.on_job_over(job),
+                ToWorker::JobOver(job) => self.on_job_finished(job),
                 ToWorker::Renewed { sent } => self.on_renewed(BootMs(sent)),
                 ToWorker::Apply(mut orders) => {
                     // A replica's start must see the stops in its batch to wait for their volumes.
@@ -70,8 +78,8 @@ impl Worker {
                 ToWorker::ServicesKept(keys) => self.shared.membership.on_kept(&keys),
                 ToWorker::ServiceScope(_) => self.shared.membership.on_table_complete(),
                 ToWorker::Traces(links) => self.shared.traces.extend(&links),
-                ToWorker::Given(number, answer) => self.staging.on_given(number, answer),
-                ToWorker::LogOwners(told) => self.on_log_owners(told),
+                ToWorker::Given(number, response) => self.staging.on_given(number, response),
+                ToWorker::LogOwners(owners) => self.on_log_owners(owners),
                 ToWorker::InstancesKept(kept) => self.instances.input(Input::Kept(kept)),
                 ToWorker::Left => self.on_left(),
                 ToWorker::Refused(why) => self.on_refused(why),
@@ -84,11 +92,12 @@ impl Worker {
         Ok(())
     }
 
-    /// A leader has answered: what may run once only has more time.
+    /// Extends the lease of single-instance work after a leader acknowledged a renewal.
     fn on_renewed(&mut self, sent: BootMs) {
-        let until = self.lease.renewed(sent, boot_now());
+        let until = self.lease.renew(sent, boot_now());
         self.instances.renew(until);
-        let wanted = |t: &TaskRef| is_single(&self.jobs, &t.job) && !self.unwanted.contains(t);
+        let wanted =
+            |t: &TaskRef| is_single_instance(&self.jobs, &t.job) && !self.unwanted.contains(t);
         let running = self.queue.running().filter(wanted);
         let ids: Vec<RunId> = running.map(RunId::task).collect();
         if ids.is_empty() {
@@ -99,15 +108,15 @@ impl Worker {
         }
     }
 
-    /// Ends what is held but not wanted. From here on the session is open.
+    /// Stops all work that the control plane does not want, and marks the session as open.
     pub(super) fn on_desired(
         &mut self,
         wanted: &BTreeSet<TaskRef>,
         instances: BTreeSet<InstanceId>,
     ) {
-        self.reports.opened();
+        self.reports.mark_open();
         self.logs.on_session();
-        // What was recorded while no session was there is not acknowledged any more.
+        // Failures that were recorded while disconnected will never be acknowledged.
         self.unrecorded_failures
             .retain(|task| wanted.contains(task));
         let waiting: Vec<TaskRef> = self
@@ -126,19 +135,19 @@ impl Worker {
         self.stop_runs(&stop, Millis(0));
     }
 
-    /// The control plane has these for good. One whose end was told before it was known here may have been given anew meanwhile:
-    /// it must not keep its lane.
+    /// Handles outcomes that the control plane has committed. A task whose exit was reported while
+    /// it was unknown here may have been assigned again since, and must release its slot.
     fn on_ack(&mut self, tasks: &[TaskRef]) {
         self.unrecorded_failures
             .retain(|task| !tasks.contains(task));
-        let mut given_anew = Vec::new();
+        let mut reassigned = Vec::new();
         if !self.unexpected.is_empty() {
-            given_anew.extend(tasks.iter().filter(|t| self.unexpected.remove(t)));
+            reassigned.extend(tasks.iter().filter(|t| self.unexpected.remove(t)));
         }
         let mut runs = Vec::new();
-        for task in given_anew {
+        for task in reassigned {
             self.live().remove(task);
-            if !self.queue.withdraw(*task) && self.queue.over(*task) {
+            if !self.queue.withdraw(*task) && self.queue.finish(*task) {
                 runs.push(RunId::task(*task));
             }
         }
@@ -151,7 +160,7 @@ impl Worker {
         let spec = bundle.spec.clone();
         if let Err(e) = self.write_inputs(Arc::new(bundle)).await {
             tracing::error!(%job, error = %e, "could not write a job's files; its tasks cannot start");
-            self.unwritten.insert(job, e);
+            self.input_errors.insert(job, e);
         }
         self.logs.note(job.0, spec.namespace.clone());
         if crate::staging::is_needed(&spec) {
@@ -172,26 +181,26 @@ impl Worker {
         }
     }
 
-    /// Writes the files of a job; a second time if that fails, because it may have been a moment's trouble.
+    /// Writes a job's files, retrying once in case the failure was transient.
     async fn write_inputs(&self, bundle: Arc<JobBundle>) -> Result<(), String> {
-        let mut last = Ok(());
+        let mut result = Ok(());
         for _ in 0..2 {
             let (bundle, data_dir) = (bundle.clone(), self.shared.config.data_dir.clone());
             let work = move || inputs::write(&data_dir, &bundle);
-            last = match prism_spawn::blocking(work).await {
+            result = match prism_spawn::blocking(work).await {
                 Ok(written) => written.map_err(|e| e.to_string()),
                 Err(e) => Err(e.to_string()),
             };
-            match &last {
+            match &result {
                 Ok(()) => break,
                 Err(e) => tracing::warn!(error = %e, "an attempt to write a job's files failed"),
             }
         }
-        last
+        result
     }
 
-    fn on_job_over(&mut self, job: JobId) {
-        if self.queue.holds(job) {
+    fn on_job_finished(&mut self, job: JobId) {
+        if self.queue.contains(job) {
             return;
         }
         if self
@@ -202,24 +211,24 @@ impl Worker {
             self.staging.forget(job);
             crate::staging::release(&self.shared, job);
         }
-        self.unwritten.remove(&job);
+        self.input_errors.remove(&job);
         let data_dir = self.shared.config.data_dir.clone();
         prism_spawn::blocking(move || inputs::remove(&data_dir, job));
     }
 
     fn on_stop(&mut self, tasks: &[TaskRef]) {
         let mut running: BTreeMap<Millis, Vec<RunId>> = BTreeMap::new();
-        let mut not_begun = Vec::new();
+        let mut unstarted = Vec::new();
         for task in tasks {
             if self.queue.withdraw(*task) {
-                not_begun.push(*task);
+                unstarted.push(*task);
             } else if self.queue.is_running(*task) {
                 let grace = self.jobs.get(&task.job).and_then(|spec| spec.grace);
                 let grace = grace.unwrap_or(self.shared.config.grace);
                 running.entry(grace).or_default().push(RunId::task(*task));
             }
         }
-        self.give_back(not_begun);
+        self.return_tasks(unstarted);
         for (grace, running) in running {
             self.stop_runs(&running, grace);
         }
@@ -234,8 +243,8 @@ impl Worker {
         }
     }
 
-    pub(super) fn give_back(&mut self, tasks: Vec<TaskRef>) {
-        // An empty answer would bring about another round, and another recall.
+    pub(super) fn return_tasks(&mut self, tasks: Vec<TaskRef>) {
+        // An empty response would trigger another scheduling round and another recall.
         if tasks.is_empty() {
             return;
         }
@@ -247,17 +256,17 @@ impl Worker {
         self.reports.push(ToControl::Returned(tasks));
     }
 
-    /// What cannot start here for want of memory or disk may elsewhere.
-    pub(super) fn give_back_waiting(&mut self) {
+    /// Returns the queued tasks under memory or disk pressure, so that they can run elsewhere.
+    pub(super) fn return_queued_tasks(&mut self) {
         let jobs: Vec<JobId> = self.jobs.keys().copied().collect();
         for job in jobs {
             let tasks = self.queue.recall(job);
-            self.give_back(tasks);
+            self.return_tasks(tasks);
         }
     }
 
-    /// Gives back what waits before this daemon ends: of what the next one does not hold nobody knows that it never began, so that would
-    /// count as an attempt.
+    /// Returns the queued tasks before the daemon exits. Otherwise the leader could not know that
+    /// they never started, and would count an attempt for each.
     pub(super) async fn leave(&mut self, end: &prism_protocol::WorkerEnd) {
         const LINGER: std::time::Duration = std::time::Duration::from_millis(100);
         self.instances.stop();
@@ -266,38 +275,40 @@ impl Worker {
         if tasks.is_empty() || !self.reports.is_open() {
             return;
         }
-        let wants_none = ToControl::Heartbeat {
+        let no_credits = ToControl::Heartbeat {
             readings: self.meter.last(),
             credits: 0,
         };
-        for message in [wants_none, ToControl::Returned(tasks)] {
-            let _then_they_count = end.to_control.try_send(message);
+        for message in [no_credits, ToControl::Returned(tasks)] {
+            // If this fails, the tasks count as attempted.
+            let _ = end.to_control.try_send(message);
         }
-        // Nothing acknowledges these, and the connection goes when this returns.
-        let _sent_by_now = tokio::time::timeout(LINGER, end.to_control.closed()).await;
+        // These messages are not acknowledged, and the connection closes on return, so allow time to send them.
+        let _ = tokio::time::timeout(LINGER, end.to_control.closed()).await;
     }
 
-    /// Starts what the lanes and the pressure guard allow.
+    /// Starts tasks in the free slots, unless the node is under pressure.
     pub(super) fn start_tasks(&mut self) {
         if self.pressure {
             return;
         }
-        let lease = self.lease.at(boot_now());
+        let lease = self.lease.valid_until(boot_now());
         self.stage_jobs();
         let jobs = &self.jobs;
         let lacks_gpu = |spec: &Arc<prism_spec::JobSpec>| {
             let (gpus, wanted) = (&self.shared.gpus, spec.resources.gpu);
-            // What would wait for sandboxes is given back instead, once the leader is told why.
+            // A task that would have to wait for GPUs held by sandboxes is returned instead, once
+            // the leader knows why.
             spec.has_gpus()
                 && gpus.free_for(wanted).is_none()
                 && crate::offers::gpu_piece(&self.shared).is_none_or(|piece| wanted <= piece)
         };
-        let may = |job: &JobId| {
+        let may_start = |job: &JobId| {
             let has_failed = self.unrecorded_failures.iter().any(|task| task.job == *job);
             if has_failed
                 || self.staging.holds_back(job)
                 || jobs.get(job).is_some_and(lacks_gpu)
-                || lease.is_none() && is_single(jobs, job)
+                || lease.is_none() && is_single_instance(jobs, job)
             {
                 MayStart::Nothing
             } else if jobs.get(job).is_some_and(|job| {
@@ -307,13 +318,13 @@ impl Worker {
                     || job.attached.has_network()
                     || !job.attached.services.is_empty()
             }) {
-                // What is given ahead may begin after a failure, or come back and lose its turn.
-                MayStart::FillLanes
+                // A task that is sent ahead could start after a failure, or be returned and lose its turn.
+                MayStart::FillSlots
             } else {
-                MayStart::GiveAhead
+                MayStart::SendAhead
             }
         };
-        let starts = self.queue.starts(LAUNCH_BATCH, may);
+        let starts = self.queue.take_startable(LAUNCH_BATCH, may_start);
         if !starts.is_empty() {
             self.launch_tasks(starts, lease);
         }
@@ -325,14 +336,14 @@ impl Worker {
         lease: Option<BootMs>,
     ) {
         let mut batch: Vec<Launch> = Vec::with_capacity(starts.len());
-        for (job, task, lanes) in starts {
+        for (job, task, slots) in starts {
             let reference = TaskRef {
                 job,
                 index: task.index,
                 attempt: task.attempt,
             };
-            let unwritten = self.unwritten.get(&job);
-            let built = match self.jobs.get(&job).filter(|_| unwritten.is_none()) {
+            let input_error = self.input_errors.get(&job);
+            let built = match self.jobs.get(&job).filter(|_| input_error.is_none()) {
                 Some(spec) => self
                     .staging_failure(job)
                     .and_then(|()| {
@@ -342,11 +353,11 @@ impl Worker {
                             job,
                             spec,
                             &task,
-                            (lanes, lease.filter(|_| spec.single_instance)),
+                            (slots, lease.filter(|_| spec.single_instance)),
                         )
                     })
                     .and_then(|launch| self.attach(reference, spec, launch)),
-                None => Err(RuntimeError::Invalid(unwritten.map_or_else(
+                None => Err(RuntimeError::Invalid(input_error.map_or_else(
                     || "the node never received the job's spec".to_owned(),
                     |why| format!("its files could not be written on this node: {why}"),
                 ))),
@@ -355,7 +366,7 @@ impl Worker {
                 Ok(launch) => batch.push(launch),
                 Err(RuntimeError::Busy(_)) => {
                     self.queue.returned(reference);
-                    self.give_back(vec![reference]);
+                    self.return_tasks(vec![reference]);
                 }
                 Err(e) => self.not_started(reference, &e),
             }
@@ -369,14 +380,14 @@ impl Worker {
     }
 
     fn not_started(&mut self, task: TaskRef, error: &RuntimeError) {
-        self.queue.over(task);
+        self.queue.finish(task);
         self.live().remove(&task);
         let mut report = RunReport::not_started(now(), error.to_string());
         self.detach(&RunId::task(task), &mut report);
         if matches!(error, RuntimeError::Unavailable(_)) {
-            // It may run after all: an attempt is used up, but not one of its own tries.
+            // The task may still have started. This uses an attempt number, but none of the task's retries.
             report.cause = prism_types::StopCause::Lost;
         }
-        self.reports.task_over(task, report, None);
+        self.reports.task_finished(task, report, None);
     }
 }

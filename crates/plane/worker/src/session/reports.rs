@@ -19,69 +19,69 @@ use crate::borrowed::{ResultSaver, SavedBatch};
 use crate::metrics::{ExpectedMetrics, Watcher};
 use crate::redact::Redactor;
 use crate::staging::{images, secrets, volumes};
-use crate::{PlainInstead, inputs, launch, outcome, replaced};
+use crate::{UnsandboxedFallback, inputs, launch, outcome, replaced};
 
-/// Outcomes in one message.
+/// Maximum number of outcomes in one message.
 const FINISHED_BATCH: usize = 4096;
-/// Bytes of results and output after which a message takes no more outcomes: all of it becomes one commit.
+/// A message takes no more outcomes after this many bytes of results and output, because it becomes a single commit.
 const FINISHED_BYTES: usize = 4 << 20;
 /// Metrics in one message. With lines of up to 4 KiB, this stays within the message size limit.
 const PROGRESS_BATCH: usize = 2048;
-/// An outcome that is not acknowledged for so long is told again.
-const REPEAT: Duration = Duration::from_secs(10);
-/// While the buffer holds enough work, news of tasks are told so often: each message is a commit.
-const JOIN: Duration = Duration::from_millis(40);
-/// What collecting some outcomes is expected to take.
-const COLLECT: Duration = Duration::from_millis(10);
-/// Output of at most so many bytes is read in a moment.
-const LITTLE: u64 = 16 << 10;
+/// An outcome is sent again if it is not acknowledged within this time.
+const RESEND_AFTER: Duration = Duration::from_secs(10);
+/// Interval between task updates while enough work is queued. Each message costs a commit.
+const BATCH_INTERVAL: Duration = Duration::from_millis(40);
+/// Expected time to collect a batch of outcomes.
+const COLLECT_ESTIMATE: Duration = Duration::from_millis(10);
+/// Output up to this many bytes is quick to read.
+const QUICK_OUTPUT_BYTES: u64 = 16 << 10;
 
 /// Collects the outcome of one task. Blocking.
 type CollectFn = Box<dyn FnOnce() -> TaskOutcome + Send + Sync>;
 
-/// What a blocking thread found out.
+/// A result from a blocking thread.
 pub(super) enum CollectedReport {
     Outcomes(Vec<TaskOutcome>),
     Metrics(Vec<TaskMetric>),
     Saved(SavedBatch),
 }
 
-/// The reporting half of the loop.
+/// The session loop's outgoing reports.
 pub(super) struct Reports {
     shared: Arc<WorkerShared>,
-    /// What opens the session. Nothing else is said until it is open.
-    first: VecDeque<ToControl>,
+    /// Handshake messages. Nothing else is sent until the session is open.
+    handshake: VecDeque<ToControl>,
     open: bool,
     outbox: VecDeque<ToControl>,
     started: BTreeMap<TaskRef, TimeMs>,
     finished: Vec<TaskOutcome>,
-    /// Whether news of tasks may wait to be joined.
-    join: bool,
-    told: Instant,
+    /// Whether task updates may be delayed for batching.
+    batching: bool,
+    last_sent: Instant,
     heartbeat: Option<(Readings, u32)>,
     /// The unsent status of the proxy.
     services: Option<ProxyReport>,
-    /// When more time was asked for, if that is not told yet.
+    /// The time of a lease renewal request that has not been sent yet.
     renew: Option<BootMs>,
-    told_target: u32,
-    /// Told and not acknowledged.
+    reported_target: u32,
+    /// Outcomes that were sent but not acknowledged, with their send times.
     unacknowledged: BTreeMap<TaskRef, (TaskOutcome, Instant)>,
     /// Tasks whose outcomes are being collected or saved, and when they ended.
     collecting: BTreeMap<TaskRef, Instant>,
-    /// Those of them that share one thread, as waking one takes longer than they do.
+    /// Quick collections, which share one thread because waking a thread costs more than they do.
     quick: Vec<CollectFn>,
     watcher: Arc<Mutex<Watcher>>,
     watching: bool,
-    found: mpsc::Receiver<CollectedReport>,
-    finder: mpsc::Sender<CollectedReport>,
+    collected_rx: mpsc::Receiver<CollectedReport>,
+    collected_tx: mpsc::Sender<CollectedReport>,
     /// Set on a borrowed worker.
     saver: Option<ResultSaver>,
 }
 
 impl Reports {
     pub(super) fn new(shared: Arc<WorkerShared>) -> Result<Self, RuntimeError> {
-        let (finder, found) = mpsc::channel(1024);
-        let saved = finder.clone();
+        let (collected_tx, collected_rx) = mpsc::channel(1024);
+        let saved = collected_tx.clone();
         let on_saved = move |batch| _ = saved.blocking_send(CollectedReport::Saved(batch));
         let saver = shared
             .config
@@ -92,31 +92,32 @@ impl Reports {
             .map_err(|e| RuntimeError::Unavailable(format!("cannot start a thread: {e}")))?;
         Ok(Self {
             shared,
-            first: VecDeque::new(),
+            handshake: VecDeque::new(),
             open: false,
             outbox: VecDeque::new(),
             started: BTreeMap::new(),
             finished: Vec::new(),
-            join: false,
-            told: Instant::now(),
+            batching: false,
+            last_sent: Instant::now(),
             heartbeat: None,
             services: None,
             renew: None,
-            told_target: 0,
+            reported_target: 0,
             unacknowledged: BTreeMap::new(),
             collecting: BTreeMap::new(),
             quick: Vec::new(),
             watcher: Arc::default(),
             watching: false,
-            found,
-            finder,
+            collected_rx,
+            collected_tx,
             saver,
         })
     }
 
-    /// Starts a session: what an earlier one had not told is told anew by [`Reports::repeat`] and the greeting.
+    /// Starts a session. Reports that the previous session did not deliver are sent again by
+    /// [`Reports::resend_overdue`] and the handshake.
     pub(super) fn open(&mut self, greeting: ToControl) {
-        self.first = VecDeque::from([greeting]);
+        self.handshake = VecDeque::from([greeting]);
         self.open = false;
         self.outbox.clear();
         self.renew = None;
@@ -126,13 +127,13 @@ impl Reports {
         }
     }
 
-    /// Answers a question that is asked before the session is open.
-    pub(super) fn answer(&mut self, message: ToControl) {
-        self.first.push_back(message);
+    /// Queues a response during the handshake.
+    pub(super) fn push_handshake(&mut self, message: ToControl) {
+        self.handshake.push_back(message);
     }
 
-    /// From here on all is told.
-    pub(super) fn opened(&mut self) {
+    /// Marks the session as open, which allows all reports to be sent.
+    pub(super) fn mark_open(&mut self) {
         self.open = true;
     }
 
@@ -146,7 +147,7 @@ impl Reports {
 
     pub(super) fn heartbeat(&mut self, readings: Readings, credits: u32) {
         self.heartbeat = Some((readings, credits));
-        self.told_target = credits;
+        self.reported_target = credits;
     }
 
     /// Replaces the unsent report, but keeps its activity so that a busy service does not sleep.
@@ -174,46 +175,49 @@ impl Reports {
             .take_if(|report| *report == ProxyReport::default());
     }
 
-    /// Asks for more time for what may run once only.
+    /// Queues a lease renewal request.
     pub(super) fn renew(&mut self, now: BootMs) {
         self.renew = Some(now);
     }
 
-    /// How many waiting tasks were asked for last.
-    pub(super) fn told_target(&self) -> u32 {
-        self.told_target
+    /// The target queue length in the latest heartbeat.
+    pub(super) fn reported_target(&self) -> u32 {
+        self.reported_target
     }
 
-    /// Whether news of tasks may wait a little for more of them. Nobody waits for them while there is work to do.
-    pub(super) fn join(&mut self, join: bool) {
-        self.join = join;
+    /// Sets whether task updates may be delayed for batching. The delay is harmless while work is queued.
+    pub(super) fn batching(&mut self, batching: bool) {
+        self.batching = batching;
     }
 
-    fn has_news(&self) -> bool {
+    fn has_task_updates(&self) -> bool {
         !self.started.is_empty() || !self.finished.is_empty()
     }
 
     fn is_due(&self) -> bool {
-        !self.join || self.finished.len() >= FINISHED_BATCH || self.told.elapsed() >= JOIN
+        !self.batching
+            || self.finished.len() >= FINISHED_BATCH
+            || self.last_sent.elapsed() >= BATCH_INTERVAL
     }
 
-    /// When news that wait are due.
+    /// When the delayed task updates must be sent.
     pub(super) fn due(&self) -> Option<Instant> {
-        (self.open && self.has_news() && !self.is_due()).then(|| self.told + JOIN)
+        (self.open && self.has_task_updates() && !self.is_due())
+            .then(|| self.last_sent + BATCH_INTERVAL)
     }
 
     pub(super) fn pending(&self) -> bool {
-        let news = !self.outbox.is_empty()
+        let has_reports = !self.outbox.is_empty()
             || self.heartbeat.is_some()
             || self.renew.is_some()
             || self.services.is_some()
-            || self.has_news() && self.is_due();
-        !self.first.is_empty() || self.open && news
+            || self.has_task_updates() && self.is_due();
+        !self.handshake.is_empty() || self.open && has_reports
     }
 
     /// The next message. Only called when one is pending.
     pub(super) fn take(&mut self) -> ToControl {
-        if let Some(message) = self.first.pop_front() {
+        if let Some(message) = self.handshake.pop_front() {
             return message;
         }
         // Held requests wait for the leader's response to this report.
@@ -237,11 +241,11 @@ impl Reports {
         }
         if !self.started.is_empty() {
             if self.finished.is_empty() {
-                self.told = Instant::now();
+                self.last_sent = Instant::now();
             }
             return ToControl::Started(std::mem::take(&mut self.started).into_iter().collect());
         }
-        self.told = Instant::now();
+        self.last_sent = Instant::now();
         let rest = self.finished.split_off(self.batch_len());
         let batch = std::mem::replace(&mut self.finished, rest);
         let now = Instant::now();
@@ -252,7 +256,7 @@ impl Reports {
         ToControl::Finished(batch)
     }
 
-    /// How many of the finished go into one message.
+    /// How many finished outcomes fit in one message.
     fn batch_len(&self) -> usize {
         let mut bytes = 0;
         let fits = self.finished.iter().take(FINISHED_BATCH).take_while(|o| {
@@ -263,8 +267,8 @@ impl Reports {
         fits.count()
     }
 
-    /// Whether the end of a task is known already.
-    pub(super) fn knows(&self, task: TaskRef) -> bool {
+    /// Whether the task's outcome is already being collected or reported.
+    pub(super) fn has_outcome(&self, task: TaskRef) -> bool {
         self.collecting.contains_key(&task)
             || self.unacknowledged.contains_key(&task)
             || self.finished.iter().any(|o| o.task == task)
@@ -275,14 +279,14 @@ impl Reports {
         self.collecting.is_empty() && self.finished.is_empty() && self.unacknowledged.is_empty()
     }
 
-    /// A task's program runs. What ends before this is told is only told as ended.
+    /// Records a task's start. If it finishes before this is sent, only the outcome is reported.
     pub(super) fn task_started(&mut self, task: TaskRef, at: TimeMs) {
         task_span::record(&self.shared.traces, task, None);
         self.started.insert(task, at);
     }
 
-    /// A task is over: collects its outcome, on a blocking thread if it wrote anything or has a disk to clean.
-    pub(super) fn task_over(
+    /// Collects a finished task's outcome, on a blocking thread if it wrote output or has files to clean up.
+    pub(super) fn task_finished(
         &mut self,
         task: TaskRef,
         mut report: RunReport,
@@ -315,30 +319,31 @@ impl Reports {
             self.on_collected(CollectedReport::Outcomes(vec![outcome]));
             return;
         }
-        let (shared, finder, watcher) = (
+        let (shared, collected_tx, watcher) = (
             self.shared.clone(),
-            self.finder.clone(),
+            self.collected_tx.clone(),
             self.watcher.clone(),
         );
-        let is_quick = !has_disk && report.stdout_bytes + report.stderr_bytes <= LITTLE;
+        let is_quick = !has_disk && report.stdout_bytes + report.stderr_bytes <= QUICK_OUTPUT_BYTES;
         let collect: CollectFn = Box::new(move || {
             if watched {
                 let mut watcher = watcher.lock().expect("no holder of this lock panics");
-                // The last lines count too, and before the outcome does.
-                let metrics = watcher.round();
+                // Report the metrics in the last lines before the outcome.
+                let metrics = watcher.poll();
                 watcher.remove(task);
                 drop(watcher);
                 if !metrics.is_empty() {
-                    let _gone_at_shutdown = finder.blocking_send(CollectedReport::Metrics(metrics));
+                    // The receiver is dropped at shutdown.
+                    let _ = collected_tx.blocking_send(CollectedReport::Metrics(metrics));
                 }
             }
             let data_dir = &shared.config.data_dir;
-            // Of a task from before this program's start the job may not be known.
-            let wanted = match &spec {
+            // The job of a task that outlived a restart may be unknown.
+            let expected = match &spec {
                 Some(spec) => spec.sweep().map(ExpectedMetrics::of),
-                None => inputs::wanted(data_dir, task.job),
+                None => inputs::expected_metrics(data_dir, task.job),
             };
-            let wanted = wanted.filter(|w| w.aggregate != Some(task.index));
+            let expected = expected.filter(|w| w.aggregate != Some(task.index));
             let logs = launch::task_logs(data_dir, task);
             if has_disk {
                 clean_up(&shared, task, spec.as_deref(), &mut report);
@@ -346,7 +351,7 @@ impl Reports {
             if suspects_image && let Some(spec) = &spec {
                 images::note_unapplied(&shared, &spec.image, &spec.attached.start, &mut report);
             }
-            let mut outcome = outcome::collect(task, report, &logs, &wanted.unwrap_or_default());
+            let mut outcome = outcome::collect(task, report, &logs, &expected.unwrap_or_default());
             if shared.config.refuses_memory {
                 outcome::name_refused_memory(&mut outcome);
             }
@@ -362,19 +367,22 @@ impl Reports {
     }
 
     fn collect(&self, all: Vec<CollectFn>) {
-        let finder = self.finder.clone();
+        let collected_tx = self.collected_tx.clone();
         prism_spawn::blocking(move || {
             let outcomes = all.into_iter().map(|collect| collect()).collect();
-            let _gone_at_shutdown = finder.blocking_send(CollectedReport::Outcomes(outcomes));
+            // The receiver is dropped at shutdown.
+            let _ = collected_tx.blocking_send(CollectedReport::Outcomes(outcomes));
         });
     }
 
-    /// Begins to collect those that have waited for each other.
+    /// Starts collecting the batched quick outcomes.
     pub(super) fn collect_quick(&mut self) {
         if !self.quick.is_empty() {
             if self.finished.is_empty() {
-                // The beginnings that came with these ends wait for them, and share their commit.
-                self.told = self.told.max(Instant::now() - JOIN + COLLECT);
+                // Delay the pending start reports, so that they share a commit with these outcomes.
+                self.last_sent = self
+                    .last_sent
+                    .max(Instant::now() - BATCH_INTERVAL + COLLECT_ESTIMATE);
             }
             let all = std::mem::take(&mut self.quick);
             self.collect(all);
@@ -382,11 +390,11 @@ impl Reports {
     }
 
     pub(super) async fn collected(&mut self) -> Option<CollectedReport> {
-        self.found.recv().await
+        self.collected_rx.recv().await
     }
 
-    pub(super) fn on_collected(&mut self, first: CollectedReport) {
-        let mut next = Some(first);
+    pub(super) fn on_collected(&mut self, initial: CollectedReport) {
+        let mut next = Some(initial);
         while let Some(collected) = next {
             match collected {
                 CollectedReport::Outcomes(outcomes) => match &self.saver {
@@ -411,7 +419,7 @@ impl Reports {
                     }
                 }
             }
-            next = self.found.try_recv().ok();
+            next = self.collected_rx.try_recv().ok();
         }
     }
 
@@ -435,7 +443,7 @@ impl Reports {
         self.finished.extend(outcomes);
     }
 
-    /// The control plane has these for good.
+    /// Releases the outcomes that the control plane has committed.
     pub(super) fn acknowledged(&mut self, tasks: &[TaskRef]) {
         let ids: Vec<RunId> = tasks.iter().map(|t| RunId::task(*t)).collect();
         for task in tasks {
@@ -451,12 +459,12 @@ impl Reports {
         }
     }
 
-    /// Tells again what was told long ago and not acknowledged.
-    pub(super) fn repeat(&mut self) {
+    /// Requeues outcomes whose acknowledgement is overdue.
+    pub(super) fn resend_overdue(&mut self) {
         let old: Vec<TaskRef> = self
             .unacknowledged
             .iter()
-            .filter(|(_, (_, told))| told.elapsed() > REPEAT)
+            .filter(|(_, (_, last_sent))| last_sent.elapsed() > RESEND_AFTER)
             .map(|(task, _)| *task)
             .collect();
         for task in old {
@@ -474,12 +482,12 @@ impl Reports {
             .add(task, dir, sweep);
     }
 
-    /// Looks at the output of the watched tasks, on a blocking thread.
-    pub(super) fn watch_round(&mut self) {
+    /// Polls the output of the watched tasks on a blocking thread.
+    pub(super) fn poll_metrics(&mut self) {
         if !self.watching {
             return;
         }
-        let (watcher, finder) = (self.watcher.clone(), self.finder.clone());
+        let (watcher, collected_tx) = (self.watcher.clone(), self.collected_tx.clone());
         if watcher
             .lock()
             .expect("no holder of this lock panics")
@@ -492,9 +500,10 @@ impl Reports {
             let metrics = watcher
                 .lock()
                 .expect("no holder of this lock panics")
-                .round();
+                .poll();
             if !metrics.is_empty() {
-                let _gone_at_shutdown = finder.blocking_send(CollectedReport::Metrics(metrics));
+                // The receiver is dropped at shutdown.
+                let _ = collected_tx.blocking_send(CollectedReport::Metrics(metrics));
             }
         });
     }
@@ -507,10 +516,12 @@ fn has_disk(config: &crate::Config, task: TaskRef, spec: Option<&JobSpec>) -> bo
     let is_plain = |s: &JobSpec| s.isolation == IsolationSpec::None && scratch().exists();
     let on_disk =
         |s: &JobSpec| s.resources_of(task.index).disk.0 > 0 || is_plain(s) || s.needs_staging();
-    config.plain_instead != PlainInstead::None || config.files_on_disk || spec.is_none_or(on_disk)
+    config.unsandboxed_fallback != UnsandboxedFallback::None
+        || config.files_on_disk
+        || spec.is_none_or(on_disk)
 }
 
-/// Keeps what is to stay of a task's files, and adds to its report what only the node has seen. Blocking.
+/// Saves a task's outputs, removes its scratch directory and adds the node's observations to its report. Blocking.
 fn clean_up(shared: &WorkerShared, task: TaskRef, spec: Option<&JobSpec>, report: &mut RunReport) {
     let (config, run) = (&shared.config, RunId::task(task));
     let scratch = launch::scratch(&config.data_dir, &run);
@@ -519,7 +530,7 @@ fn clean_up(shared: &WorkerShared, task: TaskRef, spec: Option<&JobSpec>, report
     match shared.files.discard(&scratch) {
         Ok(()) => {}
         Err(RuntimeError::Unsupported(why)) => report.add_note(RunNote::ForeignOwner, &why),
-        Err(e) => not_removed(&scratch, &e),
+        Err(e) => log_removal_failure(&scratch, &e),
     }
     if let Err(e) = Redactor::of(config, task.job).files(&launch::task_logs(&config.data_dir, task))
     {
@@ -544,6 +555,6 @@ fn may_need_image_settings(report: &RunReport) -> bool {
         || report.stderr_bytes > 0 && report.failure() == Some(prism_types::Reason::ExitCode)
 }
 
-fn not_removed(path: &Path, e: &dyn std::fmt::Display) {
+fn log_removal_failure(path: &Path, e: &dyn std::fmt::Display) {
     tracing::warn!(path = %path.display(), error = %e, "could not remove the files of a run; trying again at the next start");
 }

@@ -145,7 +145,7 @@ impl Worker {
             .unready
             .clone()
             .into_iter()
-            .filter(|job| self.queue.holds(*job))
+            .filter(|job| self.queue.contains(*job))
         {
             match self.staging.jobs.get(&job) {
                 Some(StagingPhase::Begun) => continue,

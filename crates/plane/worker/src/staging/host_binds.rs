@@ -36,7 +36,7 @@ pub(crate) fn answer(shared: &WorkerShared, call: BindCall) -> io::Result<DataAn
             sandboxed,
         } => {
             let dir = super::volumes::dir(config, &NamedVolume::key(&namespace, &volume, None))?;
-            let users = shared.runtime.users().filter(|_| sandboxed);
+            let users = shared.runtime.user_namespace().filter(|_| sandboxed);
             let task = SetupTask::Preview {
                 namespace: namespace.to_string(),
                 tree,
@@ -134,7 +134,10 @@ pub(crate) fn prepare(shared: &WorkerShared, spec: &InstanceSpec) -> Result<(), 
         if open_unused_directory(path).is_some()
             && let Some((uid, gid)) = program_owner(shared, spec)
         {
-            let (store, users) = (super::store(&shared.config), shared.runtime.users());
+            let (store, users) = (
+                super::store(&shared.config),
+                shared.runtime.user_namespace(),
+            );
             if let Err(e) = SetupTask::Claim(uid, gid).run(path, &store, users.as_deref()) {
                 return Err(format!(
                     "cannot give {} to user {uid}: {e}; a rootless node needs subordinate IDs for that",

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference, entries};
-use prism_runtime::{ImageInfo, PULLED};
+use prism_runtime::{ImageInfo, PULLED_PREFIX};
 use prism_spec::ImageRef;
 use prism_types::{ImageConfig, ResolvedImage};
 
@@ -49,7 +49,9 @@ fn pinned(name: &str, digest: &str) -> String {
 /// Resolves a workload's image: a loaded one locally, and a registry's tag always anew.
 pub(crate) fn inspect(shared: &WorkerShared, name: &str) -> io::Result<ResolvedImage> {
     let (local, (digest, config)) = match lookup(shared, name)? {
-        Some(here) if !here.name.starts_with(PULLED) => (true, (hex(&here), full_config(here)?)),
+        Some(here) if !here.name.starts_with(PULLED_PREFIX) => {
+            (true, (hex(&here), full_config(here)?))
+        }
         _ => (false, cache(shared).inspect(&Reference::parse(name)?)?),
     };
     Ok(ResolvedImage {
@@ -70,7 +72,7 @@ fn full_config(loaded: ImageInfo) -> io::Result<ImageConfig> {
 
 /// Gets an image by such a name. It stays while there is a file `holder`.
 pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> io::Result<()> {
-    if lookup(shared, name)?.is_some_and(|loaded| !loaded.name.starts_with(PULLED)) {
+    if lookup(shared, name)?.is_some_and(|loaded| !loaded.name.starts_with(PULLED_PREFIX)) {
         return Ok(());
     }
     let (image, cache) = (Reference::parse(name)?, cache(shared));
@@ -80,7 +82,7 @@ pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> 
     let unpack = |layout: &Path| {
         shared
             .files
-            .image_load(layout, Some(&format!("{PULLED}{digest}")))
+            .image_load(layout, Some(&format!("{PULLED_PREFIX}{digest}")))
             .map(drop)
             .map_err(io::Error::other)
     };
@@ -104,7 +106,7 @@ pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> 
 fn remove_unpacked(shared: &WorkerShared, digest: &str) -> io::Result<()> {
     shared
         .files
-        .image_remove(&format!("{PULLED}{digest}"))
+        .image_remove(&format!("{PULLED_PREFIX}{digest}"))
         .map_err(io::Error::other)
 }
 
@@ -190,7 +192,7 @@ fn hex(image: &ImageInfo) -> String {
 }
 
 pub(crate) fn is_pulled(shared: &WorkerShared, image: &ImageRef) -> bool {
-    found(shared, image).is_some_and(|found| found.name.starts_with(PULLED))
+    found(shared, image).is_some_and(|found| found.name.starts_with(PULLED_PREFIX))
 }
 
 /// Removes the image that was loaded under a name, or else those that were pulled under it.
@@ -206,7 +208,7 @@ pub(crate) fn remove(shared: &WorkerShared, name: &str) -> io::Result<()> {
         .files
         .image(name)
         .ok()
-        .filter(|found| !found.name.starts_with(PULLED))
+        .filter(|found| !found.name.starts_with(PULLED_PREFIX))
     {
         if used.contains(&hex(&loaded)) {
             return busy("a sandbox or snapshot, or by a workload revision");

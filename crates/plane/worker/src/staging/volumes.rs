@@ -154,7 +154,7 @@ pub(super) fn has_written(config: &Config, owner: Id) -> bool {
 pub(crate) fn taken(shared: &WorkerShared, key: &str) -> u64 {
     dir(&shared.config, key)
         .ok()
-        .and_then(|dir| shared.files.taken(&dir.join("data")).ok())
+        .and_then(|dir| shared.files.dir_usage(&dir.join("data")).ok())
         .unwrap_or(0)
 }
 
@@ -241,7 +241,7 @@ fn populate_one(
     // Other engines map their users differently.
     let users = shared
         .runtime
-        .users()
+        .user_namespace()
         .filter(|_| record.spec.needs_isolation());
     let config = &shared.config;
     setup.run(&dir(config, key)?, &super::store(config), users.as_deref())

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use prism_runtime::{Capability, GROUPS, ON_DISK};
-use prism_worker::internals::{cache_in, keeps_files_on_disk, quota_in, scarcer};
+use prism_worker::internals::{keeps_files_on_disk, parse_quota, reclaimable_bytes, scarcer};
 use prism_worker::{Meter, capacity, facts};
 
 #[test]
-fn readings_are_of_this_machine() {
+fn host_readings_are_plausible() {
     let mut meter = Meter::new(Path::new("/"), 0.8, 0.95);
     let r = meter.read(None);
     assert!(r.memory_total.is_some_and(|t| t > 1 << 26), "{r:?}");
@@ -18,7 +18,7 @@ fn readings_are_of_this_machine() {
 }
 
 #[test]
-fn files_are_on_disk_where_nothing_counts_them_in_memory() {
+fn files_are_on_disk_without_memory_cgroups() {
     let capability = |name: &str, works| Capability {
         name: name.into(),
         works,
@@ -26,17 +26,20 @@ fn files_are_on_disk_where_nothing_counts_them_in_memory() {
         lost: String::new(),
         required: false,
     };
-    let (disk, none) = (capability(ON_DISK, true), capability(GROUPS, false));
-    assert!(keeps_files_on_disk(&[disk.clone(), none.clone()]));
+    let (disk, no_cgroups) = (capability(ON_DISK, true), capability(GROUPS, false));
+    assert!(keeps_files_on_disk(&[disk.clone(), no_cgroups.clone()]));
     assert!(!keeps_files_on_disk(&[disk]));
-    assert!(!keeps_files_on_disk(&[capability(ON_DISK, false), none]));
+    assert!(!keeps_files_on_disk(&[
+        capability(ON_DISK, false),
+        no_cgroups
+    ]));
 }
 
 #[test]
-fn cached_files_and_inodes_are_not_in_use() {
+fn cached_files_and_inodes_are_reclaimable() {
     let stat =
         "anon 1\ninactive_file 20\nactive_file 300\nslab_reclaimable 4000\nslab_unreclaimable 5\n";
-    assert_eq!(cache_in(stat), 4320);
+    assert_eq!(reclaimable_bytes(stat), 4320);
 }
 
 #[test]
@@ -49,13 +52,13 @@ fn a_limit_does_not_hide_that_the_machine_is_full() {
 #[test]
 fn a_quota_keeps_its_fraction() {
     assert_eq!(
-        ["150000 100000\n", "max 100000", "-1\n100000\n", ""].map(quota_in),
+        ["150000 100000\n", "max 100000", "-1\n100000\n", ""].map(parse_quota),
         [Some(1500), None, None, None]
     );
 }
 
 #[test]
-fn the_guard_closes_above_its_threshold() {
+fn pressure_is_reported_above_the_threshold() {
     assert!(Meter::new(Path::new("/"), 0.0, 1.0).read(None).pressure);
     assert!(!Meter::new(Path::new("/"), 1.0, 1.0).read(None).pressure);
 }

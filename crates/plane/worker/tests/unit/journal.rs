@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use prism_worker::internals::{Journal, START};
+use prism_worker::internals::{FILE_HEADER_LEN, Journal};
 
-fn filled(dir: &Path) -> PathBuf {
+fn write_journal(dir: &Path) -> PathBuf {
     let path = dir.join("journal");
     let (mut journal, old) = Journal::open::<String>(&path).unwrap();
     assert!(old.is_empty());
@@ -16,9 +16,9 @@ fn filled(dir: &Path) -> PathBuf {
 }
 
 #[test]
-fn a_newer_version_s_file_is_refused_by_name() {
+fn a_newer_format_is_rejected_with_its_version() {
     let dir = tempfile::tempdir().unwrap();
-    let path = filled(dir.path());
+    let path = write_journal(dir.path());
     let mut bytes = fs::read(&path).unwrap();
     bytes[7] = b'3';
     fs::write(&path, &bytes).unwrap();
@@ -28,9 +28,9 @@ fn a_newer_version_s_file_is_refused_by_name() {
 }
 
 #[test]
-fn records_come_back_in_order_and_more_can_be_added() {
+fn records_replay_in_order_and_more_can_be_appended() {
     let dir = tempfile::tempdir().unwrap();
-    let path = filled(dir.path());
+    let path = write_journal(dir.path());
     let (mut journal, records) = Journal::open::<String>(&path).unwrap();
     assert_eq!(records, ["one", "two", "three"]);
     journal.add(&"four").unwrap();
@@ -41,12 +41,12 @@ fn records_come_back_in_order_and_more_can_be_added() {
 }
 
 #[test]
-fn cut_anywhere_it_is_a_shorter_journal_and_goes_on() {
+fn a_truncated_journal_replays_a_prefix_and_accepts_appends() {
     let dir = tempfile::tempdir().unwrap();
-    let whole = fs::read(filled(dir.path())).unwrap();
-    for cut in 0..whole.len() {
+    let intact = fs::read(write_journal(dir.path())).unwrap();
+    for cut in 0..intact.len() {
         let path = dir.path().join("cut");
-        fs::write(&path, &whole[..cut]).unwrap();
+        fs::write(&path, &intact[..cut]).unwrap();
         let (mut journal, records) = Journal::open::<String>(&path).unwrap();
         let all = ["one", "two", "three"];
         assert_eq!(records, all[..records.len()], "cut at {cut}");
@@ -57,12 +57,12 @@ fn cut_anywhere_it_is_a_shorter_journal_and_goes_on() {
 }
 
 #[test]
-fn a_flipped_bit_anywhere_is_refused_with_its_place() {
+fn any_flipped_bit_is_reported_with_an_offset() {
     let dir = tempfile::tempdir().unwrap();
-    let whole = fs::read(filled(dir.path())).unwrap();
-    for at in 0..whole.len() {
+    let intact = fs::read(write_journal(dir.path())).unwrap();
+    for at in 0..intact.len() {
         let path = dir.path().join("flipped");
-        let mut bytes = whole.clone();
+        let mut bytes = intact.clone();
         bytes[at] ^= 0x10;
         fs::write(&path, &bytes).unwrap();
         let error = Journal::open::<String>(&path).unwrap_err().to_string();
@@ -72,19 +72,19 @@ fn a_flipped_bit_anywhere_is_refused_with_its_place() {
 }
 
 #[test]
-fn of_an_earlier_boot_all_counts_that_came_to_the_disk() {
+fn intact_records_survive_a_reboot_with_a_torn_write() {
     let dir = tempfile::tempdir().unwrap();
-    let path = filled(dir.path());
+    let path = write_journal(dir.path());
     let mut bytes = fs::read(&path).unwrap();
     bytes[8..44].fill(b'x');
     let sum = crc32fast::hash(&bytes[..44]).to_le_bytes();
-    bytes[44..START].copy_from_slice(&sum);
+    bytes[44..FILE_HEADER_LEN].copy_from_slice(&sum);
     let mut torn = bytes.clone();
     torn[bytes.len() - 3..].fill(0);
-    for (bytes, whole) in [(bytes, 3), (torn, 2)] {
+    for (bytes, intact_records) in [(bytes, 3), (torn, 2)] {
         fs::write(&path, bytes).unwrap();
         let (journal, records) = Journal::open::<String>(&path).unwrap();
-        assert_eq!(records, ["one", "two", "three"][..whole]);
-        assert!(journal.is_of_earlier_boot());
+        assert_eq!(records, ["one", "two", "three"][..intact_records]);
+        assert!(journal.is_from_earlier_boot());
     }
 }

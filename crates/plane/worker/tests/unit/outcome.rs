@@ -7,9 +7,10 @@ use prism_types::{ExitStatus, JobId, RunReport, StopCause, TaskRef, TimeMs};
 use prism_worker::internals::{ExpectedMetrics, TAIL_MAX, collect, last_words};
 
 #[test]
-fn colours_are_no_words() {
-    let said = b"\x1b[31mcannot reach the licence\n\x1b[0m\n\x1b[1;31m\xe2\x95\xb5\x1b[0m\x1b[0m\n";
-    let tail = last_words(said);
+fn ansi_colours_are_stripped() {
+    let stderr =
+        b"\x1b[31mcannot reach the licence\n\x1b[0m\n\x1b[1;31m\xe2\x95\xb5\x1b[0m\x1b[0m\n";
+    let tail = last_words(stderr);
     assert_eq!(tail, "cannot reach the licence\n\n\u{2575}\n");
     assert_eq!(find_error_line(&tail), "cannot reach the licence");
 }
@@ -25,7 +26,7 @@ fn report(exit: ExitStatus, out: u64, err: u64) -> RunReport {
 }
 
 #[test]
-fn the_last_json_line_is_the_result_and_a_failure_brings_its_stderr() {
+fn the_last_json_line_is_the_result_and_failures_include_stderr() {
     let dir = tempfile::tempdir().unwrap();
     let task = TaskRef {
         job: JobId::new(1, 1),
@@ -57,34 +58,34 @@ fn the_last_json_line_is_the_result_and_a_failure_brings_its_stderr() {
     let out = "{\"loss\": 0.5}\n{\"loss\": 0.25}\n{\"saved\": \"model.pt\"}\n";
     fs::write(dir.path().join(format!("stdout.{:020}", 0)), out).unwrap();
     let result = |metric: &str| {
-        let wanted = ExpectedMetrics {
+        let expected = ExpectedMetrics {
             objective: Some(metric.to_owned()),
             ..ExpectedMetrics::default()
         };
         let report = report(ExitStatus::Code(0), 60, 9);
-        collect(task, report, dir.path(), &wanted).result.unwrap()
+        collect(task, report, dir.path(), &expected).result.unwrap()
     };
     assert_eq!(result("loss"), "{\"saved\":\"model.pt\",\"loss\":0.25}");
     assert_eq!(result("accuracy"), "{\"saved\":\"model.pt\"}");
 }
 
 #[test]
-fn the_first_error_is_told_however_much_a_compiler_says_after_it() {
+fn the_first_compiler_error_survives_long_output() {
     let error = "a.cpp:5:7: error: no match for ‘operator<’";
     let note = "a.h:9:1: note: no known conversion from ‘A’ to ‘B’\n";
-    let said = format!("a.cpp: In function ‘f’:\n{error}\n{}", note.repeat(500));
-    let tail = last_words(said.as_bytes());
+    let stderr = format!("a.cpp: In function ‘f’:\n{error}\n{}", note.repeat(500));
+    let tail = last_words(stderr.as_bytes());
     assert_eq!(find_error_line(&tail), error);
     assert!(tail.len() <= TAIL_MAX && tail.ends_with(note), "{tail}");
 }
 
 #[test]
-fn what_another_program_said_before_a_long_traceback_is_told() {
+fn a_subprocess_error_survives_a_long_traceback() {
     let error = "ls: cannot access 'a': No such file or directory";
-    let way = "  File \"a.py\", line 2, in f\n    f()\n".repeat(200);
+    let frames = "  File \"a.py\", line 2, in f\n    f()\n".repeat(200);
     let last = "subprocess.CalledProcessError: Command 'ls' returned 2.";
-    let said = format!("{error}\nTraceback (most recent call last):\n{way}{last}\n");
-    let tail = last_words(said.as_bytes());
+    let stderr = format!("{error}\nTraceback (most recent call last):\n{frames}{last}\n");
+    let tail = last_words(stderr.as_bytes());
     assert_eq!(find_error_line(&tail), error);
     assert!(tail.ends_with(&format!("{last}\n")), "{tail}");
 }

@@ -13,25 +13,25 @@ fn task(index: u32) -> AssignedTask {
 }
 
 #[test]
-fn no_more_than_the_lanes_run() {
+fn concurrency_is_limited_to_the_slots() {
     let (mut q, job) = (Queue::default(), JobId::new(1, 1));
     q.assign(job, 2, (0..5).map(task).collect());
-    assert_eq!(q.starts(10, |_| MayStart::GiveAhead).len(), 2);
-    assert_eq!(q.starts(10, |_| MayStart::GiveAhead).len(), 0);
-    assert!(q.over(TaskRef {
+    assert_eq!(q.take_startable(10, |_| MayStart::SendAhead).len(), 2);
+    assert_eq!(q.take_startable(10, |_| MayStart::SendAhead).len(), 0);
+    assert!(q.finish(TaskRef {
         job,
         index: 0,
         attempt: 1
     }));
     assert!(
-        !q.over(TaskRef {
+        !q.finish(TaskRef {
             job,
             index: 0,
             attempt: 1
         }),
         "over is over"
     );
-    let next = q.starts(10, |_| MayStart::GiveAhead);
+    let next = q.take_startable(10, |_| MayStart::SendAhead);
     assert_eq!(next.len(), 1);
     assert_eq!(
         (next[0].1.index, next[0].2),
@@ -45,7 +45,7 @@ fn no_more_than_the_lanes_run() {
 fn a_waiting_task_can_be_withdrawn_and_a_running_one_cannot() {
     let (mut q, job) = (Queue::default(), JobId::new(1, 1));
     q.assign(job, 1, vec![task(0), task(1)]);
-    q.starts(10, |_| MayStart::GiveAhead);
+    q.take_startable(10, |_| MayStart::SendAhead);
     assert!(!q.withdraw(TaskRef {
         job,
         index: 0,
@@ -56,61 +56,61 @@ fn a_waiting_task_can_be_withdrawn_and_a_running_one_cannot() {
         index: 1,
         attempt: 1
     }));
-    q.over(TaskRef {
+    q.finish(TaskRef {
         job,
         index: 0,
         attempt: 1,
     });
-    assert!(!q.holds(job));
+    assert!(!q.contains(job));
     assert_eq!(q.counts(), (0, 0));
 }
 
 #[test]
-fn the_buffer_grows_with_the_rate_and_shrinks_slowly() {
+fn the_queue_target_grows_with_the_rate_and_shrinks_slowly() {
     let (mut q, job) = (Queue::default(), JobId::new(1, 1));
     assert_eq!(q.target(), TARGET_MIN);
     q.assign(job, 1000, (0..1000).map(task).collect());
-    q.starts(1000, |_| MayStart::GiveAhead);
+    q.take_startable(1000, |_| MayStart::SendAhead);
     for i in 0..1000 {
-        q.over(TaskRef {
+        q.finish(TaskRef {
             job,
             index: i,
             attempt: 1,
         });
     }
-    q.measure(0.1);
+    q.update_rate(0.1);
     assert_eq!(q.target(), 5000);
-    q.measure(0.1);
+    q.update_rate(0.1);
     assert_eq!(q.target(), 4000);
 }
 
 #[test]
-fn short_tasks_are_given_ahead_and_only_while_there_are_lanes() {
+fn short_tasks_are_sent_ahead_only_while_the_job_has_slots() {
     let (mut q, job) = (Queue::default(), JobId::new(1, 1));
     q.assign(job, 2, (0..1000).map(task).collect());
     for _ in 0..100 {
-        for (_, t, _) in q.starts(2, |_| MayStart::GiveAhead) {
-            q.took(job, Millis(12));
-            q.over(TaskRef {
+        for (_, t, _) in q.take_startable(2, |_| MayStart::SendAhead) {
+            q.record_duration(job, Millis(12));
+            q.finish(TaskRef {
                 job,
                 index: t.index,
                 attempt: t.attempt,
             });
         }
     }
-    let given = q.starts(1000, |_| MayStart::GiveAhead).len();
-    assert_eq!(given, 2 + 40, "two lanes, and what 250 ms take");
-    assert_eq!(q.starts(1000, |_| MayStart::GiveAhead).len(), 0);
+    let sent = q.take_startable(1000, |_| MayStart::SendAhead).len();
+    assert_eq!(sent, 2 + 40, "two lanes, and what 250 ms take");
+    assert_eq!(q.take_startable(1000, |_| MayStart::SendAhead).len(), 0);
     q.assign(job, 0, Vec::new());
     for index in 200..242 {
-        q.over(TaskRef {
+        q.finish(TaskRef {
             job,
             index,
             attempt: 1,
         });
     }
     assert_eq!(
-        q.starts(1000, |_| MayStart::GiveAhead).len(),
+        q.take_startable(1000, |_| MayStart::SendAhead).len(),
         0,
         "no lane, no task"
     );
@@ -120,27 +120,27 @@ fn short_tasks_are_given_ahead_and_only_while_there_are_lanes() {
 fn one_short_task_among_long_ones_sends_little_ahead() {
     let (mut q, job) = (Queue::default(), JobId::new(1, 1));
     q.assign(job, 2, (0..100).map(task).collect());
-    (0..50).for_each(|_| q.took(job, Millis(1)));
-    q.took(job, Millis(5_000));
-    assert_eq!(q.starts(100, |_| MayStart::GiveAhead).len(), 2);
-    q.took(job, Millis(1));
-    assert_eq!(q.starts(100, |_| MayStart::GiveAhead).len(), 1);
+    (0..50).for_each(|_| q.record_duration(job, Millis(1)));
+    q.record_duration(job, Millis(5_000));
+    assert_eq!(q.take_startable(100, |_| MayStart::SendAhead).len(), 2);
+    q.record_duration(job, Millis(1));
+    assert_eq!(q.take_startable(100, |_| MayStart::SendAhead).len(), 1);
 }
 
 #[test]
-fn a_job_that_may_not_begin_waits_and_holds_up_no_other() {
+fn a_blocked_job_does_not_delay_other_jobs() {
     let (mut q, job, other) = (Queue::default(), JobId::new(1, 1), JobId::new(1, 2));
     q.assign(job, 1, vec![task(0)]);
     q.assign(other, 1, vec![task(0)]);
-    let begun = q.starts(10, |j| {
+    let started = q.take_startable(10, |j| {
         if *j == job {
             MayStart::Nothing
         } else {
-            MayStart::GiveAhead
+            MayStart::SendAhead
         }
     });
-    assert_eq!(begun.len(), 1);
-    assert_eq!(begun[0].0, other);
+    assert_eq!(started.len(), 1);
+    assert_eq!(started[0].0, other);
     assert_eq!(q.counts(), (1, 1));
-    assert_eq!(q.starts(10, |_| MayStart::GiveAhead).len(), 1);
+    assert_eq!(q.take_startable(10, |_| MayStart::SendAhead).len(), 1);
 }

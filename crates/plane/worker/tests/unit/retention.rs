@@ -6,7 +6,7 @@ use std::fs;
 use prism_worker::internals::keep_only;
 
 #[test]
-fn leftovers_go_and_the_living_stay() {
+fn leftovers_are_removed_and_active_runs_are_retained() {
     let dir = tempfile::tempdir().unwrap();
     for name in ["a", "b", "c"] {
         fs::create_dir(dir.path().join(name)).unwrap();

@@ -14,7 +14,7 @@ use prism_client::ViewNotes;
 use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::{RunNote, RunNotes, TaskState};
 
-use crate::listing::pages;
+use crate::listing::fetch_all;
 use crate::missing_files::{NO_FILE, Origin};
 use crate::output::CliOutput;
 use crate::server::{Server, typed};
@@ -34,11 +34,11 @@ pub async fn note_missing(
     let failed = RawRequest::new(Op::JobTasks)
         .at(job)
         .query("state", TaskState::Failed);
-    let Ok(list) = pages(server, &failed, 1).await else {
+    let Ok(list) = fetch_all(server, &failed, 1).await else {
         return;
     };
     if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
-        let is_plain = server.runs_plain || spec.isolation == IsolationSpec::None;
+        let is_plain = server.runs_unsandboxed || spec.isolation == IsolationSpec::None;
         let notes = task.run_notes();
         let message = task
             .message

@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use prism_sandbox::IDS;
+use prism_sandbox::IDS_PER_SLOT;
 use prism_spec::{ImageRef, JobSpec};
 use prism_types::MessageMarker;
 
@@ -25,7 +25,7 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
         && let Some((path, id)) = of_a_stranger(spec)
     {
         out.note(&format!(
-            "{path} belongs to ID {id}, and sandboxes started by root do not map IDs of {IDS} and above: run as the owner, or with --isolation none"
+            "{path} belongs to ID {id}, and sandboxes started by root do not map IDs of {IDS_PER_SLOT} and above: run as the owner, or with --isolation none"
         ));
     }
     if said(&["Read-only file system"]) && spec.image == ImageRef::Host {
@@ -147,7 +147,7 @@ fn of_a_stranger(spec: &JobSpec) -> Option<(&str, u32)> {
     spec.volumes.iter().find_map(|volume| {
         let found = std::fs::metadata(&volume.path).ok()?;
         let id = found.uid().max(found.gid());
-        (is_root && id >= IDS).then_some((volume.path.as_str(), id))
+        (is_root && id >= IDS_PER_SLOT).then_some((volume.path.as_str(), id))
     })
 }
 

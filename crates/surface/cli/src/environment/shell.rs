@@ -50,7 +50,7 @@ fn in_home<'m>(spec: &JobSpec, message: &'m str, home: &Path) -> Option<&'m str>
     let lines = message.lines().filter(|line| says(line, NO_FILE));
     let words = lines.flat_map(|line| line.split(ends_path));
     let mut paths = words.filter_map(|word| Some(word.rsplit_once("/work/")?.1));
-    paths.find(|path| !path.is_empty() && !spec.brings(path) && home.join(path).exists())
+    paths.find(|path| !path.is_empty() && !spec.provides_path(path) && home.join(path).exists())
 }
 
 /// A variable that a task missed, and that this shell has.

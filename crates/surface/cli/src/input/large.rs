@@ -36,7 +36,7 @@ fn lock(folder: &Path) -> io::Result<File> {
 }
 
 fn spool(input: impl Read, folder: &Path, out: &CliOutput) -> io::Result<String> {
-    dirs::make_private(folder)?;
+    dirs::create_private(folder)?;
     let part = folder.join(format!(
         "part-{}-{}",
         std::process::id(),

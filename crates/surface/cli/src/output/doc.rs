@@ -21,13 +21,13 @@ pub fn json_line(value: &Value) -> String {
     out
 }
 
-/// The same of a text that is JSON: its numbers stay as they are written, however long.
-pub fn json_line_of(text: &str) -> String {
+/// Like [`json_line`], for JSON text. Numbers of any length are preserved exactly.
+pub fn raw_json_line(text: &str) -> String {
     safe_json(text) + "\n"
 }
 
-/// Indented JSON of a text that is JSON in one line without spaces, as servers write it. Its numbers stay as they are written.
-pub fn json_of(text: &str) -> String {
+/// Indents compact JSON text, as the server writes it. Numbers are preserved exactly.
+pub fn indent_raw_json(text: &str) -> String {
     let (mut out, mut depth) = (String::with_capacity(text.len() * 2), 0_usize);
     let (mut in_string, mut escaped, mut last) = (false, false, ' ');
     let line = |out: &mut String, depth: usize| {
@@ -63,11 +63,11 @@ pub fn json_of(text: &str) -> String {
     safe_json(&out) + "\n"
 }
 
-/// Outside ASCII, characters stand only inside strings, where an escape means the same.
+/// Escapes terminal-unsafe characters. They can only occur inside strings, so the JSON value is unchanged.
 fn safe_json(s: &str) -> String {
     let mut out = String::with_capacity(s.len());
     for c in s.chars() {
-        if c == '\x7f' || (!c.is_ascii() && text::is_hostile(c)) {
+        if c == '\x7f' || (!c.is_ascii() && text::is_terminal_unsafe(c)) {
             for unit in c.encode_utf16(&mut [0; 2]) {
                 let _ = write!(out, "\\u{unit:04x}");
             }
@@ -88,7 +88,7 @@ pub fn yaml(value: &Value) -> String {
     out
 }
 
-/// Writes a value as a block; `inline` says that the cursor stands after `- ` or `key:` of the line above.
+/// Writes a value in block style. `after_dash` means that the first line continues after a `- `.
 fn block(out: &mut String, value: &Value, indent: usize, after_dash: bool) {
     match value {
         Value::Object(map) if !map.is_empty() => {
@@ -148,7 +148,8 @@ fn leaf(out: &mut String, v: &Value) {
     }
 }
 
-/// Readers of YAML 1.1, such as Python's, take `1e-8` for a text: they need a point and the exponent's sign.
+/// Writes a number. YAML 1.1 parsers, such as Python's, read `1e-8` as a string: they need a
+/// decimal point and a signed exponent.
 fn number(out: &mut String, text: &str) {
     let Some((digits, exponent)) = text.split_once(['e', 'E']) else {
         return out.push_str(text);
@@ -172,7 +173,7 @@ fn end_line(out: &mut String) {
     }
 }
 
-/// A string: plain when no reader can take it for anything else, in double quotes otherwise.
+/// Writes a string, unquoted if no parser could mistake it for another type.
 fn scalar(out: &mut String, s: &str) {
     if is_plain(s) {
         out.push_str(s);
@@ -184,10 +185,10 @@ fn scalar(out: &mut String, s: &str) {
             '"' => out.push_str("\\\""),
             '\\' => out.push_str("\\\\"),
             '\n' => out.push_str("\\n"),
-            c if text::is_hostile(c) && u32::from(c) < 0x100 => {
+            c if text::is_terminal_unsafe(c) && u32::from(c) < 0x100 => {
                 let _ = write!(out, "\\x{:02x}", u32::from(c));
             }
-            c if text::is_hostile(c) => {
+            c if text::is_terminal_unsafe(c) => {
                 let _ = write!(out, "\\U{:08x}", u32::from(c));
             }
             c => out.push(c),
@@ -211,7 +212,7 @@ fn is_plain(s: &str) -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_text_is_indented_like_its_value_and_keeps_its_numbers() {
+    fn indenting_raw_json_preserves_numbers() {
         for text in [
             r#"{"a":{},"b":[],"c":[1,{"d":"x: {y}, \" z"}],"e":null}"#,
             "[]",
@@ -219,10 +220,10 @@ mod tests {
             r#"{"a":[[1],[2,[3]]],"":"\\"}"#,
         ] {
             let value = serde_json::from_str(text).unwrap();
-            assert_eq!(super::json_of(text), super::json(&value));
+            assert_eq!(super::indent_raw_json(text), super::json(&value));
         }
         let seed = "243799254704924441050048792905230269161";
-        assert!(super::json_of(&format!("{{\"seed\":{seed}}}")).contains(seed));
+        assert!(super::indent_raw_json(&format!("{{\"seed\":{seed}}}")).contains(seed));
     }
 
     use super::*;
@@ -240,17 +241,25 @@ mod tests {
     }
 
     #[test]
-    fn json_reads_back_the_same_and_is_safe_to_look_at() {
+    fn json_round_trips_and_is_terminal_safe() {
         for text in [json(&sample()), json_line(&sample())] {
             assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), sample());
-            assert!(!text.chars().any(|c| c != '\n' && text::is_hostile(c)));
+            assert!(
+                !text
+                    .chars()
+                    .any(|c| c != '\n' && text::is_terminal_unsafe(c))
+            );
         }
     }
 
     #[test]
-    fn yaml_reads_back_the_same_and_is_safe_to_look_at() {
+    fn yaml_round_trips_and_is_terminal_safe() {
         let text = yaml(&sample());
-        assert!(!text.chars().any(|c| c != '\n' && text::is_hostile(c)));
+        assert!(
+            !text
+                .chars()
+                .any(|c| c != '\n' && text::is_terminal_unsafe(c))
+        );
         let back: Value = serde_saphyr::from_str(&text).unwrap_or_else(|e| panic!("{e}\n{text}"));
         assert_eq!(back, sample(), "{text}");
         for v in [

@@ -3,7 +3,7 @@
 pub use prism_local::units::size;
 use prism_types::{Millis, TimeMs};
 
-/// How long ago: `3s`, `5m`, `2h`, `4d`; `now` for less than a second or a moment ahead of our clock.
+/// Formats an age: `3s`, `5m`, `2h`, `4d`. Returns `now` for less than a second or a future time.
 pub fn age(then: TimeMs, now: TimeMs) -> String {
     let s = now.since(then).0 / 1000;
     match s {
@@ -15,17 +15,17 @@ pub fn age(then: TimeMs, now: TimeMs) -> String {
     }
 }
 
-/// A length of time: `850ms`, `4.2s`, `3m10s`, `2h05m`.
+/// Formats a duration: `850ms`, `4.2s`, `3m10s`, `2h05m`.
 pub fn duration(d: Millis) -> String {
     d.to_string()
 }
 
-/// `2026-03-01 12:30:05Z`.
-pub fn moment(at: TimeMs) -> String {
+/// Formats a UTC timestamp: `2026-03-01 12:30:05Z`.
+pub fn timestamp(at: TimeMs) -> String {
     at.utc()
 }
 
-/// `1,234,567`.
+/// Formats a count with thousands separators: `1,234,567`.
 pub fn count(n: u64) -> String {
     let digits = n.to_string();
     let mut out = String::with_capacity(digits.len() * 4 / 3);
@@ -38,12 +38,12 @@ pub fn count(n: u64) -> String {
     out
 }
 
-/// A share from 0 to 1 as `37%`.
-pub fn percent(share: f64) -> String {
-    format!("{:.0}%", share.clamp(0.0, 9.99) * 100.0)
+/// Formats a fraction as a percentage: `37%`.
+pub fn percent(fraction: f64) -> String {
+    format!("{:.0}%", fraction.clamp(0.0, 9.99) * 100.0)
 }
 
-/// A number in at most four significant digits, as results are compared by eye: `0.9667`, `123.5`, `1.2e-7`.
+/// Rounds to about four significant digits, so that results are easy to compare: `0.9667`, `123.5`, `1.200e-7`.
 pub fn number(x: f64) -> String {
     if x == 0.0 || (1e-4..1e6).contains(&x.abs()) {
         let whole_digits = if x.abs() < 1.0 {
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn sizes() {
-        for (n, shown) in [
+        for (n, expected) in [
             (0, "0 B"),
             (1023, "1023 B"),
             (1536, "1.5 KiB"),
@@ -87,26 +87,26 @@ mod tests {
             (23 << 30, "23 GiB"),
             (u64::MAX, "15 EiB"),
         ] {
-            assert_eq!(size(n), shown);
+            assert_eq!(size(n), expected);
         }
     }
 
     #[test]
     fn times() {
         let now = TimeMs(1_000_000_000);
-        for (back, shown) in [
+        for (back, expected) in [
             (0, "now"),
             (59_000, "59s"),
             (300_000, "5m"),
             (7_200_000, "2h"),
             (259_200_000, "3d"),
         ] {
-            assert_eq!(age(TimeMs(now.0 - back), now), shown);
+            assert_eq!(age(TimeMs(now.0 - back), now), expected);
         }
         assert_eq!(age(TimeMs(now.0 + 5000), now), "now");
-        assert_eq!(moment(TimeMs(0)), "1970-01-01 00:00:00Z");
-        assert_eq!(moment(TimeMs(1_709_210_096_000)), "2024-02-29 12:34:56Z");
-        assert_eq!(moment(TimeMs(1_767_225_599_000)), "2025-12-31 23:59:59Z");
+        assert_eq!(timestamp(TimeMs(0)), "1970-01-01 00:00:00Z");
+        assert_eq!(timestamp(TimeMs(1_709_210_096_000)), "2024-02-29 12:34:56Z");
+        assert_eq!(timestamp(TimeMs(1_767_225_599_000)), "2025-12-31 23:59:59Z");
     }
 
     #[test]
@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(count(1_234_567), "1,234,567");
         assert_eq!(plural(1, "task"), "1 task");
         assert_eq!(plural(1000, "task"), "1,000 tasks");
-        for (x, shown) in [
+        for (x, expected) in [
             (0.0, "0"),
             (0.966_67, "0.9667"),
             (0.03, "0.03"),
@@ -126,7 +126,7 @@ mod tests {
             (123_456.0, "123456"),
             (1.5e-9, "1.500e-9"),
         ] {
-            assert_eq!(number(x), shown);
+            assert_eq!(number(x), expected);
         }
         assert_eq!(percent(0.374), "37%");
     }

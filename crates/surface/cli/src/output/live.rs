@@ -7,34 +7,34 @@ use prism_types::Millis;
 
 use super::{columns, human, text, utf8};
 
-/// How far something is.
+/// A snapshot of progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// What there is to do.
+    /// Total number of items.
     pub total: u64,
-    /// What is over, well or not.
+    /// Number finished, with any outcome.
     pub done: u64,
-    /// What runs now.
+    /// Number currently running.
     pub running: u64,
-    /// What is over and did not go well.
+    /// Number that failed.
     pub failed: u64,
-    /// What was ended before its time.
+    /// Number that were cancelled.
     pub cancelled: u64,
     /// The best so far, such as `best accuracy=0.9667 at lr=0.03`.
     pub best: Option<String>,
-    /// State or reason, when nothing moves.
+    /// The state or reason to show while there is no progress.
     pub note: Option<String>,
 }
 
-/// Least time between two plain lines, so that a log of a long run stays readable.
-const PLAIN_EVERY: Duration = Duration::from_secs(2);
+/// Minimum interval between plain lines, so that the log of a long run stays readable.
+const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Draws progress on standard error.
 #[derive(Debug)]
 pub struct LiveProgress {
     terminal: bool,
     started: Instant,
-    first_done: Option<u64>,
+    initial_done: Option<u64>,
     last: Option<(Instant, Progress)>,
     lines: usize,
 }
@@ -45,18 +45,18 @@ impl LiveProgress {
         Self {
             terminal,
             started: Instant::now(),
-            first_done: None,
+            initial_done: None,
             last: None,
             lines: 0,
         }
     }
 
-    /// Shows where it stands.
+    /// Displays the current progress.
     pub fn show(&mut self, p: &Progress) {
-        let first = *self.first_done.get_or_insert(p.done);
+        let initial_done = *self.initial_done.get_or_insert(p.done);
         let elapsed = self.started.elapsed();
         if self.terminal {
-            let mut lines = bar(p, first, elapsed, columns());
+            let mut lines = bar(p, initial_done, elapsed, columns());
             if !utf8() {
                 lines.iter_mut().for_each(|l| *l = ascii(l));
             }
@@ -67,18 +67,22 @@ impl LiveProgress {
             None => true,
             Some((_, before)) if before == p => false,
             Some((at, before)) => {
-                at.elapsed() >= PLAIN_EVERY
+                at.elapsed() >= PLAIN_LINE_INTERVAL
                     || (p.done == 0 && before.note.is_none() && p.note.is_some())
                     || (p.done == p.total && before.done != p.done)
             }
         };
         if due {
             self.last = Some((Instant::now(), p.clone()));
-            let _ = writeln!(crate::stdio::stderr(), "{}", plain(p, first, elapsed));
+            let _ = writeln!(
+                crate::stdio::stderr(),
+                "{}",
+                plain(p, initial_done, elapsed)
+            );
         }
     }
 
-    /// Removes what is drawn, so that other text can follow.
+    /// Erases the progress display, so that other text can follow.
     pub fn clear(&mut self) {
         if self.lines > 0 {
             let _ = write!(crate::stdio::stderr(), "\x1b[{}F\x1b[J", self.lines);
@@ -108,7 +112,7 @@ impl Drop for LiveProgress {
     }
 }
 
-/// A bar for terminals that show nothing else.
+/// Converts a bar for terminals that only support ASCII.
 fn ascii(line: &str) -> String {
     let plain = |c| match c {
         '█' => '#',
@@ -120,12 +124,13 @@ fn ascii(line: &str) -> String {
     line.chars().map(plain).collect()
 }
 
-/// Time left if it goes on as since the start; what was done before we looked says nothing of the pace.
-fn left(p: &Progress, first: u64, elapsed: Duration) -> Option<Duration> {
-    let done = p.done.checked_sub(first).filter(|n| *n > 0)?;
+/// Estimates the remaining time from the average rate. Work finished before the display started is
+/// excluded from the rate.
+fn time_remaining(p: &Progress, initial_done: u64, elapsed: Duration) -> Option<Duration> {
+    let done = p.done.checked_sub(initial_done).filter(|n| *n > 0)?;
     let rest = p.total.saturating_sub(p.done);
-    let each = elapsed.as_secs_f64() / done as f64;
-    Duration::try_from_secs_f64(each * rest as f64).ok()
+    let secs_per_item = elapsed.as_secs_f64() / done as f64;
+    Duration::try_from_secs_f64(secs_per_item * rest as f64).ok()
 }
 
 fn rounded(d: Duration) -> String {
@@ -150,43 +155,43 @@ fn counts(p: &Progress) -> String {
     out
 }
 
-fn plain(p: &Progress, first: u64, elapsed: Duration) -> String {
+fn plain(p: &Progress, initial_done: u64, elapsed: Duration) -> String {
     let mut parts = vec![counts(p)];
     parts.extend(p.best.as_deref().map(text::escape));
     parts.extend(p.note.as_deref().map(text::escape));
     if elapsed.as_secs() > 0 {
         parts.push(format!("{} elapsed", rounded(elapsed)));
-        if let Some(eta) = left(p, first, elapsed).filter(|_| p.done < p.total) {
+        if let Some(eta) = time_remaining(p, initial_done, elapsed).filter(|_| p.done < p.total) {
             parts.push(format!("about {} left", rounded(eta)));
         }
     }
     parts.join("; ")
 }
 
-fn bar(p: &Progress, first: u64, elapsed: Duration, columns: usize) -> Vec<String> {
+fn bar(p: &Progress, initial_done: u64, elapsed: Duration, columns: usize) -> Vec<String> {
     let mut tail = format!(" {}", counts(p));
-    // In the first moments there is no pace to tell.
+    // There is no meaningful rate during the first second.
     if elapsed.as_secs() > 0 {
         tail.push_str(&format!("  {}", rounded(elapsed)));
-        if let Some(eta) = left(p, first, elapsed).filter(|_| p.done < p.total) {
+        if let Some(eta) = time_remaining(p, initial_done, elapsed).filter(|_| p.done < p.total) {
             tail.push_str(&format!(", about {} left", rounded(eta)));
         }
     }
     // The last column stays free: some terminals wrap when it is written.
-    let room = columns.saturating_sub(text::width(&tail) + 3).min(40);
-    let share = |n: u64| {
-        let filled = u128::from(n) * room as u128 / u128::from(p.total.max(1));
-        usize::try_from(filled).unwrap_or(room).min(room)
+    let bar_width = columns.saturating_sub(text::width(&tail) + 3).min(40);
+    let cells = |n: u64| {
+        let filled = u128::from(n) * bar_width as u128 / u128::from(p.total.max(1));
+        usize::try_from(filled).unwrap_or(bar_width).min(bar_width)
     };
-    let done = share(p.done);
-    let running = share(p.done.saturating_add(p.running)).saturating_sub(done);
+    let done = cells(p.done);
+    let running = cells(p.done.saturating_add(p.running)).saturating_sub(done);
     let mut first_line = String::new();
-    if room >= 4 {
+    if bar_width >= 4 {
         first_line = format!(
             "[{}{}{}]",
             "█".repeat(done),
             "▒".repeat(running),
-            "·".repeat(room - done - running)
+            "·".repeat(bar_width - done - running)
         );
     }
     first_line.push_str(&tail);
@@ -218,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_line_says_all() {
+    fn a_plain_line_includes_every_field() {
         assert_eq!(
             plain(&half(), 0, Duration::from_secs(12)),
             "12/24, 4 running, 1 failed; best accuracy=0.9667 at lr=0.03 hidden=32\\x1b[2J; \
@@ -236,10 +241,10 @@ mod tests {
     }
 
     #[test]
-    fn the_pace_counts_only_what_was_done_since_we_look() {
-        assert_eq!(left(&half(), 12, Duration::from_secs(9)), None);
+    fn the_estimate_ignores_work_done_before_the_display_started() {
+        assert_eq!(time_remaining(&half(), 12, Duration::from_secs(9)), None);
         assert_eq!(
-            left(&half(), 6, Duration::from_secs(6)),
+            time_remaining(&half(), 6, Duration::from_secs(6)),
             Some(Duration::from_secs(12))
         );
     }

@@ -36,7 +36,7 @@ pub enum Format {
     Csv,
 }
 
-/// What standard output and standard error are, and how data is printed on them.
+/// The output format and the terminal properties of standard output and standard error.
 #[derive(Clone, Debug)]
 pub struct CliOutput {
     /// How data is printed.
@@ -45,15 +45,15 @@ pub struct CliOutput {
     pub terminal: bool,
     /// Whether standard error is a terminal (progress is drawn there).
     pub live: bool,
-    /// More about what is being done.
+    /// Whether to print diagnostic details (`-v`).
     pub verbose: bool,
-    /// Whether the command goes on to its own exit code when nobody reads what it prints.
-    pub outlives_reader: bool,
+    /// Whether the command runs to completion and keeps its exit code after the output pipe closes.
+    pub ignores_broken_pipe: bool,
     width: Option<usize>,
     colour: bool,
-    /// Documents that are held back, to be printed as one list.
-    gathered: Arc<Mutex<Option<Vec<Value>>>>,
-    /// Where notes go instead of standard error.
+    /// Documents buffered to be printed as one list.
+    buffered: Arc<Mutex<Option<Vec<Value>>>>,
+    /// If set, receives the notes instead of standard error.
     notes: Option<std::sync::mpsc::Sender<String>>,
 }
 
@@ -67,7 +67,7 @@ fn write_out(bytes: &[u8]) -> Result<(), Failure> {
 }
 
 impl CliOutput {
-    /// The process's own output.
+    /// Creates an output for the process's standard streams.
     pub fn stdio(format: Format, verbose: bool) -> Self {
         let terminal = std::io::stdout().is_terminal();
         Self {
@@ -75,23 +75,23 @@ impl CliOutput {
             terminal,
             live: std::io::stderr().is_terminal() && !is_dumb(),
             verbose,
-            outlives_reader: false,
+            ignores_broken_pipe: false,
             width: terminal.then(columns),
             colour: terminal && colours(),
-            gathered: Arc::default(),
+            buffered: Arc::default(),
             notes: None,
         }
     }
 
-    /// The same for output that is read ahead: its notes wait until the caller prints them at their place.
-    pub fn holding_notes(&self) -> (Self, std::sync::mpsc::Receiver<String>) {
-        let (notes, held) = std::sync::mpsc::channel();
+    /// Returns a copy whose notes go to the receiver, so that a caller that prefetches output can print them in order.
+    pub fn with_deferred_notes(&self) -> (Self, std::sync::mpsc::Receiver<String>) {
+        let (notes, deferred) = std::sync::mpsc::channel();
         (
             Self {
                 notes: Some(notes),
                 ..self.clone()
             },
-            held,
+            deferred,
         )
     }
 
@@ -100,16 +100,16 @@ impl CliOutput {
         self.width
     }
 
-    /// Prints text on standard output.
+    /// Prints text to standard output.
     ///
     /// # Errors
-    /// When it cannot be written; quiet when nobody reads it any more.
+    /// Fails if the write fails. A broken pipe is a quiet failure.
     pub fn print(&self, s: &str) -> Result<(), Failure> {
         self.bytes(s.as_bytes())
     }
 
-    /// Before a secret is printed: a file at standard output that everybody may read becomes its owner's alone.
-    pub fn close_to_others(&self) {
+    /// If standard output is a world-accessible file, restricts it to its owner. Call this before printing a secret.
+    pub fn restrict_stdout_file(&self) {
         let stdout = std::io::stdout();
         let found = rustix::fs::fstat(&stdout).ok();
         let is_file =
@@ -128,22 +128,22 @@ impl CliOutput {
         }
     }
 
-    /// Prints bytes on standard output, at once.
+    /// Writes bytes to standard output and flushes them.
     ///
     /// # Errors
-    /// As [`CliOutput::print`].
+    /// See [`CliOutput::print`].
     pub fn bytes(&self, bytes: &[u8]) -> Result<(), Failure> {
         match write_out(bytes) {
-            Err(gone) if gone.is_quiet() && self.outlives_reader => Ok(()),
+            Err(error) if error.is_quiet() && self.ignores_broken_pipe => Ok(()),
             written => written,
         }
     }
 
-    /// Prints output of a program that ran elsewhere: as it is when piped, made safe on a terminal.
+    /// Prints a remote program's output: unchanged when piped, escaped on a terminal.
     ///
     /// # Errors
-    /// As [`CliOutput::print`].
-    pub fn foreign(&self, bytes: &[u8]) -> Result<(), Failure> {
+    /// See [`CliOutput::print`].
+    pub fn print_remote(&self, bytes: &[u8]) -> Result<(), Failure> {
         if self.terminal {
             self.print(&text::escape_lines(&String::from_utf8_lossy(bytes)))
         } else {
@@ -151,30 +151,31 @@ impl CliOutput {
         }
     }
 
-    /// Prints output of one's own program, to standard error if that is where it goes. Signals are heard while its reader pauses.
+    /// Forwards output of the user's own program to the matching standard stream. Writes on a
+    /// blocking thread, so that signals are still handled while the reader stalls.
     ///
     /// # Errors
-    /// As [`CliOutput::print`].
-    pub async fn own(
+    /// See [`CliOutput::print`].
+    pub async fn forward(
         &self,
-        is_error: bool,
+        is_stderr: bool,
         screen: &mut TerminalFilter,
-        piece: &[u8],
+        chunk: &[u8],
     ) -> Result<(), Failure> {
-        let to_terminal = match is_error {
+        let to_terminal = match is_stderr {
             true => std::io::stderr().is_terminal(),
             false => self.terminal,
         };
-        let shown = to_terminal.then(|| screen.feed(piece));
-        let bytes = shown.map_or_else(|| piece.to_vec(), String::into_bytes);
+        let filtered = to_terminal.then(|| screen.feed(chunk));
+        let bytes = filtered.map_or_else(|| chunk.to_vec(), String::into_bytes);
         if bytes.is_empty() {
             return Ok(());
         }
         let written = prism_spawn::blocking(move || {
-            if is_error {
-                // Both may be one pipe, in which two pieces must not mix.
-                let _in_turn = crate::stdio::stdout();
-                // Whoever closed it wants none of it.
+            if is_stderr {
+                // Both streams may share one pipe, so lock stdout to keep chunks from interleaving.
+                let _stdout_guard = crate::stdio::stdout();
+                // A closed standard error is not a failure.
                 return match crate::stdio::stderr().write_all(&bytes) {
                     Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe && !to_terminal => {
                         Err(e.into())
@@ -197,63 +198,65 @@ impl CliOutput {
 
     /// A table as [`CliOutput::table`] prints it.
     pub fn rendered(&self, table: &Table) -> String {
-        let shown = table.render(self.width, |cell| self.colour.then(|| paint(cell))?);
+        let output = table.render(self.width, |cell| {
+            self.colour.then(|| state_colour(cell))?
+        });
         if utf8() {
-            shown
+            output
         } else {
-            shown.replace('…', "~")
+            output.replace('…', "~")
         }
     }
 
-    /// Prints a document in the chosen format; the table is made only when it is wanted.
+    /// Prints a document in the selected format. `table` is called only for table output.
     ///
     /// # Errors
-    /// As [`CliOutput::print`].
+    /// See [`CliOutput::print`].
     pub fn doc(&self, value: &Value, table: impl FnOnce() -> Table) -> Result<(), Failure> {
-        if let Some(gathered) = self.gathered().as_mut() {
+        if let Some(buffered) = self.buffered().as_mut() {
             match value["items"].as_array() {
-                Some(items) => gathered.extend_from_slice(items),
-                None => gathered.push(value.clone()),
+                Some(items) => buffered.extend_from_slice(items),
+                None => buffered.push(value.clone()),
             }
             return Ok(());
         }
-        self.print(&self.shown(value, table))
+        self.print(&self.format_doc(value, table))
     }
 
-    /// Whether its format has one document only.
+    /// Whether the output format allows only one document.
     pub fn is_one_document(&self) -> bool {
         matches!(self.format, Format::Json | Format::Yaml | Format::Csv)
     }
 
-    /// Does work that prints several documents. In such a format they become one list.
+    /// Runs `work`, and merges the documents it prints into one list if the format allows only one.
     ///
     /// # Errors
-    /// Those of the work, else as [`CliOutput::print`].
-    pub async fn as_one(
+    /// Returns the error of `work`, or else of [`CliOutput::print`].
+    pub async fn merge_documents(
         &self,
         work: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
-        if !self.is_one_document() || self.gathered().is_some() {
+        if !self.is_one_document() || self.buffered().is_some() {
             return work.await;
         }
-        *self.gathered() = Some(Vec::new());
-        let done = work.await;
-        let items = self.gathered().take().filter(|items| !items.is_empty());
+        *self.buffered() = Some(Vec::new());
+        let result = work.await;
+        let items = self.buffered().take().filter(|items| !items.is_empty());
         let print = |items| {
             self.doc(
                 &serde_json::json!({"items": items, "next": null}),
                 Table::fields,
             )
         };
-        done.and(items.map_or(Ok(()), print))
+        result.and(items.map_or(Ok(()), print))
     }
 
-    fn gathered(&self) -> MutexGuard<'_, Option<Vec<Value>>> {
-        self.gathered.lock().unwrap_or_else(PoisonError::into_inner)
+    fn buffered(&self) -> MutexGuard<'_, Option<Vec<Value>>> {
+        self.buffered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A document as [`CliOutput::doc`] prints it.
-    pub fn shown(&self, value: &Value, table: impl FnOnce() -> Table) -> String {
+    pub fn format_doc(&self, value: &Value, table: impl FnOnce() -> Table) -> String {
         match self.format {
             Format::Json => doc::json(value),
             Format::Yaml => doc::yaml(value),
@@ -267,17 +270,16 @@ impl CliOutput {
         }
     }
 
-    /// Tells the person at the terminal something that is not data.
+    /// Prints a message for the user to standard error.
     pub fn note(&self, s: &str) {
         if self
             .notes
             .as_ref()
-            .is_some_and(|held| held.send(s.to_owned()).is_ok())
+            .is_some_and(|deferred| deferred.send(s.to_owned()).is_ok())
         {
             return;
         }
-        // Standard error may be closed; then nobody wants notes.
-        // In one piece, as other commands may share it.
+        // Use a single write, as other commands may share standard error. Ignore errors, as it may be closed.
         let _ = crate::stdio::stderr().write_all(format!("{}\n", text::escape_lines(s)).as_bytes());
     }
 
@@ -289,17 +291,17 @@ impl CliOutput {
     }
 }
 
-/// Whether the terminal knows no control sequences, as inside an editor.
+/// Whether the terminal lacks control sequences (`TERM=dumb`), as inside an editor.
 pub fn is_dumb() -> bool {
     std::env::var_os("TERM").is_some_and(|t| t == "dumb")
 }
 
-/// Whether the person wants colours, as far as the environment tells.
+/// Whether `NO_COLOR` and `TERM` allow colours.
 pub fn colours() -> bool {
     std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty()) && !is_dumb()
 }
 
-/// Whether the terminal shows more than ASCII: no locale says that it does not.
+/// Whether the locale is UTF-8 or unset.
 pub fn utf8() -> bool {
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"]
         .iter()
@@ -311,24 +313,24 @@ pub fn utf8() -> bool {
     })
 }
 
-/// Columns of the terminal: what it says, else `COLUMNS`, else 80.
+/// The terminal's reported width, falling back to `COLUMNS` and then 80.
 pub fn columns() -> usize {
-    let asked = rustix::termios::tcgetwinsize(std::io::stdout())
+    let reported = rustix::termios::tcgetwinsize(std::io::stdout())
         .or_else(|_| rustix::termios::tcgetwinsize(std::io::stderr()))
         .map_or(0, |size| usize::from(size.ws_col));
-    let told = || {
+    let from_env = || {
         let text = std::env::var("COLUMNS").ok()?;
         text.parse().ok().filter(|n| *n > 0)
     };
-    if asked > 0 {
-        asked
+    if reported > 0 {
+        reported
     } else {
-        told().unwrap_or(80)
+        from_env().unwrap_or(80)
     }
 }
 
-/// States are what the eye looks for: those get a colour.
-fn paint(cell: &str) -> Option<&'static str> {
+/// The colour escape for a cell that holds a state, so that states stand out.
+fn state_colour(cell: &str) -> Option<&'static str> {
     match cell {
         "HEALTHY" | "COMPLETED" | "ok" => Some("\x1b[32m"),
         "RUNNING" | "ASSIGNED" | "UPDATING" | "STARTING" => Some("\x1b[36m"),

@@ -12,7 +12,7 @@ use crate::exit::Failure;
 pub fn unnamed_file() -> Result<File, Failure> {
     let place = dirs::state().unwrap_or_else(std::env::temp_dir);
     let path = place.join(format!("output-{}", std::process::id()));
-    let made = dirs::make_private(&place).and_then(|()| {
+    let made = dirs::create_private(&place).and_then(|()| {
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(true);
         options.mode(0o600).open(&path)

@@ -7,9 +7,9 @@ use super::text;
 /// How a column behaves when the table is too wide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Column {
-    /// Kept whole: ids, states, numbers.
+    /// Never truncated: IDs, states, numbers.
     Whole,
-    /// Kept whole and aligned to the right: counts and sizes.
+    /// Never truncated, and right-aligned: counts and sizes.
     Right,
     /// Cut with `…` when the table is too wide: names, messages, commands.
     Cut,
@@ -25,23 +25,23 @@ pub enum Column {
 
 /// Gap between columns.
 const GAP: usize = 2;
-/// Most lines of a cell that is told in full.
+/// Maximum number of lines in a wrapped cell.
 const LINES_MAX: usize = 8;
-/// A cut column keeps at least so many columns, if it has as many.
-const KEEP: usize = 8;
+/// Preferred minimum width of a truncated column.
+const CUT_WIDTH_PREFERRED: usize = 8;
 /// Secondary columns are dropped before a [`Column::Words`] column gets narrower than this.
-const KEEP_WORDS: usize = 24;
+const WORDS_WIDTH_PREFERRED: usize = 24;
 /// Minimum width of a cut column once all secondary columns are dropped.
-const KEEP_MIN: usize = 4;
+const CUT_WIDTH_MIN: usize = 4;
 
-/// Rows under headers. Cells are escaped here, so callers pass what the server said.
+/// Rows under headers. Cells are escaped here, so callers can pass server data unchanged.
 #[derive(Clone, Debug)]
 pub struct Table {
     columns: Vec<Column>,
     rows: Vec<Vec<String>>,
     headers: bool,
-    /// Rows whose last cell goes on in further lines instead of being cut.
-    whole: BTreeSet<usize>,
+    /// Rows whose last cell wraps instead of being truncated.
+    wrapped: BTreeSet<usize>,
     /// Rows whose cells are never cut, whatever their column.
     uncut: BTreeSet<usize>,
 }
@@ -49,17 +49,18 @@ pub struct Table {
 impl Table {
     /// A table with these headers.
     pub fn new<const N: usize>(columns: [(&str, Column); N]) -> Self {
-        Self::with(columns.iter().map(|(name, c)| ((*name).to_owned(), *c)))
+        Self::with_columns(columns.iter().map(|(name, c)| ((*name).to_owned(), *c)))
     }
 
-    /// A table whose headers are known only when it runs.
-    pub fn with(columns: impl IntoIterator<Item = (String, Column)>) -> Self {
+    /// Creates a table whose headers are only known at run time.
+    pub fn with_columns(columns: impl IntoIterator<Item = (String, Column)>) -> Self {
         let (names, columns): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
-        // Parameters `n` and `N` are two columns, and must be told apart.
-        let has_twin = |n: &String| names.iter().any(|m| m != n && m.eq_ignore_ascii_case(n));
+        // Preserve the case of headers that differ only by case, such as parameters `n` and `N`.
+        let has_case_variant =
+            |n: &String| names.iter().any(|m| m != n && m.eq_ignore_ascii_case(n));
         let head = names
             .iter()
-            .map(|n| match has_twin(n) {
+            .map(|n| match has_case_variant(n) {
                 true => text::escape(n).to_string(),
                 false => text::escape(n).to_uppercase(),
             })
@@ -68,18 +69,18 @@ impl Table {
             columns,
             rows: vec![head],
             headers: true,
-            whole: BTreeSet::new(),
+            wrapped: BTreeSet::new(),
             uncut: BTreeSet::new(),
         }
     }
 
-    /// Two columns, name and value, without headers: one thing with its fields, each told in full.
+    /// Creates a headerless name/value table for the fields of one object. Long values wrap.
     pub fn fields() -> Self {
         Self {
             columns: vec![Column::Whole, Column::Cut],
             rows: Vec::new(),
             headers: false,
-            whole: BTreeSet::new(),
+            wrapped: BTreeSet::new(),
             uncut: BTreeSet::new(),
         }
     }
@@ -98,14 +99,14 @@ impl Table {
             }
         }
         if !self.headers {
-            self.whole.insert(self.rows.len());
+            self.wrapped.insert(self.rows.len());
         }
         self.rows.push(row);
     }
 
-    /// Adds a row whose last cell is told in full: why something failed.
-    pub fn row_in_full<S: AsRef<str>>(&mut self, cells: impl IntoIterator<Item = S>) {
-        self.whole.insert(self.rows.len());
+    /// Adds a row whose last cell wraps instead of being truncated, for example a failure reason.
+    pub fn row_wrapped<S: AsRef<str>>(&mut self, cells: impl IntoIterator<Item = S>) {
+        self.wrapped.insert(self.rows.len());
         self.row(cells);
     }
 
@@ -119,17 +120,17 @@ impl Table {
     pub fn append(&mut self, more: Self) {
         let more = more.without_headers();
         let before = self.rows.len();
-        self.whole.extend(more.whole.iter().map(|n| before + n));
+        self.wrapped.extend(more.wrapped.iter().map(|n| before + n));
         self.uncut.extend(more.uncut.iter().map(|n| before + n));
         self.rows.extend(more.rows);
     }
 
-    /// The same for a part of a list whose headers are shown already.
+    /// Removes the header row, to continue a list whose headers are already printed.
     #[must_use]
     pub fn without_headers(mut self) -> Self {
         if self.headers {
             self.rows.remove(0);
-            self.whole = self.whole.iter().map(|n| n - 1).collect();
+            self.wrapped = self.wrapped.iter().map(|n| n - 1).collect();
             self.uncut = self.uncut.iter().map(|n| n - 1).collect();
             self.headers = false;
         }
@@ -141,8 +142,8 @@ impl Table {
         self.rows.len() <= usize::from(self.headers)
     }
 
-    /// The text, each line ended; at most `width` columns when there is a width. `paint` may colour a cell (row and column
-    /// counted from 0, headers left out) without changing its width.
+    /// Renders newline-terminated lines, fitted to `width` if given. `paint` returns the colour
+    /// escape for a non-header cell.
     pub fn render(
         &self,
         width: Option<usize>,
@@ -157,8 +158,8 @@ impl Table {
             let last = widths.iter().rposition(|w| *w > 0);
             let cells = row.iter().zip(&self.columns).zip(&widths).enumerate();
             for (i, ((cell, column), w)) in cells.filter(|(_, (_, w))| **w > 0) {
-                let in_full = self.whole.contains(&n) && Some(i) == last;
-                let cell = match in_full && text::width(cell) > *w {
+                let wraps = self.wrapped.contains(&n) && Some(i) == last;
+                let cell = match wraps && text::width(cell) > *w {
                     true => {
                         rest = text::lines(cell, *w, LINES_MAX);
                         rest.remove(0)
@@ -225,10 +226,10 @@ impl Table {
         let mut minimum = widths.clone();
         let mut extras = Vec::new();
         for (i, column) in self.columns.iter().enumerate() {
-            let keep = match column {
+            let floor = match column {
                 Column::Whole | Column::Right | Column::IfUsed => continue,
-                Column::Cut => KEEP,
-                Column::Words => KEEP_WORDS,
+                Column::Cut => CUT_WIDTH_PREFERRED,
+                Column::Words => WORDS_WIDTH_PREFERRED,
                 Column::Extra | Column::ExtraRight => {
                     extras.push(i);
                     preferred[i] = 0;
@@ -236,7 +237,7 @@ impl Table {
                 }
             };
             minimum[i] = self.minimum_width(i).min(widths[i]);
-            preferred[i] = keep.clamp(minimum[i], widths[i]);
+            preferred[i] = floor.clamp(minimum[i], widths[i]);
         }
         for i in extras {
             preferred[i] = widths[i];
@@ -261,7 +262,7 @@ impl Table {
                 0
             }
         });
-        needed.fold(KEEP_MIN, usize::max)
+        needed.fold(CUT_WIDTH_MIN, usize::max)
     }
 }
 
@@ -308,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn at_80_columns_only_what_may_be_cut_is_cut() {
+    fn only_cut_columns_are_truncated_at_80_columns() {
         let shown = sample().render(Some(80), |_| None);
         assert_eq!(
             shown,
@@ -320,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_elsewhere_goes_first() {
+    fn secondary_columns_are_dropped_first() {
         let mut t = Table::new([
             ("id", Column::Whole),
             ("kind", Column::Extra),
@@ -345,14 +346,14 @@ mod tests {
     }
 
     #[test]
-    fn piped_it_is_whole() {
+    fn piped_output_is_not_truncated() {
         let shown = sample().render(None, |_| None);
         assert!(shown.contains("ValueError: math domain error"));
         assert!(!shown.contains('…') && !shown.contains('\x1b'));
     }
 
     #[test]
-    fn no_width_is_too_small_to_survive() {
+    fn essential_columns_survive_any_width() {
         for w in 0..90 {
             let shown = sample().render(Some(w), |_| None);
             assert!(
@@ -378,10 +379,10 @@ mod tests {
     }
 
     #[test]
-    fn why_something_failed_is_told_in_full() {
+    fn failure_reasons_wrap_instead_of_truncating() {
         let mut t = Table::new([("task", Column::Right), ("result", Column::Cut)]);
         t.row(["0", "a long result that is cut"]);
-        t.row_in_full(["1", "no such file or directory"]);
+        t.row_wrapped(["1", "no such file or directory"]);
         assert_eq!(
             t.render(Some(20), |_| None),
             "TASK  RESULT\n   0  a long result…\n   1  no such file\n      or directory\n"

@@ -4,33 +4,33 @@
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// Whether a character could change how the text around it is shown.
-pub fn is_hostile(c: char) -> bool {
+pub fn is_terminal_unsafe(c: char) -> bool {
     c.is_control()
         || matches!(c,
             '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
             | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }
 
-/// One line: hostile characters, newlines included, written as `\n`, `\x1b`, `\u{202e}`.
+/// Escapes unsafe characters, including newlines, as `\n`, `\x1b` or `\u{202e}`. The result is one line.
 pub fn escape(s: &str) -> String {
-    escape_but(s, |_| false)
+    escape_except(s, |_| false)
 }
 
-/// What a program said, for a table: there a tab, which [`escape`] would write out, is room like any other.
-pub fn without_tabs(s: &str) -> String {
+/// Replaces tabs with spaces, so that [`escape`] does not show them as `\t` in a table.
+pub fn expand_tabs(s: &str) -> String {
     s.replace('\t', "    ")
 }
 
-/// Several lines: as [`escape`], but newlines and tabs stay.
+/// Like [`escape`], but preserves newlines and tabs.
 pub fn escape_lines(s: &str) -> String {
-    escape_but(s, |c| matches!(c, '\n' | '\t'))
+    escape_except(s, |c| matches!(c, '\n' | '\t'))
 }
 
-fn escape_but(s: &str, keep: impl Fn(char) -> bool) -> String {
+fn escape_except(s: &str, keep: impl Fn(char) -> bool) -> String {
     let mut out = String::with_capacity(s.len());
     for c in s.chars() {
         match c {
-            c if keep(c) || !is_hostile(c) => out.push(c),
+            c if keep(c) || !is_terminal_unsafe(c) => out.push(c),
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
@@ -41,12 +41,12 @@ fn escape_but(s: &str, keep: impl Fn(char) -> bool) -> String {
     out
 }
 
-/// Columns that a text takes on a terminal.
+/// Display width, in terminal columns.
 pub fn width(s: &str) -> usize {
     s.width()
 }
 
-/// The text in at most `columns`, the end replaced by `…` when it does not fit.
+/// Truncates text to `columns`, ending with `…` if it does not fit.
 pub fn fit(s: &str, columns: usize) -> String {
     if width(s) <= columns {
         return s.to_owned();
@@ -67,16 +67,16 @@ pub fn fit(s: &str, columns: usize) -> String {
     out
 }
 
-/// The text after a label, broken between words so that no line is wider than `columns`, the lines below as far in as the
-/// first. A word that is wider by itself stays whole, so that it can be copied.
+/// Word-wraps text after `label` to `columns`, with a hanging indent. A longer word is not split,
+/// so that it can be copied.
 pub fn fill(s: &str, label: &str, columns: Option<usize>) -> String {
     let indent = " ".repeat(width(label));
-    let room = columns.map_or(usize::MAX, |c| c.saturating_sub(width(label)).max(20));
+    let available = columns.map_or(usize::MAX, |c| c.saturating_sub(width(label)).max(20));
     let mut lines: Vec<String> = Vec::new();
     for part in s.split('\n') {
         let mut line = String::new();
         for word in part.split(' ') {
-            if !line.is_empty() && width(&line) + 1 + width(word) > room {
+            if !line.is_empty() && width(&line) + 1 + width(word) > available {
                 lines.push(std::mem::take(&mut line));
             } else if !line.is_empty() {
                 line.push(' ');
@@ -88,22 +88,22 @@ pub fn fill(s: &str, label: &str, columns: Option<usize>) -> String {
     format!("{label}{}", lines.join(&format!("\n{indent}")))
 }
 
-/// The text in lines of at most `columns`, broken between words where that is possible; of more than `most` the last one is cut.
-pub fn lines(s: &str, columns: usize, most: usize) -> Vec<String> {
+/// Wraps text to `columns`, between words where possible. Returns at most `max_lines` lines, truncating the last.
+pub fn lines(s: &str, columns: usize, max_lines: usize) -> Vec<String> {
     let columns = columns.max(1);
     let mut lines = vec![String::new()];
     let mut rest = s;
-    while !rest.is_empty() && lines.len() <= most {
-        if width(rest) <= columns || lines.len() == most {
+    while !rest.is_empty() && lines.len() <= max_lines {
+        if width(rest) <= columns || lines.len() == max_lines {
             *lines.last_mut().expect("one at least") = fit(rest, columns);
             break;
         }
         let mut used = 0;
-        let fits = rest.char_indices().find(|(_, c)| {
+        let overflow = rest.char_indices().find(|(_, c)| {
             used += c.width().unwrap_or(0);
             used > columns
         });
-        let end = fits.map_or(rest.len(), |(at, _)| at).max(1);
+        let end = overflow.map_or(rest.len(), |(at, _)| at).max(1);
         let end = (end..=rest.len())
             .find(|at| rest.is_char_boundary(*at))
             .unwrap_or(rest.len());
@@ -127,8 +127,8 @@ pub fn fit_words(s: &str, columns: usize) -> String {
     }
 }
 
-/// A page of Markdown with its paragraphs and items filled to `columns`.
-pub fn page(markdown: &str, columns: usize) -> String {
+/// Wraps the paragraphs and list items of a Markdown page to `columns`.
+pub fn wrap_markdown(markdown: &str, columns: usize) -> String {
     let mut parts: Vec<String> = Vec::new();
     for line in markdown.lines() {
         let starts = line.is_empty() || line.starts_with('#') || line.starts_with("- ");
@@ -147,7 +147,7 @@ pub fn page(markdown: &str, columns: usize) -> String {
     filled.map(|part| part + "\n").collect()
 }
 
-/// A word as a shell takes it whole.
+/// Quotes a word for the shell, if necessary.
 pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hostile_text_is_spelled_out() {
+    fn unsafe_characters_are_escaped() {
         let cases = [
             ("plain ü 漢", "plain ü 漢"),
             ("\x1b[31mred\x1b[0m", "\\x1b[31mred\\x1b[0m"),
@@ -176,7 +176,7 @@ mod tests {
         ];
         for (hostile, shown) in cases {
             assert_eq!(escape(hostile), shown);
-            assert!(!escape(hostile).chars().any(is_hostile));
+            assert!(!escape(hostile).chars().any(is_terminal_unsafe));
         }
         assert_eq!(escape_lines("a\nb\x1b"), "a\nb\\x1b");
     }
@@ -185,7 +185,7 @@ mod tests {
     fn a_page_is_filled_by_paragraph_and_item() {
         let page_text = "# T: t\n\n## Why\n\nOne two three four five\nsix.\n\n- an item that is rather long\n  and goes on\n- b\n";
         assert_eq!(
-            page(page_text, 22),
+            wrap_markdown(page_text, 22),
             "# T: t\n\n## Why\n\nOne two three four\nfive six.\n\n- an item that is\n  rather long and goes\n  on\n- b\n"
         );
     }

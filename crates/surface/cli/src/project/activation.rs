@@ -70,7 +70,7 @@ pub(super) fn warn_if_unselected(submission: &Submission, words: &[String], dire
         && spec.isolation.is_isolated()
         && let Some(name) = requested(words)
         && let Ok(prefix) = environment::named(name, directory)
-        && !spec.volume_places().any(|at| prefix.starts_with(at))
+        && !spec.volume_mount_paths().any(|at| prefix.starts_with(at))
     {
         note(&format!(
             "the job activates the environment {name}; to let tasks find it, set `python: {name}` (--python {name})"

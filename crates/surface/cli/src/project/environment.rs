@@ -274,7 +274,7 @@ fn show(submission: &mut Submission, mut folders: Vec<PathBuf>) {
         !is_of_system(folder)
             && !submission
                 .spec
-                .volume_places()
+                .volume_mount_paths()
                 .any(|at| folder.starts_with(at) || Path::new(at).starts_with(folder))
     });
     if !folders.is_empty() {
@@ -329,7 +329,7 @@ fn bring_editable(
         {
             searched.push(Path::new(TASK_DIR).join(within));
         } else if spec.isolation.is_isolated()
-            && !spec.volume_places().any(|at| folder.starts_with(at))
+            && !spec.volume_mount_paths().any(|at| folder.starts_with(at))
         {
             let manifest =
                 scan::sources(folder).map_err(|e| format!("python: an editable package: {e}"))?;

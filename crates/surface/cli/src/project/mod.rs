@@ -123,7 +123,7 @@ fn add_project(
     refuse_moved_script(&submission.spec, directory, &root)?;
     let spec = &submission.spec;
     let places = spec
-        .volume_places()
+        .volume_mount_paths()
         .filter_map(|at| Some(root.join(Path::new(at).strip_prefix(TASK_DIR).ok()?)));
     let folders = spec
         .volumes

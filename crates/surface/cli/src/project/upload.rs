@@ -29,16 +29,16 @@ pub async fn shows_own_folders(server: &Server) -> Option<bool> {
         return Some(true);
     }
     let nodes = server
-        .ask(RawRequest::new(Op::NodeList).query("limit", 2))
+        .request(RawRequest::new(Op::NodeList).query("limit", 2))
         .await
         .ok()?;
     let facts = &nodes["items"][0]["facts"];
     let is_here = facts["hostname"].as_str() == rustix::system::uname().nodename().to_str().ok()
-        && crate::context::answers_here(&server.target().api);
+        && crate::context::is_listening_locally(&server.target().api);
     if !is_here || !nodes["items"][1].is_null() {
         return None;
     }
-    let cluster = server.ask(RawRequest::new(Op::ClusterGet)).await.ok()?;
+    let cluster = server.request(RawRequest::new(Op::ClusterGet)).await.ok()?;
     Some(facts["allow_plain"] == true && cluster["allow_plain"] != false)
 }
 
@@ -102,7 +102,7 @@ async fn missing(
             .json(&ContentsOffer {
                 sha256: some.to_vec(),
             });
-        all.extend(typed::<Page<MissingContent>>(&server.ask(ask).await?)?.items);
+        all.extend(typed::<Page<MissingContent>>(&server.request(ask).await?)?.items);
     }
     Ok(all)
 }
@@ -156,11 +156,11 @@ pub async fn send(
             done += length;
         }
         let sent = server
-            .ask(
+            .request(
                 RawRequest::new(Op::ContentWrite)
                     .query("namespace", namespace)
                     .bytes(body)
-                    .patient(PATIENCE),
+                    .extra_timeout(PATIENCE),
             )
             .await;
         sent.map_err(|e| upload_failure(e, root, manifest, &batch))?;
@@ -194,5 +194,5 @@ fn upload_failure(
                 .next("submit again, or add the file to .prismignore");
         }
     }
-    failure.and("repeat the command to resume the upload")
+    failure.append("repeat the command to resume the upload")
 }

@@ -16,8 +16,8 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, Format, Table, human};
 use crate::server::Server;
 
-/// Bytes of a backup that are sent at once.
-const PIECE: usize = 4 << 20;
+/// Size of each upload chunk during a restore, in bytes.
+const CHUNK_BYTES: usize = 4 << 20;
 
 /// Back up the cluster's state to a file, or verify a backup.
 #[derive(Args, Debug)]
@@ -80,7 +80,7 @@ fn passphrase(path: Option<&Path>) -> Result<Option<String>, Failure> {
     Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
 }
 
-/// The content of a backup, opened if it is sealed.
+/// Returns a reader for a backup's content, decrypting it if there is a passphrase.
 fn content(file: File, passphrase: Option<&str>) -> Result<Box<dyn Read>, BackupError> {
     let file = BufReader::new(file);
     Ok(match passphrase {
@@ -89,16 +89,16 @@ fn content(file: File, passphrase: Option<&str>) -> Result<Box<dyn Read>, Backup
     })
 }
 
-fn checked(file: File, passphrase: Option<&str>) -> Result<Summary, BackupError> {
+fn verify(file: File, passphrase: Option<&str>) -> Result<Summary, BackupError> {
     Reader::open(content(file, passphrase)?)?.check()
 }
 
-fn opened(path: &Path, passphrase: Option<&str>) -> Result<Summary, Failure> {
+fn verify_file(path: &Path, passphrase: Option<&str>) -> Result<Summary, Failure> {
     let file = File::open(path).map_err(|e| unreadable(path, e))?;
-    checked(file, passphrase).map_err(|e| {
+    verify(file, passphrase).map_err(|e| {
         let failure = unreadable(path, &e);
         match e {
-            BackupError::Sealed => {
+            BackupError::Encrypted => {
                 failure.next("provide the passphrase with --passphrase-file FILE")
             }
             _ => failure,
@@ -106,60 +106,65 @@ fn opened(path: &Path, passphrase: Option<&str>) -> Result<Summary, Failure> {
     })
 }
 
-fn document(path: &Path, sealed: bool, s: &Summary) -> Value {
+fn summary_json(path: &Path, encrypted: bool, s: &Summary) -> Value {
     let digest: String = s.digest.iter().map(|b| format!("{b:02x}")).collect();
     json!({
         "file": path, "cluster": s.head.cluster, "revision": s.head.revision, "made": s.head.made_ms,
-        "prism": s.head.prism, "items": s.items, "bytes": s.bytes, "sealed": sealed, "sha256": digest,
+        "prism": s.head.prism, "items": s.items, "bytes": s.bytes, "sealed": encrypted, "sha256": digest,
     })
 }
 
-fn tell(path: &Path, sealed: bool, s: &Summary, out: &CliOutput) -> Result<(), Failure> {
+fn print_summary(
+    path: &Path,
+    encrypted: bool,
+    s: &Summary,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     if out.format != Format::Table {
-        return out.doc(&document(path, sealed, s), Table::fields);
+        return out.doc(&summary_json(path, encrypted, s), Table::fields);
     }
-    let sealed = if sealed { ", encrypted" } else { "" };
+    let encrypted = if encrypted { ", encrypted" } else { "" };
     out.print(&format!(
-        "{}: backup of cluster {} at revision {}\n  created  {} by Prism {}\n  contains {}, {}{sealed}\n",
+        "{}: backup of cluster {} at revision {}\n  created  {} by Prism {}\n  contains {}, {}{encrypted}\n",
         path.display(),
         s.head.cluster,
         s.head.revision,
-        human::moment(TimeMs(s.head.made_ms)),
+        human::timestamp(TimeMs(s.head.made_ms)),
         s.head.prism,
         human::plural(s.items, "record"),
         human::size(s.bytes),
     ))
 }
 
-/// Checks a file to its end, without a server.
+/// Verifies a whole backup file without a server.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails if the file is unreadable or invalid.
 pub fn check(args: &BackupArgs, out: &CliOutput) -> CliResult {
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
-    let summary = opened(&args.file, passphrase.as_deref())?;
-    tell(&args.file, passphrase.is_some(), &summary, out)?;
+    let summary = verify_file(&args.file, passphrase.as_deref())?;
+    print_summary(&args.file, passphrase.is_some(), &summary, out)?;
     Ok(Exit::Ok)
 }
 
-/// A file beside the one that is to be, which goes unless it is kept.
+/// A temporary file next to the destination. It is deleted on drop unless persisted.
 struct PartialFile {
     path: PathBuf,
-    kept: bool,
+    persisted: bool,
 }
 
 impl Drop for PartialFile {
     fn drop(&mut self) {
-        if !self.kept {
-            // It is of no use to anybody.
-            let _left = fs::remove_file(&self.path);
+        if !self.persisted {
+            // An incomplete backup is useless.
+            let _ = fs::remove_file(&self.path);
         }
     }
 }
 
 enum Sink {
     Plain(BufWriter<File>),
-    Sealed(Box<EncryptingWriter<BufWriter<File>>>),
+    Encrypted(Box<EncryptingWriter<BufWriter<File>>>),
 }
 
 impl Sink {
@@ -169,12 +174,12 @@ impl Sink {
             None => Self::Plain(file),
             Some(passphrase) => {
                 let mut salt = [0; 16];
-                let drawn =
+                let filled =
                     rustix::rand::getrandom(&mut salt, rustix::rand::GetRandomFlags::empty());
-                if drawn != Ok(salt.len()) {
+                if filled != Ok(salt.len()) {
                     return Err(io::Error::other("cannot get random bytes from the system").into());
                 }
-                Self::Sealed(Box::new(EncryptingWriter::new(file, passphrase, salt)?))
+                Self::Encrypted(Box::new(EncryptingWriter::new(file, passphrase, salt)?))
             }
         })
     }
@@ -182,24 +187,24 @@ impl Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::Plain(file) => file.write_all(bytes),
-            Self::Sealed(sealer) => sealer.write_all(bytes),
+            Self::Encrypted(writer) => writer.write_all(bytes),
         }
     }
 
     fn finish(self) -> io::Result<()> {
         let file = match self {
             Self::Plain(file) => file,
-            Self::Sealed(sealer) => sealer.finish()?,
+            Self::Encrypted(writer) => writer.finish()?,
         };
         let file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.sync_all()
     }
 }
 
-/// Takes a backup into a file, reads it back, and only then gives it its name.
+/// Downloads a backup to a temporary file, verifies it, then renames it into place.
 ///
 /// # Errors
-/// What the server says, or when the file cannot be written; there is no file then.
+/// Fails if the request or the write fails. No file is left behind.
 pub async fn backup(args: &BackupArgs, server: &Server, out: &CliOutput) -> CliResult {
     let path = &args.file;
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
@@ -218,17 +223,19 @@ pub async fn backup(args: &BackupArgs, server: &Server, out: &CliOutput) -> CliR
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let mut draft = PartialFile {
         path: path.with_file_name(format!(".{name}.{}.tmp", std::process::id())),
-        kept: false,
+        persisted: false,
     };
     let mut options = File::options();
-    let made = options
+    let created = options
         .write(true)
         .create_new(true)
         .mode(0o600)
         .open(&draft.path);
-    let made = made.map_err(|e| unwritable(path, e))?;
-    let mut sink = Sink::new(made, passphrase.as_deref()).map_err(|e| match e {
-        BackupError::Short => Failure::usage(e.to_string()).state("nothing was changed"),
+    let created = created.map_err(|e| unwritable(path, e))?;
+    let mut sink = Sink::new(created, passphrase.as_deref()).map_err(|e| match e {
+        BackupError::PassphraseTooShort => {
+            Failure::usage(e.to_string()).state("nothing was changed")
+        }
         other => unwritable(path, other),
     })?;
     let mut stream = server.client().backup().await?;
@@ -237,33 +244,33 @@ pub async fn backup(args: &BackupArgs, server: &Server, out: &CliOutput) -> CliR
     }
     sink.finish().map_err(|e| unwritable(path, e))?;
     let written = File::open(&draft.path).map_err(|e| unwritable(path, e))?;
-    let summary = checked(written, passphrase.as_deref()).map_err(|e| unwritable(path, e))?;
-    give_name(&draft.path, path).map_err(|e| unwritable(path, e))?;
-    draft.kept = true;
+    let summary = verify(written, passphrase.as_deref()).map_err(|e| unwritable(path, e))?;
+    rename_no_replace(&draft.path, path).map_err(|e| unwritable(path, e))?;
+    draft.persisted = true;
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     let dir = File::open(dir.unwrap_or(Path::new("."))).and_then(|dir| dir.sync_all());
     dir.map_err(|e| unwritable(path, e))?;
-    tell(path, passphrase.is_some(), &summary, out)?;
+    print_summary(path, passphrase.is_some(), &summary, out)?;
     Ok(Exit::Ok)
 }
 
-/// Gives a file its name. One that came to be meanwhile is not overwritten.
-fn give_name(draft: &Path, path: &Path) -> std::io::Result<()> {
+/// Renames `draft` to `path` without overwriting a file that has appeared there in the meantime.
+fn rename_no_replace(draft: &Path, path: &Path) -> std::io::Result<()> {
     use rustix::fs::{CWD, RenameFlags, renameat_with};
     match renameat_with(CWD, draft, CWD, path, RenameFlags::NOREPLACE) {
-        // A file system that does not know this: then over a file that nobody else has made.
+        // The file system lacks `RENAME_NOREPLACE`: create the target exclusively, then rename over it.
         Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS | rustix::io::Errno::OPNOTSUPP) => {
             File::create_new(path)?;
             fs::rename(draft, path)
         }
-        named => Ok(named?),
+        result => Ok(result?),
     }
 }
 
-/// Checks a backup, and restores it.
+/// Verifies a backup and restores it.
 ///
 /// # Errors
-/// What is wrong with it, or what the server says.
+/// Fails if the backup is invalid or the server rejects it.
 pub async fn restore(args: &RestoreArgs, server: &Server, out: &CliOutput) -> CliResult {
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
     if args.file.as_os_str() == "-" || fs::metadata(&args.file).is_ok_and(|meta| !meta.is_file()) {
@@ -271,41 +278,43 @@ pub async fn restore(args: &RestoreArgs, server: &Server, out: &CliOutput) -> Cl
         return Err(unreadable(&args.file, why)
             .next("save it to a file first; use docker cp to copy it into a container"));
     }
-    let summary = opened(&args.file, passphrase.as_deref())?;
+    let summary = verify_file(&args.file, passphrase.as_deref())?;
     let file = File::open(&args.file).map_err(|e| unreadable(&args.file, e))?;
     let content = content(file, passphrase.as_deref());
     let mut content = content.map_err(|e| unreadable(&args.file, e))?;
     let mut offset = 0;
-    let done = loop {
-        let mut piece = Vec::new();
-        let read = (&mut content).take(PIECE as u64).read_to_end(&mut piece);
+    let restored = loop {
+        let mut chunk = Vec::new();
+        let read = (&mut content)
+            .take(CHUNK_BYTES as u64)
+            .read_to_end(&mut chunk);
         let read = read.map_err(|e| unreadable(&args.file, e))? as u64;
         let more = offset + read < summary.size && read > 0;
-        let sent = server.client().restore(offset, Bytes::from(piece), more);
+        let sent = server.client().restore(offset, Bytes::from(chunk), more);
         let view = sent.await?;
         offset += read;
         if !more {
             break view;
         }
     };
-    told(&done, out)?;
+    print_restored(&restored, out)?;
     Ok(Exit::Ok)
 }
 
-fn told(done: &RestoreView, out: &CliOutput) -> Result<(), Failure> {
+fn print_restored(restored: &RestoreView, out: &CliOutput) -> Result<(), Failure> {
     if out.format != Format::Table {
-        let value = serde_json::to_value(done);
-        let value = value.map_err(|e| Failure::defect(e.to_string()))?;
+        let value = serde_json::to_value(restored);
+        let value = value.map_err(|e| Failure::internal(e.to_string()))?;
         return out.doc(&value, Table::fields);
     }
     let count = |n: Option<u32>| u64::from(n.unwrap_or_default());
     out.print(&format!(
         "restored the backup of cluster {} at revision {}\n  restored {}, {}\n  requeued tasks that were on nodes: {}\n  ended    sandboxes that were running: {}\n",
-        done.cluster.as_deref().unwrap_or("?"),
-        done.revision.unwrap_or_default(),
-        human::plural(count(done.jobs), "job"),
-        human::plural(count(done.events), "event"),
-        human::count(count(done.retried)),
-        human::count(count(done.ended)),
+        restored.cluster.as_deref().unwrap_or("?"),
+        restored.revision.unwrap_or_default(),
+        human::plural(count(restored.jobs), "job"),
+        human::plural(count(restored.events), "event"),
+        human::count(count(restored.retried)),
+        human::count(count(restored.ended)),
     ))
 }

@@ -38,7 +38,7 @@ pub enum CaCommand {
     Deny {
         /// The node or certificate
         #[command(flatten)]
-        whom: WhomArgs,
+        whom: SubjectArgs,
         /// Reason to show in the deny list
         #[arg(
             long,
@@ -51,14 +51,14 @@ pub enum CaCommand {
     Allow {
         /// The node or certificate
         #[command(flatten)]
-        whom: WhomArgs,
+        whom: SubjectArgs,
     },
 }
 
-/// A machine or a certificate.
+/// A node or a certificate.
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
-pub struct WhomArgs {
+pub struct SubjectArgs {
     /// Node name or ID
     node: Option<String>,
     /// SHA-256 of the certificate, 64 hex digits
@@ -66,7 +66,7 @@ pub struct WhomArgs {
     certificate: Option<String>,
 }
 
-impl WhomArgs {
+impl SubjectArgs {
     fn text(&self) -> &str {
         let either = self.node.as_ref().or(self.certificate.as_ref());
         either.map_or("", String::as_str)
@@ -74,35 +74,32 @@ impl WhomArgs {
 }
 
 impl CaCommand {
-    /// Whether it changes anything.
+    /// Whether the subcommand modifies state.
     pub fn changes(&self) -> bool {
         !matches!(self, Self::Status)
     }
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `ca` subcommand.
 pub async fn run(command: CaCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         CaCommand::Issue(args) => issue::run(args, server, out).await?,
         CaCommand::Rotate { finish, again } => {
-            let said = |flag: bool| flag.then_some(true);
+            let value = |flag: bool| flag.then_some(true);
             let body = CaRotate {
-                finish: said(finish),
-                again: said(again),
+                finish: value(finish),
+                again: value(again),
             };
-            let answer = server
-                .ask(RawRequest::new(Op::CaRotate).json(&body))
+            let response = server
+                .request(RawRequest::new(Op::CaRotate).json(&body))
                 .await?;
-            status(&answer, out)?;
-            let ca: CaView = typed(&answer)?;
-            let by_vault = ca.issuer.is_some();
-            if let Some(rotation) = ca.rotation.filter(|_| !by_vault) {
+            print_status(&response, out)?;
+            let ca: CaView = typed(&response)?;
+            let uses_vault = ca.issuer.is_some();
+            if let Some(rotation) = ca.rotation.filter(|_| !uses_vault) {
                 super::repin::follow(&rotation, server, out).await;
             }
-            out.note(match (finish, by_vault) {
+            out.note(match (finish, uses_vault) {
                 (true, _) => "root rotation finished",
                 (false, false) => {
                     "root rotation started; check progress with: prismctl ca status"
@@ -113,41 +110,45 @@ pub async fn run(command: CaCommand, server: &Server, out: &CliOutput) -> CliRes
                 }
             });
         }
-        CaCommand::Status => status(&server.ask(RawRequest::new(Op::CaGet)).await?, out)?,
+        CaCommand::Status => print_status(&server.request(RawRequest::new(Op::CaGet)).await?, out)?,
         CaCommand::Deny { whom, why } => {
-            let said = whom.text().to_owned();
+            let value = whom.text().to_owned();
             let body = CaDeny {
                 node: whom.node,
                 certificate: whom.certificate,
                 why,
             };
             let peers = server
-                .ask(RawRequest::new(Op::PeerList))
+                .request(RawRequest::new(Op::PeerList))
                 .await
                 .unwrap_or_default();
             let mut peers = peers["items"].as_array().into_iter().flatten();
-            let is_server = peers.any(|peer| peer["name"] == *said || peer["id"] == *said);
-            server.ask(RawRequest::new(Op::CaDeny).json(&body)).await?;
+            let is_server = peers.any(|peer| peer["name"] == *value || peer["id"] == *value);
+            server
+                .request(RawRequest::new(Op::CaDeny).json(&body))
+                .await?;
             if is_server {
                 out.note("all certificates signed by this server are blocked too: workers that go OFFLINE now stop their work, and must be restarted with a new join token (--token-file)");
             }
-            out.note(&format!("{said} is blocked. Undo with: prismctl ca allow"));
+            out.note(&format!("{value} is blocked. Undo with: prismctl ca allow"));
         }
         CaCommand::Allow { whom } => {
-            let said = whom.text().to_owned();
+            let value = whom.text().to_owned();
             let body = CaAllow {
                 node: whom.node,
                 certificate: whom.certificate,
             };
-            server.ask(RawRequest::new(Op::CaAllow).json(&body)).await?;
-            out.note(&format!("{said} is unblocked"));
+            server
+                .request(RawRequest::new(Op::CaAllow).json(&body))
+                .await?;
+            out.note(&format!("{value} is unblocked"));
         }
     }
     Ok(Exit::Ok)
 }
 
-/// How far a change of the root is, in lines for people.
-fn told(rotation: &RotationView, by_vault: bool, now: prism_types::TimeMs) -> String {
+/// Formats the progress of a root rotation.
+fn format_rotation(rotation: &RotationView, uses_vault: bool, now: prism_types::TimeMs) -> String {
     let age = |at| human::age(at, now).replace("now", "0s");
     let RotationView {
         old_root, moved, ..
@@ -167,9 +168,9 @@ fn told(rotation: &RotationView, by_vault: bool, now: prism_types::TimeMs) -> St
         (false, 0) => names.join(", "),
         (false, more) => format!("{} and {more} more", names.join(", ")),
     };
-    let until = match by_vault {
+    let until = match uses_vault {
         true => "all members have switched".to_owned(),
-        false => format!("{} at the latest", human::moment(rotation.latest)),
+        false => format!("{} at the latest", human::timestamp(rotation.latest)),
     };
     format!(
         "new root  {}\nchanging  started {} ago, until {until}: {moved} members have certificates from the new root\nmissing   {waiting}\n",
@@ -178,15 +179,15 @@ fn told(rotation: &RotationView, by_vault: bool, now: prism_types::TimeMs) -> St
     )
 }
 
-fn status(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
+fn print_status(response: &Value, out: &CliOutput) -> Result<(), Failure> {
     if out.format != Format::Table {
-        return out.doc(answer, Table::fields);
+        return out.doc(response, Table::fields);
     }
-    let ca: CaView = typed(answer)?;
+    let ca: CaView = typed(response)?;
     let now = now();
     out.print(&format!("cluster   {}\n", ca.cluster))?;
-    let changing = ca.rotation.as_ref().filter(|r| r.ended.is_none());
-    if let Some(root) = changing.map(|r| &r.old_root).or(ca.root.as_ref()) {
+    let active_rotation = ca.rotation.as_ref().filter(|r| r.ended.is_none());
+    if let Some(root) = active_rotation.map(|r| &r.old_root).or(ca.root.as_ref()) {
         out.print(&format!("root      {root}\n"))?;
     }
     if let Some(issuer) = &ca.issuer {
@@ -200,7 +201,7 @@ fn status(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
         None => out.print("members   cannot join: this server was started without --serf\n")?,
     }
     if let Some(rotation) = &ca.rotation {
-        out.print(&told(rotation, ca.issuer.is_some(), now))?;
+        out.print(&format_rotation(rotation, ca.issuer.is_some(), now))?;
     }
     let mut members = Table::new([
         ("member", Column::Cut),

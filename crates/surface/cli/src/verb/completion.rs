@@ -19,10 +19,7 @@ pub struct CompletionArgs {
     shell: Shell,
 }
 
-/// Prints the script.
-///
-/// # Errors
-/// When it cannot be written.
+/// Prints the completion script.
 pub fn run(args: &CompletionArgs, out: &CliOutput) -> CliResult {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "prismctl", &mut script);

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::context::{self, Context, ContextError, Contexts};
 use crate::exit::{CliResult, Exit, Failure};
-use crate::listing::{WatchArgs, repeat};
+use crate::listing::{WatchArgs, print_or_watch};
 use crate::output::{CliOutput, Column, Table};
 use crate::settings::Globals;
 
@@ -45,16 +45,16 @@ pub enum ContextCommand {
         name: Name,
         /// Server verification and client credentials
         #[command(flatten)]
-        shown: ShownArgs,
+        shown: CredentialArgs,
         /// Do not switch to the new context
         #[arg(long)]
         keep_current: bool,
     },
 }
 
-/// For a server with https.
+/// Server verification and client credentials for HTTPS.
 #[derive(Args, Debug, Default)]
-pub struct ShownArgs {
+pub struct CredentialArgs {
     /// SHA-256 pin of the server's key or root key, as shown by `prismctl ca status`
     #[arg(long, value_name = "SHA256", value_parser = pin, conflicts_with = "ca")]
     pin: Option<String>,
@@ -72,23 +72,23 @@ pub struct ShownArgs {
     key: Option<PathBuf>,
 }
 
-/// Checks a pin, and passes on what was written.
+/// Validates a pin and returns it as entered.
 pub(super) fn pin(text: &str) -> Result<String, String> {
     prism_client::pin(text).map(|_| text.trim().to_owned())
 }
 
-/// Does it.
+/// Runs a `context` subcommand.
 ///
 /// # Errors
-/// When the contexts file is unreadable, or the name or address is wrong; then nothing is changed.
+/// Fails, changing nothing, if the contexts file is unreadable or the name or address is invalid.
 pub fn run(command: ContextCommand, globals: &Globals, out: &CliOutput) -> CliResult {
     match command {
         ContextCommand::Ls(watch) if watch.watch => {
             let render = async || {
                 let all = context::load(&context::path().map_err(usage)?).map_err(usage)?;
-                Ok(out.shown(&document(&all), || listing(&all)))
+                Ok(out.format_doc(&document(&all), || listing(&all)))
             };
-            crate::runtime()?.block_on(repeat(out, watch, render))?;
+            crate::runtime()?.block_on(print_or_watch(out, watch, render))?;
         }
         ContextCommand::Ls(_) => {
             let all = context::load(&context::path().map_err(usage)?).map_err(usage)?;
@@ -125,7 +125,7 @@ pub fn run(command: ContextCommand, globals: &Globals, out: &CliOutput) -> CliRe
 
 fn add(
     name: &Name,
-    (shown, keep_current): (ShownArgs, bool),
+    (credentials, keep_current): (CredentialArgs, bool),
     globals: &Globals,
     out: &CliOutput,
 ) -> Result<(), Failure> {
@@ -134,10 +134,10 @@ fn add(
             "prismctl context add {name} --api https://HOST:8008 --pin PIN"
         ))
     })?;
-    // The command may be run elsewhere next time.
-    let whole = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
-    let token = match (&shown.token_file, &shown.cert) {
-        (Some(path), _) => Some(token_of(path)?),
+    // Store absolute paths, because later commands may run in another directory.
+    let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
+    let token = match (&credentials.token_file, &credentials.cert) {
+        (Some(path), _) => Some(read_token_file(path)?),
         (None, Some(_)) => None,
         (None, None) => token()?,
     };
@@ -145,14 +145,14 @@ fn add(
         api,
         token,
         namespace: globals.namespace.clone(),
-        pin: shown.pin,
-        ca: shown.ca.map(whole),
-        cert: shown.cert.map(whole),
-        key: shown.key.map(whole),
+        pin: credentials.pin,
+        ca: credentials.ca.map(absolute),
+        cert: credentials.cert.map(absolute),
+        key: credentials.key.map(absolute),
     };
-    let security = context.trusted().read();
-    let security = security.map_err(|e| Failure::file(e.to_string()))?;
-    check_address(&context.api, context.token.as_deref(), &security)?;
+    let tls = context.tls_settings().read();
+    let tls = tls.map_err(|e| Failure::file(e.to_string()))?;
+    check_address(&context.api, context.token.as_deref(), &tls)?;
     let tokenless = context.token.is_none() && context.cert.is_none();
     let path = context::save(name, context, !keep_current).map_err(usage)?;
     let current = if keep_current {
@@ -170,7 +170,7 @@ fn add(
     Ok(())
 }
 
-/// From the environment, or from a pipe; never from the command line, where others could read it.
+/// Reads a token from `PRISM_TOKEN` or piped input. There is no flag, because other users can read command lines.
 fn token() -> Result<Option<String>, Failure> {
     let mut text = std::env::var("PRISM_TOKEN").unwrap_or_default();
     if text.is_empty() && !std::io::stdin().is_terminal() {
@@ -179,17 +179,18 @@ fn token() -> Result<Option<String>, Failure> {
             .read_to_string(&mut text);
         read.map_err(|e| Failure::file(format!("cannot read a token from standard input: {e}")))?;
     }
-    checked(&text)
+    validate_token(&text)
 }
 
-/// From a file, which is to hold one.
-fn token_of(path: &std::path::Path) -> Result<String, Failure> {
+/// Reads a token from a file, which must not be empty.
+fn read_token_file(path: &std::path::Path) -> Result<String, Failure> {
     let text = std::fs::read_to_string(path)
         .map_err(|e| Failure::file(format!("cannot read {}: {e}", path.display())))?;
-    checked(&text)?.ok_or_else(|| Failure::file(format!("{} contains no token", path.display())))
+    validate_token(&text)?
+        .ok_or_else(|| Failure::file(format!("{} contains no token", path.display())))
 }
 
-fn checked(text: &str) -> Result<Option<String>, Failure> {
+fn validate_token(text: &str) -> Result<Option<String>, Failure> {
     let text = text.trim().to_owned();
     if text.chars().any(|c| !c.is_ascii_graphic()) {
         return Err(Failure::usage(
@@ -199,19 +200,19 @@ fn checked(text: &str) -> Result<Option<String>, Failure> {
     Ok(Some(text).filter(|t| !t.is_empty()))
 }
 
-/// Refuses what cannot be an address before it is kept.
-fn check_address(api: &str, token: Option<&str>, security: &TlsOptions) -> Result<(), Failure> {
-    Client::secured(api, token, Duration::from_secs(1), security).map_err(Failure::from)?;
+/// Validates an address before it is saved.
+fn check_address(api: &str, token: Option<&str>, tls: &TlsOptions) -> Result<(), Failure> {
+    Client::with_tls(api, token, Duration::from_secs(1), tls).map_err(Failure::from)?;
     Ok(())
 }
 
 fn make_current(all: &mut Contexts, name: &Name) -> Result<(), ContextError> {
     if !all.contexts.contains_key(name) {
         let known = all.contexts.keys().map(Name::as_str);
-        let near =
+        let suggestion =
             nearest(name.as_str(), known).map_or(String::new(), |n| format!("; did you mean {n}?"));
         return Err(ContextError::new(format!(
-            "there is no context {name}{near}"
+            "there is no context {name}{suggestion}"
         )));
     }
     all.current = Some(name.clone());
@@ -223,9 +224,9 @@ fn usage(e: ContextError) -> Failure {
         .next("prismctl context ls")
 }
 
-/// What `-o json` prints: never the tokens.
+/// The document for `-o json`. It never includes tokens.
 fn document(all: &Contexts) -> Value {
-    let one = |(name, c): (&Name, &Context)| {
+    let entry = |(name, c): (&Name, &Context)| {
         json!({
             "name": name,
             "api": c.api,
@@ -236,7 +237,7 @@ fn document(all: &Contexts) -> Value {
             "current": all.current.as_ref() == Some(name),
         })
     };
-    Value::Array(all.contexts.iter().map(one).collect())
+    Value::Array(all.contexts.iter().map(entry).collect())
 }
 
 fn listing(all: &Contexts) -> Table {
@@ -269,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_checked_before_they_are_kept() {
+    fn addresses_are_validated_before_saving() {
         for good in ["http://127.0.0.1:8008", "http://[::1]:8008", "http://host/"] {
             assert!(
                 check_address(good, Some("t"), &TlsOptions::default()).is_ok(),
@@ -284,7 +285,7 @@ mod tests {
             "http://a b",
             "http://h\n",
             "http://192.0.2.1:8008",
-            // It is not known how that one proves who it is.
+            // There is no pin or CA to verify this server with.
             "https://h:8008",
         ] {
             assert_eq!(

@@ -38,15 +38,12 @@ pub struct EventsArgs {
     since: u64,
 }
 
-/// Prints them.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Prints, follows or verifies the event log.
 pub async fn run(args: &EventsArgs, server: &Server, out: &CliOutput) -> CliResult {
     if args.verify {
         return verify(server, out).await;
     }
-    let (since, has_gap) = known(args, server, out).await?;
+    let (since, has_gap) = print_stored(args, server, out).await?;
     if !args.follow {
         return Ok(if has_gap { Exit::Failure } else { Exit::Ok });
     }
@@ -57,7 +54,7 @@ pub async fn run(args: &EventsArgs, server: &Server, out: &CliOutput) -> CliResu
         kind: args.kind.clone(),
         limit: None,
     };
-    // It takes itself up again when the connection breaks, and ends only with an error or an interrupt.
+    // The stream reconnects automatically, and ends only on an error or an interrupt.
     let mut events = server.client().events_follow(query).await?;
     loop {
         let event = events.next().await?;
@@ -68,37 +65,37 @@ pub async fn run(args: &EventsArgs, server: &Server, out: &CliOutput) -> CliResu
     }
 }
 
-/// Says whether the chain of audit events holds; it failed if not.
+/// Verifies the hash chain of audit events. A broken chain gives a failure exit code.
 async fn verify(server: &Server, out: &CliOutput) -> CliResult {
-    let answer = server.ask(RawRequest::new(Op::EventVerify)).await?;
-    let check: AuditCheck = typed(&answer)?;
-    out.doc(&answer, || {
+    let response = server.request(RawRequest::new(Op::EventVerify)).await?;
+    let check: AuditCheck = typed(&response)?;
+    out.doc(&response, || {
         let mut t = Table::fields();
-        let said = |n: Option<u64>| n.map_or_else(|| "none".to_owned(), |n| n.to_string());
+        let or_none = |n: Option<u64>| n.map_or_else(|| "none".to_owned(), |n| n.to_string());
         t.row(["audit events", &check.events.to_string()]);
         t.row([
             "removed by retention",
-            &said(check.removed.filter(|n| *n > 0)),
+            &or_none(check.removed.filter(|n| *n > 0)),
         ]);
-        t.row(["first", &said(check.first)]);
-        t.row(["last", &said(check.last)]);
+        t.row(["first", &or_none(check.first)]);
+        t.row(["last", &or_none(check.last)]);
         t.row(["head", &check.head]);
-        let whole = "intact".to_owned();
+        let intact = "intact".to_owned();
         let broken = check.why.as_ref().map(|why| {
             let at = check.broken_at.unwrap_or_default();
             format!("broken at event {at}: {why}")
         });
-        t.row(["chain", &broken.unwrap_or(whole)]);
+        t.row(["chain", &broken.unwrap_or(intact)]);
         t
     })?;
     Ok(if check.ok { Exit::Ok } else { Exit::Failure })
 }
 
-/// What there is of an event as comma-separated values.
-const FIELDS: &[&str] = &["seq", "at", "kind", "subject", "message"];
+/// The event fields in CSV output.
+const CSV_FIELDS: &[&str] = &["seq", "at", "kind", "subject", "message"];
 
-/// Prints all that is known; answers the last number, and whether some were removed after the one that was asked for.
-async fn known(
+/// Prints the stored events. Returns the last sequence number, and whether any events after `--since` were removed.
+async fn print_stored(
     args: &EventsArgs,
     server: &Server,
     out: &CliOutput,
@@ -106,46 +103,46 @@ async fn known(
     let (mut since, mut has_gap) = (args.since, false);
     let mut cursor: Option<String> = None;
     if out.format == Format::Csv {
-        out.print(&format!("{}\n", FIELDS.join(",")))?;
+        out.print(&format!("{}\n", CSV_FIELDS.join(",")))?;
     }
     loop {
-        let ask = RawRequest::new(Op::EventList)
+        let request = RawRequest::new(Op::EventList)
             .query("since", args.since)
             .maybe("subject", args.subject.as_ref())
             .maybe("kind", args.kind.as_ref())
             .query("limit", prism_api::LIMIT_MAX)
             .maybe("cursor", cursor.as_ref());
-        let answer = server.ask(ask).await?;
-        let items = answer["items"].as_array().map_or(&[][..], Vec::as_slice);
-        if let (Ok(removed), None) = (typed::<RemovedEvents>(&answer["removed"]), &cursor) {
+        let response = server.request(request).await?;
+        let items = response["items"].as_array().map_or(&[][..], Vec::as_slice);
+        if let (Ok(removed), None) = (typed::<RemovedEvents>(&response["removed"]), &cursor) {
             has_gap = args.since > 0;
             out.note(&format!(
                 "events up to number {} are incomplete: the retention policy removed {}, the last at {}",
                 removed.last,
                 human::count(removed.count),
-                human::moment(removed.at)
+                human::timestamp(removed.at)
             ));
         }
         match out.format {
             Format::Json | Format::Yaml if !args.follow => {
-                out.doc(&answer, crate::output::Table::fields)?;
+                out.doc(&response, crate::output::Table::fields)?;
             }
             _ => items.iter().try_for_each(|e| print(out, e))?,
         }
         if let Some(last) = items.last() {
             since = since.max(last["seq"].as_u64().unwrap_or(0));
         }
-        cursor = answer["next"].as_str().map(str::to_owned);
+        cursor = response["next"].as_str().map(str::to_owned);
         if cursor.is_none() {
             return Ok((since, has_gap));
         }
     }
 }
 
-/// The time of a moment of the last day, and the date of an older one.
-fn clock(at: TimeMs, now: TimeMs) -> String {
-    let whole = human::moment(at);
-    let (date, time) = whole.split_once(' ').unwrap_or((&whole, ""));
+/// Formats the time of day for the last 24 hours, and the date for anything older.
+fn time_or_date(at: TimeMs, now: TimeMs) -> String {
+    let full = human::timestamp(at);
+    let (date, time) = full.split_once(' ').unwrap_or((&full, ""));
     if now.since(at).0 < 86_400_000 {
         time.to_owned()
     } else {
@@ -158,17 +155,24 @@ fn print(out: &CliOutput, event: &Value) -> Result<(), Failure> {
         Format::Table => {
             let e: EventView = typed(event)?;
             if let Some(columns) = out.width() {
-                let label = format!("{}  {:<23}  ", clock(e.at, now()), text::escape(&e.kind));
-                let said = format!(
+                let label = format!(
+                    "{}  {:<23}  ",
+                    time_or_date(e.at, now()),
+                    text::escape(&e.kind)
+                );
+                let message = format!(
                     "{} ({})",
                     text::escape(&e.message),
                     text::escape(&e.subject)
                 );
-                return out.print(&format!("{}\n", text::fill(&said, &label, Some(columns))));
+                return out.print(&format!(
+                    "{}\n",
+                    text::fill(&message, &label, Some(columns))
+                ));
             }
             let line = format!(
                 "{}  {:<23} {}  {}",
-                human::moment(e.at),
+                human::timestamp(e.at),
                 text::escape(&e.kind),
                 text::escape(&e.subject),
                 text::escape(&e.message)
@@ -179,7 +183,7 @@ fn print(out: &CliOutput, event: &Value) -> Result<(), Failure> {
         Format::Json | Format::Ndjson => out.print(&doc::json_line(event)),
         Format::Csv => {
             let mut columns = Columns::default();
-            let cells = FIELDS.iter().map(|name| (*name, event[*name].clone()));
+            let cells = CSV_FIELDS.iter().map(|name| (*name, event[*name].clone()));
             let event: Value = cells.collect();
             columns.see(&event);
             out.print(&columns.row(&event))

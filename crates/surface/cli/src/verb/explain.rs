@@ -28,20 +28,21 @@ pub struct ExplainArgs {
 }
 
 impl ExplainArgs {
-    /// The job that is meant, if one is.
+    /// The subject without its `.INDEX` task suffix.
     pub fn job(&self) -> &str {
         let task = self.subject.rsplit_once('.');
         task.map_or(&self.subject, |(job, _)| job)
     }
 
-    /// Prints the page of a code; `None` when the subject is something that a server knows.
+    /// Prints the page for an error code. Returns `None` if the subject must be looked up on a server.
     pub fn page(&self, out: &CliOutput) -> Option<CliResult> {
         if let Some((code, page)) = error_pages::find(&self.subject) {
             let printed = match out.format {
                 Format::Table => match out.width() {
-                    Some(columns) => {
-                        out.print(&text::page(&error_pages::plain_links(page), columns))
-                    }
+                    Some(columns) => out.print(&text::wrap_markdown(
+                        &error_pages::plain_links(page),
+                        columns,
+                    )),
                     None => out.print(&error_pages::plain_links(page)),
                 },
                 _ => out.doc(&json!({"code": code, "page": page}), Table::fields),
@@ -49,23 +50,24 @@ impl ExplainArgs {
             return Some(printed.map(|()| Exit::Ok));
         }
         error_pages::looks_like_code(&self.subject).then(|| {
-            let near = error_pages::near(&self.subject)
+            let suggestion = error_pages::suggest(&self.subject)
                 .map_or(String::new(), |n| format!("; did you mean {n}?"));
             Err(
-                Failure::usage(format!("there is no code {}{near}", self.subject))
+                Failure::usage(format!("there is no code {}{suggestion}", self.subject))
                     .next("see docs/reference/errors.md for all codes, or use a name such as out_of_memory"),
             )
         })
     }
 }
 
-/// The page about why nothing takes it now, if nothing does.
-fn waiting(e: &ExplainView) -> Option<&'static str> {
-    let nowhere = !e.candidates.is_empty() && e.candidates.iter().all(|c| !c.fits);
-    let may_leave = e.cluster.is_some() || e.pools.iter().flatten().any(|pool| pool.fits);
-    (nowhere && !may_leave).then(|| {
-        let pressed = |c: &prism_api::CandidateView| c.cause == Some(FailureCause::NodePressure);
-        if e.candidates.iter().all(pressed) {
+/// The error code that explains why the subject cannot be scheduled now, if it cannot.
+fn unschedulable_code(e: &ExplainView) -> Option<&'static str> {
+    let fits_nowhere = !e.candidates.is_empty() && e.candidates.iter().all(|c| !c.fits);
+    let can_run_elsewhere = e.cluster.is_some() || e.pools.iter().flatten().any(|pool| pool.fits);
+    (fits_nowhere && !can_run_elsewhere).then(|| {
+        let is_under_pressure =
+            |c: &prism_api::CandidateView| c.cause == Some(FailureCause::NodePressure);
+        if e.candidates.iter().all(is_under_pressure) {
             Reason::Pressure.as_code()
         } else {
             Reason::NoPlacement.as_code()
@@ -87,15 +89,15 @@ pub fn one_line(e: ExplainView) -> String {
     )
 }
 
-/// What it is, whose, how and why.
-fn head(e: &ExplainView) -> Table {
+/// Builds the table with the subject's kind, owner, status and reason.
+fn summary_table(e: &ExplainView) -> Table {
     let mut t = Table::fields();
     t.row([e.kind.as_str(), &e.subject]);
     if let Some(owner) = e.details["owner"].as_str() {
         t.row(["owner", owner]);
     }
     t.row(["status", &e.status]);
-    t.row(["why", &text::without_tabs(&e.summary)]);
+    t.row(["why", &text::expand_tabs(&e.summary)]);
     if let Some(cluster) = &e.cluster {
         t.row(["cluster", cluster]);
     }
@@ -111,19 +113,22 @@ fn head(e: &ExplainView) -> Table {
     t
 }
 
-/// What a node says that it lacks for sandboxes.
+/// The first sandbox problem that a node reports.
 pub fn sandbox_failure(node: &prism_api::NodeView) -> Option<String> {
-    let lack = node.facts.as_ref()?.sandbox.first()?;
-    Some(format!("node {} reports a problem with {lack}", node.name))
+    let problem = node.facts.as_ref()?.sandbox.first()?;
+    Some(format!(
+        "node {} reports a problem with {problem}",
+        node.name
+    ))
 }
 
-/// What the first nodes that cannot take it say of themselves: the scheduler knows only that they cannot.
+/// Prints details from the first few rejected nodes, because the scheduler only knows that they do not fit.
 async fn note_causes(e: &ExplainView, server: &Server, out: &CliOutput) {
-    const NODES: usize = 3;
+    const NODES_MAX: usize = 3;
     if e.candidates.iter().any(|c| c.fits) {
         return;
     }
-    for c in e.candidates.iter().take(NODES) {
+    for c in e.candidates.iter().take(NODES_MAX) {
         let Ok(node) = server.client().nodes().get(&c.node).await else {
             continue;
         };
@@ -133,61 +138,55 @@ async fn note_causes(e: &ExplainView, server: &Server, out: &CliOutput) {
                 out.note(&cause);
             }
         } else if let Some(r) = node.readings.filter(|_| has_pressure) {
-            let of = |used: Option<u64>, all: Option<u64>| {
+            let format_usage = |used: Option<u64>, all: Option<u64>| {
                 let [used, all] = [used, all].map(|n| human::size(n.unwrap_or(0)));
                 format!("{used} of {all}")
             };
             out.note(&format!(
                 "node {} uses {} of memory and {} of disk",
                 node.name,
-                of(r.memory_used, r.memory_total),
-                of(r.disk_used, r.disk_total)
+                format_usage(r.memory_used, r.memory_total),
+                format_usage(r.disk_used, r.disk_total)
             ));
         }
     }
 }
 
-/// What a failed job did not find of what is here.
-async fn note_missing_to(job: &str, server: &Server, out: &CliOutput) {
-    let Ok(answer) = server.ask(RawRequest::new(Op::JobGet).at(job)).await else {
+/// Notes local files that a failed job could not find.
+async fn note_missing_files(job: &str, server: &Server, out: &CliOutput) {
+    let Ok(response) = server.request(RawRequest::new(Op::JobGet).at(job)).await else {
         return;
     };
-    if let Ok(spec) = serde_json::from_value(answer["spec"].clone()) {
+    if let Ok(spec) = serde_json::from_value(response["spec"].clone()) {
         note_missing(server, job, &spec, &Origin::unknown(), out).await;
     }
 }
 
-/// Asks the server.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Requests an explanation from the server and prints it.
 pub async fn run(args: &ExplainArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let answer = server.explain(&args.subject).await?;
+    let response = server.explain(&args.subject).await?;
     if out.format != Format::Table {
-        out.doc(&answer, Table::fields)?;
+        out.doc(&response, Table::fields)?;
         return Ok(Exit::Ok);
     }
-    let e = with_candidate_causes(typed(&answer)?);
-    let mut t = head(&e);
-    // One line alone is the reason above.
-    let said = e.details["tail"].as_array().filter(|said| said.len() > 1);
-    for (n, line) in said.into_iter().flatten().enumerate() {
+    let e = with_candidate_causes(typed(&response)?);
+    let mut t = summary_table(&e);
+    // A single line is already shown as the reason above.
+    let tail = e.details["tail"].as_array().filter(|tail| tail.len() > 1);
+    for (n, line) in tail.into_iter().flatten().enumerate() {
         let label = if n == 0 { "last output" } else { "" };
-        t.row([
-            label,
-            &text::without_tabs(line.as_str().unwrap_or_default()),
-        ]);
+        t.row([label, &text::expand_tabs(line.as_str().unwrap_or_default())]);
     }
     if let Some(at) = e.details["finished"].as_u64() {
-        t.row(["ended", &human::moment(TimeMs(at))]);
+        t.row(["ended", &human::timestamp(TimeMs(at))]);
     }
     if !e.advice.is_empty() {
         t.row(["next", &e.advice]);
     }
-    // Whoever waits is told what about; where it would fit says nothing of what is over.
-    let waits = matches!(e.status.as_str(), "QUEUED" | "PENDING");
-    let code = if waits {
-        waiting(&e)
+    // Scheduling candidates matter only for waiting work, not for finished work.
+    let is_waiting = matches!(e.status.as_str(), "QUEUED" | "PENDING");
+    let code = if is_waiting {
+        unschedulable_code(&e)
     } else {
         e.details["code"].as_str()
     };
@@ -205,7 +204,7 @@ pub async fn run(args: &ExplainArgs, server: &Server, out: &CliOutput) -> CliRes
         t.row(["more", &format!("prismctl explain {code}")]);
     }
     out.table(&t)?;
-    if waits && !e.candidates.is_empty() {
+    if is_waiting && !e.candidates.is_empty() {
         let mut t = Table::new([
             ("node", Column::Cut),
             ("fits", Column::Whole),
@@ -225,7 +224,7 @@ pub async fn run(args: &ExplainArgs, server: &Server, out: &CliOutput) -> CliRes
         note_causes(&e, server, out).await;
     }
     if e.kind != "workload" && matches!(e.status.as_str(), "FAILED" | "PARTIALLY_COMPLETED") {
-        note_missing_to(args.job(), server, out).await;
+        note_missing_files(args.job(), server, out).await;
     }
     Ok(Exit::Ok)
 }

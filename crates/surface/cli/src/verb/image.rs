@@ -13,7 +13,7 @@ use crate::server::{Server, typed, typed_all};
 use prism_client::RawRequest;
 
 /// Large images take long to download and unpack.
-const IMAGE_WAIT: std::time::Duration = std::time::Duration::from_secs(6 * 3_600);
+const IMAGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(6 * 3_600);
 
 /// Pull, load, list and remove container images.
 #[derive(Subcommand, Debug)]
@@ -55,10 +55,7 @@ pub enum ImageCommand {
     Ls(WatchArgs),
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs an `image` subcommand.
 pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         ImageCommand::Load { path, name, node } => {
@@ -67,33 +64,33 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
                 name,
                 node,
             };
-            let answer = server
-                .ask(
+            let response = server
+                .request(
                     RawRequest::new(Op::ImageLoad)
                         .json(&body)
-                        .patient(IMAGE_WAIT),
+                        .extra_timeout(IMAGE_TIMEOUT),
                 )
                 .await?;
-            let image: ImageView = typed(&answer)?;
-            out.doc(&answer, || table(std::slice::from_ref(&image)))?;
+            let image: ImageView = typed(&response)?;
+            out.doc(&response, || table(std::slice::from_ref(&image)))?;
         }
         ImageCommand::Pull { name, node } => {
-            let ask = RawRequest::new(Op::ImagePull)
+            let request = RawRequest::new(Op::ImagePull)
                 .json(&prism_api::ImagePull {
                     name: name.clone(),
                     node,
                 })
-                .patient(IMAGE_WAIT);
-            let answer = with_progress(server, Some(&name), server.ask(ask)).await?;
-            let image = typed(&answer)?;
-            out.doc(&answer, || table(&[image]))?;
+                .extra_timeout(IMAGE_TIMEOUT);
+            let response = with_progress(server, Some(&name), server.request(request)).await?;
+            let image = typed(&response)?;
+            out.doc(&response, || table(&[image]))?;
         }
         ImageCommand::Rm { name } => {
             server
-                .ask(
+                .request(
                     RawRequest::new(Op::ImageRemove)
                         .at(&name)
-                        .patient(crate::project::upload::PATIENCE),
+                        .extra_timeout(crate::project::upload::PATIENCE),
                 )
                 .await?;
             out.note(&format!("removed image {name}"));
@@ -114,7 +111,7 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
     Ok(Exit::Ok)
 }
 
-/// Says how far nodes are with an image while some work goes on.
+/// Runs `work` while showing the nodes' progress in pulling an image.
 pub async fn with_progress<T>(
     server: &Server,
     image: Option<&str>,
@@ -124,34 +121,34 @@ pub async fn with_progress<T>(
         .filter(|name| *name != "host")
         .and_then(|name| prism_content::Reference::parse(name).ok())
         .map(|image| image.name());
-    let tell = async {
-        let (mut progress, mut pause) = (crate::project::Progress::new(), 1);
+    let report = async {
+        let (mut progress, mut interval_secs) = (crate::project::Progress::new(), 1);
         loop {
-            tokio::time::sleep(std::time::Duration::from_secs(pause)).await;
+            tokio::time::sleep(std::time::Duration::from_secs(interval_secs)).await;
             let all = server
-                .ask(RawRequest::new(Op::PullList))
+                .request(RawRequest::new(Op::PullList))
                 .await
                 .and_then(|page| typed::<Vec<prism_api::PullView>>(&page["items"]))
                 .unwrap_or_default();
-            pause = (pause * 2).min(60);
+            interval_secs = (interval_secs * 2).min(60);
             if let Some(pull) = all.iter().find(|pull| Some(&pull.name) == image.as_ref()) {
-                let doing = if pull.done < pull.total {
+                let phase = if pull.done < pull.total {
                     "pulling"
                 } else {
                     "unpacking"
                 };
                 progress.tell(
-                    &format!("{doing} {} on {}", pull.name, pull.node),
+                    &format!("{phase} {} on {}", pull.name, pull.node),
                     pull.done,
                     pull.total,
                 );
-                pause = 1;
+                interval_secs = 1;
             }
         }
     };
     tokio::select! {
         done = Box::pin(work) => done,
-        never = tell, if image.is_some() => never,
+        never = report, if image.is_some() => never,
     }
 }
 
@@ -161,13 +158,13 @@ fn absolute(path: &Path) -> Result<String, Failure> {
             "nodes read an image from their own disks, not from standard input: save it to a file there",
         ));
     }
-    let whole = match path.iter().any(|part| part == "..") && path.exists() {
+    let resolved = match path.iter().any(|part| part == "..") && path.exists() {
         true => path.canonicalize(),
         false => std::path::absolute(path),
     };
-    let whole =
-        whole.map_err(|e| Failure::file(format!("{} is not a path: {e}", path.display())))?;
-    whole.into_os_string().into_string().map_err(|p| {
+    let resolved =
+        resolved.map_err(|e| Failure::file(format!("{} is not a path: {e}", path.display())))?;
+    resolved.into_os_string().into_string().map_err(|p| {
         Failure::usage(format!(
             "the path {} is not UTF-8, so it cannot be sent",
             p.display()

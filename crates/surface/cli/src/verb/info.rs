@@ -5,13 +5,13 @@ use prism_api::{AgentCounts, ClusterInfo, Op};
 use prism_types::Resources;
 
 use crate::exit::{CliResult, Exit};
-use crate::listing::{WatchArgs, repeat};
+use crate::listing::{WatchArgs, print_or_watch};
 use crate::output::{CliOutput, Table, human};
 use crate::server::{Server, typed};
 use prism_client::RawRequest;
 
-/// Nodes that do not answer and are named here.
-const MISSING: usize = 8;
+/// Maximum number of unresponsive nodes to list.
+const MISSING_NODES_MAX: usize = 8;
 
 /// Show a summary of the cluster.
 #[derive(Args, Debug)]
@@ -25,15 +25,12 @@ pub struct InfoArgs {
     watch: WatchArgs,
 }
 
-/// Asks and shows.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Fetches and prints the cluster summary.
 pub async fn run(args: &InfoArgs, server: &Server, out: &CliOutput) -> CliResult {
-    repeat(out, args.watch, async || {
-        let answer = server.ask(RawRequest::new(Op::ClusterGet)).await?;
-        let info: ClusterInfo = typed(&answer)?;
-        Ok(out.shown(&answer, || fields(&info, server.address())))
+    print_or_watch(out, args.watch, async || {
+        let response = server.request(RawRequest::new(Op::ClusterGet)).await?;
+        let info: ClusterInfo = typed(&response)?;
+        Ok(out.format_doc(&response, || fields(&info, server.address())))
     })
     .await?;
     Ok(Exit::Ok)
@@ -60,13 +57,13 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
     let mut t = Table::fields();
     let n = &info.nodes;
     let mut nodes = vec![format!("{} healthy", n.healthy)];
-    for (count, what) in [
+    for (count, state) in [
         (n.suspect, "suspect"),
         (n.offline, "offline"),
         (n.cordoned, "cordoned"),
     ] {
         if count > 0 {
-            nodes.push(format!("{count} {what}"));
+            nodes.push(format!("{count} {state}"));
         }
     }
     let rows = [
@@ -74,7 +71,7 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
             "server",
             match info.servers {
                 0 | 1 => format!("{} at {address}, version {}", info.name, info.version),
-                // Whichever is asked, the leader answers.
+                // The leader responds, whichever server receives the request.
                 _ => format!(
                     "{address}, answered by {}, version {}",
                     info.name, info.version
@@ -97,15 +94,15 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
         ),
         ("tasks", task_counts(info)),
         ("sandboxes", info.sandboxes.to_string()),
-        ("cpu", of(info, |r| r.cpu.to_string())),
-        ("memory", of(info, |r| human::size(r.memory.0))),
-        ("disk", of(info, |r| human::size(r.disk.0))),
+        ("cpu", allocation(info, |r| r.cpu.to_string())),
+        ("memory", allocation(info, |r| human::size(r.memory.0))),
+        ("disk", allocation(info, |r| human::size(r.disk.0))),
         ("revision", human::count(info.revision)),
         (
             "up since",
             format!(
                 "{} ({})",
-                human::moment(info.started),
+                human::timestamp(info.started),
                 human::age(info.started, info.now)
             ),
         ),
@@ -113,12 +110,12 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
     for (name, value) in rows {
         t.row([name, &value]);
         if name == "nodes" {
-            missing(&mut t, info);
+            add_missing_nodes(&mut t, info);
         } else if name == "sandboxes" {
             agents(&mut t, info.agents.as_ref());
         }
     }
-    care(&mut t, info);
+    add_retention_and_cautions(&mut t, info);
     t
 }
 
@@ -136,36 +133,36 @@ pub(super) fn agents(table: &mut Table, counts: Option<&AgentCounts>) {
     }
 }
 
-/// What is kept, and what a careful administrator would change.
-fn care(t: &mut Table, info: &ClusterInfo) {
+/// Adds rows for the retention policy and configuration warnings.
+fn add_retention_and_cautions(t: &mut Table, info: &ClusterInfo) {
     if let Some(rule) = &info.retention {
-        let mut said = rule.keep.as_deref().unwrap_or("forever").to_owned();
+        let mut text = rule.keep.as_deref().unwrap_or("forever").to_owned();
         let limits = super::namespace::retention_limits(rule);
         if !limits.is_empty() {
-            said.push_str(&format!("; {limits} per namespace"));
+            text.push_str(&format!("; {limits} per namespace"));
         }
         if let Some(all) = rule.keep_size_in_all {
-            said.push_str(&format!("; {} in total", human::size(all.0)));
+            text.push_str(&format!("; {} in total", human::size(all.0)));
         }
-        t.row(["retention", &said]);
+        t.row(["retention", &text]);
     }
     for caution in info.cautions.iter().flatten() {
         t.row(["caution", caution]);
     }
 }
 
-/// `missing  w2 is OFFLINE since 2026-03-01 12:30:05Z (3m)`, a line each, and not more of them than one can read.
-fn missing(t: &mut Table, info: &ClusterInfo) {
-    for (i, n) in info.missing.iter().take(MISSING).enumerate() {
-        let (since, age) = (human::moment(n.since), human::age(n.since, info.now));
+/// Adds a row for each of the first few missing nodes: `missing  w2 is OFFLINE since 2026-03-01 12:30:05Z (3m)`.
+fn add_missing_nodes(t: &mut Table, info: &ClusterInfo) {
+    for (i, n) in info.missing.iter().take(MISSING_NODES_MAX).enumerate() {
+        let (since, age) = (human::timestamp(n.since), human::age(n.since, info.now));
         let line = format!("{} is {} since {since} ({age})", n.name, n.state.as_str());
         t.row([if i == 0 { "missing" } else { "" }, &line]);
     }
-    if let more @ 1.. = info.missing.len().saturating_sub(MISSING) {
+    if let more @ 1.. = info.missing.len().saturating_sub(MISSING_NODES_MAX) {
         t.row(["", &format!("and {more} more: prismctl node ls")]);
     }
 }
 
-fn of(info: &ClusterInfo, f: impl Fn(&Resources) -> String) -> String {
+fn allocation(info: &ClusterInfo, f: impl Fn(&Resources) -> String) -> String {
     format!("{} allocated of {}", f(&info.allocated), f(&info.capacity))
 }

@@ -14,7 +14,7 @@ use prism_types::{Fault, Name, Noun, Verb};
 use crate::exit::Failure;
 use crate::output::{CliOutput, Format, Table, human};
 use crate::server::{Server, typed};
-use crate::verb::token::{RoleArg, duration_text, some, words};
+use crate::verb::token::{RoleArg, duration_text, non_empty, words};
 
 /// Issue a client certificate to use instead of an API token.
 #[derive(Args, Debug)]
@@ -54,66 +54,70 @@ fn create(path: &Path, text: &str) -> Result<(), Failure> {
         let written = file
             .write_all(text.as_bytes())
             .and_then(|()| file.sync_all());
-        // A part of it would be in the way of the next try.
+        // A partial file would block the next attempt.
         written.inspect_err(|_| drop(std::fs::remove_file(path)))
     };
     write()
         .map_err(|e: std::io::Error| Failure::file(format!("cannot write {}: {e}", path.display())))
 }
 
-fn no_key(why: &prism_pki::IdentityError) -> Failure {
+fn keygen_failure(why: &prism_pki::IdentityError) -> Failure {
     Failure::failed(Fault::File, format!("cannot generate a key: {why}"))
 }
 
-/// Does it.
+/// Generates a key, requests a certificate for it and writes the files.
 ///
 /// # Errors
-/// What the server says, or when a file is there already or cannot be written.
+/// Fails if the request fails, or a file already exists or cannot be written.
 pub async fn run(args: IssueArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let file = |end: &str| args.out.join(format!("{}{end}", args.name));
-    let (certificate, key, authority) = (file(".pem"), file(".key"), file("-ca.pem"));
-    for path in [&certificate, &authority] {
+    let file = |suffix: &str| args.out.join(format!("{}{suffix}", args.name));
+    let (certificate, key, ca_file) = (file(".pem"), file(".key"), file("-ca.pem"));
+    for path in [&certificate, &ca_file] {
         if path.exists() {
             return Err(Failure::file(format!("{} already exists", path.display())));
         }
     }
-    let made = Key::generate().map_err(|e| no_key(&e))?;
-    // Kept before it is asked for: what was signed for a key that is lost is of no use.
-    create(&key, &made.to_pem())?;
+    let private_key = Key::generate().map_err(|e| keygen_failure(&e))?;
+    // Save the key first, because a certificate for a lost key is useless.
+    create(&key, &private_key.to_pem())?;
     let body = CaIssue {
         name: args.name.to_string(),
         role: args.role.into(),
-        namespaces: some(args.namespace),
-        resources: some(args.resources),
-        verbs: some(args.verbs),
+        namespaces: non_empty(args.namespace),
+        resources: non_empty(args.resources),
+        verbs: non_empty(args.verbs),
         expires_in: args.expires_in,
         allow_plain: args.allow_plain.then_some(true),
-        request: made.request_pem().map_err(|e| no_key(&e))?,
+        request: private_key.request_pem().map_err(|e| keygen_failure(&e))?,
     };
-    let answer = match server.ask(RawRequest::new(Op::CaIssue).json(&body)).await {
-        Ok(answer) => answer,
+    let response = match server
+        .request(RawRequest::new(Op::CaIssue).json(&body))
+        .await
+    {
+        Ok(response) => response,
         Err(failure) => {
-            // Nothing stands for it; if the answer was lost, an administrator sees it in `token ls`.
-            let _gone = std::fs::remove_file(&key);
+            // The key has no certificate. If only the response was lost, an administrator can see
+            // the certificate in `token ls`.
+            let _ = std::fs::remove_file(&key);
             return Err(failure);
         }
     };
-    let issued: CaIssued = typed(&answer)?;
+    let issued: CaIssued = typed(&response)?;
     let undo = |path: &Path| drop(std::fs::remove_file(path));
     create(&certificate, &issued.certificate)
-        .and_then(|()| create(&authority, &issued.authority).inspect_err(|_| undo(&certificate)))
+        .and_then(|()| create(&ca_file, &issued.authority).inspect_err(|_| undo(&certificate)))
         .inspect_err(|_| undo(&key))?;
     if out.format != Format::Table {
-        return out.doc(&answer, Table::fields);
+        return out.doc(&response, Table::fields);
     }
     out.print(&format!(
         "id           {}\nrole         {}\nvalid until  {}\ncertificate  {}\nkey          {}\nauthority    {}\n",
         issued.id,
         issued.role,
-        human::moment(issued.expires),
+        human::timestamp(issued.expires),
         certificate.display(),
         key.display(),
-        authority.display(),
+        ca_file.display(),
     ))?;
     out.note(&format!(
         "the certificate acts as a token: revoke it with prismctl token revoke {}",

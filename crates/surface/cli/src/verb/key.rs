@@ -82,7 +82,7 @@ pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliRe
     match command {
         KeyCommand::Get { key } => {
             let request = RawRequest::new(Op::SharedKeyGet).at(key);
-            print_field(&server.ask(request).await?, "value", out)?;
+            print_field(&server.request(request).await?, "value", out)?;
         }
         KeyCommand::Set {
             key,
@@ -93,7 +93,7 @@ pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliRe
             let request = RawRequest::new(Op::SharedKeyPut)
                 .at(&key)
                 .exact_json(&KeyBody { value, if_version });
-            let answer = server.ask(request).await?;
+            let answer = server.request(request).await?;
             let summary = format!("key {key} has version {}", answer["version"]);
             super::agent::show::confirm(&answer, &summary, out)?;
         }
@@ -107,7 +107,9 @@ pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliRe
         }
         KeyCommand::Rm { key, if_version } => {
             let request = RawRequest::new(Op::SharedKeyDelete).at(&key);
-            server.ask(request.maybe("if_version", if_version)).await?;
+            server
+                .request(request.maybe("if_version", if_version))
+                .await?;
             out.note(&format!("removed key {key}"));
         }
         KeyCommand::Watch { key } => return watch(&key, server, out).await,
@@ -145,7 +147,7 @@ async fn watch(key: &str, server: &Server, out: &CliOutput) -> CliResult {
             .at(key)
             .query("after_version", seen)
             .waiting(LONG_POLL);
-        let mut answer = server.ask(request).await?;
+        let mut answer = server.request(request).await?;
         let version = typed::<KeyView>(&answer)?.version;
         if std::mem::replace(&mut seen, version) == version {
             continue;
@@ -157,7 +159,7 @@ async fn watch(key: &str, server: &Server, out: &CliOutput) -> CliResult {
             (Format::Yaml, _) => out.print(&format!("---\n{}", doc::yaml(&answer)))?,
             (Format::Csv, line) => {
                 answer["value"] = line.unwrap_or_default().trim_end().into();
-                out.foreign(columns.row(&answer).as_bytes())?;
+                out.print_remote(columns.row(&answer).as_bytes())?;
             }
         }
     }

@@ -46,8 +46,8 @@ fn raw_request(call: ApiCall) -> RawRequest {
     for (name, value) in call.query {
         request = request.query(name, value);
     }
-    if request.has("wait") && !Route::of(call.op).changes() {
-        request = request.patient(LONG_POLL_TIMEOUT);
+    if request.has("wait") && !Route::of(call.op).is_mutating() {
+        request = request.extra_timeout(LONG_POLL_TIMEOUT);
     }
     if let Some(key) = call.key {
         request = request.key(key);

@@ -31,7 +31,7 @@ pub enum NamespaceCommand {
         quota: QuotaArgs,
         #[command(flatten)]
         /// Retention flags.
-        keep: KeepArgs,
+        keep: RetentionArgs,
     },
     /// List namespaces with their usage and quotas
     Ls(WatchArgs),
@@ -44,7 +44,7 @@ pub enum NamespaceCommand {
         quota: QuotaArgs,
         #[command(flatten)]
         /// Retention flags.
-        keep: KeepArgs,
+        keep: RetentionArgs,
     },
     /// Remove a namespace that has no active work, with its finished jobs and snapshots
     Rm {
@@ -78,7 +78,7 @@ pub struct QuotaArgs {
 
 /// Retention flags; `default` uses the cluster setting.
 #[derive(Args, Clone, Debug)]
-pub struct KeepArgs {
+pub struct RetentionArgs {
     /// How long to keep finished jobs, their output, events and unused snapshots: a duration, `forever` or `default`
     #[arg(long, value_name = "TIME", value_parser = age)]
     keep: Option<String>,
@@ -104,26 +104,31 @@ fn kept<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<Stri
     Ok(text.to_owned())
 }
 
-impl KeepArgs {
-    /// Sends what was said, if anything was, and shows the namespace.
-    async fn set(self, mut answer: Value, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+impl RetentionArgs {
+    /// Applies any retention flags, then prints the namespace.
+    async fn set(
+        self,
+        mut response: Value,
+        server: &Server,
+        out: &CliOutput,
+    ) -> Result<(), Failure> {
         let Self {
             keep,
             keep_jobs,
             keep_size,
         } = self;
-        let view: NamespaceView = typed(&answer)?;
+        let view: NamespaceView = typed(&response)?;
         if keep.is_some() || keep_jobs.is_some() || keep_size.is_some() {
-            let ask = RawRequest::new(Op::NamespaceRetention).at(view.name.as_str());
-            answer = server
-                .ask(ask.json(&RetentionChange {
+            let request = RawRequest::new(Op::NamespaceRetention).at(view.name.as_str());
+            response = server
+                .request(request.json(&RetentionChange {
                     keep,
                     keep_jobs,
                     keep_size,
                 }))
                 .await?;
         }
-        out.doc(&answer, || fields(&answer))?;
+        out.doc(&response, || fields(&response))?;
         for warning in view.warnings.iter().flatten() {
             out.note(warning);
         }
@@ -131,27 +136,27 @@ impl KeepArgs {
     }
 }
 
-/// Such as `30d, at most 200,000 jobs and 4.0 GiB`.
+/// Formats a retention policy, such as `for 30d, at most 200,000 jobs and 4.0 GiB`.
 fn retention(rule: &RetentionView) -> String {
-    let most = retention_limits(rule);
+    let limits = retention_limits(rule);
     let age = rule.keep.as_deref().unwrap_or("ever");
-    match most.is_empty() {
+    match limits.is_empty() {
         true => format!("for {age}"),
-        false => format!("for {age}, at most {most}"),
+        false => format!("for {age}, at most {limits}"),
     }
 }
 
 /// Formats the limits of one namespace, such as `200,000 jobs and 4.0 GiB`. Empty if there are none.
 pub fn retention_limits(rule: &RetentionView) -> String {
     let jobs = rule.keep_jobs.map(|jobs| human::plural(jobs.into(), "job"));
-    let most: Vec<String> = jobs
+    let limits: Vec<String> = jobs
         .into_iter()
         .chain(rule.keep_size.map(|s| human::size(s.0)))
         .collect();
-    most.join(" and ")
+    limits.join(" and ")
 }
 
-/// An amount, or none: no limit.
+/// A quota value. `None` means unlimited.
 #[derive(Clone, Copy, Debug)]
 struct Limit<T>(Option<T>);
 
@@ -179,8 +184,8 @@ impl QuotaArgs {
         }
     }
 
-    /// A quota in which what is said here replaces what was.
-    fn over(&self, old: Quota) -> Quota {
+    /// Returns `old` with the given flags applied.
+    fn apply_to(&self, old: Quota) -> Quota {
         Quota {
             cpu: self.cpu.map_or(old.cpu, |limit| limit.0),
             memory: self.memory.map_or(old.memory, |limit| limit.0),
@@ -200,7 +205,7 @@ const UNLIMITED: Quota = Quota {
 };
 
 impl NamespaceCommand {
-    /// What it is about, and whether it changes anything.
+    /// The namespace named, and whether the subcommand modifies state.
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Create { name, .. } | Self::Set { name, .. } | Self::Rm { name } => {
@@ -211,29 +216,26 @@ impl NamespaceCommand {
     }
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `namespace` subcommand.
 pub async fn run(command: NamespaceCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         NamespaceCommand::Create { name, quota, keep } => {
-            let request = quota.request(&name, true).json(&quota.over(UNLIMITED));
-            let answer = server.ask(request).await?;
-            keep.set(answer, server, out).await?;
+            let request = quota.request(&name, true).json(&quota.apply_to(UNLIMITED));
+            let response = server.request(request).await?;
+            keep.set(response, server, out).await?;
         }
         NamespaceCommand::Set { name, quota, keep } => {
-            let answer = change(server, &name, &quota).await?;
-            keep.set(answer, server, out).await?;
+            let response = update_quota(server, &name, &quota).await?;
+            keep.set(response, server, out).await?;
         }
         NamespaceCommand::Ls(watch) => {
-            let ask = RawRequest::new(Op::NamespaceList);
-            show(server, out, ask, 1_000_000, watch, listing).await?;
+            let call = RawRequest::new(Op::NamespaceList);
+            show(server, out, call, 1_000_000, watch, listing).await?;
         }
         NamespaceCommand::Rm { name } => {
             let impact = ImpactReport::of(Op::NamespaceRemove, name.as_str(), server).await?;
-            let ask = RawRequest::new(Op::NamespaceRemove).at(name.as_str());
-            server.ask(ask).await?;
+            let call = RawRequest::new(Op::NamespaceRemove).at(name.as_str());
+            server.request(call).await?;
             impact.print(out);
             out.note(&format!(
                 "removed namespace {name}, with its finished jobs and its snapshots"
@@ -243,38 +245,45 @@ pub async fn run(command: NamespaceCommand, server: &Server, out: &CliOutput) ->
     Ok(Exit::Ok)
 }
 
-/// Changes what is said and nothing else, whoever changes the rest meanwhile.
-async fn change(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value, Failure> {
-    let said = [
+/// Updates only the given quota fields, so that concurrent changes to the others are preserved.
+async fn update_quota(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value, Failure> {
+    let given = [
         ("cpu", quota.cpu.is_some()),
         ("memory", quota.memory.is_some()),
         ("disk", quota.disk.is_some()),
         ("instances", quota.instances.is_some()),
         ("sandboxes", quota.sandboxes.is_some()),
     ];
-    let known = server
-        .ask(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
+    let current = server
+        .request(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
         .await?;
-    let ask = quota.request(name, false).query("merge", true);
-    // Each that is said is taken away, and set again unless it is none.
-    let ask = said
+    let request = quota.request(name, false).query("merge", true);
+    // Clear each given field. The body then sets it again, unless it is `none`.
+    let request = given
         .iter()
-        .filter(|(_, is_said)| *is_said)
-        .fold(ask, |ask, (field, _)| ask.query("unlimited", field));
-    match server.ask(ask.json(&quota.over(UNLIMITED))).await {
-        // A server of an earlier release takes only the whole.
+        .filter(|(_, is_given)| *is_given)
+        .fold(request, |request, (field, _)| {
+            request.query("unlimited", field)
+        });
+    match server
+        .request(request.json(&quota.apply_to(UNLIMITED)))
+        .await
+    {
+        // Older servers only accept a complete quota.
         Err(e) if e.has_cause(FailureCause::UnknownParameter) => {
-            let whole = quota.over(typed(&known["quota"])?);
-            server.ask(quota.request(name, false).json(&whole)).await
+            let merged = quota.apply_to(typed(&current["quota"])?);
+            server
+                .request(quota.request(name, false).json(&merged))
+                .await
         }
-        answer => answer,
+        response => response,
     }
 }
 
-/// Such as `2 of 8`; what is not limited is the amount alone.
-fn of(used: String, most: Option<String>) -> String {
-    match most {
-        Some(most) => format!("{used} of {most}"),
+/// Formats usage such as `2 of 8`, or only the amount if there is no limit.
+fn usage(used: String, max: Option<String>) -> String {
+    match max {
+        Some(max) => format!("{used} of {max}"),
         None => used,
     }
 }
@@ -283,30 +292,33 @@ fn columns(n: &NamespaceView) -> [(&'static str, String); 5] {
     let (u, q) = (&n.used, &n.quota);
     let size = |bytes: Bytes| human::size(bytes.0);
     [
-        ("cpu", of(u.cpu.to_string(), q.cpu.map(|c| c.to_string()))),
-        ("memory", of(size(u.memory), q.memory.map(size))),
-        ("disk", of(size(u.disk), q.disk.map(size))),
+        (
+            "cpu",
+            usage(u.cpu.to_string(), q.cpu.map(|c| c.to_string())),
+        ),
+        ("memory", usage(size(u.memory), q.memory.map(size))),
+        ("disk", usage(size(u.disk), q.disk.map(size))),
         (
             "instances",
-            of(u.instances.to_string(), q.instances.map(|n| n.to_string())),
+            usage(u.instances.to_string(), q.instances.map(|n| n.to_string())),
         ),
         (
             "sandboxes",
-            of(u.sandboxes.to_string(), q.sandboxes.map(|n| n.to_string())),
+            usage(u.sandboxes.to_string(), q.sandboxes.map(|n| n.to_string())),
         ),
     ]
 }
 
-fn kept_now(n: &NamespaceView) -> String {
-    let kept = n.kept_jobs.zip(n.kept_size);
-    kept.map_or(String::new(), |(jobs, size)| {
+fn retained_usage(n: &NamespaceView) -> String {
+    let retained = n.kept_jobs.zip(n.kept_size);
+    retained.map_or(String::new(), |(jobs, size)| {
         format!("{}, {}", human::plural(jobs, "job"), human::size(size.0))
     })
 }
 
-fn fields(answer: &Value) -> Table {
+fn fields(response: &Value) -> Table {
     let mut t = Table::fields();
-    if let Ok(n) = typed::<NamespaceView>(answer) {
+    if let Ok(n) = typed::<NamespaceView>(response) {
         t.row(["name", n.name.as_str()]);
         for (name, text) in columns(&n) {
             t.row([name, &text]);
@@ -317,7 +329,7 @@ fn fields(answer: &Value) -> Table {
         }
         if let Some(rule) = &n.retention {
             t.row(["keeps", &retention(rule)]);
-            t.row(["kept", &kept_now(&n)]);
+            t.row(["kept", &retained_usage(&n)]);
         }
     }
     t
@@ -361,7 +373,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             jobs,
             age,
             keeps,
-            kept_now(&n),
+            retained_usage(&n),
             requires.to_owned(),
         ]);
     }

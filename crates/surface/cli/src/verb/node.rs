@@ -18,8 +18,8 @@ use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 use prism_client::{RawRequest, with_candidate_causes};
 
-/// How often it is looked whether a node is empty.
-const LOOK: Duration = Duration::from_secs(1);
+/// Poll interval while waiting for a node to drain.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Inspect, cordon, drain and remove nodes.
 #[derive(Subcommand, Debug)]
@@ -94,7 +94,7 @@ fn label(text: &str) -> Result<(String, Option<String>), &'static str> {
 }
 
 impl NodeCommand {
-    /// The node it names, and whether it changes something.
+    /// The node named, and whether the subcommand modifies state.
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Ls(_) | Self::Top(_) => (None, false),
@@ -108,10 +108,7 @@ impl NodeCommand {
     }
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `node` subcommand.
 pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         NodeCommand::Ls(list) => list_nodes(&list, server, out).await?,
@@ -127,9 +124,11 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
             .await?;
         }
         NodeCommand::Info { node } => {
-            let answer = server.ask(RawRequest::new(Op::NodeGet).at(node)).await?;
-            one(&answer, out)?;
-            note_lately(&answer, server, out).await;
+            let response = server
+                .request(RawRequest::new(Op::NodeGet).at(node))
+                .await?;
+            print_node(&response, out)?;
+            note_recent_problems(&response, server, out).await;
         }
         NodeCommand::Drain {
             node,
@@ -137,19 +136,19 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
             detach,
         } => drain(server, out, &node, deadline, detach).await?,
         NodeCommand::Cordon { node } => {
-            let answer = server
-                .ask(RawRequest::new(Op::NodeCordon).at(&*node))
+            let response = server
+                .request(RawRequest::new(Op::NodeCordon).at(&*node))
                 .await?;
-            changed(&answer, out)?;
+            print_changed(&response, out)?;
             out.note(&format!(
                 "node {node} is cordoned; running work continues. Undo with: prismctl node uncordon {node}"
             ));
         }
         NodeCommand::Uncordon { node } => {
-            let answer = server
-                .ask(RawRequest::new(Op::NodeUncordon).at(&*node))
+            let response = server
+                .request(RawRequest::new(Op::NodeUncordon).at(&*node))
                 .await?;
-            changed(&answer, out)?;
+            print_changed(&response, out)?;
             out.note(&format!("node {node} accepts new work"));
         }
         NodeCommand::Label { node, labels } => {
@@ -163,10 +162,10 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
                     None => body.remove.get_or_insert_default().push(key),
                 }
             }
-            let answer = server
-                .ask(RawRequest::new(Op::NodeLabel).at(&*node).json(&body))
+            let response = server
+                .request(RawRequest::new(Op::NodeLabel).at(&*node).json(&body))
                 .await?;
-            changed(&answer, out)?;
+            print_changed(&response, out)?;
             out.note(&format!("updated the labels of node {node}"));
         }
         NodeCommand::Rm { node } => remove(&node, server, out).await?,
@@ -179,7 +178,9 @@ async fn remove(node: &str, server: &Server, out: &CliOutput) -> Result<(), Fail
     if !impact.is_known() {
         note_kept_on(node, server, out).await;
     }
-    server.ask(RawRequest::new(Op::NodeRemove).at(node)).await?;
+    server
+        .request(RawRequest::new(Op::NodeRemove).at(node))
+        .await?;
     impact.print(out);
     out.note(&format!("removed node {node}"));
     Ok(())
@@ -187,9 +188,9 @@ async fn remove(node: &str, server: &Server, out: &CliOutput) -> Result<(), Fail
 
 /// Driver errors follow the table, because a narrow terminal drops the `drivers` column.
 async fn list_nodes(list: &ListArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let ask = list.narrow(RawRequest::new(Op::NodeList));
+    let request = list.apply_filters(RawRequest::new(Op::NodeList));
     let errors = RefCell::new(Vec::<String>::new());
-    show(server, out, ask, list.limit, list.watch, |items| {
+    show(server, out, request, list.limit, list.watch, |items| {
         let nodes = typed_all::<NodeView>(items)?;
         if !list.watch.watch {
             errors
@@ -238,7 +239,7 @@ fn driver_details(driver: &DriverView) -> String {
     text
 }
 
-/// Asks for it, and says how it goes until the node is empty.
+/// Starts a drain and reports progress until the node is empty.
 async fn drain(
     server: &Server,
     out: &CliOutput,
@@ -249,19 +250,19 @@ async fn drain(
     let body = DrainBody {
         deadline: Some(deadline),
     };
-    let ask = RawRequest::new(Op::NodeDrain).at(node).json(&body);
+    let request = RawRequest::new(Op::NodeDrain).at(node).json(&body);
     let impact = ImpactReport::of(Op::NodeDrain, node, server).await?;
-    let mut answer = server.ask(ask).await?;
+    let mut response = server.request(request).await?;
     impact.print(out);
-    let mut said = String::new();
+    let mut last_progress = String::new();
     loop {
-        let n: NodeView = typed(&answer)?;
+        let n: NodeView = typed(&response)?;
         let Some(drain) = n.drain else {
             let why = format!("the drain was cancelled because node {node} was uncordoned");
-            return Err(Failure::failed(Fault::Output, why).because(Reason::WrongState, ""));
+            return Err(Failure::failed(Fault::Output, why).with_reason(Reason::WrongState, ""));
         };
         if drain.phase == "done" {
-            changed(&answer, out)?;
+            print_changed(&response, out)?;
             let advice = match impact.has_unavailable_data() {
                 true => "it still holds the data listed above;",
                 false => "remove it, or",
@@ -275,37 +276,39 @@ async fn drain(
             return Ok(());
         }
         if detach {
-            changed(&answer, out)?;
+            print_changed(&response, out)?;
             out.note(&format!(
                 "node {node} is draining; check progress with: prismctl node info {node}"
             ));
             return Ok(());
         }
-        let left = left_on(&n.name, &drain, now());
-        if left != said {
-            out.note(&left);
-            said = left;
+        let progress = drain_progress(&n.name, &drain, now());
+        if progress != last_progress {
+            out.note(&progress);
+            last_progress = progress;
         }
-        tokio::time::sleep(LOOK).await;
-        answer = server.ask(RawRequest::new(Op::NodeGet).at(node)).await?;
+        tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+        response = server
+            .request(RawRequest::new(Op::NodeGet).at(node))
+            .await?;
     }
 }
 
-fn left_on(name: &str, drain: &DrainView, now: TimeMs) -> String {
+fn drain_progress(name: &str, drain: &DrainView, now: TimeMs) -> String {
     let instances = drain.instances.map_or(String::new(), |count| {
         format!(", {count} workload instances")
     });
-    let what = format!(
+    let remaining = format!(
         "node {name}: {} tasks{instances} and {} sandboxes are left",
         drain.tasks, drain.sandboxes
     );
     match (&*drain.phase, drain.deadline) {
-        ("stopping", _) => format!("{what}, and are being stopped"),
+        ("stopping", _) => format!("{remaining}, and are being stopped"),
         (_, Some(at)) => {
             let left = human::duration(at.since(now));
-            format!("{what}; the deadline is in {left}")
+            format!("{remaining}; the deadline is in {left}")
         }
-        (_, None) => format!("{what}; waiting for them to finish"),
+        (_, None) => format!("{remaining}; waiting for them to finish"),
     }
 }
 
@@ -384,8 +387,8 @@ fn top(items: &[Value]) -> Result<Table, Failure> {
             r.and_then(|r| r.cpu).map_or(String::new(), human::percent),
             r.and_then(|r| r.load)
                 .map_or(String::new(), |l| format!("{:.2}", l[0])),
-            r.map_or(String::new(), |r| share(r.memory_used, r.memory_total)),
-            r.map_or(String::new(), |r| share(r.disk_used, r.disk_total)),
+            r.map_or(String::new(), |r| usage(r.memory_used, r.memory_total)),
+            r.map_or(String::new(), |r| usage(r.disk_used, r.disk_total)),
             count(r, |r| r.running),
             count(r, |r| r.waiting),
             count(r, |r| r.sandboxes),
@@ -398,7 +401,7 @@ fn top(items: &[Value]) -> Result<Table, Failure> {
     Ok(t)
 }
 
-/// `0.3 ms`
+/// Formats a round-trip time, such as `0.3 ms`.
 fn rtt(ms: f64) -> String {
     format!("{ms:.1} ms")
 }
@@ -407,8 +410,8 @@ fn count(r: Option<&NodeReadings>, f: impl Fn(&NodeReadings) -> u32) -> String {
     r.map_or(String::new(), |r| f(r).to_string())
 }
 
-/// `3.1 GiB (13%)`, or nothing where the host does not tell.
-fn share(used: Option<u64>, total: Option<u64>) -> String {
+/// Formats usage such as `3.1 GiB (13%)`. Empty if the node does not report it.
+fn usage(used: Option<u64>, total: Option<u64>) -> String {
     match (used, total) {
         (Some(used), Some(total)) if total > 0 => {
             format!(
@@ -422,17 +425,17 @@ fn share(used: Option<u64>, total: Option<u64>) -> String {
     }
 }
 
-/// People are told in a sentence; programs get the node.
-fn changed(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
+/// Prints the changed node in machine-readable formats. For tables, the caller prints a note instead.
+fn print_changed(response: &Value, out: &CliOutput) -> Result<(), Failure> {
     match out.format {
         Format::Table => Ok(()),
-        _ => one(answer, out),
+        _ => print_node(response, out),
     }
 }
 
-fn one(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
-    let n: NodeView = typed(answer)?;
-    out.doc(answer, || fields(&n, now()))
+fn print_node(response: &Value, out: &CliOutput) -> Result<(), Failure> {
+    let n: NodeView = typed(response)?;
+    out.doc(response, || fields(&n, now()))
 }
 
 fn fields(n: &NodeView, now: TimeMs) -> Table {
@@ -445,7 +448,7 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
         t.row(["pool", pool.as_str()]);
     }
     if let Some(drain) = n.drain.as_ref().filter(|d| d.phase != "done") {
-        t.row(["drain", &left_on(&n.name, drain, now)]);
+        t.row(["drain", &drain_progress(&n.name, drain, now)]);
     }
     t.row(["labels", &labels.join(", ")]);
     t.row([
@@ -461,13 +464,13 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
             &format!("{} allocated of {}", human::size(used), human::size(all)),
         ]);
     }
-    let heard = n.last_heartbeat.map_or("never".to_owned(), |at| {
+    let heartbeat = n.last_heartbeat.map_or("never".to_owned(), |at| {
         match human::age(at, now).as_str() {
             "now" => "just now".to_owned(),
             age => format!("{age} ago"),
         }
     });
-    t.row(["heartbeat", &heard]);
+    t.row(["heartbeat", &heartbeat]);
     if let Some(ms) = n.rtt_ms {
         t.row(["round trip", &rtt(ms)]);
     }
@@ -508,8 +511,8 @@ fn add_readings(t: &mut Table, r: &NodeReadings) {
         &r.cpu.map_or("not available".into(), human::percent),
     ]);
     t.row(["load", &load]);
-    t.row(["memory in use", &share(r.memory_used, r.memory_total)]);
-    t.row(["disk in use", &share(r.disk_used, r.disk_total)]);
+    t.row(["memory in use", &usage(r.memory_used, r.memory_total)]);
+    t.row(["disk in use", &usage(r.disk_used, r.disk_total)]);
     t.row([
         "tasks",
         &format!("{} running, {} waiting", r.running, r.waiting),
@@ -525,13 +528,17 @@ fn add_readings(t: &mut Table, r: &NodeReadings) {
     ]);
 }
 
-/// Says what went wrong on a node in the last hour, which its state does not show.
-async fn note_lately(node: &serde_json::Value, server: &Server, out: &CliOutput) -> Option<()> {
+/// Prints a node's problems of the last hour, which its state does not show.
+async fn note_recent_problems(
+    node: &serde_json::Value,
+    server: &Server,
+    out: &CliOutput,
+) -> Option<()> {
     let id = node["id"]
         .as_str()
         .filter(|_| out.format == crate::output::Format::Table)?;
-    let why = server.explain(id).await.ok()?;
-    let view = with_candidate_causes(serde_json::from_value(why).ok()?);
+    let explanation = server.explain(id).await.ok()?;
+    let view = with_candidate_causes(serde_json::from_value(explanation).ok()?);
     for part in view.details[RECENT_TROUBLE].as_array()? {
         out.note(part.as_str()?);
     }
@@ -573,7 +580,7 @@ mod tests {
                 sandboxes: 0,
                 instances,
             };
-            assert!(left_on("n1", &drain, TimeMs(0)).contains(expected));
+            assert!(drain_progress("n1", &drain, TimeMs(0)).contains(expected));
         }
     }
 }

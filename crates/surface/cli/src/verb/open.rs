@@ -27,9 +27,9 @@ pub struct OpenArgs {
 /// # Errors
 /// When the server refuses the link, or the output cannot be written.
 pub async fn run(args: &OpenArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let link: LoginLink = typed(&server.ask(RawRequest::new(Op::LoginLinkCreate)).await?)?;
+    let link: LoginLink = typed(&server.request(RawRequest::new(Op::LoginLinkCreate)).await?)?;
     let url = absolute_url(&link, server.address());
-    out.close_to_others();
+    out.restrict_stdout_file();
     if out.format == Format::Table {
         out.print(&format!("{url}\n"))?;
     } else {

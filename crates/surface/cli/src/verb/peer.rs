@@ -35,7 +35,7 @@ pub enum PeerCommand {
 }
 
 impl PeerCommand {
-    /// The server it names, and whether it changes something.
+    /// The server named, and whether the subcommand modifies state.
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Ls(_) => (None, false),
@@ -45,14 +45,11 @@ impl PeerCommand {
     }
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `peer` subcommand.
 pub async fn run(command: PeerCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         PeerCommand::Ls(list) => {
-            let ask = list.narrow(RawRequest::new(Op::PeerList));
+            let request = list.apply_filters(RawRequest::new(Op::PeerList));
             let is_first = std::cell::Cell::new(true);
             let listing = |items: &[Value]| {
                 if !items.is_empty() && is_first.replace(false) {
@@ -60,13 +57,13 @@ pub async fn run(command: PeerCommand, server: &Server, out: &CliOutput) -> CliR
                 }
                 listing(items)
             };
-            show(server, out, ask, list.limit, list.watch, listing).await?;
+            show(server, out, request, list.limit, list.watch, listing).await?;
         }
         PeerCommand::Rm { peer, loss } => {
             let accepted = loss.applies(server).await.then_some(true);
             let impact = ImpactReport::of(Op::PeerRemove, &peer, server).await?;
             server
-                .ask(
+                .request(
                     RawRequest::new(Op::PeerRemove)
                         .at(&*peer)
                         .maybe("accept_data_loss", accepted),
@@ -83,10 +80,10 @@ pub async fn run(command: PeerCommand, server: &Server, out: &CliOutput) -> CliR
     Ok(Exit::Ok)
 }
 
-/// New servers that the leader has never heard.
+/// Warns about new servers that have never responded to the leader.
 fn note_unreached(peers: &[PeerView], out: &CliOutput) {
-    let is_unheard = |p: &&PeerView| !p.leader && !p.voter && p.heard_ms.is_none();
-    for peer in peers.iter().filter(is_unheard) {
+    let never_responded = |p: &&PeerView| !p.leader && !p.voter && p.heard_ms.is_none();
+    for peer in peers.iter().filter(never_responded) {
         if let Some(name) = &peer.name {
             out.note(&format!("the leader has not reached {name} at {} yet; if that server is running, check its --advertise address and the firewall", peer.address));
         }
@@ -111,12 +108,12 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("id", Column::Extra),
     ]);
     for p in typed_all::<PeerView>(items)? {
-        let away = p.heard_ms.is_none_or(|ms| ms > 3_000);
-        let state = match (p.leader, away, p.voter) {
+        let is_unresponsive = p.heard_ms.is_none_or(|ms| ms > 3_000);
+        let state = match (p.leader, is_unresponsive, p.voter) {
             (true, ..) => "leader",
             (false, true, _) => "away",
             (false, false, true) => "voter",
-            // It lacks entries, or, where an etcd keeps the state, there is nothing for it to lack.
+            // A non-voter is either catching up or, if etcd stores the state, has no log to catch up on.
             (false, false, false) if p.behind.is_some() => "learns",
             (false, false, false) => "follows",
         };

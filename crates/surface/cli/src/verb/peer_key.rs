@@ -8,7 +8,7 @@ use prism_client::RawRequest;
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
-use crate::listing::{WatchArgs, repeat};
+use crate::listing::{WatchArgs, print_or_watch};
 use crate::output::{CliOutput, Column, Format, Table};
 use crate::server::{Server, typed};
 
@@ -42,61 +42,62 @@ pub enum KeyCommand {
 }
 
 impl KeyCommand {
-    /// Whether it changes something.
+    /// Whether the subcommand modifies state.
     pub fn changes(&self) -> bool {
         !matches!(self, Self::Ls(_))
     }
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when a file cannot be read or the output not written.
+/// Runs a `peer key` subcommand.
 pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         KeyCommand::Ls(watch) => {
-            let list = async || render(&server.ask(RawRequest::new(Op::KeyList)).await?, out);
-            repeat(out, watch, list).await?;
+            let list = async || render(&server.request(RawRequest::new(Op::KeyList)).await?, out);
+            print_or_watch(out, watch, list).await?;
         }
         KeyCommand::Install { key_file } => {
             let key = key_file.map(|path| {
                 std::fs::read_to_string(&path).map_err(|e| {
-                    Failure::defect(format!("cannot read {}: {e}", path.display()))
-                        .because(prism_types::Reason::Invalid, "")
+                    Failure::internal(format!("cannot read {}: {e}", path.display()))
+                        .with_reason(prism_types::Reason::Invalid, "")
                 })
             });
             let body = GossipKeyInstall {
                 key: key.transpose()?,
             };
-            let answer = server
-                .ask(RawRequest::new(Op::KeyInstall).json(&body))
+            let response = server
+                .request(RawRequest::new(Op::KeyInstall).json(&body))
                 .await?;
-            let view: GossipKeysView = typed(&answer)?;
-            followed(&view, out);
+            let view: GossipKeysView = typed(&response)?;
+            note_propagation(&view, out);
             match view.keys.last() {
                 Some(new) if out.format == Format::Table => out.print(&format!("{}\n", new.id))?,
-                _ => out.doc(&answer, Table::fields)?,
+                _ => out.doc(&response, Table::fields)?,
             }
         }
         KeyCommand::Use { key } => {
-            let answer = server.ask(RawRequest::new(Op::KeyUse).at(&*key)).await?;
-            followed(&typed(&answer)?, out);
-            out.print(&render(&answer, out)?)?;
+            let response = server
+                .request(RawRequest::new(Op::KeyUse).at(&*key))
+                .await?;
+            note_propagation(&typed(&response)?, out);
+            out.print(&render(&response, out)?)?;
         }
         KeyCommand::Remove { key } => {
-            server.ask(RawRequest::new(Op::KeyRemove).at(&*key)).await?;
+            server
+                .request(RawRequest::new(Op::KeyRemove).at(&*key))
+                .await?;
             out.note(&format!("removed gossip key {key} from all servers"));
         }
     }
     Ok(Exit::Ok)
 }
 
-/// Says who has not followed yet.
-fn followed(view: &GossipKeysView, out: &CliOutput) {
-    let wanted: Vec<&String> = view.keys.iter().map(|k| &k.id).collect();
+/// Reports which servers have not applied the key change yet.
+fn note_propagation(view: &GossipKeysView, out: &CliOutput) {
+    let expected: Vec<&String> = view.keys.iter().map(|k| &k.id).collect();
     let behind = view.servers.iter().filter(|s| {
         let keys = s.keys.as_deref().unwrap_or_default();
-        keys.first() != wanted.first().copied() || wanted.iter().any(|w| !keys.contains(w))
+        keys.first() != expected.first().copied() || expected.iter().any(|w| !keys.contains(w))
     });
     let names: Vec<String> = behind
         .map(|s| {
@@ -115,11 +116,11 @@ fn followed(view: &GossipKeysView, out: &CliOutput) {
     }
 }
 
-fn render(answer: &Value, out: &CliOutput) -> Result<String, Failure> {
+fn render(response: &Value, out: &CliOutput) -> Result<String, Failure> {
     if out.format != Format::Table {
-        return Ok(out.shown(answer, Table::fields));
+        return Ok(out.format_doc(response, Table::fields));
     }
-    let view: GossipKeysView = typed(answer)?;
+    let view: GossipKeysView = typed(response)?;
     let mut t = Table::new([
         ("server", Column::Cut),
         ("encrypts with", Column::Whole),

@@ -31,25 +31,25 @@ pub struct RecoverArgs {
     yes: bool,
 }
 
-/// Does it, or shows what it would do.
+/// Performs the recovery with `--yes`, and otherwise previews it.
 ///
 /// # Errors
-/// When the directory cannot be used for it, or the output cannot be written.
+/// Fails if the data directory is unusable or the output cannot be written.
 pub async fn run(args: &RecoverArgs, out: &CliOutput) -> CliResult {
     recover(&args.data_dir, args.yes, out).await
 }
 
-/// The same for `prismd`.
+/// Like [`run`], with plain arguments so that `prismd` can call it.
 ///
 /// # Errors
-/// As of [`run`].
+/// See [`run`].
 pub async fn recover(data: &Path, yes: bool, out: &CliOutput) -> CliResult {
     let survivor = prism_daemon::survey(data).await.map_err(failure)?;
     let survey = survivor.survey.clone();
-    let told = out.print(&shown(&survey, SystemTime::now()));
-    if !yes || told.is_err() {
-        survivor.leave().await;
-        told?;
+    let printed = out.print(&format_survey(&survey, SystemTime::now()));
+    if !yes || printed.is_err() {
+        survivor.cancel().await;
+        printed?;
         out.note("nothing was changed; add --yes to perform the recovery");
         return Ok(Exit::Usage);
     }
@@ -63,16 +63,16 @@ pub async fn recover(data: &Path, yes: bool, out: &CliOutput) -> CliResult {
 }
 
 fn failure(e: NodeError) -> Failure {
-    let failure = Failure::defect(e.to_string()).code(e.code());
+    let failure = Failure::internal(e.to_string()).code(e.code());
     let failure = match &e {
-        NodeError::Refused(_) => failure,
+        NodeError::Rejected(_) => failure,
         _ => failure.next(e.next_for_recovery()),
     };
     failure.state("nothing was changed")
 }
 
-/// When it was, and how long ago.
-fn when(at: Option<SystemTime>, now: SystemTime) -> String {
+/// Formats the time and age of the last write, if known.
+fn written_at(at: Option<SystemTime>, now: SystemTime) -> String {
     let ms = |t: SystemTime| {
         let since = t.duration_since(UNIX_EPOCH).unwrap_or_default();
         TimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
@@ -82,30 +82,35 @@ fn when(at: Option<SystemTime>, now: SystemTime) -> String {
         let now = now.max(at.after(prism_types::Millis(1_000)));
         format!(
             ", written {} ({} ago)",
-            human::moment(at),
+            human::timestamp(at),
             human::age(at, now)
         )
     })
 }
 
-fn shown(s: &RecoverySurvey, now: SystemTime) -> String {
-    let many = |n: usize, noun| human::plural(n as u64, noun);
+fn format_survey(s: &RecoverySurvey, now: SystemTime) -> String {
+    let plural = |n: usize, noun| human::plural(n as u64, noun);
     let mut text = format!(
         "server {} (number {}) of cluster {}\n",
         s.name, s.number, s.cluster
     );
-    let mut line = |name: &str, what: String| {
+    let mut line = |name: &str, value: String| {
         // Writing to a string does not fail.
-        let _ = writeln!(text, "  {name:<13} {what}");
+        let _ = writeln!(text, "  {name:<13} {value}");
     };
     line("directory", s.data_dir.display().to_string());
     if !s.voter {
-        let what = "no: this server was still catching up and may lack data; prefer another";
-        line("votes", what.to_owned());
+        let value = "no: this server was still catching up and may lack data; prefer another";
+        line("votes", value.to_owned());
     }
     line(
         "last entry",
-        format!("{} of term {}{}", s.last, s.term, when(s.written, now)),
+        format!(
+            "{} of term {}{}",
+            s.last_index,
+            s.term,
+            written_at(s.written, now)
+        ),
     );
     line(
         "committed",
@@ -115,8 +120,8 @@ fn shown(s: &RecoverySurvey, now: SystemTime) -> String {
         "keeps",
         format!(
             "{}, {} of them unfinished; active sandboxes: {}",
-            many(s.jobs, "job"),
-            s.open,
+            plural(s.jobs, "job"),
+            s.active_jobs,
             s.sandboxes
         ),
     );
@@ -126,11 +131,11 @@ fn shown(s: &RecoverySurvey, now: SystemTime) -> String {
     );
     for other in &s.others {
         let name = other.name.as_ref().map_or("(no name)", |n| n.as_str());
-        let learns = if other.voter { "" } else { ", learning" };
+        let learner_suffix = if other.voter { "" } else { ", learning" };
         line(
             "leaves behind",
             format!(
-                "{name} (number {}, at {}{learns})",
+                "{name} (number {}, at {}{learner_suffix})",
                 other.number, other.address
             ),
         );
@@ -145,27 +150,27 @@ fn shown(s: &RecoverySurvey, now: SystemTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use prism_daemon::LeftBehind;
+    use prism_daemon::DroppedServer;
     use std::time::Duration;
 
     #[test]
-    fn what_is_kept_and_left_is_shown_before_anything_is_done() {
+    fn the_preview_shows_what_is_kept_and_left_behind() {
         let id = prism_types::Id::new(1_700_000_000_000, 7);
-        let text = shown(
+        let text = format_survey(
             &RecoverySurvey {
                 data_dir: "/data".into(),
                 cluster: prism_daemon::ClusterId(id),
                 name: "s3".parse().unwrap(),
                 number: 3,
                 voter: true,
-                last: 120,
+                last_index: 120,
                 term: 4,
                 committed: 118,
                 written: Some(UNIX_EPOCH + Duration::from_secs(1_700_000_000)),
                 jobs: 2,
-                open: 1,
+                active_jobs: 1,
                 sandboxes: 1,
-                others: vec![LeftBehind {
+                others: vec![DroppedServer {
                     number: 1,
                     name: Some("s1".parse().unwrap()),
                     address: "10.0.0.1:4200".to_owned(),
@@ -174,14 +179,14 @@ mod tests {
             },
             UNIX_EPOCH + Duration::from_secs(1_700_000_060),
         );
-        for said in [
+        for expected in [
             "server s3 (number 3) of cluster",
             "last entry    120 of term 4, written 2023-11-14 22:13:20Z",
             "committed     at least up to 118",
             "keeps         2 jobs, 1 of them unfinished; active sandboxes: 1",
             "leaves behind s1 (number 1, at 10.0.0.1:4200)",
         ] {
-            assert!(text.contains(said), "{said}: {text}");
+            assert!(text.contains(expected), "{expected}: {text}");
         }
         assert!(!text.contains("votes"), "{text}");
     }

@@ -22,11 +22,11 @@ pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &CliOu
             .is_some_and(|pin| prism_client::pin(pin).ok() == old)
     };
     // A file of authorities may be of the cluster's root or of anybody's: that is found by trying.
-    let by_file = target.trusted.pin.is_none() && target.trusted.ca.is_some();
-    if !by_file && !is_old(&target.trusted.pin) {
+    let by_file = target.tls.pin.is_none() && target.tls.ca.is_some();
+    if !by_file && !is_old(&target.tls.pin) {
         return;
     }
-    target.trusted.pin = Some(new.clone());
+    target.tls.pin = Some(new.clone());
     let Ok(renewed) = Server::new(&target, PATIENCE, out) else {
         return;
     };
@@ -61,8 +61,8 @@ pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &CliOu
 
 /// Whether a file of authorities has this root and no other, which could be another cluster's.
 fn is_only_of(file: &std::path::Path, root: Option<[u8; 32]>) -> bool {
-    let pins = std::fs::read(file)
-        .ok()
-        .and_then(|pem| prism_pki::pins_in(&prism_pki::certificates_in(&pem).ok()?).ok());
+    let pins = std::fs::read(file).ok().and_then(|pem| {
+        prism_pki::certificate_pins(&prism_pki::parse_pem_certificates(&pem).ok()?).ok()
+    });
     matches!(pins.as_deref(), Some([only]) if Some(only.0) == root)
 }

@@ -11,7 +11,7 @@ use prism_spec::{SecretUse, limits};
 use serde_json::{Value, json};
 
 use crate::exit::{CliResult, Exit, Failure};
-use crate::listing::{WatchArgs, repeat};
+use crate::listing::{WatchArgs, print_or_watch};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, typed_all};
 
@@ -69,9 +69,9 @@ fn typed_unseen() -> io::Result<Vec<u8>> {
 pub(super) fn value(file: Option<PathBuf>) -> io::Result<Vec<u8>> {
     let most = limits::SECRET_MAX as u64;
     let value = match file {
-        Some(file) => crate::spec_file::at_most(std::fs::File::open(file)?, most),
+        Some(file) => crate::spec_file::read_limited(std::fs::File::open(file)?, most),
         None if io::stdin().is_terminal() => typed_unseen(),
-        None => crate::spec_file::at_most(crate::stdio::stdin(), most),
+        None => crate::spec_file::read_limited(crate::stdio::stdin(), most),
     }?;
     match value.trim_ascii() {
         [] => Err(io::Error::other("its value is empty")),
@@ -96,8 +96,12 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
             let render = async || {
                 let list = match server {
                     Some(server) => {
-                        crate::listing::pages(server, &RawRequest::new(Op::SecretList), u32::MAX)
-                            .await?
+                        crate::listing::fetch_all(
+                            server,
+                            &RawRequest::new(Op::SecretList),
+                            u32::MAX,
+                        )
+                        .await?
                     }
                     None => {
                         json!({"items": Secrets::here().map(|all| all.list()).unwrap_or_default(), "next": null})
@@ -105,7 +109,7 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
                 };
                 crate::listing::rendered(out, &list, table)
             };
-            return repeat(out, watch, render).await.map(|()| Exit::Ok);
+            return print_or_watch(out, watch, render).await.map(|()| Exit::Ok);
         }
     };
     SecretUse::check_name(&name).map_err(Failure::usage)?;
@@ -115,12 +119,12 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
     match (server, value) {
         (Some(server), Some(value)) => drop(
             server
-                .ask(RawRequest::new(Op::SecretSet).at(&name).bytes(value))
+                .request(RawRequest::new(Op::SecretSet).at(&name).bytes(value))
                 .await?,
         ),
         (Some(server), None) => drop(
             server
-                .ask(RawRequest::new(Op::SecretRemove).at(&name))
+                .request(RawRequest::new(Op::SecretRemove).at(&name))
                 .await?,
         ),
         (None, Some(value)) => Secrets::here()
@@ -144,7 +148,7 @@ async fn link(name: &str, vault: String, server: Option<&Server>, out: &CliOutpu
     let body = VaultSecretBody { vault };
     let request = RawRequest::new(Op::SecretLink).at(name).json(&body);
     server
-        .ask(request.patient(std::time::Duration::from_secs(30)))
+        .request(request.extra_timeout(std::time::Duration::from_secs(30)))
         .await?;
     out.note(&format!(
         "secret {name} is set from {} and is refreshed every minute",
@@ -164,7 +168,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
         columns.extend([("vault", Column::Cut), ("error", Column::Cut)]);
     }
     let width = columns.len();
-    let mut table = Table::with(
+    let mut table = Table::with_columns(
         columns
             .into_iter()
             .map(|(name, column)| (name.to_owned(), column)),
@@ -174,7 +178,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
         let cells = [
             secret.name,
             secret.namespace,
-            human::moment(secret.updated),
+            human::timestamp(secret.updated),
             secret.vault.unwrap_or_default(),
             secret.error.unwrap_or_default(),
         ];

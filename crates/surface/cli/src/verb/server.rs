@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole, Op};
 use prism_client::RawRequest;
-use prism_daemon::CommonToken;
+use prism_daemon::BootstrapToken;
 use prism_types::{Labels, Name};
 use serde_json::Value;
 
@@ -34,7 +34,7 @@ pub enum ServerCommand {
     Recover(RecoverArgs),
 }
 
-/// The flags that are for a new join token.
+/// Flags that only apply when creating a join token.
 const OF_NEW: [&str; 6] = ["uses", "role", "expires_in", "name", "labels", "from"];
 
 /// Create a token for joining the cluster; it is shown only once.
@@ -69,7 +69,7 @@ pub struct JoinTokenArgs {
     revoke: Option<String>,
 }
 
-/// What may join.
+/// The role of a joining node.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum JoinRole {
     /// Only runs work
@@ -89,7 +89,7 @@ fn labels(text: &str) -> Result<Labels, String> {
 }
 
 impl ServerCommand {
-    /// Whether it changes anything.
+    /// Whether the subcommand modifies state.
     pub fn changes(&self) -> bool {
         match self {
             Self::JoinToken(args) => !args.ls,
@@ -99,10 +99,7 @@ impl ServerCommand {
     }
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `server` subcommand.
 pub async fn run(command: ServerCommand, server: &Server, out: &CliOutput) -> CliResult {
     let args = match command {
         ServerCommand::JoinToken(args) => args,
@@ -110,14 +107,14 @@ pub async fn run(command: ServerCommand, server: &Server, out: &CliOutput) -> Cl
         ServerCommand::Recover(args) => return super::recover::run(&args, out).await,
     };
     if args.ls {
-        let ask = RawRequest::new(Op::JoinTokenList);
+        let request = RawRequest::new(Op::JoinTokenList);
         let watch = WatchArgs { watch: args.watch };
-        show(server, out, ask, 1_000_000, watch, listing).await?;
+        show(server, out, request, 1_000_000, watch, listing).await?;
         return Ok(Exit::Ok);
     }
     if let Some(id) = args.revoke {
         server
-            .ask(RawRequest::new(Op::JoinTokenRevoke).at(&*id))
+            .request(RawRequest::new(Op::JoinTokenRevoke).at(&*id))
             .await?;
         out.note(&format!(
             "join token {id} is revoked; nodes that already joined are unaffected"
@@ -135,23 +132,23 @@ pub async fn run(command: ServerCommand, server: &Server, out: &CliOutput) -> Cl
         labels: args.labels,
         from: (!args.from.is_empty()).then_some(args.from),
     };
-    let answer = server
-        .ask(RawRequest::new(Op::JoinTokenCreate).json(&body))
+    let response = server
+        .request(RawRequest::new(Op::JoinTokenCreate).json(&body))
         .await?;
-    created(&answer, out)?;
+    print_created(&response, out)?;
     Ok(Exit::Ok)
 }
 
-/// The token that servers have in common which found a cluster together. Nothing is asked of any server.
+/// Generates and prints the shared token for servers that bootstrap a cluster together. Contacts no server.
 ///
 /// # Errors
-/// When the system gives no random numbers, or the output cannot be written.
+/// Fails if the system provides no random bytes, or the output cannot be written.
 pub fn bootstrap_token(out: &CliOutput) -> CliResult {
-    let token = CommonToken::generate();
+    let token = BootstrapToken::generate();
     let token = token
-        .map_err(|why| Failure::defect(why.to_string()))?
+        .map_err(|why| Failure::internal(why.to_string()))?
         .expose();
-    out.close_to_others();
+    out.restrict_stdout_file();
     if out.format != Format::Table {
         out.doc(&serde_json::json!({ "token": token }), Table::fields)?;
         return Ok(Exit::Ok);
@@ -164,25 +161,25 @@ pub fn bootstrap_token(out: &CliOutput) -> CliResult {
     Ok(Exit::Ok)
 }
 
-/// The token alone on standard output, so that it can go straight into a file.
-fn created(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
-    let t: JoinTokenCreated = typed(answer)?;
-    out.close_to_others();
+/// Prints only the token to standard output, so that it can be redirected to a file.
+fn print_created(response: &Value, out: &CliOutput) -> Result<(), Failure> {
+    let t: JoinTokenCreated = typed(response)?;
+    out.restrict_stdout_file();
     if out.format != Format::Table {
-        return out.doc(answer, Table::fields);
+        return out.doc(response, Table::fields);
     }
     let text = t.token.ok_or_else(|| {
-        Failure::defect(format!(
+        Failure::internal(format!(
             "join token {} was already created; its secret is shown only once",
             t.id
         ))
-        .because(prism_types::Reason::WrongState, "")
+        .with_reason(prism_types::Reason::WrongState, "")
         .next(format!(
             "prismctl server join-token --revoke {}, then create a new one",
             t.id
         ))
     })?;
-    let many = if t.uses == 1 {
+    let nodes = if t.uses == 1 {
         "one node".to_owned()
     } else {
         format!("{} nodes", t.uses)
@@ -192,10 +189,10 @@ fn created(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
         MemberRole::Server => "",
     };
     out.note(&format!(
-        "join token {} lets {many} join until {}; it is shown only once\n  \
+        "join token {} lets {nodes} join until {}; it is shown only once\n  \
          on the new node: prismd {role}--join={} --token-file=FILE",
         t.id,
-        human::moment(t.expires),
+        human::timestamp(t.expires),
         t.address
     ));
     out.print(&format!("{text}\n"))
@@ -224,7 +221,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
                 token.from.join(" ")
             },
             human::age(token.created, now),
-            human::moment(token.expires),
+            human::timestamp(token.expires),
         ]);
     }
     Ok(t)

@@ -52,22 +52,19 @@ pub enum VolumeCommand {
     },
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `volume` subcommand.
 pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         VolumeCommand::Create { name, size, node } => {
-            let answer = server
-                .ask(
+            let response = server
+                .request(
                     RawRequest::new(Op::VolumePut)
                         .at(name.as_str())
                         .json(&VolumeCreate { size, node }),
                 )
                 .await?;
-            let table = table(std::slice::from_ref(&answer))?;
-            out.doc(&answer, || table)?;
+            let table = table(std::slice::from_ref(&response))?;
+            out.doc(&response, || table)?;
         }
         VolumeCommand::Ls(watch) => {
             show(
@@ -82,10 +79,10 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
         }
         VolumeCommand::Get { name, node } => {
             let request = RawRequest::new(Op::VolumeGet).at(name.as_str());
-            let answer = server.ask(request.maybe("node", node)).await?;
-            let table = table(std::slice::from_ref(&answer))?;
-            out.doc(&answer, || table)?;
-            if let Some(message) = answer["message"].as_str() {
+            let response = server.request(request.maybe("node", node)).await?;
+            let table = table(std::slice::from_ref(&response))?;
+            out.doc(&response, || table)?;
+            if let Some(message) = response["message"].as_str() {
                 out.note(message);
             }
         }
@@ -93,11 +90,11 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
             let preview = ImpactReport::request(Op::VolumeRemove, name.as_str());
             let impact = ImpactReport::fetch(preview.maybe("node", node.as_ref()), server).await?;
             server
-                .ask(
+                .request(
                     RawRequest::new(Op::VolumeRemove)
                         .maybe("node", node)
                         .at(name.as_str())
-                        .patient(crate::project::upload::PATIENCE),
+                        .extra_timeout(crate::project::upload::PATIENCE),
                 )
                 .await?;
             impact.print(out);

@@ -56,7 +56,8 @@ fn label(text: &str) -> Result<(String, String), &'static str> {
 }
 
 fn secret(path: PathBuf) -> Result<String, Failure> {
-    let read = std::fs::File::open(&path).and_then(|file| crate::spec_file::at_most(file, 4096));
+    let read =
+        std::fs::File::open(&path).and_then(|file| crate::spec_file::read_limited(file, 4096));
     let bytes = read.map_err(|e| Failure::file(format!("{}: {e}", path.display())))?;
     Ok(String::from_utf8_lossy(&bytes)
         .trim_start_matches('\u{feff}')
@@ -66,16 +67,13 @@ fn secret(path: PathBuf) -> Result<String, Failure> {
 
 async fn list(watch: WatchArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let render = async || {
-        let all = listing::pages(server, &RawRequest::new(Op::WebhookList), u32::MAX).await?;
+        let all = listing::fetch_all(server, &RawRequest::new(Op::WebhookList), u32::MAX).await?;
         listing::rendered(out, &all, table)
     };
-    listing::repeat(out, watch, render).await
+    listing::print_or_watch(out, watch, render).await
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `webhook` subcommand.
 pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         WebhookCommand::Set {
@@ -99,10 +97,10 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> C
                 labels: Some(labels.into_iter().collect()),
                 secret: secret_file.map(secret).transpose()?,
             };
-            let answer = server
-                .ask(RawRequest::new(Op::WebhookPut).at(&name).json(&body))
+            let response = server
+                .request(RawRequest::new(Op::WebhookPut).at(&name).json(&body))
                 .await?;
-            let view: WebhookView = typed(&answer)?;
+            let view: WebhookView = typed(&response)?;
             out.note(&format!(
                 "webhook {name} is subscribed to {}",
                 view.events.join(", ")
@@ -112,17 +110,17 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> C
                     out.print(&format!("{secret}\n"))?
                 }
                 (Format::Table, _) => {}
-                _ => out.doc(&answer, Table::fields)?,
+                _ => out.doc(&response, Table::fields)?,
             }
         }
         WebhookCommand::Ls(watch) => list(watch, server, out).await?,
         WebhookCommand::Test { name } => {
-            let ask = RawRequest::new(Op::WebhookTest)
+            let request = RawRequest::new(Op::WebhookTest)
                 .at(name)
-                .patient(std::time::Duration::from_secs(30));
-            let answer = server.ask(ask).await?;
-            let WebhookTested { delivered, error } = typed(&answer)?;
-            out.doc(&answer, || {
+                .extra_timeout(std::time::Duration::from_secs(30));
+            let response = server.request(request).await?;
+            let WebhookTested { delivered, error } = typed(&response)?;
+            out.doc(&response, || {
                 let mut fields = Table::fields();
                 fields.row([
                     "delivered",
@@ -136,7 +134,7 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> C
         }
         WebhookCommand::Rm { name } => {
             server
-                .ask(RawRequest::new(Op::WebhookRemove).at(&name))
+                .request(RawRequest::new(Op::WebhookRemove).at(&name))
                 .await?;
             out.note(&format!("removed webhook {name}"));
         }
@@ -155,16 +153,16 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
         ("dropped", Column::Whole),
         ("error", Column::Cut),
     ]);
-    for it in typed_all::<WebhookView>(items)? {
+    for webhook in typed_all::<WebhookView>(items)? {
         table.row([
-            it.name.to_string(),
-            it.namespace.to_string(),
-            it.owner,
-            it.url,
-            it.delivered.to_string(),
-            it.pending.to_string(),
-            it.dropped.to_string(),
-            it.last_error.unwrap_or_default(),
+            webhook.name.to_string(),
+            webhook.namespace.to_string(),
+            webhook.owner,
+            webhook.url,
+            webhook.delivered.to_string(),
+            webhook.pending.to_string(),
+            webhook.dropped.to_string(),
+            webhook.last_error.unwrap_or_default(),
         ]);
     }
     Ok(table)

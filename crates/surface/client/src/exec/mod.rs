@@ -43,7 +43,7 @@ impl Execs {
     /// Starts a program without waiting for it.
     pub async fn start(&self, body: &ExecBody) -> Result<ExecView> {
         let call = Call::post(self.target(&["exec"])).json(&with_id(body.clone()))?;
-        self.client.answer(call).await
+        self.client.fetch(call).await
     }
 
     /// Starts a program and streams its output and exit status in the same response.
@@ -65,8 +65,8 @@ impl Execs {
         let target = self
             .target(&["execs", exec])
             .maybe("wait", wait.map(|w| w.as_secs()));
-        let call = Call::get(target).patient(wait.unwrap_or_default());
-        self.client.answer(call).await
+        let call = Call::get(target).extra_timeout(wait.unwrap_or_default());
+        self.client.fetch(call).await
     }
 
     /// Writes to standard input; `eof` closes it. Not retried after a lost connection, because the
@@ -74,21 +74,23 @@ impl Execs {
     pub async fn input(&self, exec: &str, data: impl Into<Bytes>, eof: bool) -> Result<()> {
         let target = self.target(&["execs", exec, "input"]).flag("eof", eof);
         let mut call = Call::post(target).raw(data.into(), "application/octet-stream");
-        call.repeatable = false;
-        self.client.done(call).await
+        call.idempotent = false;
+        self.client.execute(call).await
     }
 
     /// Sends a signal, such as `TERM`, `SIGTERM` or `15`.
     pub async fn signal(&self, exec: &str, signal: &str) -> Result<()> {
         let signal = signal.to_owned();
         let call = Call::post(self.target(&["execs", exec, "signal"]));
-        self.client.done(call.json(&SignalBody { signal })?).await
+        self.client
+            .execute(call.json(&SignalBody { signal })?)
+            .await
     }
 
     /// Resizes the terminal.
     pub async fn resize(&self, exec: &str, size: TtySize) -> Result<()> {
         let call = Call::post(self.target(&["execs", exec, "resize"]));
-        self.client.done(call.json(&size)?).await
+        self.client.execute(call.json(&size)?).await
     }
 }
 

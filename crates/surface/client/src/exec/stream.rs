@@ -11,24 +11,24 @@ use crate::stream::{ByteStream, Lines};
 use crate::transport::Call;
 use crate::{ClientError, Result};
 
-/// Times that a lost stream is taken up again without anything new in between.
+/// Maximum number of consecutive reconnects without new output.
 const RESUMES_MAX: u32 = 8;
 
-/// What comes out of a streamed exec.
+/// An event from a streamed exec.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ExecOutput {
-    /// It started (or was there already); its id.
+    /// The exec started, or already existed. Holds its ID.
     Started(String),
-    /// Output.
+    /// A chunk of output.
     Data {
-        /// Of which stream.
+        /// The stream that the bytes were written to.
         stream: Stream,
         /// Offset of the first byte.
         offset: u64,
         /// The bytes.
         data: Bytes,
     },
-    /// It is over; nothing follows.
+    /// The exec finished. This is the last event.
     Exit(ExitView),
 }
 
@@ -37,17 +37,17 @@ pub enum ExecOutput {
 pub struct ExecStream {
     execs: Execs,
     body: ExecBody,
-    /// Whether another has started it.
+    /// Whether we attached to an existing exec instead of starting it.
     attached: bool,
     lines: Lines<ExecEvent>,
-    /// First offset not seen yet, of standard output and standard error.
+    /// Next expected offsets of standard output and standard error.
     seen: [u64; 2],
     resumes: u32,
-    over: bool,
+    finished: bool,
 }
 
-/// How long its node is waited for: it is given up before that.
-const NODE_BACK: std::time::Duration = std::time::Duration::from_secs(20);
+/// How long to wait for the exec's node to reconnect. The server gives up on a node sooner than this.
+const NODE_RECONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 
 impl ExecStream {
     pub(super) async fn new(execs: Execs, body: ExecBody, attached: bool) -> Result<Self> {
@@ -59,7 +59,7 @@ impl ExecStream {
             lines,
             seen: [0; 2],
             resumes: 0,
-            over: false,
+            finished: false,
         })
     }
 
@@ -68,21 +68,21 @@ impl ExecStream {
         self.body.id.as_deref().unwrap_or_default()
     }
 
-    /// What comes next; `None` after the exit.
+    /// Returns the next event, or `None` after the exit.
     ///
     /// # Errors
-    /// When the connection is lost for good, or as the server says.
+    /// Fails if the stream cannot be resumed, or the server reports an error.
     pub async fn next(&mut self) -> Result<Option<ExecOutput>> {
-        while !self.over {
+        while !self.finished {
             match self.lines.next().await {
-                // Its node begins a new session, after a restart or with another leader.
+                // The node is opening a new session after a restart or a leader change.
                 Ok(Some(ExecEvent {
                     error: Some(why), ..
                 })) if why.reason == Reason::Lost && self.resumes < RESUMES_MAX => {
                     self.resume(why.message).await?
                 }
                 Ok(Some(event)) => {
-                    if let Some(output) = self.take(event)? {
+                    if let Some(output) = self.handle_event(event)? {
                         return Ok(Some(output));
                     }
                 }
@@ -94,23 +94,23 @@ impl ExecStream {
         Ok(None)
     }
 
-    /// The output that an event brings, without what was seen before.
-    fn take(&mut self, event: ExecEvent) -> Result<Option<ExecOutput>> {
+    /// Converts a wire event, dropping output that was already delivered.
+    fn handle_event(&mut self, event: ExecEvent) -> Result<Option<ExecOutput>> {
         if let Some(body) = event.error {
-            self.over = true;
+            self.finished = true;
             let status = prism_api::status_of(body.reason);
             let body = Box::new(body);
             return Err(ClientError::Api { status, body });
         }
         if let Some(exit) = event.exit {
-            self.over = true;
+            self.finished = true;
             return Ok(Some(ExecOutput::Exit(exit)));
         }
         if let Some(stream) = event.stream {
             let data = match (event.text, event.base64) {
                 (Some(text), _) => Bytes::from(text),
-                (None, Some(coded)) => Simd::standard(PAD)
-                    .decode(coded)
+                (None, Some(encoded)) => Simd::standard(PAD)
+                    .decode(encoded)
                     .map_err(|e| {
                         self.execs
                             .client
@@ -119,13 +119,13 @@ impl ExecStream {
                     .into(),
                 (None, None) => Bytes::new(),
             };
-            return Ok(self.fresh(stream, event.offset.unwrap_or(0), data));
+            return Ok(self.unseen_output(stream, event.offset.unwrap_or(0), data));
         }
         let first = self.seen == [0; 2] && self.resumes == 0;
         Ok(event.exec.filter(|_| first).map(ExecOutput::Started))
     }
 
-    fn fresh(&mut self, stream: Stream, offset: u64, data: Bytes) -> Option<ExecOutput> {
+    fn unseen_output(&mut self, stream: Stream, offset: u64, data: Bytes) -> Option<ExecOutput> {
         let seen = match stream {
             Stream::Stdout => &mut self.seen[0],
             Stream::Stderr => &mut self.seen[1],
@@ -146,23 +146,26 @@ impl ExecStream {
         })
     }
 
-    /// Asks for the same exec again: its id makes that safe.
+    /// Reopens the stream. The exec ID makes the request idempotent.
     async fn resume(&mut self, why: String) -> Result<()> {
         self.resumes += 1;
         if self.resumes > RESUMES_MAX {
             return Err(self.execs.client.lost(self.body.id.clone(), why));
         }
-        let began = std::time::Instant::now();
-        let again = loop {
+        let started = std::time::Instant::now();
+        let reopened = loop {
             match open(&self.execs, &self.body, self.attached).await {
-                Err(e) if e.reason() == Some(Reason::Lost) && began.elapsed() < NODE_BACK => {
-                    tokio::time::sleep(NODE_BACK / 100).await
+                Err(e)
+                    if e.reason() == Some(Reason::Lost)
+                        && started.elapsed() < NODE_RECONNECT_TIMEOUT =>
+                {
+                    tokio::time::sleep(NODE_RECONNECT_TIMEOUT / 100).await
                 }
-                again => break again,
+                reopened => break reopened,
             }
         };
-        self.lines = again.map_err(|e| match e {
-            // Of this attempt nothing was sent. The first was, and its program may run on.
+        self.lines = reopened.map_err(|e| match e {
+            // This attempt sent nothing, but the first did, so the program may still be running.
             ClientError::Unreachable { why, .. } => {
                 self.execs.client.lost(self.body.id.clone(), why)
             }

@@ -10,20 +10,21 @@ use hyper::{Request, Response};
 use prism_api::ErrorBody;
 use prism_types::Outcome;
 
-use super::{Call, Client, in_clear_text};
+use super::{Call, Client, clear_text_error};
 use crate::ClientError;
-use crate::tls::{TlsFailure, verdict};
+use crate::tls::{TlsFailure, find_tls_failure};
 
-/// How one try ended without an answer.
+/// An attempt that failed without a response.
 struct AttemptError {
     sent: bool,
     why: String,
-    verdict: Option<TlsFailure>,
+    tls_failure: Option<TlsFailure>,
 }
 
 impl Client {
-    /// One try: an answer that is a success, or what it was instead and whether to try again. `pause` grows to what `Retry-After` says.
-    pub(super) async fn tried(
+    /// Makes one attempt. Returns a successful response, or the error and whether to retry. Raises
+    /// `pause` to any `Retry-After` value.
+    pub(super) async fn try_once(
         &self,
         call: &Call,
         pause: &mut Duration,
@@ -41,30 +42,30 @@ impl Client {
                     .headers()
                     .get("retry-after")
                     .and_then(|value| value.to_str().ok());
-                let asked = header
-                    .and_then(|said| prism_api::retry_after(said, std::time::SystemTime::now()))
+                let retry_after = header
+                    .and_then(|raw| prism_api::retry_after(raw, std::time::SystemTime::now()))
                     .unwrap_or_default();
-                let (error, again) = self.refusal(response, call).await;
-                // The header is this, rounded up to seconds.
+                let (error, should_retry) = self.parse_rejection(response, call).await;
+                // `Retry-After` is this value rounded up to whole seconds.
                 let exact = match &error {
                     ClientError::Api { body, .. } => body.details["retry_after_ms"]
                         .as_u64()
-                        .filter(|ms| ms.div_ceil(1000) == asked.as_secs()),
+                        .filter(|ms| ms.div_ceil(1000) == retry_after.as_secs()),
                     _ => None,
                 };
-                *pause = exact.map_or(asked, Duration::from_millis).max(*pause);
-                Err((error, again))
+                *pause = exact.map_or(retry_after, Duration::from_millis).max(*pause);
+                Err((error, should_retry))
             }
             Err(AttemptError {
-                verdict: Some(verdict),
+                tls_failure: Some(tls_failure),
                 ..
-            }) => Err((self.mistrust(verdict), false)),
-            Err(broken) if broken.sent => {
-                Err((self.lost(call.key.clone(), broken.why), call.repeatable))
+            }) => Err((self.tls_error(tls_failure), false)),
+            Err(failure) if failure.sent => {
+                Err((self.lost(call.key.clone(), failure.why), call.idempotent))
             }
-            Err(broken) => Err((
-                self.unreachable(broken.why),
-                self.inner.met.load(Ordering::Relaxed),
+            Err(failure) => Err((
+                self.unreachable(failure.why),
+                self.inner.has_responded.load(Ordering::Relaxed),
             )),
         }
     }
@@ -89,23 +90,27 @@ impl Client {
             .map_err(|e| AttemptError {
                 sent: false,
                 why: e.to_string(),
-                verdict: None,
+                tls_failure: None,
             })?;
         match self.inner.pool.request(request).await {
             Ok(response) => {
-                self.inner.met.store(true, Ordering::Relaxed);
+                self.inner.has_responded.store(true, Ordering::Relaxed);
                 Ok(response)
             }
             Err(e) => Err(AttemptError {
                 sent: !e.is_connect(),
                 why: root_cause(&e),
-                verdict: verdict(&e),
+                tls_failure: find_tls_failure(&e),
             }),
         }
     }
 
-    /// Reads an error body; also whether to try again.
-    async fn refusal(&self, response: Response<Incoming>, call: &Call) -> (ClientError, bool) {
+    /// Parses an error response. Also returns whether to retry.
+    async fn parse_rejection(
+        &self,
+        response: Response<Incoming>,
+        call: &Call,
+    ) -> (ClientError, bool) {
         let status = response.status().as_u16();
         if let Some(to) = response.headers().get("location") {
             return (
@@ -114,22 +119,22 @@ impl Client {
             );
         }
         let needs_tls = response.headers().contains_key("x-prism-tls-required");
-        let is_invited = response.headers().contains_key("retry-after");
+        let has_retry_after = response.headers().contains_key("retry-after");
         let body = match Limited::new(response.into_body(), 1 << 20).collect().await {
             Ok(body) => body.to_bytes(),
             Err(e) => return (self.lost(None, e.to_string()), false),
         };
         match serde_json::from_slice::<ErrorBody>(&body) {
             Ok(body) => {
-                let again = body.retryable
+                let should_retry = body.retryable
                     && matches!(status, 429 | 503)
                     && match body.outcome {
                         Outcome::NotApplied => true,
-                        Outcome::Unknown => call.repeatable,
+                        Outcome::Unknown => call.idempotent,
                         Outcome::Applied => false,
                     };
                 let body = Box::new(crate::legacy::with_error_cause(body));
-                (ClientError::Api { status, body }, again)
+                (ClientError::Api { status, body }, should_retry)
             }
             Err(_) if needs_tls || crate::legacy::is_tls_hint(&body) => {
                 let (address, why) = (
@@ -152,12 +157,12 @@ impl Client {
                 let body = Box::new(ErrorBody::new(&rejection, ""));
                 (ClientError::Api { status, body }, rejection.retryable)
             }
-            // A proxy whose server is away. Whether it has passed the request on is not known.
+            // A proxy cannot reach its upstream server, and may or may not have forwarded the request.
             Err(_) if matches!(status, 502..=504) => {
                 let why = format!("a proxy returned {status}");
-                let again =
-                    call.repeatable && (is_invited || self.inner.served.load(Ordering::Relaxed));
-                (self.lost(call.key.clone(), why), again)
+                let should_retry = call.idempotent
+                    && (has_retry_after || self.inner.has_succeeded.load(Ordering::Relaxed));
+                (self.lost(call.key.clone(), why), should_retry)
             }
             Err(_) => (
                 self.protocol(format!("status {status} without an error body")),
@@ -166,12 +171,12 @@ impl Client {
         }
     }
 
-    fn mistrust(&self, verdict: TlsFailure) -> ClientError {
+    fn tls_error(&self, tls_failure: TlsFailure) -> ClientError {
         let address = self.inner.base.clone();
-        match verdict {
-            TlsFailure::NotTheServer(why) => ClientError::NotTheServer { address, why },
-            TlsFailure::NotTheClient(why) => ClientError::NotTheClient { address, why },
-            TlsFailure::ClearText => in_clear_text(address),
+        match tls_failure {
+            TlsFailure::UntrustedServer(why) => ClientError::UntrustedServer { address, why },
+            TlsFailure::ClientRejected(why) => ClientError::ClientRejected { address, why },
+            TlsFailure::ClearText => clear_text_error(address),
         }
     }
 

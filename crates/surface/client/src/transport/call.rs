@@ -17,12 +17,12 @@ pub struct Call {
     pub target: Target,
     pub(crate) body: Bytes,
     pub(crate) content_type: Option<&'static str>,
-    /// Whether to send an idempotency key (made here unless given).
+    /// The idempotency key. Mutating calls get a random one by default.
     pub key: Option<String>,
-    /// Whether doing it twice is the same as once.
-    pub(crate) repeatable: bool,
-    /// How long the server may think, on top of the client's timeout.
-    pub(crate) patience: Duration,
+    /// Whether the call is idempotent.
+    pub(crate) idempotent: bool,
+    /// Time allowed for the server on top of the client's timeout.
+    pub(crate) extra_timeout: Duration,
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
@@ -31,7 +31,7 @@ impl Call {
         Self::new(Method::GET, target, Bytes::new(), None)
     }
 
-    /// A change with an idempotency key.
+    /// Creates a mutating call with a new idempotency key.
     pub(crate) fn change(method: Method, target: Target) -> Self {
         let mut call = Self::new(method, target, Bytes::new(), None);
         call.key = Some(fresh_key());
@@ -42,7 +42,7 @@ impl Call {
         Self::change(Method::POST, target)
     }
 
-    /// With a JSON body.
+    /// Sets a JSON body.
     pub(crate) fn json(mut self, body: &impl Serialize) -> Result<Self> {
         self.body = serde_json::to_vec(body)
             .map_err(|e| ClientError::Protocol {
@@ -54,22 +54,22 @@ impl Call {
         Ok(self)
     }
 
-    /// With bytes.
+    /// Sets a raw body.
     pub(crate) fn raw(mut self, body: Bytes, content_type: &'static str) -> Self {
         self.body = body;
         self.content_type = Some(content_type);
         self
     }
 
-    pub(crate) fn keyed(mut self, key: Option<String>) -> Self {
+    pub(crate) fn with_key(mut self, key: Option<String>) -> Self {
         if key.is_some() {
             self.key = key;
         }
         self
     }
 
-    pub(crate) fn patient(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub(crate) fn extra_timeout(mut self, extra_timeout: Duration) -> Self {
+        self.extra_timeout = extra_timeout;
         self
     }
 
@@ -85,8 +85,8 @@ impl Call {
             body,
             content_type,
             key: None,
-            repeatable: true,
-            patience: Duration::ZERO,
+            idempotent: true,
+            extra_timeout: Duration::ZERO,
             headers: Vec::new(),
         }
     }
@@ -95,7 +95,7 @@ impl Call {
 /// A new idempotency key: 128 random bits as hexadecimal digits.
 pub(crate) fn fresh_key() -> String {
     let mut bytes = [0u8; 16];
-    // The system's generator does not fail once it is seeded; should it, the key is only less unusual.
+    // The system RNG does not fail once seeded. If it does, a timestamp key is only more likely to collide.
     if getrandom::fill(&mut bytes).is_err() {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         bytes = now.as_nanos().to_be_bytes();

@@ -8,17 +8,17 @@ use hyper::body::Incoming;
 use hyper::{Method, Response};
 use prism_types::{FailureCause, Outcome};
 
-use super::{CONNECT_MAX, Call, Client};
+use super::{CONNECT_TIMEOUT, Call, Client};
 use crate::{ClientError, Result};
 
-/// Longest time between two tries.
-const PAUSE_MAX: Duration = Duration::from_millis(800);
-/// So long a quota is waited for: what was removed just before may still be ending.
+/// Maximum delay between attempts.
+const BACKOFF_MAX: Duration = Duration::from_millis(800);
+/// How long to retry an exceeded quota, because work that was just removed may still be stopping.
 const QUOTA_WAIT: Duration = Duration::from_secs(6);
-/// So long a read waits for a node that is not connected.
-const NODE_AWAY: Duration = Duration::from_secs(10);
-/// Patience from which on a change is one that takes long, as a backup does.
-const LONG_WORK: Duration = Duration::from_secs(120);
+/// How long a read waits for a disconnected node.
+const NODE_RECONNECT_WAIT: Duration = Duration::from_secs(10);
+/// A mutating call with at least this extra timeout counts as long-running, like a backup.
+const LONG_CALL_MIN: Duration = Duration::from_secs(120);
 /// The longest wait for the servers to copy a request's uploaded files.
 const COPY_WAIT: Duration = Duration::from_secs(3600);
 
@@ -27,81 +27,86 @@ fn is_copying(error: &ClientError) -> bool {
 }
 
 impl Client {
-    /// Sends a call until it is answered, with success or an error body.
+    /// Sends a call, retrying transient failures until its deadline.
     pub(crate) async fn send(&self, mut call: Call) -> Result<Response<Incoming>> {
         if let Some(namespace) = &self.namespace {
-            call.target = call.target.within(namespace);
+            call.target = call.target.in_namespace(namespace);
         }
-        let began = Instant::now();
-        let mut deadline = began + self.inner.timeout + call.patience;
+        let started = Instant::now();
+        let mut deadline = started + self.inner.timeout + call.extra_timeout;
         let mut outage = self.outage.filter(|_| call.method == Method::GET);
         let mut pause = Duration::from_millis(20);
-        // Why it is not known what became of an earlier try: then no later one says that nothing was done.
-        let mut open: Option<String> = None;
-        // What the last try was told, which says more than that the time ran out during the next.
-        let mut refused: Option<ClientError> = None;
+        // Set if an earlier attempt has an unknown outcome. Later errors must then not claim that
+        // nothing was applied.
+        let mut unknown_cause: Option<String> = None;
+        // The previous attempt's rejection, which is more informative than a timeout of the next.
+        let mut last_rejection: Option<ClientError> = None;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let tried = tokio::time::timeout(left, self.tried(&call, &mut pause)).await;
-            let (error, again) = match tried {
+            let result = tokio::time::timeout(left, self.try_once(&call, &mut pause)).await;
+            let (error, retry) = match result {
                 Ok(Ok(response)) => {
-                    self.inner.served.store(true, Ordering::Relaxed);
+                    self.inner.has_succeeded.store(true, Ordering::Relaxed);
                     let is_change = call.method != Method::GET;
                     self.inner.changed.fetch_or(is_change, Ordering::Relaxed);
                     return Ok(response);
                 }
-                Ok(Err(ended)) => ended,
-                // A machine that is switched off closes no connection.
-                Err(_) => (self.out_of_time(&call, refused.take()), outage.is_some()),
+                Ok(Err(failure)) => failure,
+                // A powered-off machine closes no connections, so a timeout may be an outage.
+                Err(_) => (
+                    self.timeout_error(&call, last_rejection.take()),
+                    outage.is_some(),
+                ),
             };
             let unknown = call.key.is_some() && error.outcome() == Outcome::Unknown;
-            let error = match &open {
-                Some(why) => self.after_unknown(error, &call, why),
+            let error = match &unknown_cause {
+                Some(why) => self.with_unknown_outcome(error, &call, why),
                 None => error,
             };
-            // The server is there, and a node is not: only who follows waits longer than that takes to dial again.
-            let is_of_node = matches!(&error, ClientError::Api { body, .. } if body.reason == prism_types::Reason::Lost
+            // The server is up but a node is disconnected. Only `follow` requests wait longer than a reconnect takes.
+            let is_node_lost = matches!(&error, ClientError::Api { body, .. } if body.reason == prism_types::Reason::Lost
                 && body.cause != Some(FailureCause::ClusterUnreachable));
-            if is_of_node && call.method == Method::GET && !call.target.follows() {
-                deadline = deadline.min(began + NODE_AWAY);
+            if is_node_lost && call.method == Method::GET && !call.target.follows() {
+                deadline = deadline.min(started + NODE_RECONNECT_WAIT);
                 outage = None;
             }
-            // A quota is not free again by itself.
+            // A quota does not free up by itself, so retry only briefly.
             if matches!(&error, ClientError::Api { status: 429, body } if body.cause == Some(FailureCause::QuotaExceeded))
             {
-                deadline = deadline.min(began + QUOTA_WAIT.min(self.inner.timeout));
+                deadline = deadline.min(started + QUOTA_WAIT.min(self.inner.timeout));
             }
-            // Before a last try that could use up the time with connecting, or with waiting for a leader.
-            if again
+            // Extend the deadline before a final attempt could spend the remaining time connecting
+            // or waiting for a leader.
+            if retry
                 && !matches!(error, ClientError::Api { status: 429, .. })
-                && self.inner.served.load(Ordering::Relaxed)
-                && self.inner.met.load(Ordering::Relaxed)
-                && Instant::now() + pause + 2 * CONNECT_MAX >= deadline
-                && let Some((more, tell)) = outage.take()
+                && self.inner.has_succeeded.load(Ordering::Relaxed)
+                && self.inner.has_responded.load(Ordering::Relaxed)
+                && Instant::now() + pause + 2 * CONNECT_TIMEOUT >= deadline
+                && let Some((more, on_outage)) = outage.take()
             {
-                tell(self.address(), &error);
+                on_outage(self.address(), &error);
                 deadline += more;
             }
-            // Minutes are given for work that is under way, not for a cluster that is not there.
-            let is_away = matches!(error, ClientError::Unreachable { .. })
+            // A long timeout is meant for work in progress, not for an unavailable cluster.
+            let is_down = matches!(error, ClientError::Unreachable { .. })
                 || error.reason() == Some(prism_types::Reason::NotLeader);
-            let is_long = call.method != Method::GET && call.patience >= LONG_WORK;
-            let is_late = is_away && is_long && began.elapsed() >= self.inner.timeout;
-            if is_copying(&error) && began.elapsed() < COPY_WAIT {
-                deadline = self.extend_for_copy(&call, refused.as_ref()) + pause;
+            let is_long = call.method != Method::GET && call.extra_timeout >= LONG_CALL_MIN;
+            let is_late = is_down && is_long && started.elapsed() >= self.inner.timeout;
+            if is_copying(&error) && started.elapsed() < COPY_WAIT {
+                deadline = self.extend_for_copy(&call, last_rejection.as_ref()) + pause;
             }
-            if !again || is_late || error.is_image_pulling() || Instant::now() + pause >= deadline {
+            if !retry || is_late || error.is_image_pulling() || Instant::now() + pause >= deadline {
                 return Err(error);
             }
             if unknown {
-                open.get_or_insert_with(|| match &error {
+                unknown_cause.get_or_insert_with(|| match &error {
                     ClientError::Lost { why, .. } => why.clone(),
                     other => other.to_string(),
                 });
             }
-            refused = Some(error).filter(|e| matches!(e, ClientError::Api { .. }));
+            last_rejection = Some(error).filter(|e| matches!(e, ClientError::Api { .. }));
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = (pause * 2).min(BACKOFF_MAX);
         }
     }
 
@@ -110,26 +115,28 @@ impl Client {
         if !previous.is_some_and(is_copying) {
             (self.notify)("waiting for the other servers to copy the uploaded files");
         }
-        Instant::now() + self.inner.timeout + call.patience
+        Instant::now() + self.inner.timeout + call.extra_timeout
     }
 
-    /// Has even the first request outlast a server that answers and has no leader: for who is there to wait.
-    pub fn wait_from_the_start(&self) {
-        self.inner.served.store(true, Ordering::Relaxed);
+    /// Applies the outage policy from the first request, so that it outlasts a reachable server
+    /// without a leader. For commands that wait.
+    pub fn enable_outage_wait(&self) {
+        self.inner.has_succeeded.store(true, Ordering::Relaxed);
     }
 
-    /// A try was cut off. Of a change it is not known what became of it, whatever was said before.
-    fn out_of_time(&self, call: &Call, refused: Option<ClientError>) -> ClientError {
-        let why = match refused {
-            Some(refusal) if call.method == Method::GET => return refusal,
-            Some(refusal) => format!("timed out; last error: {refusal}"),
+    /// The error for a timed-out attempt. The outcome of a mutating call is unknown, regardless of earlier rejections.
+    fn timeout_error(&self, call: &Call, last_rejection: Option<ClientError>) -> ClientError {
+        let why = match last_rejection {
+            Some(rejection) if call.method == Method::GET => return rejection,
+            Some(rejection) => format!("timed out; last error: {rejection}"),
             None => "timed out".to_owned(),
         };
         self.lost(call.key.clone(), why)
     }
 
-    /// What a try says of itself is not what became of all of them: one before it may still be, or may have been, carried out.
-    fn after_unknown(&self, error: ClientError, call: &Call, why: &str) -> ClientError {
+    /// Changes a "not applied" error to "unknown", because an earlier attempt may have been applied
+    /// or still be in flight.
+    fn with_unknown_outcome(&self, error: ClientError, call: &Call, why: &str) -> ClientError {
         match error {
             ClientError::Api { status, mut body } if body.outcome == Outcome::NotApplied => {
                 body.outcome = Outcome::Unknown;

@@ -9,24 +9,24 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// What happens to the next request.
+/// The fault to inject into the next request.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Rule {
-    /// It arrives, its answer does not.
-    LoseAnswer,
-    /// It does not arrive.
+    /// Forward the request and drop its response.
+    LoseResponse,
+    /// Drop the request.
     LoseRequest,
 }
 
-/// The proxy.
-pub struct Lossy {
+/// Handle to a running proxy.
+pub struct LossyProxy {
     pub address: SocketAddr,
     rule: Arc<Mutex<Option<Rule>>>,
     cut: watch::Sender<u64>,
 }
 
-impl Lossy {
-    pub async fn start(to: SocketAddr) -> Self {
+impl LossyProxy {
+    pub async fn start(upstream: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let rule = Arc::new(Mutex::new(None));
@@ -34,19 +34,19 @@ impl Lossy {
         let rules = rule.clone();
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                let server = TcpStream::connect(to).await.unwrap();
+                let server = TcpStream::connect(upstream).await.unwrap();
                 tokio::spawn(copy(client, server, rules.clone(), cuts.clone()));
             }
         });
         Self { address, rule, cut }
     }
 
-    /// Loses something of the next request, once.
+    /// Applies `rule` to the next request only.
     pub fn next(&self, rule: Rule) {
         *self.rule.lock().unwrap() = Some(rule);
     }
 
-    /// Cuts every connection that is open.
+    /// Closes all open connections.
     pub fn cut(&self) {
         self.cut.send_modify(|n| *n += 1);
     }
@@ -60,7 +60,7 @@ async fn copy(
 ) {
     cuts.mark_unchanged();
     let (mut up, mut down) = (vec![0; 64 << 10], vec![0; 64 << 10]);
-    let mut losing = false;
+    let mut drop_response = false;
     loop {
         tokio::select! {
             _ = cuts.changed() => return,
@@ -68,7 +68,7 @@ async fn copy(
                 Ok(n @ 1..) => {
                     match rule.lock().unwrap().take() {
                         Some(Rule::LoseRequest) => return,
-                        Some(Rule::LoseAnswer) => losing = true,
+                        Some(Rule::LoseResponse) => drop_response = true,
                         None => {}
                     }
                     if server.write_all(&up[..n]).await.is_err() { return }
@@ -76,7 +76,7 @@ async fn copy(
                 _ => return,
             },
             read = server.read(&mut down) => match read {
-                Ok(1..) if losing => return,
+                Ok(1..) if drop_response => return,
                 Ok(n @ 1..) => if client.write_all(&down[..n]).await.is_err() { return },
                 _ => return,
             },

@@ -4,13 +4,13 @@ use prism_api::Op;
 use prism_client::RawRequest;
 
 #[test]
-fn a_question_becomes_the_route_of_the_table() {
-    let ask = RawRequest::new(Op::ExecOutput)
+fn a_raw_request_maps_to_its_route() {
+    let request = RawRequest::new(Op::ExecOutput)
         .at("../x")
         .at("e 1")
         .query("follow", true);
     assert_eq!(
-        ask.call().target.as_str(),
+        request.call().target.as_str(),
         "/api/v1/sandboxes/..%2Fx/execs/e%201/output?follow=true"
     );
     assert!(

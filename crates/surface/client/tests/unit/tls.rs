@@ -3,7 +3,7 @@
 use prism_client::{TlsOptions, pin};
 
 #[test]
-fn pins_are_read_in_each_of_their_forms() {
+fn pins_parse_in_every_format() {
     let hex = "07".repeat(32);
     let colons = vec!["07"; 32].join(":");
     let url = "BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc";
@@ -30,16 +30,16 @@ fn pins_are_read_in_each_of_their_forms() {
 }
 
 #[test]
-fn without_a_pin_or_an_authority_no_server_is_believed() {
+fn tls_requires_a_pin_or_a_valid_ca() {
     assert!(
         TlsOptions::default()
             .config()
             .unwrap_err()
             .contains("--pin")
     );
-    let security = TlsOptions {
+    let options = TlsOptions {
         authorities: Some(b"no certificate".to_vec()),
         ..TlsOptions::default()
     };
-    assert!(security.config().unwrap_err().contains("no certificate"));
+    assert!(options.config().unwrap_err().contains("no certificate"));
 }

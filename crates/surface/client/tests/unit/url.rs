@@ -3,26 +3,26 @@
 use prism_client::internals::Target;
 
 #[test]
-fn a_namespace_goes_where_a_name_is_looked_up_and_nothing_is_said() {
-    let plain = |path: &str| Target::new(path).within("lab").as_str().to_owned();
+fn a_namespace_is_added_only_to_name_lookups_without_one() {
+    let scoped = |path: &str| Target::new(path).in_namespace("lab").as_str().to_owned();
     assert_eq!(
-        plain("/api/v1/jobs/x/logs"),
+        scoped("/api/v1/jobs/x/logs"),
         "/api/v1/jobs/x/logs?namespace=lab"
     );
     for other in ["/api/v1/jobs", "/api/v1/nodes/x", "/api/v1/tokens/x"] {
-        assert_eq!(plain(other), other);
+        assert_eq!(scoped(other), other);
     }
-    let said = Target::new("/api/v1/sandboxes")
+    let explicit = Target::new("/api/v1/sandboxes")
         .push("b")
         .query("namespace", "z");
     assert_eq!(
-        said.within("lab").as_str(),
+        explicit.in_namespace("lab").as_str(),
         "/api/v1/sandboxes/b?namespace=z"
     );
 }
 
 #[test]
-fn nothing_leaves_its_place() {
+fn segments_and_query_values_are_percent_encoded() {
     let target = Target::new("/api/v1/jobs")
         .push("../tokens?x=1")
         .push("..")

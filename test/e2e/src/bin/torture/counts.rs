@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use prism_e2e::Acknowledged;
-use prism_e2e::chaos::Loaded;
+use prism_e2e::chaos::LoadStats;
 use serde_json::{Value, json};
 
 use crate::epoch::Phase;
 use crate::fault::Fault;
 
-/// Share of requests that must have succeeded, percent: less shows nothing.
-const ENOUGH: u64 = 40;
+/// Minimum percentage of requests that must succeed for a run to be meaningful.
+const SUCCESS_PERCENT_MIN: u64 = 40;
 
-/// What happened so far.
+/// Running totals of a torture run.
 #[derive(Debug)]
 pub struct Counts {
     seed: u64,
@@ -28,12 +28,12 @@ pub struct Counts {
     recoveries: u64,
     faults: BTreeMap<Fault, u64>,
     lost: u64,
-    doubled: u64,
-    left_over: u64,
+    duplicated: u64,
+    leaked: u64,
 }
 
 impl Counts {
-    /// Nothing yet.
+    /// Creates zeroed counters.
     pub fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -48,64 +48,64 @@ impl Counts {
             recoveries: 0,
             faults: BTreeMap::new(),
             lost: 0,
-            doubled: 0,
-            left_over: 0,
+            duplicated: 0,
+            leaked: 0,
         }
     }
 
-    /// A fault was given, and survived.
-    pub fn survived(&mut self, fault: Fault) {
+    /// Records a fault that the node survived.
+    pub fn record_fault(&mut self, fault: Fault) {
         *self.faults.entry(fault).or_default() += 1;
-        self.recoveries += u64::from(fault.is_kill() || fault.ends_prismd());
+        self.recoveries += u64::from(fault.is_kill() || fault.is_fatal());
     }
 
-    /// An epoch's load.
-    pub fn loaded(&mut self, loaded: &Loaded) {
-        self.done += loaded.done;
+    /// Adds the request counts of an epoch.
+    pub fn loaded(&mut self, loaded: &LoadStats) {
+        self.done += loaded.succeeded;
         self.failed += loaded.failed;
     }
 
-    /// What an epoch's oracle knows in the end.
-    pub fn acknowledged(&mut self, all: Acknowledged) {
+    /// Adds the final totals of an epoch's oracle.
+    pub fn record_acknowledged(&mut self, all: Acknowledged) {
         self.jobs += all.jobs;
         self.tasks += all.tasks;
         self.sandboxes += all.sandboxes;
     }
 
-    /// A job with all its tasks that no oracle knows of.
-    pub fn run(&mut self, tasks: u64) {
+    /// Records a job and its tasks that no oracle tracks.
+    pub fn record_run(&mut self, tasks: u64) {
         self.jobs += 1;
         self.tasks += tasks;
     }
 
-    /// A sweep that came out right.
-    pub fn sweep(&mut self) {
+    /// Records a sweep that produced the correct result.
+    pub fn record_sweep(&mut self) {
         self.sweeps += 1;
     }
 
-    /// A job that was cancelled, or paused and resumed, and did what it was told.
-    pub fn control(&mut self) {
+    /// Records a successful cancel, pause and resume check.
+    pub fn record_control(&mut self) {
         self.controls += 1;
     }
 
-    /// Something is not as it must be.
-    pub fn wrong(&mut self, phase: Phase, what: &str) {
-        let twice = what.contains(" times") || what.contains("is now job");
+    /// Records a failed check as leaked, duplicated or lost work.
+    pub fn record_failure(&mut self, phase: Phase, message: &str) {
+        let is_duplicate = message.contains(" times") || message.contains("is now job");
         let count = match phase {
-            Phase::Recovery => &mut self.left_over,
-            _ if twice => &mut self.doubled,
+            Phase::Recovery => &mut self.leaked,
+            _ if is_duplicate => &mut self.duplicated,
             _ => &mut self.lost,
         };
         *count += 1;
     }
 
-    /// Whether all was well so far.
-    pub fn is_well(&self) -> bool {
-        self.lost + self.doubled + self.left_over == 0
+    /// Whether all checks have passed so far.
+    pub fn is_passing(&self) -> bool {
+        self.lost + self.duplicated + self.leaked == 0
     }
 
-    /// How long it took.
-    pub fn took(&mut self, time: Duration) {
+    /// Sets the duration of the run.
+    pub fn set_duration(&mut self, time: Duration) {
         self.seconds = time.as_secs();
     }
 
@@ -115,18 +115,19 @@ impl Counts {
             .unwrap_or(0)
     }
 
-    /// Why a run that was well shows nothing all the same.
-    pub fn complaint(&self) -> Option<String> {
-        let never = Fault::ALL.iter().find(|f| !self.faults.contains_key(f));
-        if let Some(fault) = never {
+    /// Explains why the run covered too little to count as a pass, if so.
+    pub fn coverage_gap(&self) -> Option<String> {
+        let missing = Fault::ALL.iter().find(|f| !self.faults.contains_key(f));
+        if let Some(fault) = missing {
             return Some(format!("{} never happened", fault.name()));
         }
         let percent = self.percent();
-        (percent < ENOUGH).then(|| format!("only {percent} % of the requests succeeded"))
+        (percent < SUCCESS_PERCENT_MIN)
+            .then(|| format!("only {percent} % of the requests succeeded"))
     }
 
-    /// One line.
-    pub fn line(&self) -> String {
+    /// A one-line progress summary.
+    pub fn summary(&self) -> String {
         let kills: u64 = self
             .faults
             .iter()
@@ -141,14 +142,14 @@ impl Counts {
             self.recoveries,
             self.percent(),
             self.lost,
-            self.doubled,
-            self.left_over
+            self.duplicated,
+            self.leaked
         )
     }
 
-    /// All of it.
+    /// The full report.
     pub fn json(&self) -> Value {
-        let of = |kills: bool| -> Value {
+        let fault_counts = |kills: bool| -> Value {
             let these = Fault::ALL
                 .iter()
                 .filter(|f| f.is_kill() == kills && **f != Fault::None);
@@ -161,9 +162,9 @@ impl Counts {
             "jobs_acknowledged": self.jobs, "tasks_recorded": self.tasks,
             "sandboxes": self.sandboxes, "sweeps": self.sweeps, "controls": self.controls,
             "requests": {"done": self.done, "failed": self.failed, "done_percent": self.percent()},
-            "kills": of(true), "recoveries": self.recoveries, "faults": of(false),
-            "lost": self.lost, "doubled": self.doubled, "left_over": self.left_over,
-            "complaint": self.complaint(),
+            "kills": fault_counts(true), "recoveries": self.recoveries, "faults": fault_counts(false),
+            "lost": self.lost, "doubled": self.duplicated, "left_over": self.leaked,
+            "complaint": self.coverage_gap(),
         })
     }
 }

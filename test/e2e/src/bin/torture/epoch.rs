@@ -3,25 +3,25 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
-use prism_e2e::chaos::{Daemon, Load, Loaded, Random, Shim, work};
-use prism_e2e::{Oracle, Process, Sandboxes, until};
+use prism_e2e::chaos::{Daemon, Load, LoadStats, Random, Shim, work};
+use prism_e2e::{ExpectedSandboxes, Oracle, Process, until};
 
-use crate::RECENT;
+use crate::RECHECKED_EPOCHS;
 use crate::counts::Counts;
 use crate::fault::Fault;
 
-/// How far an epoch is: says what an error in it means.
+/// The stage of an epoch, which determines how an error is classified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Work is given, and the fault.
+    /// Submitting work and injecting the fault.
     Load,
-    /// It comes back, and what ran before is stopped.
+    /// Restarting the node and waiting for orphaned processes to be stopped.
     Recovery,
-    /// What was acknowledged is looked for.
+    /// Verifying the acknowledged work.
     Check,
 }
 
-/// An epoch.
+/// One cycle of load, fault, recovery and verification.
 pub struct Epoch<'e> {
     pub number: usize,
     pub fault: Fault,
@@ -34,10 +34,10 @@ pub struct Epoch<'e> {
 }
 
 impl Epoch<'_> {
-    /// All of it.
+    /// Runs all phases.
     ///
     /// # Errors
-    /// The first thing that is not as it must be.
+    /// Returns the first failed check.
     pub fn run(&mut self) -> Result<()> {
         let api = self.daemon.api().clone();
         let mut oracle = Oracle::new(&api, &format!("e{}", self.number))?;
@@ -45,51 +45,51 @@ impl Epoch<'_> {
             0 => Some(oracle.sandbox(&api)?),
             _ => None,
         };
-        let sweep = (self.random.below(3) == 0).then(|| work::sweep(&oracle.api(&api)));
+        let sweep = (self.random.below(3) == 0).then(|| work::submit_sweep(&oracle.api(&api)));
         if self.fault == Fault::KillRun {
-            let tasks = work::run_killed(
+            let tasks = work::run_with_kills(
                 self.random,
                 &self.daemon.place,
                 &format!("run-{}", self.number),
                 3,
             );
-            self.counts.run(tasks);
+            self.counts.record_run(tasks);
         }
-        let given = self.shim.given();
-        let (orphans, loaded) = self.load(&mut oracle, sandbox);
-        self.counts.loaded(&loaded);
+        let injected = self.shim.injected_count();
+        let (orphans, stats) = self.load(&mut oracle, sandbox);
+        self.counts.loaded(&stats);
         self.phase = Phase::Recovery;
-        self.recover(&mut oracle, &orphans, given)?;
+        self.recover(&mut oracle, &orphans, injected)?;
         self.phase = Phase::Check;
         let api = self.daemon.api().clone();
-        let sandboxes = if self.fault.ends_sandboxes() {
-            Sandboxes::MayBeLost
+        let sandboxes = if self.fault.may_lose_sandboxes() {
+            ExpectedSandboxes::MayBeLost
         } else {
-            Sandboxes::Live
+            ExpectedSandboxes::Live
         };
         oracle.check(&api, sandboxes)?;
         if let Some(sweep) = sweep {
             work::check_sweep(&oracle.api(&api), &sweep);
-            self.counts.sweep();
+            self.counts.record_sweep();
         }
         if self.fault == Fault::None || self.random.below(4) == 0 {
-            work::control(&oracle.api(&api), self.number);
-            self.counts.control();
+            work::check_job_control(&oracle.api(&api), self.number);
+            self.counts.record_control();
         }
         self.remove_sandboxes(&oracle)?;
-        self.counts.acknowledged(oracle.acknowledged());
+        self.counts.record_acknowledged(oracle.acknowledged());
         self.oracles.push(oracle);
-        let recent = self.oracles.len().saturating_sub(RECENT);
+        let recent = self.oracles.len().saturating_sub(RECHECKED_EPOCHS);
         for oracle in &mut self.oracles[recent..] {
-            oracle.check(&api, Sandboxes::MayBeLost)?;
+            oracle.check(&api, ExpectedSandboxes::MayBeLost)?;
         }
         self.daemon.place.assert_no_panic();
-        self.counts.survived(self.fault);
+        self.counts.record_fault(self.fault);
         Ok(())
     }
 
-    /// Load with the fault in the middle of it.
-    fn load(&mut self, oracle: &mut Oracle, sandbox: Option<usize>) -> (Vec<Process>, Loaded) {
+    /// Applies load and injects the fault partway through.
+    fn load(&mut self, oracle: &mut Oracle, sandbox: Option<usize>) -> (Vec<Process>, LoadStats) {
         let stop = AtomicBool::new(false);
         let api = self.daemon.api().clone();
         let load = Load {
@@ -97,13 +97,13 @@ impl Epoch<'_> {
             jobs: 12,
             sandbox,
         };
-        let moment = self.random.moment(400);
+        let delay = self.random.duration_below(400);
         let after = u32::try_from(self.random.below(10)).unwrap_or(0);
-        let mut choices = Random::of("load", self.random.number());
+        let mut choices = Random::with_seed("load", self.random.next_u64());
         std::thread::scope(|scope| {
             let loading = scope.spawn(|| load.run(oracle, &api, &mut choices, &stop));
-            std::thread::sleep(moment);
-            self.fault.begin(self.shim, self.daemon, after);
+            std::thread::sleep(delay);
+            self.fault.inject(self.shim, self.daemon, after);
             let orphans = self.kill();
             stop.store(self.fault.is_kill(), Ordering::Relaxed);
             (orphans, loading.join().expect("the load does not panic"))
@@ -126,28 +126,29 @@ impl Epoch<'_> {
         }
     }
 
-    /// Ends the fault; everything runs again then.
-    fn recover(&mut self, oracle: &mut Oracle, orphans: &[Process], given: u32) -> Result<()> {
-        if self.fault.ends_prismd() {
-            // Whatever it does next meets the fault, if the load has not.
+    /// Clears the fault and brings the node back up.
+    fn recover(&mut self, oracle: &mut Oracle, orphans: &[Process], injected: u32) -> Result<()> {
+        if self.fault.is_fatal() {
+            // If the load did not trigger the fault, the next write will.
             let api = self.daemon.api().clone();
             until("prismd to end", || {
                 let headers = [("content-type", "application/json")];
                 let body = br#"{"name": "probe", "role": "viewer"}"#;
-                // It may be the one that meets the fault.
+                // This request may trigger the fault and fail.
                 let _ = api.try_send("POST", "/api/v1/tokens", &headers, body);
                 (!self.daemon.is_up()).then_some(())
             });
-            let output = self.daemon.ended();
+            let output = self.daemon.wait_for_exit();
             ensure!(output.code == Some(70), "{}", output.stderr);
         } else if !self.fault.is_kill() && self.fault != Fault::None {
             until("the fault to be met", || {
-                let met = self.shim.given() > given;
-                if !met {
-                    // It came after the load: a little more meets it. Without an answer it is asked for again later.
+                let triggered = self.shim.injected_count() > injected;
+                if !triggered {
+                    // The fault began after the load ended, so trigger it with another job. The
+                    // oracle retries unanswered submissions later.
                     let _ = oracle.submit(self.daemon.api(), 2);
                 }
-                met.then_some(())
+                triggered.then_some(())
             });
         }
         self.shim.set("");
@@ -161,7 +162,7 @@ impl Epoch<'_> {
         Ok(())
     }
 
-    /// What is not needed any more: the node's memory is for the next ones.
+    /// Deletes the epoch's sandboxes to free memory for later epochs.
     fn remove_sandboxes(&self, oracle: &Oracle) -> Result<()> {
         let api = oracle.api(self.daemon.api());
         let list = api
@@ -170,9 +171,9 @@ impl Epoch<'_> {
         for sandbox in list["items"].as_array().into_iter().flatten() {
             if sandbox["status"] == "RUNNING" {
                 let id = sandbox["id"].as_str().unwrap_or_default();
-                let answer =
+                let response =
                     api.try_send("DELETE", &format!("/api/v1/sandboxes/{id}"), &[], b"")?;
-                ensure!(answer.status < 300, "deleting {id}: {}", answer.text());
+                ensure!(response.status < 300, "deleting {id}: {}", response.text());
             }
         }
         Ok(())

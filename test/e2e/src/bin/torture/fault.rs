@@ -9,9 +9,9 @@ use prism_e2e::chaos::{Daemon, Shim};
 pub enum Fault {
     /// `kill -9` of `prismd`.
     KillPrismd,
-    /// `kill -9` of its supervisor.
+    /// `kill -9` of the supervisor.
     KillSupervisor,
-    /// Both.
+    /// `kill -9` of both `prismd` and the supervisor.
     KillBoth,
     /// `kill -9` of `prismctl run`.
     KillRun,
@@ -19,15 +19,15 @@ pub enum Fault {
     SyncFails,
     /// A write to the store's log fails.
     WriteFails,
-    /// The supervisor's journal finds no room.
+    /// Writes to the supervisor's journal fail with `ENOSPC`.
     JournalFull,
-    /// Every sync takes a while.
+    /// Every sync of the store's log is delayed.
     SlowDisk,
     /// The wall clock is an hour ahead.
     ClockAhead,
     /// The wall clock is an hour behind.
     ClockBehind,
-    /// None; only control by people: cancel, pause, resume.
+    /// No fault. The epoch only exercises cancel, pause and resume.
     None,
 }
 
@@ -47,7 +47,7 @@ impl Fault {
         Self::None,
     ];
 
-    /// Its name in the JSON.
+    /// The name used in the JSON report.
     pub fn name(self) -> &'static str {
         match self {
             Self::KillPrismd => "prismd",
@@ -64,7 +64,7 @@ impl Fault {
         }
     }
 
-    /// Whether something is killed.
+    /// Whether the fault kills a process.
     pub fn is_kill(self) -> bool {
         matches!(
             self,
@@ -72,18 +72,18 @@ impl Fault {
         )
     }
 
-    /// Whether sandboxes may be lost by it.
-    pub fn ends_sandboxes(self) -> bool {
+    /// Whether the fault may destroy sandboxes.
+    pub fn may_lose_sandboxes(self) -> bool {
         matches!(self, Self::KillSupervisor | Self::KillBoth)
     }
 
-    /// Whether `prismd` ends by itself because of it.
-    pub fn ends_prismd(self) -> bool {
+    /// Whether the fault makes `prismd` exit on its own.
+    pub fn is_fatal(self) -> bool {
         matches!(self, Self::SyncFails | Self::WriteFails)
     }
 
-    /// Tells the shim of it.
-    pub fn begin(self, shim: &Shim, daemon: &Daemon, after: u32) {
+    /// Configures the shim to inject the fault. Does nothing for kills.
+    pub fn inject(self, shim: &Shim, daemon: &Daemon, after: u32) {
         const HOUR_MS: i64 = 3_600_000;
         let log = daemon.data().join("store/log");
         match self {
@@ -94,8 +94,8 @@ impl Fault {
                 shim.fail("write", &journal, Errno::NOSPC, 0);
             }
             Self::SlowDisk => shim.slow("sync", &log, 100),
-            Self::ClockAhead => shim.clock(HOUR_MS),
-            Self::ClockBehind => shim.clock(-HOUR_MS),
+            Self::ClockAhead => shim.offset_clock(HOUR_MS),
+            Self::ClockBehind => shim.offset_clock(-HOUR_MS),
             Self::KillPrismd
             | Self::KillSupervisor
             | Self::KillBoth

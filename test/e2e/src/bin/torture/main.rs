@@ -12,18 +12,18 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use prism_e2e::chaos::{Daemon, Shim, Wanted};
-use prism_e2e::{Leftovers, Oracle, Sandboxes};
+use prism_e2e::chaos::{Daemon, Shim, SoakOptions};
+use prism_e2e::{ExpectedSandboxes, Leftovers, Oracle};
 
 use counts::Counts;
 use epoch::{Epoch, Phase};
 use fault::Fault;
 
-/// Epochs whose jobs are looked at again after every further epoch.
-const RECENT: usize = 4;
+/// Number of recent epochs whose jobs are verified again after each epoch.
+const RECHECKED_EPOCHS: usize = 4;
 
 fn main() -> ExitCode {
-    match Wanted::of_arguments(30).and_then(|wanted| torture(&wanted)) {
+    match SoakOptions::from_args(30).and_then(|options| torture(&options)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(e) => {
@@ -33,12 +33,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs until the time is over or something is wrong; whether all was well.
-fn torture(wanted: &Wanted) -> Result<bool> {
-    let mut random = wanted.random("torture");
+/// Runs epochs until the time is up or a check fails. Returns whether the run passed.
+fn torture(options: &SoakOptions) -> Result<bool> {
+    let mut random = options.random("torture");
     println!(
         "torture: {} minutes, seed {}",
-        wanted.minutes,
+        options.minutes,
         random.seed()
     );
     let mut counts = Counts::new(random.seed());
@@ -49,15 +49,15 @@ fn torture(wanted: &Wanted) -> Result<bool> {
         .with_env(control.0, control.1);
     daemon.start()?;
     let mut leftovers = Leftovers::default();
-    leftovers.note(&daemon.place);
+    leftovers.record(&daemon.place);
     let mut oracles: Vec<Oracle> = Vec::new();
-    let began = Instant::now();
-    let (mut told, mut number) = (0, 0);
-    while began.elapsed() < Duration::from_secs(wanted.minutes * 60) && counts.is_well() {
-        // Each kind in turn first, then at random: none is left out of a short run.
+    let started = Instant::now();
+    let (mut reported_minute, mut number) = (0, 0);
+    while started.elapsed() < Duration::from_secs(options.minutes * 60) && counts.is_passing() {
+        // Inject each kind once before choosing at random, so that short runs cover them all.
         let fault = *Fault::ALL
             .get(number)
-            .unwrap_or_else(|| random.of_these(Fault::ALL));
+            .unwrap_or_else(|| random.choose(Fault::ALL));
         let mut epoch = Epoch {
             number,
             fault,
@@ -76,39 +76,39 @@ fn torture(wanted: &Wanted) -> Result<bool> {
                 "epoch {number}, {fault:?}, {phase:?}: {e:?}\n{}",
                 daemon.stderr()
             );
-            counts.wrong(phase, &format!("{e:?}"));
+            counts.record_failure(phase, &format!("{e:?}"));
         }
         number += 1;
-        let minute = began.elapsed().as_secs() / 60;
-        if minute > told {
-            told = minute;
-            println!("{minute:>3} min  {}", counts.line());
+        let minute = started.elapsed().as_secs() / 60;
+        if minute > reported_minute {
+            reported_minute = minute;
+            println!("{minute:>3} min  {}", counts.summary());
         }
     }
-    if counts.is_well() {
+    if counts.is_passing() {
         finish(&mut daemon, &mut oracles, &leftovers, &mut counts);
     }
-    counts.took(began.elapsed());
+    counts.set_duration(started.elapsed());
     println!("{}", counts.json());
-    Ok(counts.is_well() && counts.complaint().is_none())
+    Ok(counts.is_passing() && counts.coverage_gap().is_none())
 }
 
-/// All that was ever acknowledged is looked at once more, and nothing is left when the node has ended.
+/// Verifies all acknowledged work a final time, then stops the node and checks for leaks.
 fn finish(daemon: &mut Daemon, oracles: &mut [Oracle], leftovers: &Leftovers, counts: &mut Counts) {
     let api = daemon.api().clone();
     for oracle in oracles {
-        if let Err(e) = oracle.check(&api, Sandboxes::MayBeLost) {
+        if let Err(e) = oracle.check(&api, ExpectedSandboxes::MayBeLost) {
             println!("at the end: {e:?}");
-            counts.wrong(Phase::Check, &format!("{e:?}"));
+            counts.record_failure(Phase::Check, &format!("{e:?}"));
         }
     }
-    let ended = catch_unwind(AssertUnwindSafe(|| {
+    let shutdown = catch_unwind(AssertUnwindSafe(|| {
         daemon.stop().map(|output| output.expect(0))?;
         leftovers.assert_none(&daemon.place);
         daemon.place.assert_no_panic();
         anyhow::Ok(())
     }));
-    if !matches!(ended, Ok(Ok(()))) {
-        counts.wrong(Phase::Recovery, "the node did not end as it should");
+    if !matches!(shutdown, Ok(Ok(()))) {
+        counts.record_failure(Phase::Recovery, "the node did not end as it should");
     }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::cursor::Cursor;
 use crate::document::with_file;
 use crate::error::SpecError;
-use crate::limits::{CLOUD_INIT_MAX, KEPT_LIST_MAX};
+use crate::limits::{BUFFERED_LIST_MAX, CLOUD_INIT_MAX};
 
 const CLOUD_CONFIG: &str = "#cloud-config";
 /// The starts of the other formats, in lower case. Only the guest can check their content.
@@ -69,7 +69,7 @@ fn flow_yaml(c: &Cursor<'_>) -> Result<String, SpecError> {
         return Ok(format!("{{{}}}", parts.join(", ")));
     }
     if c.is_list() {
-        for item in c.items("a list", KEPT_LIST_MAX)? {
+        for item in c.items("a list", BUFFERED_LIST_MAX)? {
             parts.push(flow_yaml(&item)?);
         }
         return Ok(format!("[{}]", parts.join(", ")));

@@ -45,7 +45,7 @@ pub(super) fn disks(top: &Cursor<'_>) -> Result<Vec<VmDisk>, SpecError> {
     if has_image && !lists_root {
         drafts.insert(0, root_disk(top, pool)?);
     } else if let Some(resources) = top.get("resources").filter(|_| !drafts.is_empty()) {
-        resources.refuse(
+        resources.reject_fields(
             &["disk"],
             "the boot disk is listed in `disks`; set its `size` there",
         )?;
@@ -75,7 +75,7 @@ fn root_disk(top: &Cursor<'_>, pool: Name) -> Result<DiskDraft, SpecError> {
         size: Some(stated.flatten().unwrap_or(DEFAULT_ROOT_SIZE)),
         format: DiskFormat::Qcow2,
         read_only: false,
-        at: top.spot(),
+        at: top.location(),
     })
 }
 
@@ -133,10 +133,10 @@ fn assign_devices(drafts: &[DiskDraft]) -> Result<Vec<VmDisk>, SpecError> {
 }
 
 fn draft(c: &Cursor<'_>, default_pool: &Name) -> Result<DiskDraft, SpecError> {
-    c.only("a table with a name and size, or with a path", FIELDS)?;
+    c.check_fields("a table with a name and size, or with a path", FIELDS)?;
     for (field, other) in [("size", "size_gb"), ("path", "pool")] {
         if c.get(field).is_some() {
-            c.refuse(&[other], &format!("cannot be combined with `{field}`"))?;
+            c.reject_fields(&[other], &format!("cannot be combined with `{field}`"))?;
         }
     }
     let gib = c.optional("size_gb", |c| c.count(1, VM_DISK_GIB_MAX))?;
@@ -161,14 +161,16 @@ fn draft(c: &Cursor<'_>, default_pool: &Name) -> Result<DiskDraft, SpecError> {
         format: format.ok_or_else(|| {
             c.error("the path does not end in .qcow2, .raw or .iso; set `format` to qcow2 or raw")
         })?,
-        read_only: c.optional("read_only", |c| c.truth())?.unwrap_or(false),
+        read_only: c.optional("read_only", |c| c.boolean())?.unwrap_or(false),
         source,
-        at: c.spot(),
+        at: c.location(),
     };
     if disk.name == Some(name(VmDisk::ROOT))
         && *disk.device.get_or_insert_with(|| ROOT_DEVICE.to_owned()) != ROOT_DEVICE
     {
-        return Err(c.need("device")?.error("the disk named root is always vda"));
+        return Err(c
+            .require("device")?
+            .error("the disk named root is always vda"));
     }
     match disk.source {
         DiskLocation::Pool(_) if disk.size.is_none() => {

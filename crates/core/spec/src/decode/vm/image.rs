@@ -10,11 +10,11 @@ const URL_MAX: usize = 4_096;
 /// A table, or the string `URL@DIGEST`.
 pub(super) fn image(c: &Cursor<'_>) -> Result<VmImage, SpecError> {
     if c.is_table() {
-        c.only("a table", &["url", "digest", "format"])?;
-        let field = c.need("url")?;
+        c.check_fields("a table", &["url", "digest", "format"])?;
+        let field = c.require("url")?;
         return Ok(VmImage {
             url: url(&field, field.text("a URL", URL_MAX)?)?,
-            digest: c.need("digest")?.parse("sha256:HEX or sha512:HEX")?,
+            digest: c.require("digest")?.parse("sha256:HEX or sha512:HEX")?,
             format: c.optional("format", disks::format)?,
         });
     }

@@ -13,7 +13,7 @@ use crate::{SecretUse, VmLogin};
 const KEY_BYTES_MAX: usize = 8 << 10;
 
 pub(super) fn login(c: &Cursor<'_>) -> Result<VmLogin, SpecError> {
-    c.only(
+    c.check_fields(
         "a table of user, ssh_keys and password",
         &["user", "ssh_keys", "password"],
     )?;
@@ -53,8 +53,8 @@ fn password_secret(c: &Cursor<'_>) -> Result<String, SpecError> {
             c.error("expected {secret: NAME}; store the password with `prismctl secret set NAME`")
         );
     }
-    c.only("a table", &["secret"])?;
-    let field = c.need("secret")?;
+    c.check_fields("a table", &["secret"])?;
+    let field = c.require("secret")?;
     let name = field.text("the name of a secret", PATH_MAX)?;
     SecretUse::check_name(name).map_err(|why| field.error(why))?;
     Ok(name.to_owned())

@@ -40,10 +40,10 @@ pub(super) fn is_implied(top: &Cursor<'_>) -> bool {
 
 pub(super) fn vm(top: &Cursor<'_>) -> Result<VmSpec, SpecError> {
     if let Some(update) = top.get("update") {
-        update.refuse(&["before"], "a VM cannot run a hook; use `cloud_init`")?;
+        update.reject_fields(&["before"], "a VM cannot run a hook; use `cloud_init`")?;
     }
     if let Some(health) = top.get("health") {
-        health.refuse(
+        health.reject_fields(
             &["command"],
             "a VM cannot run a health command; use `tcp` or `http`",
         )?;
@@ -80,7 +80,7 @@ fn ready_timeout(c: &Cursor<'_>) -> Result<Millis, SpecError> {
 pub(super) fn resources(top: &Cursor<'_>) -> Result<Resources, SpecError> {
     for (alias, field) in [("vcpus", "cpu"), ("memory_mb", "memory")] {
         if top.get("resources").is_some_and(|c| c.get(field).is_some()) {
-            top.refuse(
+            top.reject_fields(
                 &[alias],
                 &format!("resources.{field} is also set; remove one of them"),
             )?;
@@ -110,7 +110,7 @@ pub(super) fn apply_policy(top: &Cursor<'_>, spec: &mut WorkloadSpec) -> Result<
     }
     let service = &mut Arc::make_mut(&mut spec.instance).service;
     if service.all_ports {
-        top.refuse(&["ports"], "a VM cannot open all ports; list them")?;
+        top.reject_fields(&["ports"], "a VM cannot open all ports; list them")?;
     }
     let published = policy.publish.iter().map(|it| (it.inside, it.protocol));
     let routed = policy.routes.iter().map(|it| (it.port, PortProtocol::Tcp));

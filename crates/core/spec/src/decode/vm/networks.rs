@@ -10,7 +10,7 @@ use crate::limits::VM_NETWORKS_MAX;
 
 pub(super) fn networks(top: &Cursor<'_>) -> Result<Vec<VmNetwork>, SpecError> {
     let mut networks = Vec::<VmNetwork>::new();
-    for (new, at) in each(top, "networks", |c| Ok((interface(c)?, c.spot())))? {
+    for (new, at) in each(top, "networks", |c| Ok((interface(c)?, c.location())))? {
         if networks.len() == VM_NETWORKS_MAX {
             return Err(at.error(format!(
                 "a VM can have at most {VM_NETWORKS_MAX} interfaces"
@@ -31,7 +31,7 @@ pub(super) fn networks(top: &Cursor<'_>) -> Result<Vec<VmNetwork>, SpecError> {
 }
 
 fn interface(c: &Cursor<'_>) -> Result<VmNetwork, SpecError> {
-    c.only(
+    c.check_fields(
         "a table of network, mac_address and ip_address",
         &["network", "mac_address", "ip_address"],
     )?;

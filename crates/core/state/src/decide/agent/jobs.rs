@@ -88,7 +88,7 @@ pub(in crate::decide) fn sync(d: &mut ChangeBuilder<'_>, id: JobId) -> Reply {
 fn requeue_placed(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(draft) = d.job(id) else { return };
     let (job, mut stopped) = (draft.job, Vec::new());
-    for index in job.on.keys().flat_map(|no| job.tasks_on(*no)) {
+    for index in job.tasks_by_node.keys().flat_map(|no| job.tasks_on(*no)) {
         if let Some(cell) = draft.cell(index).filter(|cell| !cell.is_preempted())
             && draft.stop_reason(index).is_none()
         {

@@ -37,7 +37,7 @@ pub(super) fn command(
         }
         AgentCommand::Resume(id, _) | AgentCommand::ReleaseRestored(id) => {
             if let Some(program) = state.agent_program(known(state, *id)?) {
-                super::token::may_start(d, &program.instance)?;
+                super::token::check_instance_host_access(d, &program.instance)?;
             }
         }
         AgentCommand::JobFinished(job, ..) if state.agent_job_usage.contains_key(job) => {

@@ -66,7 +66,7 @@ fn admit(
             &spec.namespace,
             "agents cannot run in microVMs, so use another namespace",
         )?;
-        token::may_start(d, spec)?;
+        token::check_instance_host_access(d, spec)?;
         namespace::admit_instance(state, spec)?;
     }
     if state.agent_programs.contains_key(&digest) {

@@ -91,7 +91,7 @@ pub(in crate::decide) fn with_lease_wait(
     evidence: LossEvidence,
 ) -> InstanceRecord {
     let mut new = old.clone();
-    if old.is_agent() && evidence != LossEvidence::Over {
+    if old.is_agent() && evidence != LossEvidence::Confirmed {
         new.expires = Some(d.now.after(evidence.wait()));
     }
     new
@@ -104,9 +104,11 @@ pub(in crate::decide) fn evidence(
 ) -> Option<LossEvidence> {
     match phase {
         _ if !run.is_agent() => None,
-        InstancePhase::Exited(report) => Some(LossEvidence::by(report.cause)),
-        InstancePhase::Gone if run.state == InstanceState::Stopping => Some(LossEvidence::Over),
-        InstancePhase::Gone => Some(LossEvidence::Nothing),
+        InstancePhase::Exited(report) => Some(LossEvidence::from_cause(report.cause)),
+        InstancePhase::Gone if run.state == InstanceState::Stopping => {
+            Some(LossEvidence::Confirmed)
+        }
+        InstancePhase::Gone => Some(LossEvidence::Unconfirmed),
         InstancePhase::Running { .. } | InstancePhase::Backoff { .. } => None,
     }
 }
@@ -118,7 +120,7 @@ pub(in crate::decide) fn restart_lease_waits(d: &mut ChangeBuilder<'_>) {
         .instances()
         .filter(|run| run.is_agent() && run.expires.is_some())
     {
-        let record = with_lease_wait(d, run, LossEvidence::Nothing);
+        let record = with_lease_wait(d, run, LossEvidence::Unconfirmed);
         instance::store(d, record);
     }
 }

@@ -85,7 +85,7 @@ fn assign(d: &mut ChangeBuilder<'_>, record: &mut JobRecord, spec: &JobSpec, to:
 }
 
 pub(super) fn overflow(d: &mut ChangeBuilder<'_>, id: JobId, name: &Name) -> Result<(), Rejection> {
-    let job = d.known_job(id)?;
+    let job = d.require_job(id)?;
     if !d.state.overflow_targets(job, d.now).contains(&name) {
         let message = format!("job {id} cannot move to cluster {name} now");
         return Err(Rejection::new(Reason::WrongState, message));

@@ -103,7 +103,12 @@ pub(super) fn set_best(draft: &mut JobDraft<'_>, best: Option<&(BestTrial, Arc<s
     }
     draft.sweep_mut().best = best.map(|(best, _)| best.clone());
     // Only a search that learns stores its points.
-    if !draft.job.spec.sweep().is_some_and(|sweep| sweep.learns()) {
+    if !draft
+        .job
+        .spec
+        .sweep()
+        .is_some_and(|sweep| sweep.is_adaptive())
+    {
         return;
     }
     if let Some(old) = old {
@@ -123,7 +128,7 @@ pub(super) fn retried(d: &mut ChangeBuilder<'_>, job: &Job) {
     let Some(draft) = d.job(job.id()) else { return };
     if job.record.state.is_final() {
         (0..job.record.tasks).for_each(|index| draft.set(index, Cell::UNTOUCHED));
-        if job.finish() != EarlyFinish::No {
+        if job.early_finish() != EarlyFinish::No {
             draft.sweep_mut().finish = EarlyFinish::No;
         }
         let record = draft.record_mut();
@@ -137,6 +142,6 @@ pub(super) fn retried(d: &mut ChangeBuilder<'_>, job: &Job) {
     run.counts.take_if(|_| job.record.state.is_final());
     run.paused &= !job.record.state.is_final();
     let message = format!("tasks requeued on cluster {}", run.cluster);
-    crate::decide::job::hold_followers(d, job.id(), &Default::default());
+    crate::decide::job::block_dependents(d, job.id(), &Default::default());
     d.event("job.retried", Subject::Job(job.id()), None, message);
 }

@@ -113,7 +113,7 @@ pub(super) fn drain(
     why: &str,
 ) -> Result<(), Rejection> {
     if let (MachinePhase::Ready, Some(node)) = (machine.phase, machine.node) {
-        drain::begin(d, node, None)?;
+        drain::start(d, node, None)?;
         put(d, machine.entering(MachinePhase::Draining, d.now, why));
     }
     Ok(())

@@ -74,7 +74,7 @@ pub(super) fn decide(d: &mut ChangeBuilder<'_>, command: &PoolCommand) -> Result
             store(d, updated);
             machine::retire(d, machine, message);
         }
-        C::Leaving { node, reason } => node::leaving(d, d.known_node(*node)?, &plain(reason)),
+        C::Leaving { node, reason } => node::leaving(d, d.require_node(*node)?, &plain(reason)),
     }
     Ok(Reply::Ok)
 }
@@ -184,7 +184,7 @@ fn pause(d: &mut ChangeBuilder<'_>, pool: &PoolRecord) {
     if pool.pause.is_some() {
         return;
     }
-    let message = format!("paused {}", d.by_whom());
+    let message = format!("paused {}", d.by_caller());
     event(
         d,
         "pool.paused",

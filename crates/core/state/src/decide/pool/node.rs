@@ -3,7 +3,7 @@
 use prism_types::{AttemptCause, Millis, NodeState, Reason, Rejection};
 
 use super::{ChangeBuilder, event, machine, store};
-use crate::decide::task::{GiveBack, give_back};
+use crate::decide::task::{UnassignReason, unassign};
 use crate::decide::{disconnect, node};
 use crate::{Change, MachinePhase, MachineRecord, Node, NodeRecord, PoolRecord, Subject};
 
@@ -66,7 +66,7 @@ pub(super) fn detach(d: &mut ChangeBuilder<'_>, machine: &MachineRecord) -> bool
     if node::remove(d, node.record.id).is_ok() {
         return true;
     }
-    take_offline(d, node, GiveBack::Lost(AttemptCause::NodeOffline));
+    take_offline(d, node, UnassignReason::Lost(AttemptCause::NodeOffline));
     false
 }
 
@@ -86,8 +86,8 @@ pub(super) fn leaving(d: &mut ChangeBuilder<'_>, node: &Node, reason: &str) {
             d.now.after(margin) >= leaves
         });
         let why = match is_expired {
-            true => GiveBack::Lost(AttemptCause::NodeLeft),
-            false => GiveBack::NodeLeft,
+            true => UnassignReason::Lost(AttemptCause::NodeLeft),
+            false => UnassignReason::NodeLeft,
         };
         take_offline(d, node, why);
     }
@@ -97,7 +97,7 @@ pub(super) fn leaving(d: &mut ChangeBuilder<'_>, node: &Node, reason: &str) {
     }
 }
 
-fn take_offline(d: &mut ChangeBuilder<'_>, node: &Node, why: GiveBack) {
+fn take_offline(d: &mut ChangeBuilder<'_>, node: &Node, why: UnassignReason) {
     let state = d.state;
     d.put_node(NodeRecord {
         state: NodeState::Offline,
@@ -106,7 +106,7 @@ fn take_offline(d: &mut ChangeBuilder<'_>, node: &Node, why: GiveBack) {
     });
     for job in node.jobs.iter().filter_map(|id| state.job(*id)) {
         for index in job.tasks_on(node.record.no) {
-            give_back(d, job.id(), index, why);
+            unassign(d, job.id(), index, why);
         }
     }
     disconnect::node_offline(d, node);

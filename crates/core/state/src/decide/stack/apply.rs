@@ -61,9 +61,9 @@ pub(in crate::decide) fn apply(
     if changed {
         new.version += 1;
         new.updated = d.now;
-        new.author.clone_from(&d.asked_by);
+        new.author.clone_from(&d.caller_name);
         let kind = old.map_or("stack.created", |_| "stack.updated");
-        let message = format!("was applied as version {} {}", new.version, d.by_whom());
+        let message = format!("was applied as version {} {}", new.version, d.by_caller());
         super::emit(d, &new, kind, &message);
     }
     let version = new.version;

@@ -25,7 +25,7 @@ pub(super) fn delete(
     let old = known(d.state, namespace, name)?;
     if !old.deleting {
         let with = if volumes { ", with its volumes" } else { "" };
-        let message = format!("is being deleted {}{with}", d.by_whom());
+        let message = format!("is being deleted {}{with}", d.by_caller());
         emit(d, old, "stack.deleting", &message);
         let mut record = StackRecord {
             deleting: true,

@@ -54,7 +54,7 @@ fn abandon(d: &mut ChangeBuilder<'_>, all: &[LostData]) -> Result<(), Rejection>
             }
             LostSource::Volume(key) => {
                 if let Some(volume) = state.volume_on(key, lost.node).filter(|it| it.is_lost()) {
-                    let what = format!("was abandoned {}", d.by_whom());
+                    let what = format!("was abandoned {}", d.by_caller());
                     emit(d, volume, "volume.abandoned", &what);
                     enter(d, volume, VolumeState::Abandoned);
                     instances.extend(image_volume_users(state, key, lost.node));

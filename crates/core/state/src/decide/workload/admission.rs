@@ -4,7 +4,7 @@ use prism_spec::InstanceSpec;
 use prism_types::{Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::decide::token::{may_expose, may_start};
+use crate::decide::token::{check_exposure_allowed, check_instance_host_access};
 use crate::{ExpectedVersion, INSTANCES_MAX, WorkloadRecord, unmet_constraint};
 
 /// Limits the replicas of all workloads together. Each slot can then hold an instance and its
@@ -50,15 +50,15 @@ pub(super) fn check_change(
     if !grows && new.revision == old.revision {
         return Ok(());
     }
-    may_start(d, target)?;
-    may_expose(d, &new.policy)?;
+    check_instance_host_access(d, target)?;
+    check_exposure_allowed(d, &new.policy)?;
     // If the rollout fails, the additional instances run the stable revision.
     if grows
         && let Some(stable) = new
             .stable_revision
             .and_then(|number| d.state.revision(new.id, number))
     {
-        may_start(d, &stable.spec)?;
+        check_instance_host_access(d, &stable.spec)?;
     }
     check_limits(d, new, target)
 }

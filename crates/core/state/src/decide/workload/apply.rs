@@ -8,7 +8,7 @@ use prism_types::{DesiredState, Reason, Rejection, RevisionCause, RolloutPhase, 
 
 use super::{admission, change, ports, revision};
 use crate::decide::draft::ChangeBuilder;
-use crate::decide::token::{may_expose, may_start};
+use crate::decide::token::{check_exposure_allowed, check_instance_host_access};
 use crate::{ExpectedVersion, Reply, RevisionRecord, Rollout, State, WorkloadRecord};
 
 const WORKLOADS_MAX: usize = 10_000;
@@ -45,8 +45,8 @@ fn create_or_update(
     expected: Option<ExpectedVersion>,
     stopped: Option<bool>,
 ) -> Result<Reply, Rejection> {
-    may_start(d, &spec.instance)?;
-    may_expose(d, &spec.policy)?;
+    check_instance_host_access(d, &spec.instance)?;
+    check_exposure_allowed(d, &spec.policy)?;
     let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) else {
         if let Some(expected) = expected {
             let message = format!(

@@ -30,7 +30,7 @@ pub(in crate::decide) fn change(
     admission::check_changeable(old, expected)?;
     let mut target = super::target(d.state, old)?;
     let mut new = old.clone();
-    let by = d.by_whom();
+    let by = d.by_caller();
     match change {
         WorkloadChange::Scale(replicas) => scale(d, &mut new, *replicas, &by)?,
         WorkloadChange::Stop => set_stopped(d, &mut new, true),
@@ -149,7 +149,7 @@ pub(super) fn set_stopped(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadReco
             true => ("workload.stopped", "stopped"),
             false => ("workload.started", "started"),
         };
-        let message = format!("{verb} {}", d.by_whom());
+        let message = format!("{verb} {}", d.by_caller());
         emit(d, workload, kind, &message);
     }
 }

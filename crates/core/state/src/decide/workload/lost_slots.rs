@@ -109,7 +109,7 @@ pub(in crate::decide) fn abandon(d: &mut ChangeBuilder<'_>, id: WorkloadId, slot
             let message = format!(
                 "the data of replica {slot} on node {} was abandoned {}",
                 lost.node_name,
-                d.by_whom()
+                d.by_caller()
             );
             super::emit(d, old, "workload.updated", &message);
         }

@@ -112,7 +112,7 @@ pub(super) fn begin_delete(
     let message = format!(
         "workload {} is being deleted {}{with}",
         workload.name,
-        d.by_whom()
+        d.by_caller()
     );
     d.event("workload.deleting", Subject::Workload(id), None, message);
     let record = WorkloadRecord {

@@ -23,7 +23,7 @@ pub(super) fn new(
         revision_id: None,
         cause,
         created: d.now,
-        author: d.asked_by.clone(),
+        author: d.caller_name.clone(),
         completed: false,
         failure: None,
         released_data_nodes: BTreeMap::new(),

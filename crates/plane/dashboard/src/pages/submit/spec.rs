@@ -78,7 +78,7 @@ fn workload(form: &SpecForm) -> Result<SpecRequest, Problem> {
 
 /// Fills in the files that the spec names. Browsers send neither directories nor file modes.
 fn resolve(form: &SpecForm, draft: UnresolvedJob) -> Result<Submission, Problem> {
-    let wanted = draft.wanted_files();
+    let wanted = draft.required_files();
     let (mut contents, mut used) = (BTreeMap::new(), BTreeSet::new());
     for file in &wanted {
         let name = file.path.rsplit('/').next().unwrap_or_default();

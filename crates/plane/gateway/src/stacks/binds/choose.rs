@@ -75,7 +75,7 @@ impl BindContext<'_> {
         }
         let suits = |s: &State, id: NodeId| {
             s.node(id).is_some_and(|it| {
-                it.is_open()
+                it.is_schedulable()
                     && it.record().allow_plain
                     && it.record().facts.data_format >= NODE_FORMAT
             })

@@ -156,7 +156,7 @@ pub(crate) async fn locate_binds(
     let (key, body) = (StackKey::of(app, request).await?, parse_body(request)?);
     app.control.read(|s| authorize(s, request, &key)).await?;
     if body.git.is_some() {
-        return crate::answer::json(&StackBinds {
+        return crate::response::json(&StackBinds {
             mounted: Vec::new(),
             imported: Vec::new(),
         });
@@ -192,7 +192,7 @@ pub(crate) async fn locate_binds(
                 .collect(),
         })
     });
-    crate::answer::json(&found.await?)
+    crate::response::json(&found.await?)
 }
 
 async fn node_name(app: &App, node: NodeId) -> String {

@@ -13,15 +13,15 @@ pub(crate) use queue::{PushQueue, resume_pushes};
 
 use super::StackKey;
 use super::secrets::{SavedRequest, webhook_secret};
-use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::response;
 
 pub(crate) async fn webhook(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let key = StackKey::of(app, request).await?;
     let secret = webhook_secret(app, &key).await?;
-    answer::json(&StackWebhook {
+    response::json(&StackWebhook {
         path: format!(
             "{PREFIX}/stacks/{}/webhook?namespace={}",
             key.name, key.namespace
@@ -49,7 +49,7 @@ pub(crate) async fn receive_push(
     if queued {
         queue::enqueue(app, key, request).await?;
     }
-    answer::json(&PushReceipt {
+    response::json(&PushReceipt {
         queued,
         message: ignored.unwrap_or_else(|| "a redeploy is queued".to_owned()),
     })

@@ -12,7 +12,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
-use crate::app::{App, to_the_end};
+use crate::app::{App, run_to_completion};
 use crate::stacks::secrets::SavedRequest;
 use crate::stacks::{StackKey, apply};
 use crate::{auth, pipeline};
@@ -78,7 +78,7 @@ pub(super) async fn enqueue(app: &Arc<App>, key: StackKey, request: &ApiRequest)
         request_id: request.request_id.clone(),
     };
     let app = app.clone();
-    to_the_end(async move {
+    run_to_completion(async move {
         let _lock = lock_marker(&app, &key).await;
         let marker = SecretRecord {
             namespace: key.namespace.clone(),
@@ -165,9 +165,9 @@ async fn deploy_with_retries(app: &Arc<App>, key: &StackKey, origin: &PushOrigin
 
 async fn deploy_as_author(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -> ApiResult<()> {
     let route = Route::of(Op::StackRedeploy);
-    pipeline::refuse_when_full(app, route)?;
+    pipeline::check_disk_space(app, route)?;
     let saved = SavedRequest::read(app, key).await?;
-    let caller = auth::recall(
+    let caller = auth::reauthorize(
         &app.control,
         saved.author,
         saved.certificate.as_deref(),
@@ -186,13 +186,13 @@ async fn deploy_as_author(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -
         params: Vec::new(),
         query: Default::default(),
         body: Default::default(),
-        room: Default::default(),
+        memory: Default::default(),
         key: None,
         effect: Default::default(),
         caller: Some(caller),
         from: origin.from.clone(),
         request_id: origin.request_id.clone(),
-        digest_of_bytes: None,
+        legacy_digest: None,
         headers: Default::default(),
     };
     apply::deploy(app, request, key.clone(), saved.body)

@@ -35,7 +35,7 @@ fn exceeded(shared: &WorkerShared, id: InstanceId) -> Option<Bytes> {
     };
     let used = shared
         .files
-        .taken(&shared.agents.host.paths(id).directory)
+        .dir_usage(&shared.agents.host.paths(id).directory)
         .ok()?;
     (used > limit.0).then_some(limit)
 }

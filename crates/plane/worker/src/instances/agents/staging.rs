@@ -132,7 +132,10 @@ async fn run_config(
         .ok_or("the instance is not an agent")?;
     let spec = record.spec.clone();
     let (owner, users) = blocking(shared, move |shared| {
-        (program_owner(shared, &spec), shared.runtime.users())
+        (
+            program_owner(shared, &spec),
+            shared.runtime.user_namespace(),
+        )
     })
     .await?;
     Ok(RunConfig {

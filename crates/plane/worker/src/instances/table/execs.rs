@@ -9,16 +9,16 @@ use tokio::sync::watch;
 
 use super::{InstanceTable, JournalRecord, TableState};
 
-/// What is kept of an exec.
+/// The stored state of an exec.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ExecRecord {
-    /// What was asked.
+    /// The original request.
     pub(crate) request: ExecRequest,
-    /// When it was asked, for the order.
+    /// When the exec was requested. Used for ordering.
     pub(crate) asked: TimeMs,
-    /// Since when it runs.
+    /// When the exec started.
     pub(crate) started: Option<TimeMs>,
-    /// Its report.
+    /// The final report, once the exec has finished.
     pub(crate) report: Option<RunReport>,
     /// The PID of a login command inside its sandbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -27,7 +27,7 @@ pub(crate) struct ExecRecord {
 
 impl ExecRecord {
     pub(crate) fn info(&self) -> ExecInfo {
-        // One that ended while the daemon was down has only its report.
+        // An exec that finished while the daemon was down has a start time only in its report.
         let ran = self
             .report
             .as_ref()
@@ -81,7 +81,7 @@ impl TableState {
 }
 
 impl InstanceTable {
-    /// Takes an exec in, or finds the one with its id. The flag says whether it is new. Blocking.
+    /// Adds an exec, or finds the existing one with the same ID. The flag is true if it is new. Blocking.
     pub(crate) fn add_exec(
         &self,
         id: InstanceId,
@@ -95,16 +95,16 @@ impl InstanceTable {
             report: None,
             pid: None,
         };
-        let mut held = self.lock();
-        let Some(sandbox) = held.instances.get(&id) else {
+        let mut state = self.lock();
+        let Some(sandbox) = state.instances.get(&id) else {
             return Ok(None);
         };
         if let Some(found) = sandbox.execs.get(&request.id) {
             return Ok(Some((false, found.subscribe())));
         }
-        held.append(&JournalRecord::Exec(id, Box::new(record.clone())))?;
+        state.append(&JournalRecord::Exec(id, Box::new(record.clone())))?;
         let (sender, receiver) = watch::channel(record);
-        if let Some(sandbox) = held.instances.get_mut(&id) {
+        if let Some(sandbox) = state.instances.get_mut(&id) {
             sandbox.execs.insert(request.id.clone(), sender);
         }
         Ok(Some((true, receiver)))
@@ -129,10 +129,10 @@ impl InstanceTable {
         Some(all)
     }
 
-    /// Notes that an exec runs.
+    /// Records that an exec has started.
     pub(crate) fn exec_started(&self, id: InstanceId, exec: &str, at: TimeMs, pid: Option<u32>) {
-        let mut held = self.lock();
-        let Some(sender) = held.instances.get(&id).and_then(|s| s.execs.get(exec)) else {
+        let mut state = self.lock();
+        let Some(sender) = state.instances.get(&id).and_then(|s| s.execs.get(exec)) else {
             return;
         };
         let mut unsaved = None;
@@ -145,35 +145,37 @@ impl InstanceTable {
         });
         // Clients find the command by its PID after a restart of the daemon.
         if let Some(record) = unsaved
-            && let Err(e) = held.append(&JournalRecord::Exec(id, record))
+            && let Err(e) = state.append(&JournalRecord::Exec(id, record))
         {
             tracing::warn!(sandbox = %id, exec, error = %e, "could not save the PID of an exec");
         }
     }
 
-    /// Notes that an exec is over; its record is on disk when this returns. Blocking. With an error only those who wait for it
-    /// know; the runtime, which must not forget it then, tells of it again.
-    pub(crate) fn exec_over(
+    /// Records that an exec has finished, and writes the record to the journal. Blocking.
+    ///
+    /// If the write fails, only current waiters learn the result. The runtime must then retain the
+    /// exec and report it again.
+    pub(crate) fn exec_finished(
         &self,
         id: InstanceId,
         exec: &str,
         report: RunReport,
     ) -> io::Result<()> {
-        let mut held = self.lock();
-        let Some(sender) = held.exec(id, exec) else {
+        let mut state = self.lock();
+        let Some(sender) = state.exec(id, exec) else {
             return Ok(());
         };
         let record = ExecRecord {
             report: Some(report),
             ..sender.borrow().clone()
         };
-        let noted = held.append(&JournalRecord::Exec(id, Box::new(record.clone())));
-        if let Some(sandbox) = held.instances.get_mut(&id) {
+        let appended = state.append(&JournalRecord::Exec(id, Box::new(record.clone())));
+        if let Some(sandbox) = state.instances.get_mut(&id) {
             sandbox.output.add(&record);
         }
-        if let Some(sender) = held.exec(id, exec) {
+        if let Some(sender) = state.exec(id, exec) {
             sender.send_replace(record);
         }
-        noted
+        appended
     }
 }

@@ -78,7 +78,7 @@ impl TableState {
     }
 
     fn append(&mut self, record: &JournalRecord) -> io::Result<()> {
-        if self.journal.is_stale() {
+        if self.journal.needs_compaction() {
             self.compact()?;
         }
         self.journal.add(record)
@@ -155,7 +155,7 @@ impl InstanceTable {
                 JournalRecord::Exec(id, exec) => state.load_exec(id, *exec),
             }
         }
-        let rebooted = state.journal.is_of_earlier_boot();
+        let rebooted = state.journal.is_from_earlier_boot();
         if rebooted {
             state.mark_execs_lost();
             state.compact()?;

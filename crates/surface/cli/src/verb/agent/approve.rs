@@ -37,7 +37,7 @@ pub(super) async fn run(
         comment: args.comment,
     };
     let answer = server
-        .ask(get::request(Op::AgentApprove, &agent).at(&id).json(&body))
+        .request(get::request(Op::AgentApprove, &agent).at(&id).json(&body))
         .await?;
     let outcome = if args.deny { "denied" } else { "approved" };
     let request = agent.approvals.iter().find(|request| request.id == id);
@@ -49,8 +49,8 @@ fn only_pending(agent: &AgentView) -> Result<String, Failure> {
     let name = &agent.name;
     let failure = match &agent.approvals[..] {
         [only] => return Ok(only.id.clone()),
-        [] => Failure::defect(format!("agent {name} has no pending approval"))
-            .because(Reason::NotFound, ""),
+        [] => Failure::internal(format!("agent {name} has no pending approval"))
+            .with_reason(Reason::NotFound, ""),
         several => Failure::usage(format!(
             "agent {name} has {} pending approvals; give the ID of one",
             several.len()

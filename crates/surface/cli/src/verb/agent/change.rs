@@ -86,7 +86,7 @@ impl AgentNames {
         out: &CliOutput,
     ) -> Result<(), Failure> {
         let one = async |name: &str| {
-            let answer = server.ask(RawRequest::new(op).at(name)).await?;
+            let answer = server.request(RawRequest::new(op).at(name)).await?;
             show::confirm(&answer, &advice::status(&typed(&answer)?), out)
         };
         bulk::each(&self.agents, (done, LIST), out, one).await
@@ -109,10 +109,13 @@ pub(super) async fn resume(
     };
     let agent = get::view(&args.agent, server).await?;
     let request = get::request(Op::AgentResume, &agent).exact_json(&body);
-    let answer = server.ask(request).await.map_err(|e| match e.reason() {
-        Some(Reason::Forbidden | Reason::Unauthenticated) => e,
-        _ => e.or_next(advice::next_step(&agent)),
-    })?;
+    let answer = server
+        .request(request)
+        .await
+        .map_err(|e| match e.reason() {
+            Some(Reason::Forbidden | Reason::Unauthenticated) => e,
+            _ => e.or_next(advice::next_step(&agent)),
+        })?;
     show::confirm(&answer, &advice::status(&typed(&answer)?), out)
 }
 
@@ -124,7 +127,9 @@ pub(super) async fn remove(
     let one = async |name: &str| -> Result<(), Failure> {
         let agent = get::view(name, server).await?;
         let impact = ImpactReport::of(Op::AgentDelete, &agent.id.to_string(), server).await?;
-        server.ask(get::request(Op::AgentDelete, &agent)).await?;
+        server
+            .request(get::request(Op::AgentDelete, &agent))
+            .await?;
         impact.print(out);
         let state = format!("agent {name} will be removed once it has stopped");
         if args.detach {

@@ -22,7 +22,7 @@ const EXIT_WAIT: Duration = Duration::from_secs(2);
 
 /// Returns the agent's current view, or `None` once it is removed, even if its name is reused.
 pub(super) async fn refresh(agent: &AgentView, server: &Server) -> Result<Option<Value>, Failure> {
-    match server.ask(get::request(Op::AgentGet, agent)).await {
+    match server.request(get::request(Op::AgentGet, agent)).await {
         Ok(answer) => Ok(Some(answer).filter(|answer| answer["id"] == agent.id.to_string())),
         Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
         Err(e) => Err(e),

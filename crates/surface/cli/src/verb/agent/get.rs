@@ -43,21 +43,23 @@ pub(super) async fn run(args: &GetArgs, server: &Server, out: &CliOutput) -> Res
         let found = items(steps.clone().query("step", name), server).await?;
         match found.first() {
             Some(step) if out.format == Format::Table => Ok(doc::yaml(step)),
-            Some(step) => Ok(out.shown(step, Table::fields)),
+            Some(step) => Ok(out.format_doc(step, Table::fields)),
             None => Err(
-                Failure::defect(format!("agent {} has no step {name:?}", args.agent))
-                    .because(Reason::NotFound, "")
+                Failure::internal(format!("agent {} has no step {name:?}", args.agent))
+                    .with_reason(Reason::NotFound, "")
                     .next("list the steps with --steps"),
             ),
         }
     };
-    listing::repeat(out, args.watch, render).await
+    listing::print_or_watch(out, args.watch, render).await
 }
 
 async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String, Failure> {
-    let answer = server.ask(RawRequest::new(Op::AgentGet).at(name)).await?;
+    let answer = server
+        .request(RawRequest::new(Op::AgentGet).at(name))
+        .await?;
     if out.format != Format::Table {
-        return Ok(out.shown(&answer, Table::fields));
+        return Ok(out.format_doc(&answer, Table::fields));
     }
     let agent: AgentView = typed(&answer)?;
     let lines = |lines: String| text::escape_lines(&lines) + "\n";
@@ -109,12 +111,16 @@ pub(super) fn request(op: Op, agent: &AgentView) -> RawRequest {
 }
 
 pub(super) async fn view(name: &str, server: &Server) -> Result<AgentView, Failure> {
-    typed(&server.ask(RawRequest::new(Op::AgentGet).at(name)).await?)
+    typed(
+        &server
+            .request(RawRequest::new(Op::AgentGet).at(name))
+            .await?,
+    )
 }
 
 /// Returns the first page of a list.
 pub(super) async fn items(request: RawRequest, server: &Server) -> Result<Vec<Value>, Failure> {
-    typed(&server.ask(request).await?["items"])
+    typed(&server.request(request).await?["items"])
 }
 
 /// Returns the first pending approvals of an agent and its descendants.

@@ -141,8 +141,8 @@ impl<'a> LogReader<'a> {
                     .maybe("offset", query.offset);
                 match tokio::time::timeout(OPEN_WAIT, client.download(request, 0)).await {
                     Ok(opened) => opened.map_err(Failure::from),
-                    Err(_) => Err(Failure::defect(format!("node {node} does not respond"))
-                        .because(Reason::Timeout, "")),
+                    Err(_) => Err(Failure::internal(format!("node {node} does not respond"))
+                        .with_reason(Reason::Timeout, "")),
                 }
             };
             let is_stderr = self.stderr_only || stream == Stream::Stderr;
@@ -150,8 +150,8 @@ impl<'a> LogReader<'a> {
             if let Some(lines) = self.tail {
                 query.offset = Some(tail::offset(open(&LogsQuery::default()).await?, lines).await?);
             }
-            let mut write = async |data: &[u8]| match out.own(is_stderr, screen, data).await {
-                Err(closed) if closed.is_quiet() && out.outlives_reader => Ok(()),
+            let mut write = async |data: &[u8]| match out.forward(is_stderr, screen, data).await {
+                Err(closed) if closed.is_quiet() && out.ignores_broken_pipe => Ok(()),
                 written => written,
             };
             copy_to(out, &mut write, query, &open).await?;

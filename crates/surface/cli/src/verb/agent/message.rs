@@ -62,13 +62,13 @@ pub(super) async fn send(args: SendArgs, server: &Server, out: &CliOutput) -> Re
     let (body, subject) = (json_arg::read(&args.body)?, args.subject);
     if args.topic {
         let request = keyed(Op::TopicPublish, &args.to, args.key).exact_json(&PublishBody { body });
-        let answer = server.ask(request).await?;
+        let answer = server.request(request).await?;
         let count = human::plural(typed::<Published>(&answer)?.delivered.into(), "subscriber");
         return show::confirm(&answer, &format!("sent to {count} of {}", args.to), out);
     }
     let request =
         keyed(Op::AgentSend, &args.to, args.key).exact_json(&MessageBody { subject, body });
-    let answer = server.ask(request).await?;
+    let answer = server.request(request).await?;
     show::confirm(&answer, &format!("sent to agent {}", args.to), out)
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn call(args: CallArgs, server: &Server, out: &CliOutput) -> Re
     };
     let mut request = keyed(Op::AgentCallCreate, &args.agent, args.key).exact_json(&body);
     let (answer, call) = loop {
-        let answer = server.ask(request).await?;
+        let answer = server.request(request).await?;
         let call: CallView = typed(&answer)?;
         if call.state != CallState::Waiting {
             break (answer, call);
@@ -98,7 +98,7 @@ pub(super) async fn call(args: CallArgs, server: &Server, out: &CliOutput) -> Re
     };
     let reason = serde_json::from_value(error.code.into()).unwrap_or(Reason::WrongState);
     let message = format!("the call to {} failed: {}", body.method, error.message);
-    Err(Failure::defect(text::escape(&message))
-        .because(reason, "")
+    Err(Failure::internal(text::escape(&message))
+        .with_reason(reason, "")
         .next(format!("prismctl agent get {}", args.agent)))
 }

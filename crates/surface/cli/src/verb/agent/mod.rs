@@ -136,7 +136,7 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
         }) => {
             let states = (!state.is_empty()).then(|| state.join(",").to_uppercase());
             let request = list
-                .narrow(RawRequest::new(Op::AgentList))
+                .apply_filters(RawRequest::new(Op::AgentList))
                 .maybe("state", states)
                 .maybe("parent", parent)
                 .maybe("owner", owner);

@@ -86,9 +86,9 @@ impl ProgramArgs {
         let (mut spec, mut inputs, mut source) = self.read()?;
         inputs.spec.env.extend(self.env.iter().cloned());
         let server = upload_inputs(&mut inputs, server).await?;
-        spec.set_inputs(&inputs.spec).map_err(Failure::defect)?;
-        let mut fields: BTreeMap<String, Json> =
-            serde_json::from_str(&spec.to_request()).map_err(|e| Failure::defect(e.to_string()))?;
+        spec.set_inputs(&inputs.spec).map_err(Failure::internal)?;
+        let mut fields: BTreeMap<String, Json> = serde_json::from_str(&spec.to_request())
+            .map_err(|e| Failure::internal(e.to_string()))?;
         let name = self
             .name
             .as_ref()
@@ -217,9 +217,13 @@ impl UploadedSpec {
             .at(&self.name)
             .query("fit", self.fit)
             .exact_json(&self.fields)
-            .patient(LONG_POLL);
+            .extra_timeout(LONG_POLL);
         let client = self.server.client();
-        let send = async || client.ask_with(request.clone(), exact_numbers::read).await;
+        let send = async || {
+            client
+                .request_with(request.clone(), exact_numbers::read)
+                .await
+        };
         self.source.send(send, limit, &self.server, out).await
     }
 }

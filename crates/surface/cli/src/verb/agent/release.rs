@@ -83,7 +83,7 @@ async fn release(agent: AgentView, server: &Server) -> Result<AgentView, Failure
     };
     typed(
         &server
-            .ask(get::request(Op::AgentResume, &agent).json(&body))
+            .request(get::request(Op::AgentResume, &agent).json(&body))
             .await?,
     )
 }
@@ -114,5 +114,5 @@ async fn select(args: &ReleaseArgs, server: &Server) -> Result<Vec<AgentView>, F
 }
 
 async fn list(request: &RawRequest, server: &Server) -> Result<Vec<AgentView>, Failure> {
-    typed(&listing::pages(server, request, ALL_ITEMS).await?["items"])
+    typed(&listing::fetch_all(server, request, ALL_ITEMS).await?["items"])
 }

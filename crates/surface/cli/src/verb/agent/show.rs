@@ -105,7 +105,7 @@ pub(super) fn approvals(items: &[Value]) -> Result<Table, Failure> {
         ("prompt", Column::Cut),
     ]);
     for request in typed_all::<ApprovalView>(items)? {
-        table.row_in_full([
+        table.row_wrapped([
             request.agent,
             request.namespace,
             request.id,
@@ -138,8 +138,8 @@ pub(super) fn fields(agent: &AgentView, answer: &Value) -> Table {
         ("owner", optional(&agent.owner)),
         ("image", optional(&agent.image)),
         ("node", optional(&agent.node_name)),
-        ("created", human::moment(agent.created)),
-        ("finished", optional(&agent.finished.map(human::moment))),
+        ("created", human::timestamp(agent.created)),
+        ("finished", optional(&agent.finished.map(human::timestamp))),
         (
             "files",
             optional(

@@ -86,7 +86,8 @@ pub(super) async fn run(args: &StartArgs, server: &Server, out: &CliOutput) -> C
         return Ok(Exit::Interrupted);
     };
     let last = last.ok_or_else(|| {
-        Failure::defect(format!("agent {} was removed", agent.name)).because(Reason::Cancelled, "")
+        Failure::internal(format!("agent {} was removed", agent.name))
+            .with_reason(Reason::Cancelled, "")
     })?;
     if out.format != Format::Table || !last["result"].is_null() {
         show::print_field(&last, "result", out)?;
@@ -108,8 +109,8 @@ fn outcome(agent: &AgentView) -> CliResult {
         AgentState::Cancelled => Reason::Cancelled,
         _ => Reason::WrongState,
     };
-    Err(Failure::defect(advice::status(agent))
-        .because(reason, "")
+    Err(Failure::internal(advice::status(agent))
+        .with_reason(reason, "")
         .or_next(advice::next_step(agent)))
 }
 

@@ -44,7 +44,7 @@ pub(super) async fn run(args: &StateArgs, server: &Server, out: &CliOutput) -> R
     let Some(target) = &args.out else {
         return match &args.path {
             Some(path) => print_file(files.query("path", path), server, out).await,
-            None => print_state(&server.ask(state).await?, out),
+            None => print_state(&server.request(state).await?, out),
         };
     };
     if target.symlink_metadata().is_ok() {
@@ -59,7 +59,15 @@ pub(super) async fn run(args: &StateArgs, server: &Server, out: &CliOutput) -> R
     let staged = staging.path().join("download");
     match &args.path {
         Some(path) => save_file(files.query("path", path), &staged, server).await?,
-        None => save_directory(files, &typed(&server.ask(state).await?)?, &staged, server).await?,
+        None => {
+            save_directory(
+                files,
+                &typed(&server.request(state).await?)?,
+                &staged,
+                server,
+            )
+            .await?
+        }
     }
     fs::rename(&staged, target).map_err(write_error)?;
     out.note(&format!("saved {}", target.display()));
@@ -111,7 +119,7 @@ async fn print_file(request: RawRequest, server: &Server, out: &CliOutput) -> Re
     let mut content = server.client().download(request, 0).await?;
     let mut screen = TerminalFilter::default();
     while let Some(data) = content.next().await? {
-        out.own(false, &mut screen, &data).await?;
+        out.forward(false, &mut screen, &data).await?;
     }
     Ok(())
 }

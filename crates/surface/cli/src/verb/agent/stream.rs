@@ -53,12 +53,12 @@ pub(super) async fn print(
         }
         if query.attempt.is_some() && stream.attempt() != query.attempt {
             let message = format!("step {step:?} was retried while its text was being read");
-            return Err(Failure::defect(message).because(Reason::WrongState, ""));
+            return Err(Failure::internal(message).with_reason(Reason::WrongState, ""));
         }
         Ok(stream)
     };
     let mut screen = TerminalFilter::default();
-    let mut write = async |data: &[u8]| out.own(false, &mut screen, data).await;
+    let mut write = async |data: &[u8]| out.forward(false, &mut screen, data).await;
     let mut query = LogsQuery {
         follow,
         ..LogsQuery::default()

@@ -72,11 +72,11 @@ pub(super) async fn run(args: AddArgs, server: &Server, out: &CliOutput) -> Resu
         pin: args.pin,
         token: read_token(args.token_file)?,
         namespace: args.remote_namespace,
-        namespaces: token::some(args.allow_namespace)
+        namespaces: token::non_empty(args.allow_namespace)
             .or_else(|| args.allow_all_namespaces.then(Vec::new)),
     };
     let request = RawRequest::new(Op::RemoteClusterPut).at(args.name.as_str());
-    let answer = server.ask(request.json(&body)).await?;
+    let answer = server.request(request.json(&body)).await?;
     if out.format != Format::Table {
         return out.doc(&answer, Table::fields);
     }

@@ -46,15 +46,17 @@ pub async fn run(command: ClusterCommand, server: &Server, out: &CliOutput) -> C
         ClusterCommand::Add(args) => add::run(args, server, out).await?,
         ClusterCommand::Ls(watch) => {
             let render = async || {
-                let list = server.ask(RawRequest::new(Op::RemoteClusterList)).await?;
+                let list = server
+                    .request(RawRequest::new(Op::RemoteClusterList))
+                    .await?;
                 show::listing(&list, out)
             };
-            listing::repeat(out, watch, render).await?;
+            listing::print_or_watch(out, watch, render).await?;
         }
         ClusterCommand::Rm { cluster, force } => {
             let request = RawRequest::new(Op::RemoteClusterRemove).at(&cluster);
             server
-                .ask(request.maybe("force", force.then_some(true)))
+                .request(request.maybe("force", force.then_some(true)))
                 .await?;
             out.note(&format!(
                 "removed cluster {cluster}; its token stays valid until you revoke it there"

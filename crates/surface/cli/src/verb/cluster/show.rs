@@ -12,12 +12,12 @@ pub(super) fn listing(answer: &Value, out: &CliOutput) -> Result<String, Failure
     let list: RemoteClusterList = typed(answer)?;
     Ok(match out.format {
         Format::Table => out.rendered(&table(&list, now())) + &footnotes(&list),
-        Format::Csv => out.shown(
+        Format::Csv => out.format_doc(
             &json!({"items": answer["items"], "next": null}),
             Table::fields,
         ),
-        Format::Ndjson => out.shown(&answer["items"], Table::fields),
-        Format::Json | Format::Yaml => out.shown(answer, Table::fields),
+        Format::Ndjson => out.format_doc(&answer["items"], Table::fields),
+        Format::Json | Format::Yaml => out.format_doc(answer, Table::fields),
     })
 }
 

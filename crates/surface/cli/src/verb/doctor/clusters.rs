@@ -6,27 +6,27 @@ use prism_api::{NodeView, Op};
 use prism_client::{Client, RawRequest};
 use prism_runtime::Capability;
 
-use super::server_data;
+use super::server_data_dir;
 use crate::context::{self, Context};
 use crate::server::typed;
 use crate::settings::{Globals, Target};
 
-/// How long a server is given to answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// Timeout for each request to a server.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The check that a node is not too full to begin work.
-const ROOM: &str = "room";
+/// Name of the check that a node has enough free memory and disk to start work.
+const PRESSURE_CHECK: &str = "room";
 
-/// Whether a known cluster answers.
+/// The result of checking one configured cluster.
 pub struct ClusterCheck {
     pub name: String,
     pub api: String,
-    pub works: bool,
-    pub found: String,
-    /// What a careful administrator would change there.
+    pub is_healthy: bool,
+    pub detail: String,
+    /// The server's configuration warnings.
     pub cautions: Vec<String>,
-    /// What its node on this machine lacks: a service may be allowed less than this shell.
-    lacks: Vec<FailedCheck>,
+    /// Failed checks of the cluster's node on this machine. A service may have fewer privileges than this shell.
+    failed_checks: Vec<FailedCheck>,
 }
 
 /// A capability check that failed on a node.
@@ -35,27 +35,27 @@ pub struct FailedCheck {
     /// Stable name of the check, such as `sandbox`.
     pub name: String,
     /// What does not work as a result.
-    lost: String,
+    impact: String,
 }
 
 impl FailedCheck {
     /// Parses an entry of the API's `facts.sandbox`, whose format is `NAME: DESCRIPTION`.
     fn parse(entry: &str) -> Option<Self> {
-        let (name, lost) = entry.split_once(": ")?;
+        let (name, impact) = entry.split_once(": ")?;
         Some(Self {
             name: name.to_owned(),
-            lost: lost.to_owned(),
+            impact: impact.to_owned(),
         })
     }
 }
 
-/// Every known cluster, and what is wrong with the file if something is.
+/// Checks every configured cluster. Also returns the error from reading the contexts file, if any.
 pub async fn contexts(globals: &Globals) -> (Vec<ClusterCheck>, Option<String>) {
     let mut all: Vec<(String, Context)> = Vec::new();
-    let mut trouble = None;
+    let mut file_error = None;
     match context::path().and_then(|p| context::load(&p)) {
         Ok(file) => all.extend(file.contexts.into_iter().map(|(n, c)| (n.to_string(), c))),
-        Err(e) => trouble = Some(e.to_string()),
+        Err(e) => file_error = Some(e.to_string()),
     }
     if let Ok(Some(target)) = globals.target()
         && target.context.is_none()
@@ -63,7 +63,7 @@ pub async fn contexts(globals: &Globals) -> (Vec<ClusterCheck>, Option<String>) 
         let Target {
             api,
             token,
-            trusted,
+            tls: trusted,
             ..
         } = target;
         all.push((
@@ -79,31 +79,32 @@ pub async fn contexts(globals: &Globals) -> (Vec<ClusterCheck>, Option<String>) 
             },
         ));
     }
-    let asked: Vec<_> = all
+    let tasks: Vec<_> = all
         .into_iter()
-        .map(|(name, c)| prism_spawn::task(reach(name, c)))
+        .map(|(name, c)| prism_spawn::task(check_cluster(name, c)))
         .collect();
-    let mut found = Vec::new();
-    for each in asked {
-        found.extend(each.await);
+    let mut checks = Vec::new();
+    for task in tasks {
+        checks.extend(task.await);
     }
-    (found, trouble)
+    (checks, file_error)
 }
 
-async fn reach(name: String, context: Context) -> ClusterCheck {
+async fn check_cluster(name: String, context: Context) -> ClusterCheck {
     let token = context.token.as_deref();
-    let client = match context.trusted().read() {
-        Ok(security) => {
-            Client::secured(&context.api, token, PATIENCE, &security).map_err(|e| e.to_string())
-        }
+    let client = match context.tls_settings().read() {
+        Ok(security) => Client::with_tls(&context.api, token, REQUEST_TIMEOUT, &security)
+            .map_err(|e| e.to_string()),
         Err(e) => Err(e.to_string()),
     };
-    let lacks = match &client {
-        Ok(client) if context::answers_here(&context.api) => lacks_here(client).await,
+    let failed_checks = match &client {
+        Ok(client) if context::is_listening_locally(&context.api) => {
+            local_failed_checks(client).await
+        }
         _ => Vec::new(),
     };
     let mut cautions = Vec::new();
-    let found = match client {
+    let result = match client {
         Err(e) => Err(e),
         Ok(client) => match client.health().await {
             Err(_) if is_former_server(&context) => Err(format!(
@@ -126,26 +127,26 @@ async fn reach(name: String, context: Context) -> ClusterCheck {
     ClusterCheck {
         name,
         api: context.api,
-        lacks,
+        failed_checks,
         cautions,
-        works: found.is_ok(),
-        found: found.unwrap_or_else(|e| e),
+        is_healthy: result.is_ok(),
+        detail: result.unwrap_or_else(|e| e),
     }
 }
 
-/// Whether a context that does not answer is that of the server which this machine was before it became a worker.
+/// Whether an unreachable context belongs to the server that this machine ran before it became a worker.
 fn is_former_server(context: &Context) -> bool {
-    let is_so = |data: std::path::PathBuf| {
+    let has_former_token = |data: std::path::PathBuf| {
         let token = std::fs::read_to_string(data.join("server/token")).ok();
         data.join("worker/node.json").exists() && token.is_some() && token == context.token
     };
-    crate::dirs::of_servers(false).is_ok_and(is_so)
+    crate::dirs::server_base(false).is_ok_and(has_former_token)
 }
 
 /// The failed checks of a cluster's nodes on this machine.
-pub async fn lacks_here(client: &Client) -> Vec<FailedCheck> {
+pub async fn local_failed_checks(client: &Client) -> Vec<FailedCheck> {
     let nodes = client
-        .ask(RawRequest::new(Op::NodeList))
+        .request(RawRequest::new(Op::NodeList))
         .await
         .unwrap_or_default();
     let nodes: Vec<NodeView> = typed(&nodes["items"]).unwrap_or_default();
@@ -153,10 +154,10 @@ pub async fn lacks_here(client: &Client) -> Vec<FailedCheck> {
         .nodename()
         .to_string_lossy()
         .into_owned();
-    let mut lacks = Vec::new();
+    let mut failed_checks = Vec::new();
     for node in nodes {
         if let Some(facts) = node.facts.filter(|facts| facts.hostname == host) {
-            lacks.extend(
+            failed_checks.extend(
                 facts
                     .sandbox
                     .iter()
@@ -164,26 +165,26 @@ pub async fn lacks_here(client: &Client) -> Vec<FailedCheck> {
             );
             if node.readings.is_some_and(|readings| readings.pressure) {
                 let lost = "the node starts no new work while its memory or data disk is nearly full; see: prismctl node top";
-                lacks.push(FailedCheck {
-                    name: ROOM.to_owned(),
-                    lost: lost.to_owned(),
+                failed_checks.push(FailedCheck {
+                    name: PRESSURE_CHECK.to_owned(),
+                    impact: lost.to_owned(),
                 });
             }
         }
     }
-    lacks
+    failed_checks
 }
 
-/// Where a worker of this account may have its data.
-fn worker_data() -> impl Iterator<Item = std::path::PathBuf> {
-    server_data()
+/// Possible data directories of this account's worker.
+fn worker_data_dirs() -> impl Iterator<Item = std::path::PathBuf> {
+    server_data_dir()
         .into_iter()
         .flat_map(|data| [data.join("worker"), data])
 }
 
-/// That a worker of this account runs, and reaches no server.
+/// Returns a failed check if this account's worker is running but cannot reach a server.
 pub fn lost_session() -> Option<Capability> {
-    let why = worker_data().find_map(|data| prism_daemon::worker_without_session(&data))?;
+    let why = worker_data_dirs().find_map(|data| prism_daemon::worker_without_session(&data))?;
     Some(Capability {
         name: "worker-session".to_owned(),
         works: false,
@@ -193,16 +194,16 @@ pub fn lost_session() -> Option<Capability> {
     })
 }
 
-/// What a server or worker of this machine lacks and this shell does not.
-pub fn only_of_servers(all: &[Capability], contexts: &[ClusterCheck]) -> Vec<Capability> {
-    let mut lacks = Vec::new();
+/// Checks that fail for a local server or worker but pass in this shell.
+pub fn daemon_only_failures(all: &[Capability], contexts: &[ClusterCheck]) -> Vec<Capability> {
+    let mut failed_checks = Vec::new();
     let mut add = |role: &str, found: String, name: &str, lost: &str| {
         if !all.iter().any(|c| c.name == name && !c.works) {
             let when = match name {
-                ROOM => "immediately".to_owned(),
+                PRESSURE_CHECK => "immediately".to_owned(),
                 _ => format!("after you restart the {role} while it is idle"),
             };
-            lacks.push(Capability {
+            failed_checks.push(Capability {
                 name: format!("{role}-{name}"),
                 works: false,
                 found,
@@ -212,7 +213,7 @@ pub fn only_of_servers(all: &[Capability], contexts: &[ClusterCheck]) -> Vec<Cap
         }
     };
     for context in contexts {
-        for FailedCheck { name, lost } in &context.lacks {
+        for FailedCheck { name, impact: lost } in &context.failed_checks {
             add(
                 "server",
                 format!("on the server of context {}", context.name),
@@ -221,7 +222,7 @@ pub fn only_of_servers(all: &[Capability], contexts: &[ClusterCheck]) -> Vec<Cap
             );
         }
     }
-    for data in worker_data() {
+    for data in worker_data_dirs() {
         let found = prism_daemon::worker_capabilities(&data).unwrap_or_default();
         for c in found.iter().filter(|c| !c.works) {
             add(
@@ -232,5 +233,5 @@ pub fn only_of_servers(all: &[Capability], contexts: &[ClusterCheck]) -> Vec<Cap
             );
         }
     }
-    lacks
+    failed_checks
 }

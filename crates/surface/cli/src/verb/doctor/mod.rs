@@ -16,9 +16,9 @@ use crate::dirs;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, Format, Table, human};
 use crate::settings::Globals;
-pub use clusters::lacks_here;
-use clusters::{contexts, lost_session, only_of_servers};
-use show::{capability_table, context_table, document, host_table, losses, verdict};
+pub use clusters::local_failed_checks;
+use clusters::{contexts, daemon_only_failures, lost_session};
+use show::{capability_table, context_table, document, failure_details, host_table, verdict};
 
 /// Check this machine's setup and report missing features.
 #[derive(Args, Debug)]
@@ -35,16 +35,17 @@ PRISM_MICROVM_KERNEL and PRISM_MICROVM_MODULES. For a running node, see
 `prismctl node get`.")]
 pub struct DoctorArgs {}
 
-/// Where this account's server keeps its data.
-fn server_data() -> Option<PathBuf> {
-    dirs::named_data().or_else(|| dirs::of_servers(false).ok())
+/// Data directory of this account's server.
+fn server_data_dir() -> Option<PathBuf> {
+    dirs::custom_data_dir().or_else(|| dirs::server_base(false).ok())
 }
 
-/// Whether sandboxes can have their files in a directory; also where the look failed before it came to that, as on a full disk.
-fn on_disk(dir: &Path) -> Option<Capability> {
+/// Checks whether sandboxes can store files in `dir`. Also reports a probe that failed before
+/// reaching that check, as on a full disk.
+fn probe_disk(dir: &Path) -> Option<Capability> {
     let all = prism_sandbox::probe(dir);
-    let own = all.iter().find(|c| c.name == ON_DISK).cloned();
-    own.or_else(|| {
+    let check = all.iter().find(|c| c.name == ON_DISK).cloned();
+    check.or_else(|| {
         let failed = all
             .into_iter()
             .find(|c| c.name == "supervisor" && !c.works)?;
@@ -59,33 +60,34 @@ fn on_disk(dir: &Path) -> Option<Capability> {
     })
 }
 
-/// What works with data in a directory, and on disk also where a server has it.
-fn look(dir: &Path) -> Vec<Capability> {
+/// Probes the capabilities with data in `dir`. Repeats the disk check for the server's data
+/// directory if that is on another device.
+fn probe_capabilities(dir: &Path) -> Vec<Capability> {
     let mut all = prism_sandbox::probe(dir);
-    if let Some((why, first)) = dirs::dead_link(dir).zip(all.first_mut()) {
+    if let Some((why, first)) = dirs::dangling_link(dir).zip(all.first_mut()) {
         first.found = why;
     }
-    let server = &server_data().unwrap_or_else(|| dir.to_owned());
+    let server = &server_data_dir().unwrap_or_else(|| dir.to_owned());
     let device = |path: &Path| {
-        let there = path.ancestors().find_map(|p| std::fs::metadata(p).ok());
-        there.map(|meta| meta.dev())
+        let probed = path.ancestors().find_map(|p| std::fs::metadata(p).ok());
+        probed.map(|meta| meta.dev())
     };
     if dirs::is_writable(server) && device(server) != device(dir) {
-        // Making it is left to the server, which closes it to others.
+        // Do not create the directory: the server does that, with private permissions.
         let nearest = server
             .ancestors()
             .find(|dir| dir.exists())
             .unwrap_or(server);
-        let there = on_disk(nearest);
+        let probed = probe_disk(nearest);
         let at = all.iter().position(|c| c.name == ON_DISK);
-        match (there, at) {
-            (Some(there), Some(at)) if there.works && !all[at].works => {
+        match (probed, at) {
+            (Some(probed), Some(at)) if probed.works && !all[at].works => {
                 all[at].name = "run-on-disk".to_owned();
                 all[at].lost = "local runs cannot use sandboxes with `resources.disk`; set XDG_STATE_HOME to another directory for `prismctl run` only".to_owned();
-                all.insert(at, there);
+                all.insert(at, probed);
             }
-            (Some(there), Some(at)) => all[at] = there,
-            (there, _) => all.extend(there),
+            (Some(probed), Some(at)) => all[at] = probed,
+            (probed, _) => all.extend(probed),
         }
     }
     for check in all.iter_mut().filter(|c| c.name == ON_DISK && !c.works) {
@@ -94,34 +96,39 @@ fn look(dir: &Path) -> Vec<Capability> {
     all
 }
 
-/// Looks and reports.
+/// Runs the checks and prints the results. A missing required feature gives exit code 1, not an error.
 ///
 /// # Errors
-/// When the output cannot be written. What is missing on the machine is no error but the exit code 1.
+/// Fails if the output cannot be written.
 pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResult {
-    // A server that is about to be ready is no trouble. What is wrong with the contexts is told below.
-    let _waited = crate::server_startup::target(globals);
+    // Wait for a server that is still starting. Context errors are reported below.
+    let _ = crate::server_startup::target(globals);
     let host = host();
-    // Where `run` keeps its data: what works depends on the file system.
+    // Probe the data directory of `run`, because capabilities depend on the file system.
     let dir = dirs::state().unwrap_or_else(std::env::temp_dir);
-    let looked = move || {
+    let probe = move || {
         (
-            [look(&dir), network::checks(), service::troubles()].concat(),
+            [
+                probe_capabilities(&dir),
+                network::checks(),
+                service::troubles(),
+            ]
+            .concat(),
             guests::checks(),
         )
     };
-    let (mut capabilities, virtualization) = prism_spawn::blocking(looked)
+    let (mut capabilities, virtualization) = prism_spawn::blocking(probe)
         .await
-        .map_err(|e| Failure::defect(format!("checking this machine failed: {e}")))?;
-    let (contexts, file_trouble) = contexts(globals).await;
-    capabilities.extend(only_of_servers(&capabilities, &contexts));
+        .map_err(|e| Failure::internal(format!("checking this machine failed: {e}")))?;
+    let (contexts, file_error) = contexts(globals).await;
+    capabilities.extend(daemon_only_failures(&capabilities, &contexts));
     capabilities.extend(lost_session());
     let missing = capabilities.iter().any(|c| c.required && !c.works);
     if out.format == Format::Table {
         out.table(&host_table(&host))?;
         out.print("\n")?;
         out.table(&capability_table(&capabilities))?;
-        out.print(&losses(&capabilities, out.width()))?;
+        out.print(&failure_details(&capabilities, out.width()))?;
         out.print("\n")?;
         out.table(&guests::table(&virtualization))?;
         out.print(&guests::problems(&virtualization, out.width()))?;
@@ -142,13 +149,13 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
     if dirs::state().is_some_and(|state| dirs::is_temporary(&state)) {
         out.note(&dirs::why_temporary());
     }
-    for note in crate::ulimits::told().into_iter().chain(file_trouble) {
+    for note in crate::ulimits::told().into_iter().chain(file_error) {
         out.note(&note);
     }
     Ok(if missing { Exit::Failure } else { Exit::Ok })
 }
 
-/// Facts of this machine, by name.
+/// Describes this machine as name/value pairs.
 fn host() -> Vec<(&'static str, String)> {
     let uname = rustix::system::uname();
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();

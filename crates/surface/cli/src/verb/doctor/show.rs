@@ -46,35 +46,36 @@ pub fn context_table(all: &[ClusterCheck]) -> Table {
     for r in all {
         t.row([
             r.name.as_str(),
-            if r.works { "ok" } else { "unreachable" },
+            if r.is_healthy { "ok" } else { "unreachable" },
             &r.api,
-            &r.found,
+            &r.detail,
         ]);
     }
     t
 }
 
-/// A paragraph for each thing that a careful administrator would change.
+/// Formats one paragraph per configuration warning.
 pub fn cautions(all: &[ClusterCheck], columns: Option<usize>) -> String {
-    let each = all.iter().flat_map(|r| {
+    let warnings = all.iter().flat_map(|r| {
         r.cautions
             .iter()
             .map(|c| format!("caution, {}: {c}", r.name))
     });
-    each.map(|c| format!("\n{}\n", text::fill(&text::escape(&c), "", columns)))
+    warnings
+        .map(|c| format!("\n{}\n", text::fill(&text::escape(&c), "", columns)))
         .collect()
 }
 
-/// For each thing that is missing, what is lost without it and what to do: whole, never cut.
-pub fn losses(all: &[Capability], columns: Option<usize>) -> String {
-    let mut shown = String::new();
+/// Formats the impact and the fix for each failed check, without truncation.
+pub fn failure_details(all: &[Capability], columns: Option<usize>) -> String {
+    let mut output = String::new();
     for c in all.iter().filter(|c| !c.works) {
         let label = format!("{} {}: ", text::escape(&c.name), status(c));
-        // Beneath each other as an own paragraph: the label is a word of it.
-        let told = text::fill(&format!("{label}{}", text::escape(&c.lost)), "", columns);
-        shown.push_str(&format!("\n{told}\n"));
+        // The label is part of the paragraph, so there is no hanging indent.
+        let paragraph = text::fill(&format!("{label}{}", text::escape(&c.lost)), "", columns);
+        output.push_str(&format!("\n{paragraph}\n"));
     }
-    shown
+    output
 }
 
 pub fn verdict(all: &[Capability]) -> String {
@@ -100,7 +101,7 @@ pub fn document(host: &[(&str, String)], all: &[Capability], contexts: &[Cluster
         .collect();
     let contexts: Vec<Value> = contexts
         .iter()
-        .map(|r| json!({"name": r.name, "api": r.api, "works": r.works, "found": r.found, "cautions": r.cautions}))
+        .map(|r| json!({"name": r.name, "api": r.api, "works": r.is_healthy, "found": r.detail, "cautions": r.cautions}))
         .collect();
     json!({
         "host": host,
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_told_with_what_is_lost() {
+    fn failed_checks_are_reported_with_their_impact() {
         let all = [
             check("a", true, true),
             check("b", false, true),
@@ -138,7 +139,7 @@ mod tests {
         ];
         assert_eq!(all.each_ref().map(status), ["ok", "missing", "degraded"]);
         assert_eq!(
-            losses(&all, None),
+            failure_details(&all, None),
             "\nb missing: no b; install it\n\nc degraded: no c; install it\n"
         );
         assert!(verdict(&all).contains("cannot run here: 1 required feature missing"));
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn the_facts_of_this_machine_are_real() {
+    fn host_facts_are_populated() {
         let facts = host();
         let get = |name| {
             facts

@@ -8,17 +8,17 @@ use prism_client::RawRequest;
 use prism_types::{JobId, JobState, Reason};
 use serde_json::{Value, json};
 
-use super::{OnlyTasks, listing, local_runs, one, some};
+use super::{TaskSelection, listing, local_runs, print_job, tasks_request};
 use crate::bulk;
 use crate::exit::{CliResult, Exit, Failure};
-use crate::listing::{pages, rendered};
+use crate::listing::{fetch_all, rendered};
 use crate::output::{CliOutput, human};
 use crate::server::{Server, typed, typed_all};
 use crate::verb::run::RunAccess;
 
-/// More than any server keeps.
-const MOST: u32 = 10_000_000;
-const DEFAULT: &str = "default";
+/// A list limit higher than the number of jobs that any server retains.
+const LIST_LIMIT: u32 = 10_000_000;
+const DEFAULT_NAMESPACE: &str = "default";
 
 /// Cancel jobs or individual tasks; completed tasks keep their results.
 #[derive(Args, Debug)]
@@ -27,7 +27,7 @@ pub struct CancelArgs {
     #[arg(required_unless_present = "group", value_name = "JOB")]
     pub(super) jobs: Vec<String>,
     #[command(flatten)]
-    only: OnlyTasks,
+    only: TaskSelection,
     /// Cancel all active jobs with this name, not only the newest
     #[arg(long, conflicts_with = "tasks")]
     all: bool,
@@ -36,44 +36,42 @@ pub struct CancelArgs {
     pub(super) group: Option<String>,
 }
 
-/// Ends them.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Cancels the selected jobs or tasks.
 pub async fn cancel(args: &CancelArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let cancel = async |job: &str| {
         if args.all {
-            let named: JobView = typed(&server.ask(RawRequest::new(Op::JobGet).at(job)).await?)?;
+            let named: JobView =
+                typed(&server.request(RawRequest::new(Op::JobGet).at(job)).await?)?;
             let jobs = find("name", &named.name, server, true).await?;
-            return end(&jobs, &format!("the name {}", named.name), server, out).await;
+            return cancel_all(&jobs, &format!("the name {}", named.name), server, out).await;
         }
         cancel_one(job, args, server, out).await
     };
-    // So that none begins because an earlier one is over.
+    // Cancel the newest first, so that no job starts because an earlier one was cancelled.
     let mut jobs = oldest_first(&args.jobs, server).await;
     jobs.reverse();
     let all = async {
-        let done = bulk::each(&jobs, ("cancelled", "prismctl job ls"), out, cancel).await;
+        let result = bulk::each(&jobs, ("cancelled", "prismctl job ls"), out, cancel).await;
         if let Some(group) = &args.group {
-            let jobs = of_group(group, server, true).await?;
-            end(&jobs, &format!("the group {group}"), server, out).await?;
+            let jobs = jobs_in_group(group, server, true).await?;
+            cancel_all(&jobs, &format!("the group {group}"), server, out).await?;
         }
-        done
+        result
     };
     match args.group.is_some() && !jobs.is_empty() {
-        true => out.as_one(all).await,
+        true => out.merge_documents(all).await,
         false => all.await,
     }
 }
 
-/// Names in the order in which their jobs were submitted. Tasks of one job are joined, as `fit.2,5`: they go in one request.
+/// Sorts job names by submission order. Tasks of one job are merged, as in `fit.2,5`, so that they take one request.
 pub(super) async fn oldest_first(names: &[String], server: &Server) -> Vec<String> {
     let mut jobs: Vec<(Option<JobId>, String)> = Vec::new();
     for name in names {
         let (job, task) = name.rsplit_once('.').unwrap_or((name, ""));
         let id = match names.len() {
             1 => None,
-            _ => super::id_of(job, server).await.ok(),
+            _ => super::resolve_id(job, server).await.ok(),
         };
         let id = id.and_then(|id| id.parse().ok());
         let has_tasks = |(other, text): &&mut (_, String)| *other == id && text.contains('.');
@@ -92,24 +90,24 @@ async fn cancel_one(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let answer = server
-        .ask(some(Op::JobCancel, job, &args.only.tasks))
+    let response = server
+        .request(tasks_request(Op::JobCancel, job, &args.only.tasks))
         .await?;
-    one(&answer, out)?;
+    print_job(&response, out)?;
     if args.only.tasks.is_empty() {
-        note_others(job, &typed(&answer)?, server, out).await;
+        note_still_active(job, &typed(&response)?, server, out).await;
     }
     Ok(())
 }
 
 impl CancelArgs {
-    pub(super) fn names_several(&self) -> bool {
+    pub(super) fn selects_several(&self) -> bool {
         self.jobs.len() > 1 || self.all || self.group.is_some()
     }
 }
 
-/// Ends runs of this machine, each through its own node.
-pub(super) async fn cancel_here(args: &CancelArgs, out: &CliOutput) -> CliResult {
+/// Cancels local runs, each through its own embedded node.
+pub(super) async fn cancel_local(args: &CancelArgs, out: &CliOutput) -> CliResult {
     let (mut named, mut found) = (args.jobs.clone(), Vec::new());
     if args.all {
         for job in std::mem::take(&mut named) {
@@ -126,7 +124,8 @@ pub(super) async fn cancel_here(args: &CancelArgs, out: &CliOutput) -> CliResult
         out.note("all matching jobs have already finished");
     }
     let cancel = async |job: &str| {
-        let work = async |on: &Server| cancel_one(job, args, on, out).await.map(|()| Exit::Ok);
+        let work =
+            async |server: &Server| cancel_one(job, args, server, out).await.map(|()| Exit::Ok);
         let name = job.rsplit_once('.').map_or(job, |(name, _task)| name);
         local_runs::visit(name, RunAccess::End, out, work)
             .await
@@ -136,49 +135,55 @@ pub(super) async fn cancel_here(args: &CancelArgs, out: &CliOutput) -> CliResult
     Ok(Exit::Ok)
 }
 
-/// Ends jobs, the newest first, so that none begins because an earlier one is over.
-async fn end(
+/// Cancels `jobs`, which are newest first so that none starts because an earlier one was cancelled.
+async fn cancel_all(
     jobs: &[JobView],
-    whose: &str,
+    selector: &str,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    // They are ended by their ids, so the server cannot tell that no namespace was said.
-    if let Some(job) = jobs.first().filter(|job| job.namespace != DEFAULT)
+    // Jobs are cancelled by ID, so the server cannot detect that no namespace was selected.
+    if let Some(job) = jobs
+        .first()
+        .filter(|job| job.namespace != DEFAULT_NAMESPACE)
         && server.target().namespace.is_none()
         && server
-            .ask(RawRequest::new(Op::NamespaceGet).at(DEFAULT))
+            .request(RawRequest::new(Op::NamespaceGet).at(DEFAULT_NAMESPACE))
             .await
             .is_ok()
     {
-        return Err(say_which(whose, &job.namespace));
+        return Err(ambiguous_namespace(selector, &job.namespace));
     }
-    let mut ended: Vec<Value> = Vec::new();
+    let mut cancelled: Vec<Value> = Vec::new();
     for job in jobs {
-        let ask = RawRequest::new(Op::JobCancel).at(job.id.to_string());
-        match server.ask(ask).await {
-            Ok(answer) => ended.push(answer),
-            // It was over in the meantime.
+        let request = RawRequest::new(Op::JobCancel).at(job.id.to_string());
+        match server.request(request).await {
+            Ok(response) => cancelled.push(response),
+            // The job finished in the meantime.
             Err(e) if matches!(e.reason(), Some(Reason::WrongState | Reason::NotFound)) => {}
             Err(e) => return Err(e),
         }
     }
-    let many = human::plural(ended.len() as u64, "job");
-    let list = json!({"items": ended, "next": null});
+    let count = human::plural(cancelled.len() as u64, "job");
+    let list = json!({"items": cancelled, "next": null});
     match out.is_one_document() {
         true => out.doc(&list, crate::output::Table::fields)?,
         false => out.print(&rendered(out, &list, listing)?)?,
     }
-    out.note(&format!("cancelled {many} with {whose}"));
+    out.note(&format!("cancelled {count} with {selector}"));
     Ok(())
 }
 
-/// The jobs of a group, or those that are not over, the newest first.
+/// Lists the jobs of a group, newest first.
 ///
 /// # Errors
-/// When there is none at all, or what the server says.
-pub async fn of_group(group: &str, server: &Server, open: bool) -> Result<Vec<JobView>, Failure> {
-    let found = find("group", group, server, open).await?;
+/// Fails if the group has no jobs in any state, or the request fails.
+pub async fn jobs_in_group(
+    group: &str,
+    server: &Server,
+    active_only: bool,
+) -> Result<Vec<JobView>, Failure> {
+    let found = find("group", group, server, active_only).await?;
     if found.is_empty() && find("group", group, server, false).await?.is_empty() {
         return Err(not_found(&format!("in group {group}")));
     }
@@ -190,28 +195,28 @@ pub(super) fn not_found(which: &str) -> Failure {
         prism_types::Fault::NotPrism,
         format!("there is no job {which}"),
     )
-    .because(Reason::NotFound, "")
+    .with_reason(Reason::NotFound, "")
     .next("prismctl job ls")
 }
 
-/// Jobs by one of their fields, on all pages, the newest first.
+/// Lists all jobs whose `field` equals `value`, newest first.
 async fn find(
     field: &'static str,
     value: &str,
     server: &Server,
-    open: bool,
+    active_only: bool,
 ) -> Result<Vec<JobView>, Failure> {
-    // In this order none is missed that begins meanwhile.
-    let states: &[_] = match open {
+    // List queued jobs before running ones, so that a job that starts in between is not missed.
+    let states: &[_] = match active_only {
         true => &[Some(JobState::Queued), Some(JobState::Running)],
         false => &[None],
     };
     let mut found: BTreeMap<JobId, JobView> = BTreeMap::new();
     for state in states {
-        let ask = RawRequest::new(Op::JobList)
+        let request = RawRequest::new(Op::JobList)
             .query(field, value)
             .maybe("state", *state);
-        let list = pages(server, &ask, MOST).await?;
+        let list = fetch_all(server, &request, LIST_LIMIT).await?;
         let items = list["items"].as_array().map_or(&[][..], Vec::as_slice);
         found.extend(
             typed_all::<JobView>(items)?
@@ -219,36 +224,37 @@ async fn find(
                 .map(|job| (job.id, job)),
         );
     }
-    of_one_namespace(found.into_values().rev().collect(), value)
+    narrow_to_one_namespace(found.into_values().rev().collect(), value)
 }
 
-/// Without a namespace to work in, a name or group means that of `default`, or of the only one that has it.
-fn of_one_namespace(mut jobs: Vec<JobView>, name: &str) -> Result<Vec<JobView>, Failure> {
+/// Narrows jobs to one namespace: `default` if it has any, or else the only namespace that does.
+fn narrow_to_one_namespace(mut jobs: Vec<JobView>, name: &str) -> Result<Vec<JobView>, Failure> {
     let all: BTreeSet<&str> = jobs.iter().map(|job| &*job.namespace).collect();
-    if all.contains(DEFAULT) {
-        jobs.retain(|job| job.namespace == DEFAULT);
+    if all.contains(DEFAULT_NAMESPACE) {
+        jobs.retain(|job| job.namespace == DEFAULT_NAMESPACE);
     } else if all.len() > 1 {
-        return Err(say_which(name, &Vec::from_iter(all).join(", ")));
+        return Err(ambiguous_namespace(name, &Vec::from_iter(all).join(", ")));
     }
     Ok(jobs)
 }
 
-fn say_which(name: &str, namespaces: &str) -> Failure {
+fn ambiguous_namespace(name: &str, namespaces: &str) -> Failure {
     let why = format!(
         "{name} has jobs in {namespaces} but none in the default namespace: choose one with --namespace"
     );
-    Failure::failed(prism_types::Fault::NotPrism, why).because(Reason::Conflict, "")
+    Failure::failed(prism_types::Fault::NotPrism, why).with_reason(Reason::Conflict, "")
 }
 
-/// Says so where others of the name go on.
-async fn note_others(name: &str, ended: &JobView, server: &Server, out: &CliOutput) {
+/// Prints a note if other jobs with the cancelled job's name are still active.
+async fn note_still_active(name: &str, cancelled: &JobView, server: &Server, out: &CliOutput) {
     let mut others = find("name", name, server, true).await.unwrap_or_default();
-    others.retain(|job| job.id != ended.id);
-    if let Some(other) = others.iter().find(|job| job.owner != ended.owner) {
-        let [own, others] = [ended, other].map(|job| job.owner.as_deref().unwrap_or("somebody"));
+    others.retain(|job| job.id != cancelled.id);
+    if let Some(other) = others.iter().find(|job| job.owner != cancelled.owner) {
+        let [own, others] =
+            [cancelled, other].map(|job| job.owner.as_deref().unwrap_or("somebody"));
         out.note(&format!(
             "cancelled the newest {name}, owned by {own}; job {}, owned by {others}, is still active. To undo: prismctl job retry {}",
-            other.id, ended.id
+            other.id, cancelled.id
         ));
     } else if !others.is_empty() {
         out.note(&format!(
@@ -258,7 +264,7 @@ async fn note_others(name: &str, ended: &JobView, server: &Server, out: &CliOutp
     }
 }
 
-/// Says so where a name was waited for, and other jobs of it go on.
+/// After waiting for a job by name, prints a note if other jobs with that name are still active.
 pub(super) async fn note_not_awaited(name: &str, server: &Server, out: &CliOutput) {
     if name.parse::<JobId>().is_ok() {
         return;

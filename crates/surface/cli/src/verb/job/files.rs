@@ -39,7 +39,7 @@ pub async fn list(server: &Server, id: &str, task: Option<u32>) -> Result<Vec<Ta
     loop {
         let page: prism_api::Page<TaskFiles> = typed(
             &server
-                .ask(
+                .request(
                     RawRequest::new(Op::JobFiles)
                         .at(id)
                         .maybe("task", task)
@@ -70,7 +70,7 @@ pub fn ask(id: &str, task: u32, file: &OutputFile) -> RawRequest {
 pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResult {
     let job: JobView = typed(
         &server
-            .ask(RawRequest::new(Op::JobGet).at(&args.job))
+            .request(RawRequest::new(Op::JobGet).at(&args.job))
             .await?,
     )?;
     let (id, mut task, mut exit) = (job.id.to_string(), None, Exit::Ok);
@@ -78,13 +78,13 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResul
         task = Some(super::logs::index_of(server, &id, text).await?);
     }
     let absent = |what: &str| {
-        Failure::defect(format!("{} has {what}", job.name))
-            .because(prism_types::Reason::NotFound, "")
+        Failure::internal(format!("{} has {what}", job.name))
+            .with_reason(prism_types::Reason::NotFound, "")
             .next(format!("prismctl job results {id}"))
     };
     if args.best {
         let sweep = server
-            .ask(RawRequest::new(Op::SweepGet).at(&id).query("summary", true))
+            .request(RawRequest::new(Op::SweepGet).at(&id).query("summary", true))
             .await?;
         task = Some(typed(&sweep["best"]["index"]).map_err(|_| absent("no best beam"))?);
     }
@@ -115,11 +115,11 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResul
         .flat_map(|of| of.files.iter().map(|file| (of.task, file)))
         .collect();
     if files.is_empty() && exit == Exit::Partial {
-        return Err(Failure::defect(format!(
+        return Err(Failure::internal(format!(
             "the files of {} are currently unavailable",
             job.name
         ))
-        .because(prism_types::Reason::Lost, "")
+        .with_reason(prism_types::Reason::Lost, "")
         .next("prismctl node ls"));
     }
     if files.is_empty() && job.counts.failed == 0 {
@@ -284,7 +284,7 @@ pub async fn of_run(
     // The best may be another once the sweep is extended.
     let sweep = match best {
         true => server
-            .ask(RawRequest::new(Op::SweepGet).at(id).query("summary", true))
+            .request(RawRequest::new(Op::SweepGet).at(id).query("summary", true))
             .await
             .ok(),
         false => None,

@@ -13,7 +13,7 @@ pub(super) async fn record(server: &Server, spec: &mut JobSpec) {
     if let ImageRef::Named(name) = &spec.image
         && spec.image.digest().is_none()
         && spec.labels.len() < limits::LABELS_MAX
-        && let Ok(found) = server.ask(RawRequest::new(Op::ImageGet).at(name)).await
+        && let Ok(found) = server.request(RawRequest::new(Op::ImageGet).at(name)).await
         && found["nodes"].get(0).is_some()
         && let Some((_, digest)) = found["name"]
             .as_str()

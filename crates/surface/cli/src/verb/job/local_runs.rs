@@ -3,14 +3,14 @@
 use prism_api::JobView;
 use serde_json::{Value, json};
 
-use super::{JobCommand, WhichArgs, cancel, listing, wait_all};
+use super::{FilterArgs, JobCommand, cancel, listing, wait_all};
 use crate::exit::{CliResult, Exit, Failure};
-use crate::listing::{ListArgs, rendered, repeat};
+use crate::listing::{ListArgs, print_or_watch, rendered};
 use crate::output::{CliOutput, Table};
 use crate::server::{Server, typed, typed_all};
 use crate::verb::run::{self, RunAccess};
 
-impl WhichArgs {
+impl FilterArgs {
     fn takes(&self, job: &Value) -> bool {
         let state = self.state.is_none_or(|s| job["status"] == s.as_str());
         let is = |field: &str, wanted: &Option<String>| {
@@ -30,7 +30,7 @@ fn has(job: &Value, label: &str) -> bool {
 ///
 /// # Errors
 /// When the output cannot be written.
-pub async fn jobs(list: &ListArgs, which: &WhichArgs, out: &CliOutput) -> Option<CliResult> {
+pub async fn jobs(list: &ListArgs, which: &FilterArgs, out: &CliOutput) -> Option<CliResult> {
     show(list, which, out, |_| true, listing).await
 }
 
@@ -40,7 +40,7 @@ pub async fn jobs(list: &ListArgs, which: &WhichArgs, out: &CliOutput) -> Option
 /// When the output cannot be written.
 pub async fn sweeps(
     list: &ListArgs,
-    which: &WhichArgs,
+    which: &FilterArgs,
     out: &CliOutput,
     table: impl Fn(&[Value]) -> Result<Table, Failure>,
 ) -> Option<CliResult> {
@@ -49,7 +49,7 @@ pub async fn sweeps(
 
 async fn show(
     list: &ListArgs,
-    which: &WhichArgs,
+    which: &FilterArgs,
     out: &CliOutput,
     is_meant: impl Fn(&Value) -> bool,
     table: impl Fn(&[Value]) -> Result<Table, Failure>,
@@ -61,7 +61,7 @@ async fn show(
     if let Some(other) = crate::server_hints::unknown_server() {
         out.note(&other);
     }
-    let shown = repeat(out, list.watch, async || {
+    let shown = print_or_watch(out, list.watch, async || {
         let mut jobs = run::all(out).await;
         jobs.retain(|job| is_meant(job) && which.takes(job));
         jobs.retain(|job| list.labels.iter().all(|label| has(job, label)));
@@ -80,13 +80,13 @@ pub async fn several(command: &JobCommand, out: &CliOutput) -> Option<CliResult>
             Some(wait_all::all(args, None, out).await)
         }
         JobCommand::Get { job } => {
-            Some(super::one(&run::refused_view(job)?, out).map(|()| Exit::Ok))
+            Some(super::print_job(&run::refused_view(job)?, out).map(|()| Exit::Ok))
         }
-        JobCommand::Wait(args) => {
-            Some(super::one(&run::refused_view(args.jobs.first()?)?, out).map(|()| Exit::Failure))
-        }
-        JobCommand::Cancel(args) if args.names_several() && run::has_any() => {
-            Some(cancel::cancel_here(args, out).await)
+        JobCommand::Wait(args) => Some(
+            super::print_job(&run::refused_view(args.jobs.first()?)?, out).map(|()| Exit::Failure),
+        ),
+        JobCommand::Cancel(args) if args.selects_several() && run::has_any() => {
+            Some(cancel::cancel_local(args, out).await)
         }
         _ => None,
     }

@@ -12,7 +12,7 @@ use prism_api::{JobKind, Stream, TaskView};
 use prism_client::{ByteStream, ListQuery, LogsQuery};
 use prism_types::{Reason, TaskState};
 
-use super::id_of;
+use super::resolve_id;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::CliOutput;
 use crate::server::Server;
@@ -51,75 +51,73 @@ pub struct LogsArgs {
     pub(super) follow: bool,
 }
 
-/// Times that a broken stream is taken up again without anything new in between.
-const TRIES: u32 = 5;
+/// Maximum number of consecutive reconnects without new data.
+const RECONNECTS_MAX: u32 = 5;
 
-/// Prints it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Prints or follows the requested logs.
 pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
     if args.all || args.out.is_some() {
         return all::run(args, server, out).await;
     }
-    let job = &*id_of(&args.job, server).await?;
+    let job = &*resolve_id(&args.job, server).await?;
     let task = match &args.task {
         None => 0,
         Some(text) => index_of(server, job, text).await?,
     };
     let open = async |q: &LogsQuery| Ok(server.client().jobs().logs(job, q).await?);
-    let copied = one(args, task, out, |data| out.foreign(data), open).await?;
-    let _the_output_is_whole_without_it =
-        hint((args, job), server, out, (task, copied.bytes)).await;
-    let _only_a_note = note_end(args, (job, task), server, out).await;
+    let copied = write_task_log(args, task, out, |data| out.print_remote(data), open).await?;
+    // The notes are optional, so ignore their errors.
+    let _ = hint_other_output((args, job), server, out, (task, copied.bytes)).await;
+    let _ = note_outcome(args, (job, task), server, out).await;
     Ok(copied.exit())
 }
 
-/// What a task printed before it failed or was ended looks like all of it; so does the output of two attempts.
-async fn note_end(
+/// Notes that the task failed, was cancelled or had several attempts, which its output alone does not show.
+async fn note_outcome(
     args: &LogsArgs,
     (job, task): (&str, u32),
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let found = server.client().jobs().task(job, task).await?;
-    let waits = |it: &&TaskView| matches!(it.status, TaskState::Queued | TaskState::Retrying);
-    if let Some(it) = found
+    let is_waiting =
+        |view: &&TaskView| matches!(view.status, TaskState::Queued | TaskState::Retrying);
+    if let Some(view) = found
         .as_ref()
-        .filter(waits)
+        .filter(is_waiting)
         .filter(|_| args.attempt.is_none())
     {
         out.note(&format!(
             "this is attempt {} of task {task}, which will be retried",
-            it.attempt
+            view.attempt
         ));
     }
-    let is_it =
-        |it: &TaskView| it.status.is_final() && args.attempt.is_none_or(|n| n == it.attempt);
-    let Some(over) = found.filter(is_it) else {
+    let is_final_attempt =
+        |view: &TaskView| view.status.is_final() && args.attempt.is_none_or(|n| n == view.attempt);
+    let Some(finished) = found.filter(is_final_attempt) else {
         return Ok(());
     };
-    if over.status != TaskState::Completed {
+    if finished.status != TaskState::Completed {
         out.note(&format!(
             "task {task} is {}: {}",
-            over.status,
-            super::results::said(&over)
+            finished.status,
+            super::results::outcome_text(&finished)
         ));
     }
-    if args.follow && args.attempt.is_none() && over.attempt > 1 {
+    if args.follow && args.attempt.is_none() && finished.attempt > 1 {
         out.note(&format!(
             "the task had {} attempts; omit --follow to print only the last",
-            over.attempt
+            finished.attempt
         ));
     }
     Ok(())
 }
 
-/// Follows what a task of a job writes to a stream, through all its attempts; `write` gets nothing but an empty piece where one begins.
-/// Whoever gives up finds in `query` where the rest begins.
+/// Follows one output stream of a task across all attempts. An empty chunk passed to `write` marks
+/// the start of each attempt. If the caller stops early, `query` holds the position to resume from.
 ///
 /// # Errors
-/// What the server says, or `write`.
+/// Fails if a request or `write` fails.
 pub async fn follow_output(
     server: &Server,
     (job, task): (&str, u32),
@@ -137,28 +135,28 @@ pub async fn follow_output(
     };
     let mut all = PrintedLog::default();
     loop {
-        let begun = Cell::new(false);
+        let is_new_attempt = Cell::new(false);
         let open = async |q: &LogsQuery| {
             let bytes = server.client().jobs().logs(job, q).await?;
-            // Not where it goes on after a broken connection.
-            begun.set(q.offset == Some(0));
+            // Resuming after a broken connection does not start an attempt.
+            is_new_attempt.set(q.offset == Some(0));
             Ok(bytes)
         };
-        let mut each = async |data: &[u8]| {
-            if begun.take() {
+        let mut on_chunk = async |data: &[u8]| {
+            if is_new_attempt.take() {
                 write(&[]).await?;
             }
             write(data).await
         };
-        match copy_to(out, &mut each, query, &open).await {
+        match copy_to(out, &mut on_chunk, query, &open).await {
             Ok(copied) => {
-                if begun.take() {
-                    // It printed nothing.
+                if is_new_attempt.take() {
+                    // The attempt printed nothing.
                     write(&[]).await?;
                 }
-                all = copied.after(&all);
+                all = copied.with_dropped_from(&all);
             }
-            // Where it is over the server has no more attempts.
+            // The task has finished, so there is no further attempt.
             Err(e) if e.reason() == Some(Reason::WrongState) && all.attempt.is_some() => {
                 return Ok(all);
             }
@@ -171,8 +169,8 @@ pub async fn follow_output(
     }
 }
 
-/// Writes the output of one task; when it is followed, that of all its attempts.
-async fn one(
+/// Writes the output of one task. With `--follow`, this includes its retries.
+async fn write_task_log(
     args: &LogsArgs,
     task: u32,
     out: &CliOutput,
@@ -195,10 +193,10 @@ async fn one(
         ));
     }
     while let (true, None, Some(last)) = (args.follow, args.attempt, copied.attempt) {
-        // It may be tried again. Where it is over the server has no more attempts.
+        // Wait for a retry. The server returns `WrongState` once the task has finished.
         (query.attempt, query.offset) = (Some(last + 1), Some(0));
         match copy_to(out, &mut async |data: &[u8]| write(data), &mut query, &open).await {
-            Ok(next) => copied = next.after(&copied),
+            Ok(next) => copied = next.with_dropped_from(&copied),
             Err(e) if e.reason() == Some(Reason::WrongState) => break,
             Err(e) => return Err(e),
         }
@@ -207,15 +205,15 @@ async fn one(
 }
 
 impl LogsArgs {
-    /// Whether it follows, and to standard output.
+    /// Whether the command follows logs to standard output.
     pub fn follows(&self) -> bool {
         self.follow && self.out.is_none()
     }
 
-    /// Takes `NAME.3` for `NAME --task 3`.
+    /// Rewrites `NAME.3` as `NAME --task 3`.
     pub(super) fn split_task(&mut self) {
-        let is_one = self.task.is_none() && !self.all && self.out.is_none();
-        if let Some((job, task)) = self.job.rsplit_once('.').filter(|_| is_one) {
+        let is_single_task = self.task.is_none() && !self.all && self.out.is_none();
+        if let Some((job, task)) = self.job.rsplit_once('.').filter(|_| is_single_task) {
             (self.job, self.task) = (job.to_owned(), Some(task.to_owned()));
         }
     }
@@ -235,19 +233,19 @@ impl LogsArgs {
     }
 }
 
-/// The index of the task that a text names: by its name, which may be a number too, or by that.
+/// Resolves a task name or index. Names take precedence, because a name can be numeric.
 pub(super) async fn index_of(server: &Server, job: &str, text: &str) -> Result<u32, Failure> {
     let number = text.parse();
     let kind = server.client().jobs().get(job).await?.kind;
     match (number, kind) {
-        (Ok(index), JobKind::List) => Ok(named(server, job, text).await.unwrap_or(index)),
+        (Ok(index), JobKind::List) => Ok(index_by_name(server, job, text).await.unwrap_or(index)),
         (Ok(index), _) => Ok(index),
-        (Err(_), _) => named(server, job, text).await,
+        (Err(_), _) => index_by_name(server, job, text).await,
     }
 }
 
-/// The index of the task of a name.
-async fn named(server: &Server, job: &str, name: &str) -> Result<u32, Failure> {
+/// Looks up a task's index by its name.
+async fn index_by_name(server: &Server, job: &str, name: &str) -> Result<u32, Failure> {
     let mut query = ListQuery::default();
     loop {
         let page = server.client().jobs().tasks(job, &query).await?;
@@ -263,8 +261,8 @@ async fn named(server: &Server, job: &str, name: &str) -> Result<u32, Failure> {
     }
 }
 
-/// Says where more is than was printed.
-async fn hint(
+/// Points to output that was not printed: standard error, earlier attempts or other tasks.
+async fn hint_other_output(
     (args, job): (&LogsArgs, &str),
     server: &Server,
     out: &CliOutput,
@@ -303,35 +301,35 @@ async fn hint(
     Ok(())
 }
 
-/// What was printed of a stream.
+/// Summary of a printed log stream.
 #[derive(Debug, Default)]
 pub struct PrintedLog {
     bytes: u64,
     dropped: u64,
     pub(crate) attempt: Option<u32>,
-    /// Whether it is a part of an attempt, or more than one.
-    is_not_one_attempt: bool,
+    /// Whether the output is an incomplete attempt or mixes several attempts.
+    is_partial_or_mixed: bool,
 }
 
 impl PrintedLog {
-    /// How whoever printed it ends: what is not all of it is no success.
+    /// The exit status: incomplete or mixed output is only a partial success.
     pub fn exit(&self) -> Exit {
         match self.dropped {
-            0 if !self.is_not_one_attempt => Exit::Ok,
+            0 if !self.is_partial_or_mixed => Exit::Ok,
             _ => Exit::Partial,
         }
     }
 
-    fn after(mut self, before: &Self) -> Self {
+    fn with_dropped_from(mut self, before: &Self) -> Self {
         self.dropped += before.dropped;
         self
     }
 }
 
-/// Prints a stream to its end; takes it up where it stood when the connection breaks.
+/// Prints a log stream to its end, resuming from the current offset if the connection breaks.
 ///
 /// # Errors
-/// What the server says, or when the output cannot be written.
+/// Fails if the request fails or the output cannot be written.
 pub async fn copy(
     out: &CliOutput,
     query: &mut LogsQuery,
@@ -339,7 +337,7 @@ pub async fn copy(
 ) -> Result<PrintedLog, Failure> {
     copy_to(
         out,
-        &mut async |data: &[u8]| out.foreign(data),
+        &mut async |data: &[u8]| out.print_remote(data),
         query,
         &open,
     )
@@ -356,57 +354,57 @@ pub async fn copy_to(
     query: &mut LogsQuery,
     open: &impl AsyncFn(&LogsQuery) -> Result<ByteStream, Failure>,
 ) -> Result<PrintedLog, Failure> {
-    let mut tries = 0;
+    let mut reconnects = 0;
     let mut copied = PrintedLog::default();
     loop {
         let mut bytes = match open(query).await {
             Ok(bytes) => bytes,
-            // It went with its node, and who follows goes on with the next.
+            // This attempt's log was lost with its node. Continue with the next attempt.
             Err(_) if query.follow && has_later_attempt(&copied, query, open).await => {
                 out.note(
                     "the rest of this attempt's output is unavailable; the task was restarted",
                 );
-                copied.is_not_one_attempt = true;
+                copied.is_partial_or_mixed = true;
                 return Ok(copied);
             }
             Err(e) => return Err(e),
         };
         let opened = std::time::Instant::now();
         copied.attempt = bytes.attempt();
-        let mut at = query.offset.unwrap_or(0);
-        if let Some(first) = bytes.offset().filter(|first| *first > at) {
+        let mut offset = query.offset.unwrap_or(0);
+        if let Some(first) = bytes.offset().filter(|first| *first > offset) {
             out.note(&format!(
                 "{} bytes before this were dropped: the log reached its size limit{}",
-                first - at,
+                first - offset,
                 query
                     .task
                     .map_or(String::new(), |task| format!(" (task {task})"))
             ));
-            copied.dropped += first - at;
-            at = first;
+            copied.dropped += first - offset;
+            offset = first;
         }
         loop {
             match bytes.next().await {
                 Ok(Some(data)) => {
-                    at += data.len() as u64;
-                    (query.attempt, query.offset) = (copied.attempt, Some(at));
+                    offset += data.len() as u64;
+                    (query.attempt, query.offset) = (copied.attempt, Some(offset));
                     write(&data).await?;
                     copied.bytes += data.len() as u64;
-                    tries = 0;
+                    reconnects = 0;
                 }
                 Ok(None) => return Ok(copied),
-                // A proxy cuts an output that is silent.
+                // Proxies close idle streams.
                 Err(_) if query.follow && opened.elapsed().as_secs() > 0 => break,
-                Err(e) if tries < TRIES => {
-                    tries += 1;
+                Err(e) if reconnects < RECONNECTS_MAX => {
+                    reconnects += 1;
                     out.detail(&e.to_string());
                     break;
                 }
                 Err(e) => return Err(e.into()),
             }
         }
-        // The last attempt may be another one by now.
-        (query.attempt, query.offset) = (copied.attempt, Some(at));
+        // Pin the attempt, because a newer one may have started.
+        (query.attempt, query.offset) = (copied.attempt, Some(offset));
     }
 }
 
@@ -426,7 +424,8 @@ async fn has_later_attempt(
             .is_ok_and(|last| last.attempt() > copied.attempt)
 }
 
-/// Notices when a file or pipe that was written to at once gets a second attempt, which a task without `retries` has when its node ends.
+/// Detects a second attempt in output that is streamed directly to a file or pipe. Even a task
+/// without `retries` restarts when its node stops.
 #[derive(Debug, Default)]
 pub struct MixedAttempts {
     has_printed: bool,
@@ -434,18 +433,19 @@ pub struct MixedAttempts {
 }
 
 impl MixedAttempts {
-    /// Takes a piece as [`follow_output`] gives it, which is printed now.
-    pub fn see(&mut self, piece: &[u8]) {
-        self.is_mixed |= self.has_printed && piece.is_empty();
-        self.has_printed |= !piece.is_empty();
+    /// Records a chunk from [`follow_output`] as it is printed.
+    pub fn observe(&mut self, chunk: &[u8]) {
+        self.is_mixed |= self.has_printed && chunk.is_empty();
+        self.has_printed |= !chunk.is_empty();
     }
 
-    /// Says so, and answers whether it happened. A terminal shows all attempts anyway.
-    pub fn tell(&self, task: u32, out: &CliOutput) -> bool {
-        let is_wrong = self.is_mixed && !out.terminal;
-        if is_wrong {
+    /// Prints a note and returns true if attempts were mixed. Does not apply to a terminal, which
+    /// always shows all attempts.
+    pub fn report(&self, task: u32, out: &CliOutput) -> bool {
+        let should_warn = self.is_mixed && !out.terminal;
+        if should_warn {
             out.note(&format!("task {task} was restarted, so the output mixes both attempts; `prismctl job logs` prints only the last"));
         }
-        is_wrong
+        should_warn
     }
 }

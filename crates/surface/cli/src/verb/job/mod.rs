@@ -31,15 +31,18 @@ use crate::server::{Server, now, typed, typed_all};
 pub(crate) use logs::{MixedAttempts, copy, copy_to, follow_output};
 pub use missing_results::MissingResults;
 pub use prism_local::labels::{IMAGE_LABEL, RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
-pub use remove::{RemoveArgs, remove, remove_here};
-pub use results::{compact, csv, parsed, table as task_table};
-pub use submission_args::{WhatArgs, command_field, files_field};
-pub use submit::{if_it_fits, never, note_unusable_pools, send, submitted, warn};
-pub use wait::end_unknown;
-pub use wait::{JobFollower, LOOK_MIN, best, ended, exact, interruptible, scalar};
+pub use remove::{RemoveArgs, remove, remove_local};
+pub use results::{compact, csv, parse_line, table as task_table};
+pub use submission_args::{SubmissionArgs, command_field, files_field};
+pub use submit::{
+    note_unusable_pools, send, submit_if_schedulable, submitted, unschedulable_warning,
+    warn_unschedulable,
+};
+pub use wait::outcome_unknown;
+pub use wait::{JobFollower, POLL_MIN, best, exact, exit_status, interruptible, scalar};
 
-/// Told to who gives work a `--timeout`.
-pub const NO_TIME_LIMIT: &str =
+/// Note shown when a user submits work with `--timeout`.
+pub const TIMEOUT_NOTE: &str =
     "--timeout applies to server requests; use --time-limit to limit a task's run time";
 
 /// Submit and manage jobs, and read their results.
@@ -61,7 +64,7 @@ pub enum JobCommand {
         #[command(flatten)]
         list: ListArgs,
         #[command(flatten)]
-        which: WhichArgs,
+        which: FilterArgs,
     },
     /// Show one job
     Get {
@@ -95,7 +98,7 @@ pub enum JobCommand {
 }
 
 impl JobCommand {
-    /// Whether it can be done while nothing of the job runs.
+    /// Whether the subcommand works without the job being executed.
     pub fn needs_no_run(&self) -> bool {
         match self {
             Self::Get { .. } | Self::Files(_) => true,
@@ -105,25 +108,25 @@ impl JobCommand {
         }
     }
 
-    /// Takes the task out of a name that has one, where it is an option too.
+    /// Rewrites `NAME.3` as `NAME --task 3` for `job logs`.
     pub fn split_task(&mut self) {
         if let Self::Logs(args) = self {
             args.split_task();
         }
     }
 
-    /// Takes `--timeout` for what people mean by it here.
+    /// Uses `--timeout` as the time limit of `job wait`. For `submit` and `retry`, points to `--time-limit` instead.
     pub fn limit(&mut self, limit: Millis, out: &CliOutput) {
         match self {
             Self::Wait(args) => {
                 args.time_limit.get_or_insert(limit);
             }
-            Self::Submit(_) | Self::Retry(_) => out.note(NO_TIME_LIMIT),
+            Self::Submit(_) | Self::Retry(_) => out.note(TIMEOUT_NOTE),
             _ => {}
         }
     }
 
-    /// All jobs that it is about; none where a group is among them.
+    /// The jobs that the subcommand refers to. Empty if it also selects a group.
     pub fn names(&self) -> Vec<String> {
         match self {
             Self::Wait(args) if args.group.is_none() => args.jobs.clone(),
@@ -135,7 +138,7 @@ impl JobCommand {
         }
     }
 
-    /// The job it names, and whether it changes something.
+    /// The first job named, and whether the subcommand modifies state.
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Submit(_) => (None, true),
@@ -155,7 +158,7 @@ impl JobCommand {
 
 /// Selects tasks of a job; all by default.
 #[derive(clap::Args, Debug)]
-struct OnlyTasks {
+struct TaskSelection {
     /// Select tasks by index, such as 2,5,7-9, or by name
     #[arg(
         long = "task",
@@ -166,8 +169,8 @@ struct OnlyTasks {
     tasks: Vec<String>,
 }
 
-/// Asks something of a job, or of some of its tasks.
-fn some(op: Op, job: &str, tasks: &[String]) -> RawRequest {
+/// Builds a request for a job, or for selected tasks of it.
+fn tasks_request(op: Op, job: &str, tasks: &[String]) -> RawRequest {
     let (mut job, mut tasks) = (job.to_owned(), tasks.to_vec());
     if let Some((name, task)) = job.rsplit_once('.')
         && tasks.is_empty()
@@ -179,9 +182,9 @@ fn some(op: Op, job: &str, tasks: &[String]) -> RawRequest {
     RawRequest::new(op).at(job).maybe("tasks", tasks)
 }
 
-/// Narrows lists of jobs and sweeps.
+/// Filters for lists of jobs and sweeps.
 #[derive(clap::Args, Debug)]
-pub struct WhichArgs {
+pub struct FilterArgs {
     /// Filter by state
     #[arg(long, value_parser = state)]
     state: Option<JobState>,
@@ -196,10 +199,11 @@ pub struct WhichArgs {
     owner: Option<String>,
 }
 
-impl WhichArgs {
-    /// Adds what is wanted to a question.
-    pub fn narrow(&self, ask: RawRequest) -> RawRequest {
-        ask.maybe("state", self.state)
+impl FilterArgs {
+    /// Adds the filters to a request.
+    pub fn apply_filters(&self, request: RawRequest) -> RawRequest {
+        request
+            .maybe("state", self.state)
             .maybe("name", self.name.as_ref())
             .maybe("group", self.group.as_ref())
             .maybe("owner", self.owner.as_ref())
@@ -216,22 +220,19 @@ fn state(s: &str) -> Result<JobState, String> {
     })
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `job` subcommand.
 pub async fn run(command: JobCommand, server: &Server, out: &CliOutput) -> CliResult {
-    let is_of_whole = matches!(
+    let takes_whole_job = matches!(
         command,
         JobCommand::Get { .. } | JobCommand::Wait(_) | JobCommand::Results(_)
     );
-    if let Some(named) = command.about().0.filter(|_| is_of_whole)
+    if let Some(named) = command.about().0.filter(|_| takes_whole_job)
         && let Some((job, _)) = named.rsplit_once('.')
         && server.has_job(job).await
     {
         let text = format!("{named} is a task, but this command takes a job");
-        return Err(Failure::defect(text)
-            .because(prism_types::Reason::NotFound, "")
+        return Err(Failure::internal(text)
+            .with_reason(prism_types::Reason::NotFound, "")
             .next(format!(
                 "use {job}, or inspect the task: prismctl explain {named}"
             )));
@@ -239,13 +240,13 @@ pub async fn run(command: JobCommand, server: &Server, out: &CliOutput) -> CliRe
     match command {
         JobCommand::Submit(args) => return submit::run(*args, server, out).await,
         JobCommand::Ls { list, which } => {
-            let ask = which.narrow(list.narrow(RawRequest::new(Op::JobList)));
-            show(server, out, ask, list.limit, list.watch, listing).await?;
+            let request = which.apply_filters(list.apply_filters(RawRequest::new(Op::JobList)));
+            show(server, out, request, list.limit, list.watch, listing).await?;
         }
         JobCommand::Get { job } => {
-            let answer = server.ask(RawRequest::new(Op::JobGet).at(job)).await?;
-            one(&answer, out)?;
-            note_waiting(&typed(&answer)?, server, out).await;
+            let response = server.request(RawRequest::new(Op::JobGet).at(job)).await?;
+            print_job(&response, out)?;
+            note_waiting(&typed(&response)?, server, out).await;
         }
         JobCommand::Wait(args) => return wait_all::all(&args, Some(server), out).await,
         JobCommand::Results(args) => return results::run(&args, server, out).await,
@@ -255,60 +256,65 @@ pub async fn run(command: JobCommand, server: &Server, out: &CliOutput) -> CliRe
         JobCommand::Retry(args) => retry::run(&args, server, out).await?,
         JobCommand::Rm(args) => remove(&args, Op::JobRemove, server, out).await?,
         JobCommand::Pause { job } => {
-            act(RawRequest::new(Op::JobPause).at(job), server, out).await?
+            send_and_print(RawRequest::new(Op::JobPause).at(job), server, out).await?
         }
         JobCommand::Resume { job } => {
-            act(RawRequest::new(Op::JobResume).at(job), server, out).await?
+            send_and_print(RawRequest::new(Op::JobResume).at(job), server, out).await?
         }
     }
     Ok(Exit::Ok)
 }
 
-/// Says why nothing of a job runs.
+/// Prints why an active job has no running tasks.
 async fn note_waiting(job: &JobView, server: &Server, out: &CliOutput) {
     if !job.status.is_final()
         && job.counts.running + job.counts.assigned == 0
         && job.message.is_none()
-        && let Ok(answer) = server.explain(&job.id.to_string()).await
-        && let Ok(explained) = typed::<prism_api::ExplainView>(&answer)
+        && let Ok(response) = server.explain(&job.id.to_string()).await
+        && let Ok(explained) = typed::<prism_api::ExplainView>(&response)
     {
         out.note(&super::explain::one_line(explained));
     }
 }
 
-/// How to have the rest of a job that is not over. A node that was started only to read it runs nothing.
-fn or_follow(server: &Server) -> &'static str {
+/// A hint to use `--follow` for an unfinished job. Empty for an embedded node, which executes
+/// nothing when started only to read.
+fn follow_hint(server: &Server) -> &'static str {
     match server.is_embedded {
         true => "",
         false => "; --follow waits for the rest",
     }
 }
 
-/// The id of a job: another one may get its name while a command goes on.
-async fn id_of(job: &str, server: &Server) -> Result<String, Failure> {
+/// Resolves a job to its ID, because a newer job may take the name while the command runs.
+async fn resolve_id(job: &str, server: &Server) -> Result<String, Failure> {
     if job.parse::<JobId>().is_ok() {
         return Ok(job.to_owned());
     }
-    let job: JobView = typed(&server.ask(RawRequest::new(Op::JobGet).at(job)).await?)?;
+    let job: JobView = typed(&server.request(RawRequest::new(Op::JobGet).at(job)).await?)?;
     Ok(job.id.to_string())
 }
 
-async fn act(ask: RawRequest, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let answer = server.ask(ask).await?;
-    one(&answer, out)
+async fn send_and_print(
+    request: RawRequest,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let response = server.request(request).await?;
+    print_job(&response, out)
 }
 
-/// Shows one job.
+/// Prints one job.
 ///
 /// # Errors
-/// When the answer is none, or the output cannot be written.
-pub fn one(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
-    let job: JobView = typed(answer)?;
-    out.doc(answer, || fields(&job, now()))
+/// Fails if the response is not a job, or the output cannot be written.
+pub fn print_job(response: &Value, out: &CliOutput) -> Result<(), Failure> {
+    let job: JobView = typed(response)?;
+    out.doc(response, || fields(&job, now()))
 }
 
 /// The state as lists show it.
-pub fn shown_state(status: JobState, paused: bool) -> String {
+pub fn state_label(status: JobState, paused: bool) -> String {
     if paused && !status.is_final() {
         format!("{status},PAUSED")
     } else {
@@ -334,7 +340,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             job.id.to_string(),
             job.name.clone(),
             job.kind.to_string(),
-            shown_state(job.status, job.paused),
+            state_label(job.status, job.paused),
             format!(
                 "{}/{}",
                 job.counts.completed + job.counts.failed,
@@ -365,7 +371,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
     if !job.task.is_empty() {
         t.row(["task", &job.task]);
     }
-    t.row(["status", &shown_state(job.status, job.paused)]);
+    t.row(["status", &state_label(job.status, job.paused)]);
     if let Some(message) = &job.message {
         t.row(["why", message]);
     }
@@ -384,7 +390,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
     let labels: Vec<String> = job
         .labels
         .iter()
-        // That of `prismctl run` is its own affair.
+        // Hide the internal labels of `prismctl run`.
         .filter(|(k, _)| {
             ![
                 RUN_LABEL,
@@ -400,9 +406,9 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
     if !labels.is_empty() {
         t.row(["labels", &labels.join(", ")]);
     }
-    t.row(["created", &human::moment(job.created)]);
+    t.row(["created", &human::timestamp(job.created)]);
     if let Some(started) = job.started {
-        t.row(["started", &human::moment(started)]);
+        t.row(["started", &human::timestamp(started)]);
         t.row([
             "took",
             &human::duration(job.finished.unwrap_or(now).since(started)),

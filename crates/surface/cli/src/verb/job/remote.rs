@@ -10,7 +10,7 @@ pub fn cell(remote: Option<&RemoteJobView>) -> String {
         Some(since) => format!(
             "{} (unknown since {})",
             remote.cluster,
-            human::moment(since)
+            human::timestamp(since)
         ),
         None => remote.cluster.clone(),
     })
@@ -18,7 +18,7 @@ pub fn cell(remote: Option<&RemoteJobView>) -> String {
 
 /// A warning that the status is out of date, if the cluster is silent.
 pub fn silence(remote: &RemoteJobView) -> Option<String> {
-    let since = human::moment(remote.unknown_since?);
+    let since = human::timestamp(remote.unknown_since?);
     let cause = remote.message.as_deref().unwrap_or("no response");
     Some(format!(
         "status unknown since {since}; cluster {}: {cause}",
@@ -37,7 +37,7 @@ pub fn add_rows(table: &mut Table, remote: Option<&RemoteJobView>) {
     };
     table.row(["cluster", &place]);
     if let Some(since) = remote.unknown_since {
-        table.row(["unknown since", &human::moment(since)]);
+        table.row(["unknown since", &human::timestamp(since)]);
     }
     if let Some(message) = &remote.message {
         table.row(["cluster error", message]);

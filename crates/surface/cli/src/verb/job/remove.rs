@@ -11,7 +11,7 @@ use crate::output::{CliOutput, Format, Table};
 use crate::server::{Server, typed};
 use crate::verb::run;
 
-const WORDS: (&str, &str) = ("removed", "prismctl job ls");
+const BULK_WORDING: (&str, &str) = ("removed", "prismctl job ls");
 
 /// The jobs or sweeps to remove.
 #[derive(Args, Debug)]
@@ -22,8 +22,8 @@ pub struct RemoveArgs {
 }
 
 impl RemoveArgs {
-    /// The second time, a name would mean the job before.
-    fn each_once(&self) -> Vec<String> {
+    /// The names without duplicates. A repeated name would remove the next older job too.
+    fn unique_names(&self) -> Vec<String> {
         let mut seen = std::collections::BTreeSet::new();
         self.names
             .iter()
@@ -33,23 +33,20 @@ impl RemoveArgs {
     }
 }
 
-/// Removes them from a server, by the route `op`.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Removes jobs or sweeps from a server through the route `op`.
 pub async fn remove(
     args: &RemoveArgs,
     op: Op,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let one = async |name: &str| {
+    let remove_one = async |name: &str| {
         let impact = ImpactReport::of(op, name, server).await?;
-        let answer = server.ask(RawRequest::new(op).at(name)).await?;
+        let response = server.request(RawRequest::new(op).at(name)).await?;
         impact.without("results").print(out);
-        let job: JobView = typed(&answer)?;
+        let job: JobView = typed(&response)?;
         if out.format != Format::Table {
-            out.doc(&answer, Table::fields)?;
+            out.doc(&response, Table::fields)?;
         }
         out.note(&format!(
             "removed {} ({}), with its results and output",
@@ -57,24 +54,26 @@ pub async fn remove(
         ));
         Ok(())
     };
-    bulk::each(&args.each_once(), WORDS, out, one).await
+    bulk::each(&args.unique_names(), BULK_WORDING, out, remove_one).await
 }
 
-/// Removes runs that were made here without a server.
+/// Removes local runs.
 ///
 /// # Errors
-/// When there is no such run, or it goes on.
-pub async fn remove_here(args: &RemoveArgs, out: &CliOutput) -> CliResult {
-    let one = async |name: &str| {
+/// Fails if a run does not exist or is still active.
+pub async fn remove_local(args: &RemoveArgs, out: &CliOutput) -> CliResult {
+    let remove_one = async |name: &str| {
         let job = super::local_runs::job(name)?;
         let id = job.id.to_string();
         if run::shares_directory(&id) {
-            let alone = async |server: &Server| {
-                server.ask(RawRequest::new(Op::JobRemove).at(&id)).await?;
+            let remove_job_only = async |server: &Server| {
+                server
+                    .request(RawRequest::new(Op::JobRemove).at(&id))
+                    .await?;
                 run::forget(&id)?;
                 CliResult::Ok(Exit::Ok)
             };
-            super::local_runs::visit(&id, run::RunAccess::Peek, out, alone).await?;
+            super::local_runs::visit(&id, run::RunAccess::Peek, out, remove_job_only).await?;
         } else {
             run::remove(&id)?;
         }
@@ -84,6 +83,6 @@ pub async fn remove_here(args: &RemoveArgs, out: &CliOutput) -> CliResult {
         ));
         Ok(())
     };
-    bulk::each(&args.each_once(), WORDS, out, one).await?;
+    bulk::each(&args.unique_names(), BULK_WORDING, out, remove_one).await?;
     Ok(Exit::Ok)
 }

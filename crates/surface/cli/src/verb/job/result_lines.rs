@@ -6,8 +6,8 @@ use prism_api::TaskView;
 use prism_client::Lines;
 use serde_json::Value;
 
-use super::id_of;
-use super::results::parsed;
+use super::resolve_id;
+use super::results::parse_line;
 use crate::exit::Failure;
 use crate::server::Server;
 
@@ -30,7 +30,7 @@ impl<'a> ResultLines<'a> {
         state: Option<&'a str>,
         follow: bool,
     ) -> Result<Self, Failure> {
-        let id = id_of(job, server).await?;
+        let id = resolve_id(job, server).await?;
         let lines = server.client().jobs().results(&id, state, follow).await?;
         Ok(Self {
             server,
@@ -49,7 +49,7 @@ impl<'a> ResultLines<'a> {
             match self.lines.next_raw().await {
                 Ok(None) => return Ok(None),
                 Ok(Some(line)) => {
-                    let value = parsed(&line)?;
+                    let value = parse_line(&line)?;
                     if !self.follow
                         || self
                             .told

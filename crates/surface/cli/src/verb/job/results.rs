@@ -7,7 +7,7 @@ use prism_diagnostics::error_summary::summarize_failure;
 use prism_types::{Millis, Reason, RunNote, TaskState, exit_text};
 use serde_json::Value;
 
-use super::id_of;
+use super::resolve_id;
 use super::result_lines::ResultLines;
 use super::wait::scalar;
 use crate::exit::{CliResult, Exit, Failure};
@@ -34,55 +34,52 @@ pub struct ResultsArgs {
     pub follow: bool,
 }
 
-/// Rows of a table that are fitted together; a longer list is printed in such parts, so that it needs no memory.
-const PART: usize = 500;
-/// How long the nodes have for the last lines of tasks without a result.
-const LINES_WAIT: std::time::Duration = std::time::Duration::from_secs(5);
-/// Digits of a number that are shown in any case.
-const SHORT: usize = 10;
+/// Number of table rows laid out together. Longer lists are printed in batches to bound memory use.
+const BATCH_ROWS: usize = 500;
+/// Timeout for fetching the last output lines of tasks without a result.
+const LAST_LINES_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+/// Minimum number of characters shown of a float.
+const FLOAT_CHARS_MIN: usize = 10;
 
-/// Prints them.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Prints the task results in the selected format.
 pub async fn run(args: &ResultsArgs, server: &Server, out: &CliOutput) -> CliResult {
     let state = args.state.as_ref().map(|s| s.to_uppercase());
-    let had_none = !args.follow && note_rest(&args.job, server, out).await? == 0;
+    let none_finished = !args.follow && note_unfinished(&args.job, server, out).await? == 0;
     if out.format == Format::Csv {
         return csv(&args.job, state.as_deref(), args.follow, server, out).await;
     }
     let mut lines = ResultLines::open(server, &args.job, state.as_deref(), args.follow).await?;
-    let mut part = Vec::new();
+    let mut batch = Vec::new();
     let mut first = true;
-    let mut headed = false;
+    let mut header_printed = false;
     let mut lacks_lines = false;
     let mut gaps = super::MissingResults::default();
     while let Some((line, value)) = lines.next().await? {
         gaps.see(&value);
         match out.format {
             Format::Ndjson | Format::Csv => {
-                out.print(&doc::json_line_of(&String::from_utf8_lossy(&line)))?
+                out.print(&doc::raw_json_line(&String::from_utf8_lossy(&line)))?
             }
             Format::Yaml => out.print(&doc::yaml(&Value::Array(vec![value])))?,
             Format::Json => {
-                let text = doc::json_of(&String::from_utf8_lossy(&line));
+                let text = doc::indent_raw_json(&String::from_utf8_lossy(&line));
                 let before = if first { '[' } else { ',' };
                 out.print(&format!("{before}\n{}", text.trim_end()))?;
             }
             Format::Table => {
-                part.push(crate::server::typed::<TaskView>(&value)?);
-                if part.len() >= PART || args.follow {
-                    let shown = table(&part);
-                    out.table(&if headed {
+                batch.push(crate::server::typed::<TaskView>(&value)?);
+                if batch.len() >= BATCH_ROWS || args.follow {
+                    let shown = table(&batch);
+                    out.table(&if header_printed {
                         shown.without_headers()
                     } else {
                         shown
                     })?;
-                    headed = true;
-                    lacks_lines |= part
+                    header_printed = true;
+                    lacks_lines |= batch
                         .iter()
                         .any(|task| task.result.is_none() && task.reason.is_none());
-                    part.clear();
+                    batch.clear();
                 }
             }
         }
@@ -90,19 +87,23 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &CliOutput) -> CliRes
     }
     match out.format {
         Format::Json => out.print(if first { "[]\n" } else { "\n]\n" })?,
-        Format::Table if first => out.note(&why_none(&args.job, state.as_deref(), server).await),
-        Format::Table if headed && !part.is_empty() => {
-            out.table(&table(&part).without_headers())?
+        Format::Table if first => {
+            out.note(&empty_message(&args.job, state.as_deref(), server).await)
         }
-        Format::Table if !headed => {
-            // Each is a request to a node, so not for long lists.
-            let lines = crate::verb::run::add_last_lines(server, &args.job, &mut part);
-            lacks_lines = tokio::time::timeout(LINES_WAIT, lines).await.is_err();
-            out.table(&table(&part))?;
+        Format::Table if header_printed && !batch.is_empty() => {
+            out.table(&table(&batch).without_headers())?
+        }
+        Format::Table if !header_printed => {
+            // This takes one request to a node per task, so long lists skip it.
+            let lines = crate::verb::run::add_last_lines(server, &args.job, &mut batch);
+            lacks_lines = tokio::time::timeout(LAST_LINES_TIMEOUT, lines)
+                .await
+                .is_err();
+            out.table(&table(&batch))?;
         }
         _ => {}
     }
-    if had_none && !first && state.is_none() && out.format == Format::Table {
+    if none_finished && !first && state.is_none() && out.format == Format::Table {
         out.note("the job had not finished when this listing started: rows may be missing");
     }
     gaps.tell(&args.job, out);
@@ -112,42 +113,42 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &CliOutput) -> CliRes
     Ok(Exit::Ok)
 }
 
-/// Says so where some tasks have results and others are still to come. Answers how many are over.
-async fn note_rest(job: &str, server: &Server, out: &CliOutput) -> Result<u64, Failure> {
+/// Prints a note if only some tasks have finished. Returns the number finished.
+async fn note_unfinished(job: &str, server: &Server, out: &CliOutput) -> Result<u64, Failure> {
     let view = server.client().jobs().get(job).await?;
     if view.status.is_final() {
         crate::verb::run::note_unseen(&serde_json::json!(view), false);
     }
     let counts = view.counts;
-    // A task that is tried again has a row only when that is asked for.
+    // A retrying task has no row unless its state is requested.
     if let Some(why) = view.message.filter(|_| counts.retrying > 0) {
         out.note(&why);
     }
-    // A table without rows says why by itself.
+    // An empty table has its own explanation.
     let from = u64::from(out.format == Format::Table);
     if (from..counts.total).contains(&counts.done()) {
         out.note(&format!(
             "only {} of {} tasks have finished{}",
             counts.done(),
             counts.total,
-            super::or_follow(server)
+            super::follow_hint(server)
         ));
     }
     Ok(counts.done())
 }
 
-async fn why_none(job: &str, state: Option<&str>, server: &Server) -> String {
+async fn empty_message(job: &str, state: Option<&str>, server: &Server) -> String {
     if let Some(state) = state {
         return format!("no task is {state}");
     }
-    match unfinished(job, server).await {
+    match unfinished_summary(job, server).await {
         Some(why) => format!("there are no results yet: {why}"),
         None => "there are no results".to_owned(),
     }
 }
 
-/// How a job stands that is not over.
-async fn unfinished(job: &str, server: &Server) -> Option<String> {
+/// The status summary of a job, if it is unfinished.
+async fn unfinished_summary(job: &str, server: &Server) -> Option<String> {
     let view = server.client().jobs().get(job).await.ok();
     let id = view.filter(|view| !view.status.is_final())?.id.to_string();
     Some(
@@ -157,8 +158,8 @@ async fn unfinished(job: &str, server: &Server) -> Option<String> {
     )
 }
 
-/// Columns that every job has, whatever became of its tasks; those of results, points and names come after them.
-const OWN: &[&str] = &[
+/// CSV columns that every job has. Columns for results, points and names follow them.
+const BASE_COLUMNS: &[&str] = &[
     "index",
     "status",
     "attempt",
@@ -173,11 +174,8 @@ const OWN: &[&str] = &[
     "memory_peak",
 ];
 
-/// Prints them as comma-separated values. They are read twice, because the last one may have a column of its own, and there may be too
-/// many to keep.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Prints the results as CSV. Reads them twice, because any row may add a column and there may be
+/// too many to hold in memory.
 pub async fn csv(
     job: &str,
     state: Option<&str>,
@@ -186,8 +184,8 @@ pub async fn csv(
     out: &CliOutput,
 ) -> CliResult {
     let jobs = server.client().jobs();
-    let mut columns = Columns::with(OWN);
-    let job = &*id_of(job, server).await?;
+    let mut columns = Columns::with(BASE_COLUMNS);
+    let job = &*resolve_id(job, server).await?;
     let mut lines = ResultLines::open(server, job, state, follow).await?;
     let mut seen = std::collections::HashSet::new();
     let mut gaps = super::MissingResults::default();
@@ -196,24 +194,24 @@ pub async fn csv(
         columns.see(&value);
         seen.insert(value["index"].as_u64());
     }
-    out.foreign(columns.header().as_bytes())?;
+    out.print_remote(columns.header().as_bytes())?;
     let mut lines = jobs.results(job, state, false).await?;
     while let Some(line) = lines.next_raw().await? {
-        let value = parsed(&line)?;
-        // One that has ended since may have fields without a column.
+        let value = parse_line(&line)?;
+        // Skip tasks that finished after the first pass, as their fields may have no column.
         if seen.contains(&value["index"].as_u64()) {
-            out.foreign(columns.row(&value).as_bytes())?;
+            out.print_remote(columns.row(&value).as_bytes())?;
         }
     }
     gaps.tell(job, out);
     Ok(Exit::Ok)
 }
 
-/// A line that a server sent, with its numbers as they were written.
+/// Parses a result line, preserving numbers exactly.
 ///
 /// # Errors
-/// When it is not JSON.
-pub fn parsed(line: &[u8]) -> Result<Value, Failure> {
+/// Fails if the line is not JSON.
+pub fn parse_line(line: &[u8]) -> Result<Value, Failure> {
     exact_numbers::read(&String::from_utf8_lossy(line)).map_err(|e| {
         Failure::failed(
             prism_types::Fault::NotPrism,
@@ -222,7 +220,7 @@ pub fn parsed(line: &[u8]) -> Result<Value, Failure> {
     })
 }
 
-/// Tasks as rows.
+/// Builds a table with one row per task.
 pub fn table(tasks: &[TaskView]) -> Table {
     let named = tasks.iter().any(|t| t.name.is_some());
     let mapped = tasks.iter().any(|t| t.item.is_some());
@@ -241,7 +239,7 @@ pub fn table(tasks: &[TaskView]) -> Table {
     ] {
         columns.push((name.to_owned(), column));
     }
-    let mut t = Table::with(columns);
+    let mut t = Table::with_columns(columns);
     for task in tasks {
         let mut row = vec![task.index.to_string()];
         if named || mapped {
@@ -257,10 +255,10 @@ pub fn table(tasks: &[TaskView]) -> Table {
             task.memory_peak
                 .filter(|m| *m > 0)
                 .map_or(String::new(), human::size),
-            said(task),
+            outcome_text(task),
         ]);
         if task.status == TaskState::Failed {
-            t.row_in_full(row);
+            t.row_wrapped(row);
         } else {
             t.row(row);
         }
@@ -268,9 +266,9 @@ pub fn table(tasks: &[TaskView]) -> Table {
     t
 }
 
-/// Its result, and what is to be known of it; or why it has none.
-pub(super) fn said(task: &TaskView) -> String {
-    // What it printed before it failed is no reason.
+/// Formats a task's result and message, or the reason why it has no result.
+pub(super) fn outcome_text(task: &TaskView) -> String {
+    // A result printed before a failure does not explain the failure.
     if let Some(result) = task
         .result
         .as_ref()
@@ -291,12 +289,12 @@ fn why(task: &TaskView) -> String {
     match (&task.reason, &task.message) {
         (Some(reason), Some(message)) => {
             let notes = task.run_notes();
-            let told = summarize_failure(Some(*reason), task.signal, message, notes);
+            let summary = summarize_failure(Some(*reason), task.signal, message, notes);
             let code = task.exit_code.filter(|_| *reason == Reason::ExitCode);
-            // It says so itself where it has nothing else to say.
+            // Omit the exit code if the message consists of it already.
             let code = code.filter(|_| !notes.has(RunNote::ExitCodeOnly));
             let code = code.map_or(String::new(), |code| format!(" {}", exit_text(code)));
-            format!("{reason}{code}: {}", text::without_tabs(&told))
+            format!("{reason}{code}: {}", text::expand_tabs(&summary))
         }
         (Some(reason), None) => reason.to_string(),
         (None, message) => message.clone().unwrap_or_default(),
@@ -307,17 +305,17 @@ fn why(task: &TaskView) -> String {
 pub fn compact(result: &Value) -> String {
     match result {
         Value::Object(fields) => {
-            let each: Vec<String> = fields
+            let pairs: Vec<String> = fields
                 .iter()
                 .map(|(k, v)| format!("{k}={}", short(v)))
                 .collect();
-            each.join(" ")
+            pairs.join(" ")
         }
         other => short(other),
     }
 }
 
-/// A value as it was written. Of a number with more digits than people compare the last ones are left out, which `…` says.
+/// Formats a value, truncating the trailing digits of a long float with `…`.
 fn short(value: &Value) -> String {
     if !value.is_f64() {
         return scalar(value);
@@ -325,10 +323,10 @@ fn short(value: &Value) -> String {
     let text = value.to_string();
     let (digits, exponent) = text.split_at(text.find(['e', 'E']).unwrap_or(text.len()));
     let first = digits.find(|c| ('1'..='9').contains(&c)).unwrap_or(0);
-    let whole = digits.find('.').unwrap_or(digits.len());
-    let end = SHORT.max(first + 4).max(whole + 2);
+    let integer_len = digits.find('.').unwrap_or(digits.len());
+    let end = FLOAT_CHARS_MIN.max(first + 4).max(integer_len + 2);
     match digits.get(..end).filter(|_| digits.len() > end) {
-        Some(begin) => format!("{begin}…{exponent}"),
+        Some(prefix) => format!("{prefix}…{exponent}"),
         None => text,
     }
 }

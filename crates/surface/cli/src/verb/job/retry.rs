@@ -6,10 +6,10 @@ use prism_spec::required_target;
 use prism_types::{Bytes, JobId, JobState, MilliCpu, Reason};
 
 use super::cancel::oldest_first;
-use super::{OnlyTasks, act, some};
+use super::{TaskSelection, send_and_print, tasks_request};
 use crate::bulk;
 use crate::exit::Failure;
-use crate::listing::pages;
+use crate::listing::fetch_all;
 use crate::output::CliOutput;
 use crate::server::{Server, typed};
 
@@ -20,7 +20,7 @@ pub struct RetryArgs {
     #[arg(required = true, value_name = "JOB")]
     pub(super) jobs: Vec<String>,
     #[command(flatten)]
-    only: OnlyTasks,
+    only: TaskSelection,
     /// New number of CPUs per task, such as 2 or 500m
     #[arg(long)]
     cpu: Option<MilliCpu>,
@@ -46,7 +46,7 @@ pub struct RetryArgs {
 
 pub(super) async fn run(args: &RetryArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let retry = async |job: &str| {
-        let ask = some(Op::JobRetry, job, &args.only.tasks)
+        let ask = tasks_request(Op::JobRetry, job, &args.only.tasks)
             .maybe("cpu", args.cpu)
             .maybe("memory", args.memory)
             .maybe("disk", args.disk)
@@ -54,9 +54,11 @@ pub(super) async fn run(args: &RetryArgs, server: &Server, out: &CliOutput) -> R
             .maybe("concurrency", args.concurrency.as_ref())
             .maybe("retries", args.retries)
             .maybe("priority", args.priority);
-        act(ask, server, out).await?;
+        send_and_print(ask, server, out).await?;
         let job = job.split('.').next().unwrap_or(job);
-        if let Some(why) = super::never(&super::id_of(job, server).await?, server).await {
+        if let Some(why) =
+            super::unschedulable_warning(&super::resolve_id(job, server).await?, server).await
+        {
             out.note(&format!(
                 "{why}; to request less, first run: prismctl job cancel {job}"
             ));
@@ -85,7 +87,7 @@ async fn note_followers(jobs: &[String], server: &Server, out: &CliOutput) -> Re
         );
     }
     let ask = RawRequest::new(Op::JobList).query("state", JobState::Cancelled);
-    let cancelled: Vec<JobView> = typed(&pages(server, &ask, RECENT).await?["items"])?;
+    let cancelled: Vec<JobView> = typed(&fetch_all(server, &ask, RECENT).await?["items"])?;
     for job in cancelled.into_iter().rev() {
         let follows = |first: &JobView| {
             let means = |word: &str| {

@@ -20,7 +20,7 @@ use crate::verb::token::duration_text;
 
 /// The work to run and its settings.
 #[derive(Args, Debug)]
-pub struct WhatArgs {
+pub struct SubmissionArgs {
     /// Job or sweep file (YAML, JSON or TOML; `-` for standard input), or a script to upload and run
     #[arg(required_unless_present_any = ["command", "image"])]
     pub file: Option<PathBuf>,
@@ -96,17 +96,17 @@ pub struct WhatArgs {
     offload: crate::offload_args::OffloadArgs,
 }
 
-impl WhatArgs {
-    /// The job that the command line describes or names; nothing where its list is empty and that is no mistake.
+impl SubmissionArgs {
+    /// Builds the submission from the command line. Returns `None` for an empty list with `--allow-empty`.
     ///
     /// # Errors
-    /// When it is wrong, or a file cannot be read.
+    /// Fails if the job is invalid or a file is unreadable.
     pub fn submission(
         &self,
-        runs_here: &dyn Fn() -> bool,
+        runs_locally: &dyn Fn() -> bool,
         out: &CliOutput,
     ) -> Result<Option<Submission>, Failure> {
-        let read = self.read(runs_here, out);
+        let read = self.read(runs_locally, out);
         let names_stdin = self
             .file
             .iter()
@@ -125,21 +125,21 @@ impl WhatArgs {
             }
             read => read?,
         };
-        self.lay_over(&mut submission.spec)?;
+        self.apply_overrides(&mut submission.spec)?;
         crate::project::search_paths::adapt(&mut submission, |name| {
             self.env.iter().any(|(given, _)| given == name)
         });
         if let Some(why) = crate::lints::system::refusal(&submission.spec) {
             return Err(Failure::usage(why));
         }
-        self.note_doubts(&submission.spec, out);
+        self.warn_ambiguous_input(&submission.spec, out);
         crate::lints::doubts(&submission)
             .iter()
-            .for_each(|doubt| out.note(doubt));
+            .for_each(|warning| out.note(warning));
         Ok(Some(submission))
     }
 
-    /// Where it is from, for hints.
+    /// Where the job was defined, for use in hints.
     pub fn origin(&self) -> Origin {
         let file = self.file.as_deref();
         Origin::of(file, file.is_some_and(|file| Script::at(file).is_none()))
@@ -167,7 +167,11 @@ impl WhatArgs {
         json!([self.env, items, stdin]).to_string()
     }
 
-    fn read(&self, runs_here: &dyn Fn() -> bool, out: &CliOutput) -> Result<Submission, Failure> {
+    fn read(
+        &self,
+        runs_locally: &dyn Fn() -> bool,
+        out: &CliOutput,
+    ) -> Result<Submission, Failure> {
         let submission = match &self.file {
             None => {
                 let mut job = self.fields()?;
@@ -179,17 +183,17 @@ impl WhatArgs {
             }
             Some(file) => {
                 let Some(script) = Script::at(file) else {
-                    self.is_no_command(file)?;
-                    // One that is not there may be a script with a slip in its name.
+                    self.reject_bare_command(file)?;
+                    // A missing file may be a misspelled script, for which these flags are valid.
                     if file.exists() || file.as_os_str() == "-" {
-                        self.only_of_commands()?;
+                        self.reject_command_flags()?;
                     }
                     if file.as_os_str() != "-" {
                         input::note_unused(out);
                     }
                     return spec_file::submission(file);
                 };
-                self.is_no_pattern(file)?;
+                self.reject_map_glob(file)?;
                 let words = [&self.args[..], &self.command].concat();
                 script.submission(&words, self.fields()?, out)?
             }
@@ -197,14 +201,14 @@ impl WhatArgs {
         if !submission.spec.has_project() {
             note_unsent(&submission.spec, out);
         }
-        self.with_input(submission, runs_here, out)
+        self.with_input(submission, runs_locally, out)
     }
 
-    /// Standard input goes to the tasks, unless it is the list to map over.
+    /// Attaches standard input to the tasks, unless `--map` reads it.
     fn with_input(
         &self,
         submission: Submission,
-        runs_here: &dyn Fn() -> bool,
+        runs_locally: &dyn Fn() -> bool,
         out: &CliOutput,
     ) -> Result<Submission, Failure> {
         if self
@@ -219,11 +223,11 @@ impl WhatArgs {
                 false => Ok(submission),
             };
         }
-        input::give(submission, self.stdin, runs_here, out)
+        input::give(submission, self.stdin, runs_locally, out)
     }
 
-    /// Refuses a command that was written where a file is expected, as `xargs` takes it.
-    fn is_no_command(&self, file: &Path) -> Result<(), Failure> {
+    /// Rejects a command written without `--`, in the style of `xargs`.
+    fn reject_bare_command(&self, file: &Path) -> Result<(), Failure> {
         let text = file.to_string_lossy();
         let words = std::iter::once(&*text).chain(self.args.iter().map(String::as_str));
         let words: Vec<&str> = words.collect();
@@ -234,11 +238,11 @@ impl WhatArgs {
         Err(Failure::file(text).next(format!("prismctl run -- {}", words.join(" "))))
     }
 
-    /// Refuses `--map *.sh -- COMMAND`, which would take the first file for the list and run the second.
-    fn is_no_pattern(&self, script: &Path) -> Result<(), Failure> {
-        let is_alike =
+    /// Rejects `--map *.sh -- COMMAND`, which would use the first file as the list and run the second.
+    fn reject_map_glob(&self, script: &Path) -> Result<(), Failure> {
+        let same_extension =
             |list: &Path| list.extension().is_some() && list.extension() == script.extension();
-        if self.command.is_empty() || !self.map.as_deref().is_some_and(is_alike) {
+        if self.command.is_empty() || !self.map.as_deref().is_some_and(same_extension) {
             return Ok(());
         }
         Err(
@@ -247,8 +251,8 @@ impl WhatArgs {
         )
     }
 
-    /// Refuses what a job file says itself.
-    fn only_of_commands(&self) -> Result<(), Failure> {
+    /// Rejects flags whose settings belong in the job file.
+    fn reject_command_flags(&self) -> Result<(), Failure> {
         if let Some(field) = self.with_project(Map::new())?.keys().next() {
             return Err(Failure::usage(format!(
                 "this flag cannot be used with a job file: set `{field}` in the file"
@@ -270,23 +274,23 @@ impl WhatArgs {
             ("--retries", "retries", self.retries.is_some()),
             ("--concurrency", "concurrency", self.concurrency.is_some()),
         ];
-        let Some((what, field, _)) = given.iter().find(|(.., is_given)| *is_given) else {
+        let Some((flag, field, _)) = given.iter().find(|(.., is_given)| *is_given) else {
             return Ok(());
         };
-        let refused = Failure::usage(format!(
-            "{what} cannot be used with a job file: set `{field}` in the file"
+        let failure = Failure::usage(format!(
+            "{flag} cannot be used with a job file: set `{field}` in the file"
         ));
-        let takes_more = !self.files.is_empty() || !self.volumes.is_empty();
+        let has_path_flags = !self.files.is_empty() || !self.volumes.is_empty();
         Err(match &self.file {
-            Some(file) if takes_more && !(self.args.is_empty() && self.command.is_empty()) => refused.next(format!(
+            Some(file) if has_path_flags && !(self.args.is_empty() && self.command.is_empty()) => failure.next(format!(
                 "{} was treated as the job file: --file and --volume take one path each, so repeat them or pass a directory",
                 file.display()
             )),
-            _ => refused,
+            _ => failure,
         })
     }
 
-    /// What the flags say of a job without a file of its own.
+    /// Converts the flags into spec fields, for a job without a job file.
     fn fields(&self) -> Result<Map<String, Value>, Failure> {
         let mut job = files_field(&self.files)?;
         match &self.map {
@@ -322,23 +326,23 @@ impl WhatArgs {
         let mut job = Value::Object(job);
         self.attached.lay_over(&mut job)?;
         job["preempt"] = json!(self.preempt.then_some(true));
-        // From here, wherever a script lies.
-        let folder = |name: &String| {
+        // Resolve against the working directory, not the script's directory.
+        let absolute = |name: &String| {
             std::path::absolute(name)
                 .ok()
                 .filter(|path| path.exists())
                 .map_or(name.clone(), |path| path.display().to_string())
         };
-        job["project"] = json!(self.project.as_ref().map(folder));
-        job["python"] = json!(self.python.as_ref().map(folder));
+        job["project"] = json!(self.project.as_ref().map(absolute));
+        job["python"] = json!(self.python.as_ref().map(absolute));
         job["outputs"] = json!(Some(&self.outputs).filter(|all| !all.is_empty()));
         let mut job = job.as_object_mut().map(std::mem::take).unwrap_or_default();
         job.retain(|_, value| !value.is_null());
         Ok(job)
     }
 
-    /// Puts into a job what the command line says of any, also of one from a file.
-    fn lay_over(&self, spec: &mut JobSpec) -> Result<(), Failure> {
+    /// Applies the flags that also override a job file.
+    fn apply_overrides(&self, spec: &mut JobSpec) -> Result<(), Failure> {
         if let Some(name) = &self.name {
             spec.name = name.clone();
         }
@@ -350,8 +354,8 @@ impl WhatArgs {
         self.offload.apply(spec)
     }
 
-    /// Says how something was taken that others take in another way.
-    fn note_doubts(&self, spec: &JobSpec, out: &CliOutput) {
+    /// Warns about input that other tools interpret differently.
+    fn warn_ambiguous_input(&self, spec: &JobSpec, out: &CliOutput) {
         if let Some(limit) = &self.time_limit
             && limit != "0"
             && limit.bytes().all(|b| b.is_ascii_digit())
@@ -371,27 +375,28 @@ impl WhatArgs {
     }
 }
 
-/// A single word that no program is called is a line for the shell, as a text is in a job file.
+/// Builds the `command` field. A single argument with shell syntax becomes a shell command, like a
+/// string in a job file.
 pub fn command_field(command: &[String]) -> Value {
     match command {
-        [line] if is_line(line) => json!(line),
+        [line] if is_shell_command(line) => json!(line),
         _ => json!(command),
     }
 }
 
-fn is_line(word: &str) -> bool {
+fn is_shell_command(word: &str) -> bool {
     let inner = word.trim().strip_prefix('{');
     let name = inner.and_then(|rest| rest.strip_suffix('}'));
     let is_placeholder = name.is_some_and(|name| !name.contains(['{', '}']));
-    let for_shell = |c: char| c.is_whitespace() || "|&;<>()$`\\\"'*?".contains(c);
-    is_placeholder || word.contains(for_shell) && !Path::new(word).is_file()
+    let is_shell_syntax = |c: char| c.is_whitespace() || "|&;<>()$`\\\"'*?".contains(c);
+    is_placeholder || word.contains(is_shell_syntax) && !Path::new(word).is_file()
 }
 
-/// Sets variables of all tasks, before what the file says.
+/// Sets environment variables for all tasks, overriding the job file.
 fn set_env(spec: &mut JobSpec, env: &[(String, String)]) {
     spec.env.extend(env.iter().cloned());
     if let Work::List { tasks } = &mut spec.work {
-        // What a task sets for itself comes before the job's, and would win.
+        // Remove per-task values, which would take precedence over the job's.
         for task in tasks {
             task.env
                 .retain(|name, _| !env.iter().any(|(given, _)| given == name));
@@ -399,10 +404,10 @@ fn set_env(spec: &mut JobSpec, env: &[(String, String)]) {
     }
 }
 
-/// How many tasks; told to those who know the ranges of `sbatch`.
+/// Parses `--array`.
 ///
 /// # Errors
-/// When it is no number.
+/// Fails if the text is not a number, with a hint for users who expect `sbatch` ranges.
 fn array(text: &str) -> Result<u32, String> {
     text.parse().map_err(|_| {
         "expected a number of tasks (indexed from 0); use `--concurrency N` to limit concurrent tasks, or `--map FILE` to supply your own values"
@@ -414,7 +419,7 @@ fn is_stdin_device(path: &Path) -> bool {
     path == Path::new("/dev/stdin")
 }
 
-/// The lines of a list.
+/// Reads the items of a `--map` list.
 fn lines(path: &Path) -> Result<Vec<String>, Failure> {
     let fail = |why: String| {
         let name = match path.as_os_str() == "-" {
@@ -424,10 +429,10 @@ fn lines(path: &Path) -> Result<Vec<String>, Failure> {
         Failure::file(format!("cannot read {name}: {why}"))
             .with_spec_cause(is_stdin_device(path).then_some(SpecCause::StdinPath))
     };
-    let most = limits::LINES_BYTES_MAX as u64;
+    let max_bytes = limits::LINES_BYTES_MAX as u64;
     let read = match path.as_os_str() == "-" {
-        true => spec_file::at_most(crate::stdio::stdin(), most),
-        false => File::open(path).and_then(|file| spec_file::at_most(file, most)),
+        true => spec_file::read_limited(crate::stdio::stdin(), max_bytes),
+        false => File::open(path).and_then(|file| spec_file::read_limited(file, max_bytes)),
     };
     let bytes = read.map_err(|e| fail(e.to_string()))?;
     let text = String::from_utf8(bytes).map_err(|e| {
@@ -447,15 +452,15 @@ fn lines(path: &Path) -> Result<Vec<String>, Failure> {
     }
 }
 
-/// The field of a job that names files to send along; nothing for none.
+/// Builds the job's `files` field, or an empty map if there are no paths.
 ///
 /// # Errors
-/// When one does not lie beneath this folder.
+/// Fails if a path is not below the working directory.
 pub fn files_field(paths: &[PathBuf]) -> Result<Map<String, Value>, Failure> {
     let mut job = Map::new();
     if !paths.is_empty() {
         let files = paths.iter().map(|path| {
-            let is_elsewhere = || {
+            let outside_error = || {
                 if path.canonicalize().ok() == std::env::current_dir().ok() {
                     let text = format!(
                         "--file {}: cannot upload the whole current directory",
@@ -470,7 +475,7 @@ pub fn files_field(paths: &[PathBuf]) -> Result<Map<String, Value>, Failure> {
                 );
                 Failure::usage(text).next("submit from a directory that contains it")
             };
-            beneath_here(path).ok_or_else(is_elsewhere)
+            beneath_here(path).ok_or_else(outside_error)
         });
         let files = files.collect::<Result<Vec<_>, _>>()?;
         job.insert("files".into(), json!(files));
@@ -487,10 +492,10 @@ mod tests {
     #[derive(Parser)]
     struct Line {
         #[command(flatten)]
-        args: WhatArgs,
+        args: SubmissionArgs,
     }
 
-    fn parse(line: &[&str]) -> Result<WhatArgs, clap::Error> {
+    fn parse(line: &[&str]) -> Result<SubmissionArgs, clap::Error> {
         Line::try_parse_from(std::iter::once(&"submit").chain(line)).map(|l| l.args)
     }
 
@@ -510,12 +515,12 @@ mod tests {
     }
 
     #[test]
-    fn a_single_word_that_no_program_is_called_is_a_line_for_the_shell() {
+    fn a_single_argument_with_shell_syntax_is_a_shell_command() {
         for line in ["ls -l | wc -l", "{item}", "a;b", "$HOME/run"] {
             assert_eq!(command_field(&[line.to_owned()]), json!(line));
         }
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("my tool");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("my tool");
         std::fs::write(&file, "").unwrap();
         for word in ["ls", "./fit", "run-{index}", file.to_str().unwrap()] {
             assert_eq!(command_field(&[word.to_owned()]), json!([word]));
@@ -529,7 +534,7 @@ mod tests {
         assert!(parse(&[]).is_err());
         for more in [&["--", "true"][..], &["--array", "3"], &["word"]] {
             let args = parse(&[&["f.yaml"], more].concat()).unwrap();
-            assert!(args.only_of_commands().is_err(), "{more:?}");
+            assert!(args.reject_command_flags().is_err(), "{more:?}");
         }
         assert!(parse(&["--array", "-1", "--", "true"]).is_err());
         assert!(parse(&["f.yaml", "--name", "x"]).is_ok());

@@ -7,7 +7,7 @@ use prism_spec::Submission;
 use prism_types::{FailureCause, Name};
 use serde_json::Value;
 
-use super::submission_args::WhatArgs;
+use super::submission_args::SubmissionArgs;
 use super::wait;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
@@ -33,7 +33,7 @@ same --key. A file with a `schedule` creates or updates a schedule instead."
 )]
 pub struct SubmitArgs {
     #[command(flatten)]
-    what: WhatArgs,
+    what: SubmissionArgs,
     /// Wait for the job to finish; the exit code reports the outcome
     #[arg(short, long)]
     wait: bool,
@@ -51,10 +51,10 @@ pub struct SubmitArgs {
     group: Option<Name>,
 }
 
-/// Submits, and waits if asked to.
+/// Submits the job, and waits for it with `--wait`.
 ///
 /// # Errors
-/// When the file is wrong, or what the server says.
+/// Fails if the job is invalid or the server rejects it.
 pub async fn run(args: SubmitArgs, server: &Server, out: &CliOutput) -> CliResult {
     let Some(mut submission) = args.what.submission(&|| false, out)? else {
         return Ok(Exit::Ok);
@@ -63,7 +63,7 @@ pub async fn run(args: SubmitArgs, server: &Server, out: &CliOutput) -> CliResul
     spec.after.extend(args.after);
     spec.priority = args.priority.unwrap_or(spec.priority);
     spec.group = args.group.or(spec.group.take());
-    spec_file::place(&mut submission, server.target().namespace.as_ref());
+    spec_file::apply_namespace(&mut submission, server.target().namespace.as_ref());
     if args.wait && submission.schedule.is_some() {
         return Err(Failure::usage("--wait cannot be used with a `schedule`")
             .next("submit the file without --wait"));
@@ -73,28 +73,28 @@ pub async fn run(args: SubmitArgs, server: &Server, out: &CliOutput) -> CliResul
     if submission.schedule.is_none() && !has_key {
         super::image_digest::record(server, &mut submission.spec).await;
     }
-    let answer = send(server, &submission, args.key, args.what.attached.queue).await?;
+    let response = send(server, &submission, args.key, args.what.attached.queue).await?;
     if submission.schedule.is_some() {
-        return crate::verb::schedule::report(&answer, out);
+        return crate::verb::schedule::report(&response, out);
     }
-    if let Ok(job) = typed(&answer) {
-        note_over(&job, has_key, out);
+    if let Ok(job) = typed(&response) {
+        note_already_finished(&job, has_key, out);
     }
     let origin = args.wait.then(|| args.what.origin());
-    submitted(&answer, origin.as_ref(), server, out).await
+    submitted(&response, origin.as_ref(), server, out).await
 }
 
-/// Says so where a submission runs nothing.
-fn note_over(job: &JobView, has_key: bool, out: &CliOutput) {
+/// Prints a note if the submission returned an already finished job.
+fn note_already_finished(job: &JobView, has_key: bool, out: &CliOutput) {
     let why = match &job.message {
         _ if !job.status.is_final() => return,
         _ if has_key && job.started.is_some() => format!(
             "this --key belongs to the job submitted at {}, so no new job was started",
-            human::moment(job.created)
+            human::timestamp(job.created)
         ),
         Some(message) if has_key => format!(
             "{message}; this --key has referred to that job since {}; rerun it with: prismctl job retry {}",
-            human::moment(job.created),
+            human::timestamp(job.created),
             job.id
         ),
         Some(message) => message.clone(),
@@ -103,10 +103,7 @@ fn note_over(job: &JobView, has_key: bool, out: &CliOutput) {
     out.note(&format!("{} is already {}: {why}", job.name, job.status));
 }
 
-/// Sends a job or sweep; answers what the server says of it.
-///
-/// # Errors
-/// What the server says.
+/// Submits a job, sweep or schedule, and returns the server's response.
 pub async fn send(
     server: &Server,
     submission: &Submission,
@@ -114,10 +111,10 @@ pub async fn send(
     queue: bool,
 ) -> Result<Value, Failure> {
     if !server.is_embedded
-        && let Some(doubt) = crate::lints::permissions::of_umask(&submission.spec)
+        && let Some(warning) = crate::lints::permissions::of_umask(&submission.spec)
     {
         use std::io::Write;
-        let _nobody_reads_it = writeln!(crate::stdio::stderr(), "{doubt}");
+        let _ = writeln!(crate::stdio::stderr(), "{warning}");
     }
     let spec = &submission.spec;
     let request = match submission.schedule {
@@ -128,37 +125,38 @@ pub async fn send(
         None if spec.sweep().is_some() => RawRequest::new(Op::SweepSubmit),
         None => RawRequest::new(Op::JobSubmit),
     };
-    let mut ask = request.json(&crate::project::upload::body(server, submission).await?);
+    let mut call = request.json(&crate::project::upload::body(server, submission).await?);
     if submission.spec.has_project() || !submission.local.environments.is_empty() {
-        ask = ask.patient(crate::project::upload::PATIENCE);
+        call = call.extra_timeout(crate::project::upload::PATIENCE);
     }
     if let Some(key) = key {
-        ask = ask.key(key);
+        call = call.key(key);
     }
-    if_it_fits(server, ask, queue)
+    submit_if_schedulable(server, call, queue)
         .await
         .inspect(super::after::warn_submitted)
 }
 
-/// Submits work, which is refused where no node could ever run it unless it is to `queue`.
-///
-/// # Errors
-/// What the server says.
-pub async fn if_it_fits(server: &Server, ask: RawRequest, queue: bool) -> Result<Value, Failure> {
-    match server.ask(ask.clone().query("fit", !queue)).await {
-        // A server of an earlier version.
-        Err(e) if e.has_cause(FailureCause::UnknownParameter) => server.ask(ask).await,
+/// Sends a submission. Unless `queue` is set, the server rejects work that no node could ever run.
+pub async fn submit_if_schedulable(
+    server: &Server,
+    request: RawRequest,
+    queue: bool,
+) -> Result<Value, Failure> {
+    match server.request(request.clone().query("fit", !queue)).await {
+        // Older servers do not support `fit`.
+        Err(e) if e.has_cause(FailureCause::UnknownParameter) => server.request(request).await,
         Err(e) if fits_nowhere(&e) && !server.is_embedded => {
-            let way = if queue {
+            let advice = if queue {
                 "a new managed volume needs a suitable node now, even with --queue"
             } else if e.has_cause(FailureCause::NodeTooSmall) {
                 "request less (`resources`, or --cpu, --memory and --disk), or use --queue to wait for a larger node"
             } else {
                 "use --queue to wait for a suitable node, or `prismctl run --local` to run without the server"
             };
-            Err(e.next(way))
+            Err(e.next(advice))
         }
-        answer => answer,
+        response => response,
     }
 }
 
@@ -167,12 +165,12 @@ fn fits_nowhere(e: &Failure) -> bool {
 }
 
 /// Warns if no current node can ever run the work.
-pub async fn warn(id: &str, server: &Server, out: &CliOutput) {
+pub async fn warn_unschedulable(id: &str, server: &Server, out: &CliOutput) {
     let Some(explained) = explanation(id, server).await else {
         return;
     };
     unusable_pools(&explained).for_each(|note| out.note(&note));
-    if let Some(why) = why_never(&explained, server).await {
+    if let Some(why) = why_unschedulable(&explained, server).await {
         out.note(&why);
     }
 }
@@ -190,20 +188,23 @@ fn unusable_pools(explained: &ExplainView) -> impl Iterator<Item = String> {
 }
 
 async fn explanation(id: &str, server: &Server) -> Option<ExplainView> {
-    let answer = server.ask(RawRequest::new(Op::Explain).at(id)).await.ok()?;
-    Some(with_candidate_causes(typed(&answer).ok()?))
+    let response = server
+        .request(RawRequest::new(Op::Explain).at(id))
+        .await
+        .ok()?;
+    Some(with_candidate_causes(typed(&response).ok()?))
 }
 
-/// That sentence for a job or sandbox, if it is so.
-pub async fn never(id: &str, server: &Server) -> Option<String> {
-    why_never(&explanation(id, server).await?, server).await
+/// Returns a warning if no current node can ever run the job or sandbox.
+pub async fn unschedulable_warning(id: &str, server: &Server) -> Option<String> {
+    why_unschedulable(&explanation(id, server).await?, server).await
 }
 
-async fn why_never(explained: &ExplainView, server: &Server) -> Option<String> {
+async fn why_unschedulable(explained: &ExplainView, server: &Server) -> Option<String> {
     if explained.cluster.is_some() || explained.pools.iter().flatten().any(|pool| pool.fits) {
         return None;
     }
-    let never = |node: &CandidateView| {
+    let rejection = |node: &CandidateView| {
         let why = node.reason.as_deref().filter(|_| !node.fits)?;
         node.cause?
             .rules_out_node()
@@ -212,10 +213,10 @@ async fn why_never(explained: &ExplainView, server: &Server) -> Option<String> {
     let mut reasons: Vec<String> = explained
         .candidates
         .iter()
-        .map(never)
+        .map(rejection)
         .collect::<Option<_>>()?;
     reasons.truncate(3);
-    // Whoever asks may have no way to run `doctor` there.
+    // Include the node's own diagnosis, as the user may be unable to run `doctor` there.
     let has_no_sandbox =
         |node: &&CandidateView| node.cause == Some(FailureCause::SandboxUnavailable);
     if let Some(first) = explained.candidates.iter().find(has_no_sandbox)
@@ -223,12 +224,12 @@ async fn why_never(explained: &ExplainView, server: &Server) -> Option<String> {
     {
         reasons.extend(crate::verb::explain::sandbox_failure(&node));
     }
-    let mut named = explained.candidates.iter().take(3);
-    if named.any(|node| node.cause == Some(FailureCause::ImageMissing)) {
+    let mut listed = explained.candidates.iter().take(3);
+    if listed.any(|node| node.cause == Some(FailureCause::ImageMissing)) {
         reasons.push("load the image on a node: prismctl image load FILE".to_owned());
     }
-    let waits = matches!(&*explained.status, "QUEUED" | "PENDING") && !reasons.is_empty();
-    waits.then(|| {
+    let is_waiting = matches!(&*explained.status, "QUEUED" | "PENDING") && !reasons.is_empty();
+    is_waiting.then(|| {
         format!(
             "no current node can run it, so it is waiting for a suitable one: {}",
             reasons.join("; ")
@@ -236,21 +237,21 @@ async fn why_never(explained: &ExplainView, server: &Server) -> Option<String> {
     })
 }
 
-/// Prints the id; or waits and prints what came of it, knowing where it is from.
+/// Prints the job ID. If `wait` holds the job's origin, waits and prints the outcome instead.
 pub async fn submitted(
-    answer: &Value,
+    response: &Value,
     wait: Option<&Origin>,
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    let id = answer["id"].as_str().unwrap_or_default().to_owned();
-    warn(&id, server, out).await;
+    let id = response["id"].as_str().unwrap_or_default().to_owned();
+    warn_unschedulable(&id, server, out).await;
     if let Some(origin) = wait {
         out.note(&format!("submitted job {id}"));
-        // Whoever reads only the error must not submit it a second time.
+        // Any error must say that the job was submitted, so that nobody submits it twice.
         let submitted = format!("job {id} is submitted");
-        let done = wait::run(&id, origin, server, out).await;
-        return done.map_err(|e| match wait::end_unknown(e.and(&submitted)) {
+        let result = wait::run(&id, origin, server, out).await;
+        return result.map_err(|e| match wait::outcome_unknown(e.append(&submitted)) {
             e if e.exit() == Exit::Unreachable
                 && e.reason() != Some(prism_types::Reason::Unauthenticated) =>
             {
@@ -262,17 +263,17 @@ pub async fn submitted(
         });
     }
     if out.format == Format::Table {
-        let name = answer["name"].as_str().unwrap_or_default();
-        let total = answer["counts"]["total"].as_u64().unwrap_or(0);
+        let name = response["name"].as_str().unwrap_or_default();
+        let total = response["counts"]["total"].as_u64().unwrap_or(0);
         out.print(&format!("{id}\n"))?;
         let tasks = human::plural(total, "task");
-        if answer["finished"].is_null() {
+        if response["finished"].is_null() {
             out.note(&format!(
                 "{name}: {tasks} accepted; wait for it with `prismctl job wait {id}`"
             ));
         }
     } else {
-        out.doc(answer, crate::output::Table::fields)?;
+        out.doc(response, crate::output::Table::fields)?;
     }
     Ok(Exit::Ok)
 }

@@ -9,7 +9,7 @@ use prism_client::RawRequest;
 use prism_types::{JobState, Millis, Reason, parse_duration};
 use serde_json::Value;
 
-use super::one;
+use super::print_job;
 use crate::environment::note_missing;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
@@ -18,15 +18,15 @@ use crate::output::{CliOutput, exact_numbers, human};
 use crate::server::{Server, typed};
 use crate::signals::is_hangup_ignored;
 
-/// Shortest time between two looks.
-pub const LOOK_MIN: Duration = Duration::from_millis(200);
-/// That of a job which has just begun.
-const LOOK_FIRST: Duration = Duration::from_millis(10);
-/// Longest.
-const LOOK_MAX: Duration = Duration::from_secs(5);
-/// Asking why nothing moves, at most so often.
-const WHY_EVERY: Duration = Duration::from_secs(5);
-const WHY_FIRST: Duration = Duration::from_secs(3);
+/// Minimum poll interval.
+pub const POLL_MIN: Duration = Duration::from_millis(200);
+/// Poll interval right after the wait starts.
+const POLL_INITIAL: Duration = Duration::from_millis(10);
+/// Maximum poll interval.
+const POLL_MAX: Duration = Duration::from_secs(5);
+/// Minimum interval between requests to explain a stalled job.
+const EXPLAIN_INTERVAL: Duration = Duration::from_secs(5);
+const EXPLAIN_DELAY: Duration = Duration::from_secs(3);
 
 /// Wait for jobs to finish, showing progress.
 #[derive(Args, Debug)]
@@ -49,18 +49,22 @@ pub struct WaitArgs {
     pub time_limit: Option<Millis>,
 }
 
-/// Waits for a job, shows it, and ends as it ended.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Waits for a job, prints it, and returns the exit status for its outcome.
 pub async fn run(job: &str, origin: &Origin, server: &Server, out: &CliOutput) -> CliResult {
-    wait(job, origin, |answer| one(answer, out), server, out).await
+    wait(
+        job,
+        origin,
+        |response| print_job(response, out),
+        server,
+        out,
+    )
+    .await
 }
 
-/// Without a leader nobody knows how a job ends; 1 would say that it failed.
-pub fn end_unknown(why: Failure) -> Failure {
+/// Maps `NotLeader` to the unreachable exit code. The job's outcome is unknown, and code 1 would mean that it failed.
+pub fn outcome_unknown(why: Failure) -> Failure {
     match why.reason() {
-        Some(prism_types::Reason::NotLeader) => why.ending(Exit::Unreachable),
+        Some(prism_types::Reason::NotLeader) => why.with_exit_code(Exit::Unreachable),
         _ => why,
     }
 }
@@ -72,59 +76,61 @@ pub(super) async fn wait(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    let first = server.ask(RawRequest::new(Op::JobGet).at(job)).await?;
+    let first = server.request(RawRequest::new(Op::JobGet).at(job)).await?;
     let view: JobView = typed(&first)?;
     let id = view.id.to_string();
-    let mut follow = JobFollower::new(out);
-    let stopped = interruptible(follow.until_over(server, &id, LOOK_MIN)).await?;
-    drop(follow);
+    let mut follower = JobFollower::new(out);
+    let stopped = interruptible(follower.until_finished(server, &id, POLL_MIN)).await?;
+    drop(follower);
     if stopped.is_none() {
         out.note(&format!(
             "no longer waiting; the job continues: prismctl job wait {id}"
         ));
         return Ok(Exit::Interrupted);
     }
-    let answer = server.ask(RawRequest::new(Op::JobGet).at(&*id)).await?;
-    show(&answer)?;
-    let over: JobView = typed(&answer)?;
-    if over.counts.failed > 0 {
+    let response = server.request(RawRequest::new(Op::JobGet).at(&*id)).await?;
+    show(&response)?;
+    let finished: JobView = typed(&response)?;
+    if finished.counts.failed > 0 {
         out.note(&format!(
             "see why: prismctl job results {id} --state FAILED"
         ));
-        if let Some(Ok(spec)) = over.spec.map(serde_json::from_value) {
+        if let Some(Ok(spec)) = finished.spec.map(serde_json::from_value) {
             note_missing(server, &id, &spec, origin, out).await;
         }
     }
-    if answer["kind"] == "sweep" && ended(over.status) == Exit::Ok {
-        let sweep = server.ask(RawRequest::new(Op::SweepGet).at(&*id)).await?;
+    if response["kind"] == "sweep" && exit_status(finished.status) == Exit::Ok {
+        let sweep = server
+            .request(RawRequest::new(Op::SweepGet).at(&*id))
+            .await?;
         let sweep = typed(&sweep)?;
-        for doubt in crate::verb::sweep::doubts(&sweep) {
-            out.note(&doubt);
+        for warning in crate::verb::sweep::doubts(&sweep) {
+            out.note(&warning);
         }
-        return Ok(crate::verb::sweep::ended(&sweep));
+        return Ok(crate::verb::sweep::exit_status(&sweep));
     }
-    Ok(ended(over.status))
+    Ok(exit_status(finished.status))
 }
 
-/// What comes of `work`, or nothing when it is interrupted from the keyboard or told to end.
+/// Runs `work`. Returns `None` if SIGINT, SIGTERM or SIGHUP arrives first.
 ///
 /// # Errors
-/// What `work` says, or when signals cannot be received.
+/// Fails if `work` fails or the signal handlers cannot be installed.
 pub async fn interruptible<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<Option<T>, Failure> {
     use tokio::signal::unix::{SignalKind, signal};
-    let deaf = |e| {
+    let signal_error = |e| {
         Failure::failed(
             prism_types::Fault::Output,
             format!("cannot receive signals: {e}"),
         )
     };
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(deaf)?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(deaf)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(signal_error)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(signal_error)?;
     let mut hangup = match is_hangup_ignored() {
         true => None,
-        false => Some(signal(SignalKind::hangup()).map_err(deaf)?),
+        false => Some(signal(SignalKind::hangup()).map_err(signal_error)?),
     };
     tokio::select! {
         done = work => done.map(Some),
@@ -134,8 +140,8 @@ pub async fn interruptible<T>(
     }
 }
 
-/// The exit code that goes with how a job ended.
-pub fn ended(status: JobState) -> Exit {
+/// The exit status for a job's final state.
+pub fn exit_status(status: JobState) -> Exit {
     match status {
         JobState::Completed => Exit::Ok,
         JobState::PartiallyCompleted => Exit::Partial,
@@ -145,15 +151,15 @@ pub fn ended(status: JobState) -> Exit {
     }
 }
 
-/// Looks at one job again and again, and draws how far it is.
+/// Polls one job and displays its progress.
 #[derive(Debug)]
 pub struct JobFollower {
-    /// `None`: what is to be seen is the job's own output, and a reason to wait.
+    /// `None` if the job's own output is shown instead. Only reasons for waiting are printed then.
     live: Option<LiveProgress>,
-    why: Option<(Instant, Option<String>)>,
+    explanation: Option<(Instant, Option<String>)>,
 }
 
-/// What one look tells.
+/// The fields that each poll reads from a job or sweep.
 #[derive(serde::Deserialize)]
 struct JobPoll {
     status: JobState,
@@ -170,140 +176,138 @@ struct JobPoll {
 }
 
 impl JobFollower {
-    /// Nothing is drawn yet.
+    /// Creates a follower with a progress display. Draws nothing yet.
     pub fn new(out: &CliOutput) -> Self {
         Self {
             live: Some(LiveProgress::new(out.live)),
-            why: None,
+            explanation: None,
         }
     }
 
-    /// One that draws nothing, and only says why nothing runs.
-    pub fn unseen() -> Self {
+    /// Creates a follower that shows no progress, and only reports why the job is waiting.
+    pub fn without_progress() -> Self {
         Self {
             live: None,
-            why: None,
+            explanation: None,
         }
     }
 
-    /// Returns when the job is over. A server that is away for a moment is waited for.
-    ///
-    /// # Errors
-    /// What the server says.
-    pub async fn until_over(
+    /// Polls until the job finishes, tolerating brief server outages.
+    pub async fn until_finished(
         &mut self,
         server: &Server,
         id: &str,
-        often: Duration,
+        interval: Duration,
     ) -> Result<JobState, Failure> {
-        let (mut sweep, mut told) = (self.live.is_some(), None);
-        let (began, mut waited) = (Instant::now(), None);
+        let (mut sweep, mut last_note) = (self.live.is_some(), None);
+        let (started, mut long_polled) = (Instant::now(), None);
         loop {
-            let asked = Instant::now();
-            let look = match waited.take() {
-                Some(look) => Ok(look),
-                None => self.look(server, id, &mut sweep).await,
+            let polled_at = Instant::now();
+            let poll = match long_polled.take() {
+                Some(poll) => Ok(poll),
+                None => self.poll(server, id, &mut sweep).await,
             };
-            let look = look.map_err(|e| match e.reason() {
-                // With 1 a script would take the job for failed, and submit it once more.
-                Some(Reason::Unauthenticated) => {
-                    e.ending(Exit::Unreachable).and("the job continues")
-                }
+            let poll = poll.map_err(|e| match e.reason() {
+                // With exit code 1, a script would assume that the job failed and resubmit it.
+                Some(Reason::Unauthenticated) => e
+                    .with_exit_code(Exit::Unreachable)
+                    .append("the job continues"),
                 _ => e,
             })?;
-            let said = look.message.clone().filter(|_| !look.status.is_final());
-            let note = self.note(server, id, &look).await.or(said);
+            let message = poll.message.clone().filter(|_| !poll.status.is_final());
+            let note = self.note(server, id, &poll).await.or(message);
             match &mut self.live {
                 Some(live) => live.show(&Progress {
-                    total: look.counts.total,
-                    done: look.counts.done(),
-                    running: look.counts.running,
-                    failed: look.counts.failed,
-                    cancelled: look.counts.cancelled,
-                    best: look.best.as_ref().map(|b| best(b, look.objective.as_ref())),
+                    total: poll.counts.total,
+                    done: poll.counts.done(),
+                    running: poll.counts.running,
+                    failed: poll.counts.failed,
+                    cancelled: poll.counts.cancelled,
+                    best: poll.best.as_ref().map(|b| best(b, poll.objective.as_ref())),
                     note,
                 }),
-                None if note != told => {
+                None if note != last_note => {
                     if let Some(note) = &note {
                         let _ = writeln!(crate::stdio::stderr(), "{note}");
                     }
-                    told = note;
+                    last_note = note;
                 }
                 None => {}
             }
-            if look.status.is_final() {
-                return Ok(look.status);
+            if poll.status.is_final() {
+                return Ok(poll.status);
             }
-            // One that has just begun may be over in a moment; one that is long to describe is looked at less often.
-            let often = often.min((began.elapsed() / 4).max(LOOK_FIRST));
-            let pause = (asked.elapsed() * 4).clamp(often, LOOK_MAX);
-            // What a sweep shows is more than its job tells.
-            waited = pause_unless_over(server, id, pause)
-                .await
-                .filter(|_| !sweep);
+            // Poll quickly at first, as a new job may finish at once. Poll less often if responses are slow.
+            let interval = interval.min((started.elapsed() / 4).max(POLL_INITIAL));
+            let pause = (polled_at.elapsed() * 4).clamp(interval, POLL_MAX);
+            // A sweep needs its own poll, because the job response lacks its fields.
+            long_polled = long_poll(server, id, pause).await.filter(|_| !sweep);
         }
     }
 
-    async fn look(&self, server: &Server, id: &str, sweep: &mut bool) -> Result<JobPoll, Failure> {
+    async fn poll(&self, server: &Server, id: &str, sweep: &mut bool) -> Result<JobPoll, Failure> {
         if *sweep {
-            let ask = RawRequest::new(Op::SweepGet).at(id).query("summary", true);
-            match server.ask(ask).await {
-                Ok(answer) => return typed(&answer),
+            let request = RawRequest::new(Op::SweepGet).at(id).query("summary", true);
+            match server.request(request).await {
+                Ok(response) => return typed(&response),
                 Err(e) if e.reason().is_some() => *sweep = false,
                 Err(e) => return Err(e),
             }
         }
-        typed(&server.ask(RawRequest::new(Op::JobGet).at(id)).await?)
+        typed(&server.request(RawRequest::new(Op::JobGet).at(id)).await?)
     }
 
-    /// Why nothing runs, if nothing does.
-    async fn note(&mut self, server: &Server, id: &str, look: &JobPoll) -> Option<String> {
-        if let Some(warning) = look.remote.as_ref().and_then(super::remote::silence) {
+    /// Explains why no task is running, if none is.
+    async fn note(&mut self, server: &Server, id: &str, poll: &JobPoll) -> Option<String> {
+        if let Some(warning) = poll.remote.as_ref().and_then(super::remote::silence) {
             return Some(crate::output::text::escape(&warning));
         }
-        if look.paused {
+        if poll.paused {
             return Some(format!("paused; resume with: prismctl job resume {id}"));
         }
-        let waits = look.counts.running + look.counts.assigned == 0 && !look.status.is_final();
-        if !waits {
-            self.why = None;
+        let is_waiting = poll.counts.running + poll.counts.assigned == 0 && !poll.status.is_final();
+        if !is_waiting {
+            self.explanation = None;
             return None;
         }
-        match &self.why {
-            // The first moments of a job say nothing yet.
+        match &self.explanation {
+            // A short initial wait needs no explanation.
             None => {
-                self.why = Some((Instant::now(), None));
+                self.explanation = Some((Instant::now(), None));
                 None
             }
-            Some((at, None)) if at.elapsed() < WHY_FIRST => None,
-            Some((at, text @ Some(_))) if at.elapsed() < WHY_EVERY => text.clone(),
+            Some((at, None)) if at.elapsed() < EXPLAIN_DELAY => None,
+            Some((at, text @ Some(_))) if at.elapsed() < EXPLAIN_INTERVAL => text.clone(),
             Some(_) => {
-                let answer = server.explain(id).await.ok();
-                let text = answer
+                let response = server.explain(id).await.ok();
+                let text = response
                     .and_then(|a| typed::<ExplainView>(&a).ok())
                     .map(crate::verb::explain::one_line);
-                self.why = Some((Instant::now(), text.clone()));
+                self.explanation = Some((Instant::now(), text.clone()));
                 text
             }
         }
     }
 }
 
-/// Lets so much time pass, or less if the job ends; answers how it is then, if the server tells. One of an earlier version does not.
-async fn pause_unless_over(server: &Server, id: &str, pause: Duration) -> Option<JobPoll> {
-    let passed = tokio::time::sleep(pause);
-    let ask = RawRequest::new(Op::JobGet).at(id).patient(pause);
-    let ask = ask.query("wait", format!("{}ms", pause.as_millis()));
-    // A server that is away or busy is the next look's to wait for.
-    let answer = tokio::time::timeout(pause + LOOK_MIN, server.ask(ask)).await;
-    let look: Option<JobPoll> = answer.ok().and_then(|answer| typed(&answer.ok()?).ok());
-    if !look.as_ref().is_some_and(|look| look.status.is_final()) {
-        passed.await;
+/// Long-polls the job for `pause`, returning early if it finishes. Returns its state, or `None` if
+/// the server gives none, as older servers do.
+async fn long_poll(server: &Server, id: &str, pause: Duration) -> Option<JobPoll> {
+    let timer = tokio::time::sleep(pause);
+    let request = RawRequest::new(Op::JobGet).at(id).extra_timeout(pause);
+    let request = request.query("wait", format!("{}ms", pause.as_millis()));
+    // Leave waiting for an unreachable or busy server to the next poll.
+    let response = tokio::time::timeout(pause + POLL_MIN, server.request(request)).await;
+    let poll: Option<JobPoll> = response
+        .ok()
+        .and_then(|response| typed(&response.ok()?).ok());
+    if !poll.as_ref().is_some_and(|poll| poll.status.is_final()) {
+        timer.await;
     }
-    look
+    poll
 }
 
-/// `best accuracy=0.9667 at lr=0.03 hidden=32`.
+/// Formats the best beam (trial): `best accuracy=0.9667 at lr=0.03 hidden=32`.
 pub fn best(beam: &BestBeam, objective: Option<&ObjectiveView>) -> String {
     let metric = objective.map_or("result", |o| o.metric.as_str());
     let value = beam.result.get(metric).unwrap_or(&beam.result);
@@ -337,7 +341,7 @@ pub fn best(beam: &BestBeam, objective: Option<&ObjectiveView>) -> String {
     text
 }
 
-/// A value as a beam got it, to be typed again.
+/// Formats a parameter without rounding, so that it can be reused exactly.
 pub fn exact(v: &Value) -> String {
     match v {
         Value::Number(n) => n.to_string(),
@@ -345,7 +349,7 @@ pub fn exact(v: &Value) -> String {
     }
 }
 
-/// A value as people read it: numbers short, text without quotes.
+/// Formats a value for display: floats are rounded and strings are unquoted.
 pub fn scalar(v: &Value) -> String {
     match v {
         Value::String(s) => exact_numbers::number(s).unwrap_or(s).to_owned(),
@@ -377,10 +381,10 @@ mod tests {
     }
 
     #[test]
-    fn how_it_ended_is_the_exit_code() {
-        assert_eq!(ended(JobState::Completed).code(), 0);
-        assert_eq!(ended(JobState::PartiallyCompleted).code(), 3);
-        assert_eq!(ended(JobState::Failed).code(), 1);
-        assert_eq!(ended(JobState::Cancelled).code(), 1);
+    fn the_final_state_sets_the_exit_code() {
+        assert_eq!(exit_status(JobState::Completed).code(), 0);
+        assert_eq!(exit_status(JobState::PartiallyCompleted).code(), 3);
+        assert_eq!(exit_status(JobState::Failed).code(), 1);
+        assert_eq!(exit_status(JobState::Cancelled).code(), 1);
     }
 }

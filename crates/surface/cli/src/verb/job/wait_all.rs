@@ -9,108 +9,109 @@ use prism_client::RawRequest;
 use prism_types::{Millis, Reason};
 use serde_json::Value;
 
-use super::wait::{WaitArgs, ended, wait};
-use super::{cancel, local_runs, one};
+use super::wait::{WaitArgs, exit_status, wait};
+use super::{cancel, local_runs, print_job};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
 use crate::output::{CliOutput, Format, Table, human};
 use crate::server::{Server, typed};
 use crate::verb::run::RunAccess;
 
-/// As `timeout` of the shell ends.
+/// The exit code that `timeout(1)` uses.
 const TIMED_OUT: u8 = 124;
 
-/// A job that is waited for.
+/// A job being waited for.
 struct AwaitedJob {
     id: String,
-    /// As it was seen last.
+    /// The most recently fetched view.
     view: Value,
-    /// How it ended, once that is told.
+    /// The exit status, once the job's outcome has been reported.
     exit: Option<Exit>,
-    /// Whether it ran on this machine without the server that the others have.
-    is_here: bool,
+    /// Whether this is a local run instead of a job on the server.
+    is_local: bool,
 }
 
 struct JobWaiter<'a> {
     jobs: Vec<AwaitedJob>,
     group: Option<&'a str>,
-    /// Without one they are runs of this machine.
+    /// `None` if all jobs are local runs.
     server: Option<&'a Server>,
     out: &'a CliOutput,
-    /// Several are one document, where a form has no place for one after the other.
+    /// Whether to print all jobs as one list, because the format allows only one document.
     is_list: bool,
 }
 
-/// A server has so long to say how so many jobs stand, however short the wait is to be.
-const FIRST_ANSWER: Duration = Duration::from_secs(5);
-const ANSWERS: u32 = 20;
+/// Time allowed for each [`LOOKUP_BATCH`] initial job lookups, even if `--time-limit` is shorter.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+const LOOKUP_BATCH: u32 = 20;
 
-/// Waits for them, and ends as the worst of them.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Waits for all selected jobs and returns the worst exit status.
 pub async fn all(args: &WaitArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
     if let Some(server) = server {
-        server.client().wait_from_the_start();
+        server.client().enable_outage_wait();
     }
-    until_all_ended(args, server, out)
+    until_all_finished(args, server, out)
         .await
-        .map_err(super::wait::end_unknown)
+        .map_err(super::wait::outcome_unknown)
 }
 
-async fn until_all_ended(args: &WaitArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
+async fn until_all_finished(
+    args: &WaitArgs,
+    server: Option<&Server>,
+    out: &CliOutput,
+) -> CliResult {
     let is_several = args.jobs.len() > 1 || args.group.is_some();
-    let mut waiting = JobWaiter {
+    let mut waiter = JobWaiter {
         jobs: Vec::new(),
         group: args.group.as_deref(),
         server,
         out,
         is_list: is_several && matches!(out.format, Format::Json | Format::Yaml | Format::Csv),
     };
-    let began = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     let limit = args.time_limit.map_or(Duration::MAX, |limit| {
-        let each = u32::try_from(args.jobs.len()).unwrap_or(u32::MAX) / ANSWERS + 1;
-        Duration::from_millis(limit.0).max(FIRST_ANSWER * each)
+        let batches = u32::try_from(args.jobs.len()).unwrap_or(u32::MAX) / LOOKUP_BATCH + 1;
+        Duration::from_millis(limit.0).max(LOOKUP_TIMEOUT * batches)
     });
-    let Ok(found) = tokio::time::timeout(limit, waiting.add_all(&args.jobs)).await else {
+    let Ok(found) = tokio::time::timeout(limit, waiter.add_all(&args.jobs)).await else {
         out.note("the time limit expired before the server responded");
         return Ok(Exit::Program(TIMED_OUT));
     };
     found?;
     let exit = match args.time_limit {
-        None => waiting.until_over().await?,
-        Some(limit) => waiting.at_most(limit, began.elapsed()).await?,
+        None => waiter.until_finished().await?,
+        Some(limit) => waiter.wait_with_limit(limit, started.elapsed()).await?,
     };
     if let (Some(server), Exit::Ok) = (server, exit) {
         for name in &args.jobs {
             cancel::note_not_awaited(name, server, out).await;
         }
     }
-    if waiting.is_list {
-        let views = waiting.jobs.into_iter().map(|job| job.view);
+    if waiter.is_list {
+        let views = waiter.jobs.into_iter().map(|job| job.view);
         out.doc(&views.collect(), Table::fields)?;
     }
     Ok(exit)
 }
 
-async fn look(job: &str, server: Option<&Server>) -> Result<Value, Failure> {
+async fn fetch_job(job: &str, server: Option<&Server>) -> Result<Value, Failure> {
     match server {
-        Some(server) => server.ask(RawRequest::new(Op::JobGet).at(job)).await,
+        Some(server) => server.request(RawRequest::new(Op::JobGet).at(job)).await,
         None => Ok(serde_json::json!(local_runs::job(job)?)),
     }
 }
 
-/// Keeps the rule of a server that keeps little from removing some of these while others are waited for. Never returns.
+/// Keeps renewing a hold on the jobs, so that retention does not delete some while others are awaited. Never returns.
 async fn hold(ids: Vec<String>, server: Option<&Server>) -> CliResult {
-    const PAUSE_LEAST: Duration = Duration::from_millis(50);
-    const ROUND_LEAST: Duration = Duration::from_secs(2);
+    const PAUSE_MIN: Duration = Duration::from_millis(50);
+    const ROUND_MIN: Duration = Duration::from_secs(2);
     if let Some(server) = server.filter(|_| ids.len() > 1) {
         let count = u32::try_from(ids.len()).unwrap_or(u32::MAX);
-        let pause = (ROUND_LEAST / count).max(PAUSE_LEAST);
+        let pause = (ROUND_MIN / count).max(PAUSE_MIN);
         let seconds = (pause * count * 5).as_secs().min(3_600);
         for id in ids.iter().cycle() {
-            let held = server.ask(RawRequest::new(Op::JobGet).at(id).query("hold", seconds));
-            // A server of an earlier version does not know that, and removes nothing.
+            let held = server.request(RawRequest::new(Op::JobGet).at(id).query("hold", seconds));
+            // Older servers reject `hold`, but they do not delete jobs either.
             if held
                 .await
                 .is_err_and(|e| e.reason() == Some(Reason::Invalid))
@@ -124,18 +125,18 @@ async fn hold(ids: Vec<String>, server: Option<&Server>) -> CliResult {
 }
 
 impl JobWaiter<'_> {
-    /// Whether what the server does not have is looked for among the runs without it.
-    fn may_be_here(&self, failure: &Failure) -> bool {
+    /// Whether a job that the server lacks should be looked up among the local runs.
+    fn may_be_local(&self, failure: &Failure) -> bool {
         failure.reason() == Some(Reason::NotFound)
-            && self.server.is_some_and(|server| !server.target().named)
+            && self.server.is_some_and(|server| !server.target().explicit)
     }
 
-    /// A name that is wrong is told now, and means the job that it means now.
+    /// Resolves all names up front, to report unknown ones immediately and pin each to its current job.
     async fn add_all(&mut self, names: &[String]) -> Result<(), Failure> {
         for job in names {
-            match look(job, self.server).await {
-                Err(e) if self.may_be_here(&e) => {
-                    self.add(look(job, None).await.map_err(|_| e)?, None, true)?
+            match fetch_job(job, self.server).await {
+                Err(e) if self.may_be_local(&e) => {
+                    self.add(fetch_job(job, None).await.map_err(|_| e)?, None, true)?
                 }
                 view => self.add(view?, None, false)?,
             }
@@ -143,25 +144,26 @@ impl JobWaiter<'_> {
         self.add_group().await
     }
 
-    fn add(&mut self, view: Value, exit: Option<Exit>, is_here: bool) -> Result<(), Failure> {
+    fn add(&mut self, view: Value, exit: Option<Exit>, is_local: bool) -> Result<(), Failure> {
         let id = typed(&view["id"])?;
         self.jobs.push(AwaitedJob {
             id,
             view,
             exit,
-            is_here,
+            is_local,
         });
         Ok(())
     }
 
-    /// Adds the jobs of the group that are not known yet. Those that are over are not shown one by one to people: there may be years of them.
+    /// Adds the group's jobs that are not tracked yet. Table output omits those already finished,
+    /// as there may be years of them.
     async fn add_group(&mut self) -> Result<(), Failure> {
         let Some(group) = self.group else {
             return Ok(());
         };
-        let (mut all, is_here) = match self.server {
-            Some(server) => match cancel::of_group(group, server, false).await {
-                Err(e) if self.may_be_here(&e) => (
+        let (mut all, is_local) = match self.server {
+            Some(server) => match cancel::jobs_in_group(group, server, false).await {
+                Err(e) if self.may_be_local(&e) => (
                     local_runs::of_group(group, self.out).await.map_err(|_| e)?,
                     true,
                 ),
@@ -173,18 +175,20 @@ impl JobWaiter<'_> {
         all.retain(|job| !known.contains(job.id.to_string().as_str()));
         let mut failed = 0;
         for job in &all {
-            let (mut view, exit) = (serde_json::json!(job), ended(job.status));
+            let (mut view, exit) = (serde_json::json!(job), exit_status(job.status));
             let exit = job.status.is_final().then_some(exit);
             let has_failed = exit.is_some_and(|exit| exit != Exit::Ok);
             failed += u64::from(has_failed);
             if has_failed && self.out.format != Format::Table {
-                // A list does not say why.
-                view = look(&job.id.to_string(), self.server).await.unwrap_or(view);
+                // List entries omit the failure reason.
+                view = fetch_job(&job.id.to_string(), self.server)
+                    .await
+                    .unwrap_or(view);
             }
             if exit.is_some() && self.out.format == Format::Ndjson {
-                one(&view, self.out)?;
+                print_job(&view, self.out)?;
             }
-            self.add(view, exit, is_here)?;
+            self.add(view, exit, is_local)?;
         }
         if failed > 0 {
             self.out.note(&format!(
@@ -195,15 +199,15 @@ impl JobWaiter<'_> {
         Ok(())
     }
 
-    async fn at_most(&mut self, limit: Millis, spent: Duration) -> CliResult {
+    async fn wait_with_limit(&mut self, limit: Millis, spent: Duration) -> CliResult {
         let done = tokio::time::timeout(
             Duration::from_millis(limit.0).saturating_sub(spent),
-            self.until_over(),
+            self.until_finished(),
         );
         if let Ok(done) = done.await {
             return done;
         }
-        self.tell_the_rest().await?;
+        self.report_remaining().await?;
         let exits: Option<Vec<Exit>> = self.jobs.iter().map(|job| job.exit).collect();
         if let Some(exits) = exits {
             return Ok(exits.into_iter().fold(Exit::Ok, worse));
@@ -214,48 +218,53 @@ impl JobWaiter<'_> {
         Ok(Exit::Program(TIMED_OUT))
     }
 
-    async fn until_over(&mut self) -> CliResult {
-        let open = self.jobs.iter().filter(|job| job.exit.is_none());
-        let held = hold(open.map(|job| job.id.clone()).collect(), self.server);
+    async fn until_finished(&mut self) -> CliResult {
+        let active = self.jobs.iter().filter(|job| job.exit.is_none());
+        let held = hold(active.map(|job| job.id.clone()).collect(), self.server);
         tokio::select! {
-            done = self.in_turn() => done,
+            done = self.wait_in_order() => done,
             never = held => never,
         }
     }
 
-    async fn in_turn(&mut self) -> CliResult {
+    async fn wait_in_order(&mut self) -> CliResult {
         let (server, out, is_list) = (self.server, self.out, self.is_list);
         while self.jobs.iter().any(|job| job.exit.is_none()) {
             for AwaitedJob {
                 id,
                 view,
                 exit,
-                is_here,
+                is_local,
             } in self.jobs.iter_mut().filter(|job| job.exit.is_none())
             {
-                let mut show = |answer: &Value| {
-                    view.clone_from(answer);
-                    if is_list { Ok(()) } else { one(answer, out) }
+                let mut show = |response: &Value| {
+                    view.clone_from(response);
+                    if is_list {
+                        Ok(())
+                    } else {
+                        print_job(response, out)
+                    }
                 };
-                if (*is_here || server.is_none())
-                    && let Some(refused) = crate::verb::run::refused_view(id)
+                if (*is_local || server.is_none())
+                    && let Some(rejected) = crate::verb::run::refused_view(id)
                 {
-                    show(&refused)?;
+                    show(&rejected)?;
                     *exit = Some(Exit::Failure);
                     continue;
                 }
-                let wait = async |on: &Server| wait(id, &Origin::unknown(), show, on, out).await;
-                let how = match server.filter(|_| !*is_here) {
+                let wait =
+                    async |node: &Server| wait(id, &Origin::unknown(), show, node, out).await;
+                let outcome = match server.filter(|_| !*is_local) {
                     Some(server) => wait(server).await?,
                     None => local_runs::visit(id, RunAccess::Look, out, wait).await?,
                 };
-                if how == Exit::Interrupted {
-                    return Ok(how);
+                if outcome == Exit::Interrupted {
+                    return Ok(outcome);
                 }
-                *exit = Some(how);
+                *exit = Some(outcome);
             }
             self.find_retried().await?;
-            // A member may have submitted others; and all may have been removed by rule.
+            // A job in the group may have submitted more. `NotFound` means that retention deleted them all.
             match self.add_group().await {
                 Err(e) if e.reason() != Some(Reason::NotFound) => return Err(e),
                 _ => {}
@@ -265,7 +274,7 @@ impl JobWaiter<'_> {
         Ok(exits.fold(Exit::Ok, worse))
     }
 
-    /// Has those waited for anew that were taken up again since their end was told.
+    /// Resumes waiting for jobs that were retried after their outcome was reported.
     async fn find_retried(&mut self) -> Result<(), Failure> {
         if self.server.is_none() || self.jobs.len() < 2 {
             return Ok(());
@@ -275,8 +284,8 @@ impl JobWaiter<'_> {
             .iter_mut()
             .filter(|job| job.exit != Some(Exit::Ok))
         {
-            match look(&job.id, self.server).await {
-                Ok(now) if now["finished"] != job.view["finished"] => job.exit = None,
+            match fetch_job(&job.id, self.server).await {
+                Ok(latest) if latest["finished"] != job.view["finished"] => job.exit = None,
                 Err(e) if e.reason() != Some(Reason::NotFound) => return Err(e),
                 _ => {}
             }
@@ -284,27 +293,27 @@ impl JobWaiter<'_> {
         Ok(())
     }
 
-    /// The time is over: shows those that have ended behind one that has not.
-    async fn tell_the_rest(&mut self) -> Result<(), Failure> {
+    /// After the time limit, reports jobs that finished while an earlier one was awaited.
+    async fn report_remaining(&mut self) -> Result<(), Failure> {
         for job in self.jobs.iter_mut().filter(|job| job.exit.is_none()) {
-            // A server that is away must not hold up the end.
-            let now = tokio::time::timeout(
+            // An unreachable server must not delay the exit.
+            let latest = tokio::time::timeout(
                 Duration::from_secs(2),
-                look(&job.id, self.server.filter(|_| !job.is_here)),
+                fetch_job(&job.id, self.server.filter(|_| !job.is_local)),
             );
-            let Ok(Ok(view)) = now.await else { break };
+            let Ok(Ok(view)) = latest.await else { break };
             job.view = view;
             let status = typed::<JobView>(&job.view)?.status;
-            job.exit = status.is_final().then(|| ended(status));
+            job.exit = status.is_final().then(|| exit_status(status));
             if !self.is_list && (status.is_final() || self.out.is_one_document()) {
-                one(&job.view, self.out)?;
+                print_job(&job.view, self.out)?;
             }
         }
         Ok(())
     }
 }
 
-/// The worse of two; some tasks that completed are better than none.
+/// The worse of two exit statuses. Partial success ranks between success and failure.
 fn worse(a: Exit, b: Exit) -> Exit {
     let rank = |exit: Exit| [Exit::Ok, Exit::Partial].iter().position(|e| *e == exit);
     match rank(b).unwrap_or(2) > rank(a).unwrap_or(2) {

@@ -70,7 +70,7 @@ impl PoolCommand {
 /// # Errors
 /// If the file is invalid, a request fails or the output cannot be written.
 pub async fn run(command: PoolCommand, server: &Server, out: &CliOutput) -> CliResult {
-    let ask = |op: Op, pool: &str| server.ask(RawRequest::new(op).at(pool));
+    let ask = |op: Op, pool: &str| server.request(RawRequest::new(op).at(pool));
     match command {
         PoolCommand::Apply { file } => {
             let parse = |name: &str, bytes: &[u8]| {
@@ -80,7 +80,7 @@ pub async fn run(command: PoolCommand, server: &Server, out: &CliOutput) -> CliR
             };
             let (spec, _) = spec_file::read_with(&file, parse)?;
             let request = RawRequest::new(Op::PoolApply).at(spec.name.as_str());
-            report(&server.ask(request.json(&spec.to_wire())).await?, out)?;
+            report(&server.request(request.json(&spec.to_wire())).await?, out)?;
         }
         PoolCommand::Ls(watch) => {
             let request = RawRequest::new(Op::PoolList);
@@ -88,7 +88,7 @@ pub async fn run(command: PoolCommand, server: &Server, out: &CliOutput) -> CliR
         }
         PoolCommand::Get { pool, watch } => {
             let render = async || show::details(&ask(Op::PoolGet, &pool).await?, out);
-            listing::repeat(out, watch, render).await?;
+            listing::print_or_watch(out, watch, render).await?;
         }
         PoolCommand::Pause { pool } => report(&ask(Op::PoolPause, &pool).await?, out)?,
         PoolCommand::Resume { pool } => report(&ask(Op::PoolResume, &pool).await?, out)?,

@@ -36,7 +36,7 @@ pub(super) async fn run(args: &RemoveArgs, server: &Server, out: &CliOutput) -> 
     let name = &args.pool;
     let impact = ImpactReport::of(Op::PoolRemove, name, server).await?;
     let request = RawRequest::new(Op::PoolRemove).at(name);
-    let mut removal: PoolRemoval = typed(&server.ask(request.clone()).await?)?;
+    let mut removal: PoolRemoval = typed(&server.request(request.clone()).await?)?;
     impact.print(out);
     if !args.detach && !removal.remaining.is_empty() {
         let limit = args
@@ -47,7 +47,7 @@ pub(super) async fn run(args: &RemoveArgs, server: &Server, out: &CliOutput) -> 
             if !args.force {
                 return Err(timed_out(name, limit, &removal.remaining));
             }
-            match server.ask(request.query("force", true)).await {
+            match server.request(request.query("force", true)).await {
                 Err(error) if error.reason() == Some(Reason::NotFound) => removal.remaining.clear(),
                 answer => removal = typed(&answer?)?,
             }
@@ -82,7 +82,7 @@ fn timed_out(name: &str, limit: Millis, machines: &[MachineView]) -> Failure {
     let message =
         format!("pool {name} still has machines after {limit}: {machines}; the removal continues");
     Failure::failed(Fault::Output, message)
-        .because(Reason::Timeout, "")
+        .with_reason(Reason::Timeout, "")
         .next(format!(
             "prismctl pool get {name}, or forget the machines with --force"
         ))
@@ -118,14 +118,14 @@ async fn wait_for_machines(
 ) -> Result<Vec<MachineView>, Failure> {
     let (started, mut reported) = (Instant::now(), String::new());
     loop {
-        let pool: PoolView = match server.ask(RawRequest::new(Op::PoolGet).at(name)).await {
+        let pool: PoolView = match server.request(RawRequest::new(Op::PoolGet).at(name)).await {
             Err(error) if error.reason() == Some(Reason::NotFound) => return Ok(Vec::new()),
             answer => typed(&answer?)?,
         };
         if pool.state != PoolState::Deleting {
             let message =
                 format!("pool {name} was applied again during its removal, so it still exists");
-            return Err(Failure::failed(Fault::Output, message).because(Reason::Conflict, ""));
+            return Err(Failure::failed(Fault::Output, message).with_reason(Reason::Conflict, ""));
         }
         if started.elapsed() >= Duration::from_millis(limit.0) {
             return Ok(pool.machines);

@@ -30,7 +30,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("why", Column::Words),
     ]);
     for pool in typed_all::<PoolView>(items)? {
-        table.row_in_full([
+        table.row_wrapped([
             pool.name.to_string(),
             pool.provider.clone(),
             state(&pool),
@@ -44,7 +44,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
 
 pub(super) fn details(answer: &Value, out: &CliOutput) -> Result<String, Failure> {
     if out.format != Format::Table {
-        return Ok(out.shown(answer, Table::fields));
+        return Ok(out.format_doc(answer, Table::fields));
     }
     let pool: PoolView = typed(answer)?;
     let fields = out.rendered(&fields(&pool));
@@ -79,7 +79,7 @@ fn fields(pool: &PoolView) -> Table {
         ("labels", labels.join(", ")),
         ("idle timeout", setting("idle_timeout")),
         ("max lifetime", setting("max_lifetime")),
-        ("created", human::moment(pool.created)),
+        ("created", human::timestamp(pool.created)),
     ] {
         if !value.is_empty() {
             table.row([name, value.as_str()]);
@@ -98,7 +98,7 @@ fn machines(machines: &[MachineView]) -> Table {
         ("detail", Column::Words),
     ]);
     for machine in machines {
-        table.row_in_full([
+        table.row_wrapped([
             machine.name.to_string(),
             machine.phase.clone(),
             machine.tasks.to_string(),

@@ -137,7 +137,7 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
             let ask = RawRequest::new(Op::JobList)
                 .query(field, name)
                 .query("namespace", &spec.namespace);
-            let list = crate::listing::pages(server, &ask, NEWEST).await?;
+            let list = crate::listing::fetch_all(server, &ask, NEWEST).await?;
             let jobs = list["items"].as_array().into_iter().flatten();
             let others = jobs.filter(|job| job["name"] != spec.name.as_str());
             let is_later_step = |job: &Value| {
@@ -236,7 +236,7 @@ fn refusal(named: &str, view: &Value) -> Failure {
     Failure::invalid(format!(
         "this job depends on {job}, which {state}; nothing was started"
     ))
-    .because(Reason::DependencyFailed, "")
+    .with_reason(Reason::DependencyFailed, "")
     .next(next)
 }
 
@@ -268,7 +268,10 @@ pub async fn has_same_best(server: &Server, file: &JobSpec, run: &str) -> Result
         let ask = RawRequest::new(Op::SweepGet)
             .at(&*of.sweep)
             .query("summary", true);
-        let view = match server.ask(ask.query("namespace", &file.namespace)).await {
+        let view = match server
+            .request(ask.query("namespace", &file.namespace))
+            .await
+        {
             // These braces are the program's own.
             Err(e) if e.reason() == Some(Reason::NotFound) => continue,
             view => view?,
@@ -285,7 +288,7 @@ pub async fn has_same_best(server: &Server, file: &JobSpec, run: &str) -> Result
         return Ok(false);
     };
     // A server shows only the first of many tasks.
-    let mut now = file.shown(had.task_count() as usize);
+    let mut now = file.truncated(had.task_count() as usize);
     now.fill_best(&values);
     let same_work = match (now.sweep(), had.sweep()) {
         (Some(a), Some(b)) => (&a.runners, &a.aggregate) == (&b.runners, &b.aggregate),

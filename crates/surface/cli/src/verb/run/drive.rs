@@ -12,86 +12,90 @@ use prism_types::{FailureCause, JobState, Reason};
 
 use super::passthrough;
 use crate::exit::{Exit, Failure};
-use crate::listing::pages;
+use crate::listing::fetch_all;
 use crate::missing_files::Origin;
 use crate::output::{CliOutput, human};
 use crate::server::{Server, typed, typed_all};
 use crate::verb::job::{self, JobFollower, RUN_LABEL as LABEL, WORK_LABEL};
 
-/// Runs of one file that are looked at.
+/// Maximum number of active runs to list.
 const RUNS_MAX: u32 = 10_000;
 
-/// Of the very same; an earlier one among them that is not over is told of.
-const LAST_RUNS: u32 = 10;
+/// Number of recent runs with the same digest to inspect. An earlier one that is still active is reported.
+const RECENT_RUNS: u32 = 10;
 
-/// A run on a server, which may be the embedded one.
+/// Drives one run on a remote or embedded server.
 pub struct RunDriver<'a> {
-    /// Whether it may wait for a machine that can run it.
+    /// Whether the job may wait for a suitable node.
     pub queue: bool,
-    /// Where.
+    /// The server to run on.
     pub server: &'a Server,
-    /// What.
+    /// The job or sweep to run.
     pub submission: &'a Submission,
-    /// Where that is from.
+    /// Where the submission was defined.
     pub origin: &'a Origin,
-    /// What it is recognised by.
+    /// Content digest that identifies runs of the same submission.
     pub digest: &'a str,
-    /// Where to say so.
+    /// Destination of notes and results.
     pub out: &'a CliOutput,
-    /// Shortest time between two looks.
-    pub often: Duration,
-    /// Whether [`RunDriver::start`] went on with one that was not over.
+    /// Minimum poll interval.
+    pub poll_interval: Duration,
+    /// Whether [`RunDriver::start`] resumed an unfinished run.
     pub is_resumed: Cell<bool>,
-    /// Whether a run's result was not shown yet to whoever began it here.
-    pub unseen: &'a dyn Fn(&str) -> bool,
-    /// The jobs that it is to run after.
+    /// Whether the run with this ID was started from this machine and its result has not been shown yet.
+    pub is_result_unseen: &'a dyn Fn(&str) -> bool,
+    /// The jobs that this run depends on.
     pub upstream: super::dependencies::Upstream,
-    /// The digest that the name of its image means now; [`RunDriver::start`] asks for it.
+    /// The digest that the image name currently resolves to. Set by [`RunDriver::start`].
     pub image: std::cell::OnceCell<String>,
 }
 
 impl RunDriver<'_> {
-    /// Goes on with the unfinished run of the same content, runs again what failed in the last one, takes one whose result was not shown,
-    /// or starts one; answers its id. With `new` it always starts one; `alone` says that the older ones then are ended, because nobody
-    /// else can want them.
+    /// Starts or resumes the run and returns its job ID.
     ///
-    /// # Errors
-    /// What the server says.
-    pub async fn start(&self, new: bool, alone: bool) -> Result<String, Failure> {
+    /// For the same content, prefers to resume an unfinished run, retry the last run's failures or
+    /// reuse a result that was never shown. `new` always starts a new run.
+    ///
+    /// `exclusive` means that nobody else uses the server, so older runs are cancelled.
+    pub async fn start(&self, new: bool, exclusive: bool) -> Result<String, Failure> {
         if self.server.is_embedded {
             crate::local::send_secrets(self.server, &self.submission.spec).await?;
         }
         let namespace = &self.submission.spec.namespace;
-        if alone && namespace.as_str() != "default" {
-            // A server of one's own has the namespaces that one names.
-            let make = RawRequest::new(Op::NamespacePut).at(namespace.as_str());
-            self.server.ask(make).await?;
+        if exclusive && namespace.as_str() != "default" {
+            // Create the namespace on demand on the embedded server.
+            let create = RawRequest::new(Op::NamespacePut).at(namespace.as_str());
+            self.server.request(create).await?;
         }
-        self.ask_for_image().await;
-        let ask = RawRequest::new(Op::JobList)
+        self.resolve_image().await;
+        let request = RawRequest::new(Op::JobList)
             .query("label", format!("{LABEL}={}", self.digest))
             .query("namespace", &self.submission.spec.namespace);
-        let list = pages(self.server, &ask, LAST_RUNS).await?;
+        let list = fetch_all(self.server, &request, RECENT_RUNS).await?;
         let runs: Vec<JobView> =
             typed_all(list["items"].as_array().map_or(&[][..], Vec::as_slice))?;
         let last = runs.iter().max_by_key(|r| r.id);
-        let starts_anew = match last.filter(|_| !new) {
-            Some(last) => self.note_outdated(last) || self.note_overtaken(last, alone).await?,
+        let starts_fresh = match last.filter(|_| !new) {
+            Some(last) => self.note_outdated(last) || self.note_superseded(last, exclusive).await?,
             None => new,
         };
-        let is_left =
+        let is_earlier_active =
             |run: &&JobView| !run.status.is_final() && Some(run.id) != last.map(|last| last.id);
-        if let Some(JobView { id, .. }) = runs.iter().find(is_left).filter(|_| !alone && !new) {
+        if let Some(JobView { id, .. }) = runs
+            .iter()
+            .find(is_earlier_active)
+            .filter(|_| !exclusive && !new)
+        {
             self.out.note(&format!(
                 "an earlier run is still active: prismctl job wait {id}, or job cancel"
             ));
         }
-        if !starts_anew {
+        if !starts_fresh {
             if let Some(run) = last.filter(|run| !run.status.is_final()) {
                 self.is_resumed.set(true);
-                if alone && run.paused {
+                if exclusive && run.paused {
                     self.server
-                        .ask(RawRequest::new(Op::JobResume).at(run.id.to_string()))
+                        .request(RawRequest::new(Op::JobResume).at(run.id.to_string()))
                         .await?;
                 }
                 let done = human::count(run.counts.done());
@@ -104,38 +108,38 @@ impl RunDriver<'_> {
                 if let Some(owner) = run
                     .owner
                     .as_ref()
-                    .filter(|_| !alone && !(self.unseen)(&run.id.to_string()))
+                    .filter(|_| !exclusive && !(self.is_result_unseen)(&run.id.to_string()))
                 {
                     self.out.note(&format!("this run was started elsewhere by {owner}, who can cancel it; use --new to start your own"));
                 }
                 return Ok(run.id.to_string());
             }
             if let Some(last) = last
-                && self.goes_on(last).await?
+                && self.try_reuse(last).await?
             {
                 return Ok(last.id.to_string());
             }
-            if let Some(id) = self.with_other_limits(alone).await? {
+            if let Some(id) = self.resume_with_new_limits(exclusive).await? {
                 return Ok(id);
             }
-        } else if alone {
-            // Before the new one is there, which would wait for a single instance.
+        } else if exclusive {
+            // Cancel first, or a new `single_instance` job would wait for the old one.
             self.cancel_others(None).await?;
         }
-        self.extend_or_submit(&runs, new, alone).await
+        self.extend_or_submit(&runs, new, exclusive).await
     }
 
-    /// Whether a run is from before one of the jobs that this is to run after, or from before its image, so that its results are of other input.
+    /// Whether `run` predates a dependency or used another image, so that its results came from different input.
     fn is_outdated(&self, run: &JobView) -> bool {
         self.upstream.is_later_than(run) || self.has_other_image(run)
     }
 
-    /// Where there is no answer, the submission tells why.
-    async fn ask_for_image(&self) {
+    /// Resolves the image name to a digest. Ignores errors, because the submission reports them.
+    async fn resolve_image(&self) {
         if let prism_spec::ImageRef::Named(name) = &self.submission.spec.image
             && let Ok(found) = self
                 .server
-                .ask(RawRequest::new(Op::ImageGet).at(name))
+                .request(RawRequest::new(Op::ImageGet).at(name))
                 .await
             && let Some((_, digest)) = found["name"]
                 .as_str()
@@ -149,10 +153,10 @@ impl RunDriver<'_> {
         run.labels
             .get(job::IMAGE_LABEL)
             .zip(self.image.get())
-            .is_some_and(|(its, now)| its != now)
+            .is_some_and(|(recorded, current)| recorded != current)
     }
 
-    /// The same; says so where that run would have gone on.
+    /// Like [`Self::is_outdated`], and prints a note if the run would otherwise have been resumed.
     fn note_outdated(&self, run: &JobView) -> bool {
         let is_outdated = self.is_outdated(run);
         if is_outdated && run.status != JobState::Completed {
@@ -169,16 +173,16 @@ impl RunDriver<'_> {
         is_outdated
     }
 
-    /// Whether a later run has done the work of this one over; says so.
-    async fn note_overtaken(&self, run: &JobView, alone: bool) -> Result<bool, Failure> {
+    /// Whether a later run has redone the work of `run`. If so, prints a note.
+    async fn note_superseded(&self, run: &JobView, exclusive: bool) -> Result<bool, Failure> {
         let spec = &self.submission.spec;
-        let others = match (run.status, alone) {
+        let others = match (run.status, exclusive) {
             (JobState::Completed, _) => return Ok(false),
             (_, true) => superseded::runs_here(spec),
             (status, false) if status.is_final() => {
                 [self.runs_of_name(TRIED).await?, superseded::runs_here(spec)].concat()
             }
-            // It is at work, and only watched again.
+            // The job is still running on the server, so we only reattach to it.
             (_, false) => return Ok(false),
         };
         let later = superseded::by(run, spec, &others);
@@ -191,59 +195,59 @@ impl RunDriver<'_> {
         Ok(later.is_some())
     }
 
-    /// Goes on with the last run of this file with other limits.
-    async fn with_other_limits(&self, alone: bool) -> Result<Option<String>, Failure> {
+    /// Resumes the last run that differs from this submission only in its limits.
+    async fn resume_with_new_limits(&self, exclusive: bool) -> Result<Option<String>, Failure> {
         let Some(work) = limits::work_digest(self.submission) else {
             return Ok(None);
         };
-        let ask = RawRequest::new(Op::JobList)
+        let request = RawRequest::new(Op::JobList)
             .query("label", format!("{WORK_LABEL}={work}"))
             .query("namespace", &self.submission.spec.namespace);
-        let runs: Vec<JobView> = typed(&pages(self.server, &ask, 1).await?["items"])?;
+        let runs: Vec<JobView> = typed(&fetch_all(self.server, &request, 1).await?["items"])?;
         let Some(last) = runs.into_iter().find(|run| !self.is_outdated(run)) else {
             return Ok(None);
         };
         let id = last.id.to_string();
-        if !alone && !last.status.is_final() {
+        if !exclusive && !last.status.is_final() {
             let text = format!("job {id} is still running this file with different limits");
-            // Where all is well with it, two may be wanted side by side.
+            // If the running job has no failures, the user may want both side by side.
             if last.counts.failed == 0 && !last.labels.contains_key(prism_spec::REVISION_LABEL) {
                 self.out
                     .note(&format!("{text}; cancel it with: prismctl job cancel {id}"));
                 return Ok(None);
             }
-            return Err(Failure::defect(text)
-                .because(Reason::WrongState, "")
+            return Err(Failure::internal(text)
+                .with_reason(Reason::WrongState, "")
                 .next(format!(
                     "run prismctl job cancel {id} and repeat this command to keep completed tasks, or use --new"
                 )));
         }
-        if !limits::is_partial(&last) || self.note_overtaken(&last, alone).await? {
+        if !limits::is_partial(&last) || self.note_superseded(&last, exclusive).await? {
             return Ok(None);
         }
         if !last.status.is_final() {
             self.cancel(&id).await?;
         }
-        Ok(self.goes_on(&last).await?.then_some(id))
+        Ok(self.try_reuse(&last).await?.then_some(id))
     }
 
-    /// Extends an earlier sweep where the file has no `runs` of its own yet, or starts one.
+    /// Tries to extend an earlier sweep if this content has no `runs` yet. Otherwise submits a new job.
     async fn extend_or_submit(
         &self,
         runs: &[JobView],
         new: bool,
-        alone: bool,
+        exclusive: bool,
     ) -> Result<String, Failure> {
         let others = match runs.is_empty() && self.submission.spec.sweep().is_some() {
-            true => self.runs_of_name(if alone { 1 } else { TRIED }).await?,
+            true => self.runs_of_name(if exclusive { 1 } else { TRIED }).await?,
             false => Vec::new(),
         };
-        let mut refused = Vec::new();
+        let mut rejections = Vec::new();
         for other in others
             .iter()
             .filter(|other| !new && !self.is_outdated(other))
         {
-            match self.extend(other, alone).await {
+            match self.extend(other, exclusive).await {
                 Ok(()) => return Ok(other.id.to_string()),
                 Err(e) if e.reason() == Some(Reason::WrongState) => {
                     return Err(e.next("try again later, or start a new run with --new"));
@@ -254,12 +258,12 @@ impl RunDriver<'_> {
                         Some(Reason::Conflict | Reason::NotFound | Reason::DependencyFailed)
                     ) =>
                 {
-                    refused.push(e)
+                    rejections.push(e)
                 }
                 Err(e) => return Err(e),
             }
         }
-        if let Some(why) = refused.first() {
+        if let Some(why) = rejections.first() {
             self.out.note(&format!(
                 "starting a new run: {}",
                 why.message().split("; ").next().unwrap_or_default()
@@ -272,7 +276,7 @@ impl RunDriver<'_> {
         }
         let ids = runs.iter().chain(&others).map(|r| r.id);
         let last = ids.max().map_or_else(String::new, |last| last.to_string());
-        // Two that begin the same at once get one job.
+        // The idempotency key makes concurrent identical runs share one job.
         let digest = self.digest.get(..32).unwrap_or(self.digest);
         match self.submit(Some(format!("run-{digest}-{last}"))).await {
             // The job of that key was removed.
@@ -281,31 +285,33 @@ impl RunDriver<'_> {
         }
     }
 
-    /// The newest runs of its name, whatever their files had in them.
-    async fn runs_of_name(&self, most: u32) -> Result<Vec<JobView>, Failure> {
+    /// The newest runs with the submission's name, regardless of content.
+    async fn runs_of_name(&self, limit: u32) -> Result<Vec<JobView>, Failure> {
         let spec = &self.submission.spec;
 
-        let ask = RawRequest::new(Op::JobList)
+        let request = RawRequest::new(Op::JobList)
             .query("name", &spec.name)
             .query("namespace", &spec.namespace);
-        typed(&pages(self.server, &ask, most).await?["items"])
+        typed(&fetch_all(self.server, &request, limit).await?["items"])
     }
 
-    /// Has a sweep go on with this file, if all that it has computed is part of it.
-    async fn extend(&self, sweep: &JobView, alone: bool) -> Result<(), Failure> {
+    /// Extends `sweep` with this submission, which must include every point already computed.
+    async fn extend(&self, sweep: &JobView, exclusive: bool) -> Result<(), Failure> {
         let id = sweep.id.to_string();
-        if alone && !sweep.status.is_final() {
-            // It was interrupted, and has just begun its beams again as the earlier file said.
+        if exclusive && !sweep.status.is_final() {
+            // The interrupted sweep has just restarted its beams with the old spec.
             self.cancel(&id).await?;
         }
-        let ask = RawRequest::new(Op::SweepExtend).at(id).query("exact", true);
-        let ask = ask.query("namespace", &self.submission.spec.namespace);
-        let answer = self
+        let request = RawRequest::new(Op::SweepExtend).at(id).query("exact", true);
+        let request = request.query("namespace", &self.submission.spec.namespace);
+        let response = self
             .server
-            .ask(ask.json(&crate::project::upload::body(self.server, &self.labelled()).await?))
+            .request(
+                request.json(&crate::project::upload::body(self.server, &self.labelled()).await?),
+            )
             .await?;
-        let said = crate::verb::sweep::extended(&typed(&answer)?);
-        self.out.note(&format!("{said}; --new starts a new run"));
+        let summary = crate::verb::sweep::extension_summary(&typed(&response)?);
+        self.out.note(&format!("{summary}; --new starts a new run"));
         let spec = &self.submission.spec;
         if !spec.volumes.is_empty() || !spec.attached.volumes.is_empty() {
             self.out
@@ -314,15 +320,13 @@ impl RunDriver<'_> {
         Ok(())
     }
 
-    /// On a node of one's own: ends the interrupted runs that came with its directory, which nobody else can want.
-    ///
-    /// # Errors
-    /// What the node says.
+    /// On an embedded node, cancels the interrupted runs inherited with its data directory, except `own`.
     pub async fn cancel_others(&self, own: Option<&str>) -> Result<(), Failure> {
         for state in [JobState::Queued, JobState::Running] {
-            let ask = RawRequest::new(Op::JobList).query("state", state);
-            let open: Vec<JobView> = typed(&pages(self.server, &ask, RUNS_MAX).await?["items"])?;
-            for other in open.iter().map(|run| run.id.to_string()) {
+            let request = RawRequest::new(Op::JobList).query("state", state);
+            let active: Vec<JobView> =
+                typed(&fetch_all(self.server, &request, RUNS_MAX).await?["items"])?;
+            for other in active.iter().map(|run| run.id.to_string()) {
                 if Some(&*other) != own {
                     self.cancel(&other).await?;
                 }
@@ -331,16 +335,17 @@ impl RunDriver<'_> {
         Ok(())
     }
 
-    /// Ends a run, and waits until it is over.
-    ///
-    /// # Errors
-    /// What the server says.
+    /// Cancels a run and waits until it has finished.
     pub async fn cancel(&self, id: &str) -> Result<(), Failure> {
-        match self.server.ask(RawRequest::new(Op::JobCancel).at(id)).await {
+        match self
+            .server
+            .request(RawRequest::new(Op::JobCancel).at(id))
+            .await
+        {
             Err(e) if e.reason() != Some(Reason::WrongState) => Err(e),
             _ => {
                 while !self.server.client().jobs().get(id).await?.status.is_final() {
-                    tokio::time::sleep(self.often).await;
+                    tokio::time::sleep(self.poll_interval).await;
                 }
                 Ok(())
             }
@@ -364,22 +369,23 @@ impl RunDriver<'_> {
         submission
     }
 
-    /// Whether a run that is over is the one that is meant: its failed tasks run again, or its result is yet to be shown.
-    async fn goes_on(&self, last: &JobView) -> Result<bool, Failure> {
+    /// Tries to reuse a finished run. Returns true if its incomplete tasks are now being retried,
+    /// or its result is yet to be shown.
+    async fn try_reuse(&self, last: &JobView) -> Result<bool, Failure> {
         let id = last.id.to_string();
         if last.status == JobState::Completed {
-            let unseen = (self.unseen)(&id);
-            if unseen {
+            let is_result_unseen = (self.is_result_unseen)(&id);
+            if is_result_unseen {
                 self.out.note(&format!(
                     "{} {id} completed in the background; --new runs it again",
                     self.noun()
                 ));
             }
-            return Ok(unseen);
+            return Ok(is_result_unseen);
         }
-        // It has nothing to keep, and what it printed then must not be printed again.
-        if passthrough::is_so(&self.submission.spec.work, self.origin, self.out) {
-            if last.status == JobState::Failed && (self.unseen)(&id) {
+        // A passthrough run has no results to reuse, and its old output must not be printed again.
+        if passthrough::applies(&self.submission.spec.work, self.origin, self.out) {
+            if last.status == JobState::Failed && (self.is_result_unseen)(&id) {
                 self.out.note(&format!("starting a new run: job {id} failed in the background; see why: prismctl explain {id}"));
             }
             return Ok(false);
@@ -388,19 +394,19 @@ impl RunDriver<'_> {
             self.out.note("starting a new run: the best result of a dependency has changed since the last run");
             return Ok(false);
         }
-        let again = last.counts.total - last.counts.completed;
-        let answer = self
+        let incomplete = last.counts.total - last.counts.completed;
+        let response = self
             .server
-            .ask(limits::retry(last, &self.submission.spec, self.digest))
+            .request(limits::retry(last, &self.submission.spec, self.digest))
             .await;
-        match answer {
+        match response {
             Ok(retried) => {
-                // Beams that were left out on purpose stay so.
-                let left_out = retried["counts"]["cancelled"].as_u64().unwrap_or(0);
+                // Beams that were skipped on purpose stay cancelled.
+                let skipped = retried["counts"]["cancelled"].as_u64().unwrap_or(0);
                 self.out.note(&format!(
                     "retrying incomplete tasks of {} {id}: {} of {}; --new starts a new run",
                     self.noun(),
-                    human::count(again.saturating_sub(left_out)),
+                    human::count(incomplete.saturating_sub(skipped)),
                     human::count(last.counts.total)
                 ));
                 if last.counts.completed > 0 && !self.submission.spec.volumes.is_empty() {
@@ -408,7 +414,7 @@ impl RunDriver<'_> {
                 }
                 Ok(true)
             }
-            // Nothing of it can run again.
+            // The server rejected the retry.
             Err(e) if e.reason().is_some() => {
                 self.out
                     .note(&format!("starting a new run: {}", e.message()));
@@ -420,17 +426,17 @@ impl RunDriver<'_> {
 
     async fn submit(&self, key: Option<String>) -> Result<String, Failure> {
         let (submission, has_key) = (self.labelled(), key.is_some());
-        let mut answer = job::send(self.server, &submission, key, self.queue).await?;
-        // One that went on with another file was submitted under the key of this one.
+        let mut response = job::send(self.server, &submission, key, self.queue).await?;
+        // The key belongs to a job that has since been continued with a different file.
         if has_key
-            && answer["labels"][LABEL]
+            && response["labels"][LABEL]
                 .as_str()
-                .is_some_and(|its| its != self.digest)
+                .is_some_and(|recorded| recorded != self.digest)
         {
-            answer = job::send(self.server, &submission, None, self.queue).await?;
+            response = job::send(self.server, &submission, None, self.queue).await?;
         }
-        let id = answer["id"].as_str().unwrap_or_default().to_owned();
-        let what = if self.noun() == "sweep" {
+        let id = response["id"].as_str().unwrap_or_default().to_owned();
+        let unit = if self.noun() == "sweep" {
             "beam"
         } else {
             "task"
@@ -441,48 +447,45 @@ impl RunDriver<'_> {
             "{} {} ({id}): {}",
             self.noun(),
             self.submission.spec.name,
-            human::plural(total, what)
+            human::plural(total, unit)
         ));
-        if let Some(repeats) = sweep.and_then(|sweep| sweep.repeats()) {
+        if let Some(repeats) = sweep.and_then(|sweep| sweep.repeated_points_warning()) {
             self.out.note(&repeats);
         }
         Ok(id)
     }
 
-    /// Shows how far it is until it is over, or what it prints. Answers whether all of that was had.
-    ///
-    /// # Errors
-    /// What the server says.
-    pub async fn until_over(
+    /// Shows progress or streams output until the job finishes. Returns whether the output was complete.
+    pub async fn until_finished(
         &self,
         id: &str,
-        rest: &mut passthrough::PrintPosition,
+        position: &mut passthrough::PrintPosition,
     ) -> Result<bool, Failure> {
         let image = match &self.submission.spec.image {
             prism_spec::ImageRef::Named(name) => Some(name.as_str()),
             prism_spec::ImageRef::Host => None,
         };
-        crate::verb::image::with_progress(self.server, image, self.watch(id, rest)).await
+        crate::verb::image::with_progress(self.server, image, self.watch(id, position)).await
     }
 
     async fn watch(
         &self,
         id: &str,
-        rest: &mut passthrough::PrintPosition,
+        position: &mut passthrough::PrintPosition,
     ) -> Result<bool, Failure> {
-        if passthrough::is_so(&self.submission.spec.work, self.origin, self.out) {
-            let over = passthrough::until_over(self, id, rest).await;
-            if over.as_ref().is_err_and(Failure::is_quiet) {
-                // Its reader is gone, which ends it as it would by hand.
+        if passthrough::applies(&self.submission.spec.work, self.origin, self.out) {
+            let outcome = passthrough::until_finished(self, id, position).await;
+            if outcome.as_ref().is_err_and(Failure::is_quiet) {
+                // The output pipe closed. Cancel the job, as SIGPIPE would stop a command run directly.
                 self.cancel(id).await?;
                 if self.server.client().jobs().get(id).await?.status != JobState::Completed {
-                    return over.map_err(|gone| gone.with_exit(Exit::BY_SIGPIPE));
+                    return outcome.map_err(|error| error.with_exit(Exit::BY_SIGPIPE));
                 }
             }
-            return over;
+            return outcome;
         }
         JobFollower::new(self.out)
-            .until_over(self.server, id, self.often)
+            .until_finished(self.server, id, self.poll_interval)
             .await
             .map(|_| true)
     }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use prism_daemon::{EmbeddedNode, PlainInstead};
+use prism_daemon::{EmbeddedNode, UnsandboxedFallback};
 use prism_local::node::LocalNode;
 use prism_spec::{IsolationSpec, Submission, TASK_DIR};
 use prism_types::Resources;
@@ -13,17 +13,18 @@ use crate::output::{CliOutput, human};
 use crate::server::Server;
 use crate::settings::Target;
 
-/// A running node of our own.
+/// A running embedded node.
 #[derive(Debug)]
 pub struct Node {
     pub local: LocalNode,
-    runs_plain: bool,
+    runs_unsandboxed: bool,
 }
 
-/// Starts it on a port of loopback (0: a free one), with its data in `data` and this much of the machine. Says what the job will lack there.
+/// Starts a node with the given capacity on a loopback port (0 picks a free one). Warns about
+/// features that the job will lack.
 ///
 /// # Errors
-/// When it cannot start: the message says what the machine lacks.
+/// Fails if the node cannot start. The message names what the machine lacks.
 pub async fn start(
     (data, port): (PathBuf, u16),
     capacity: Resources,
@@ -41,8 +42,11 @@ pub async fn start(
         submission.is_some_and(|sent| sent.spec.isolation == prism_spec::IsolationSpec::MicroVm);
     let local = LocalNode::start(data, port, capacity, microvm).await?;
     let Some(submission) = submission else {
-        let runs_plain = local.embedded.plain == PlainInstead::All;
-        return Ok(Node { local, runs_plain });
+        let runs_unsandboxed = local.embedded.plain == UnsandboxedFallback::All;
+        return Ok(Node {
+            local,
+            runs_unsandboxed,
+        });
     };
     let job = &submission.spec;
     if let Some(volume) = job.volumes.iter().find(|volume| volume.path == TASK_DIR) {
@@ -51,20 +55,20 @@ pub async fn start(
             volume.at
         ));
     }
-    let without = match local.embedded.plain {
+    let unsandboxed_reason = match local.embedded.plain {
         _ if job.isolation != IsolationSpec::Sandbox => None,
-        PlainInstead::All => Some("sandboxes are unavailable on this machine"),
-        PlainInstead::WithDisk if job.resources.disk.0 > 0 || job.has_outputs() => Some(
+        UnsandboxedFallback::All => Some("sandboxes are unavailable on this machine"),
+        UnsandboxedFallback::WithDisk if job.resources.disk.0 > 0 || job.has_outputs() => Some(
             "the run directory does not support disk-backed sandboxes (set XDG_STATE_HOME to move it)",
         ),
-        PlainInstead::WithDisk | PlainInstead::None => None,
+        UnsandboxedFallback::WithDisk | UnsandboxedFallback::None => None,
     };
-    if let Some(why) = without {
+    if let Some(why) = unsandboxed_reason {
         out.note(&format!(
             "{why}, so tasks run unsandboxed with your full permissions; run `prismctl doctor` for a fix"
         ));
     }
-    if without.is_some() || job.isolation == IsolationSpec::None {
+    if unsandboxed_reason.is_some() || job.isolation == IsolationSpec::None {
         if let Err(why) = super::unsandboxed::can_see_volumes(job) {
             local.embedded.shutdown().await;
             return Err(Failure::file(why));
@@ -73,23 +77,23 @@ pub async fn start(
     }
     Ok(Node {
         local,
-        runs_plain: without.is_some(),
+        runs_unsandboxed: unsandboxed_reason.is_some(),
     })
 }
 
-/// An embedded node as a server to ask: our own, or that of another process.
+/// Connects to an embedded node in this or another process.
 ///
 /// # Errors
-/// When its address is none.
+/// Fails if the address is invalid.
 pub fn server(api: String, token: String, out: &CliOutput) -> Result<Server, Failure> {
     let target = Target {
-        namespace_is_named: false,
-        trusted: crate::context::TlsSettings::default(),
+        namespace_is_explicit: false,
+        tls: crate::context::TlsSettings::default(),
         api,
         token: Some(token),
         context: None,
         namespace: None,
-        named: true,
+        explicit: true,
     };
     let mut server = Server::new(&target, Duration::from_secs(60), out)?;
     server.is_embedded = true;
@@ -97,33 +101,34 @@ pub fn server(api: String, token: String, out: &CliOutput) -> Result<Server, Fai
 }
 
 impl Node {
-    /// Talks to it over its own API, as to any server.
+    /// Connects to this node through its API, like any other server.
     ///
     /// # Errors
-    /// When its address is none.
+    /// Fails if the address is invalid.
     pub fn server(&self, out: &CliOutput) -> Result<Server, Failure> {
         let EmbeddedNode { api_url, token, .. } = &self.local.embedded;
         let mut server = server(api_url.clone(), token.clone(), out)?;
-        server.runs_plain = self.runs_plain;
+        server.runs_unsandboxed = self.runs_unsandboxed;
         Ok(server)
     }
 }
 
-/// Lowers the memory that a task has when it says nothing to what a very small machine has.
-pub fn fit_usual_memory(task: &mut Resources, has: &Resources, out: &CliOutput) {
-    if task.memory == prism_spec::limits::MEMORY_USUAL && (1..task.memory.0).contains(&has.memory.0)
+/// Lowers the default task memory to fit a very small machine.
+pub fn fit_default_memory(task: &mut Resources, capacity: &Resources, out: &CliOutput) {
+    if task.memory == prism_spec::limits::MEMORY_DEFAULT
+        && (1..task.memory.0).contains(&capacity.memory.0)
     {
-        task.memory = has.memory;
+        task.memory = capacity.memory;
         out.note(&format!(
             "each task is limited to {} of memory, which is all this machine has available for tasks",
-            human::size(has.memory.0)
+            human::size(capacity.memory.0)
         ));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use prism_local::node::can_hold;
+    use prism_local::node::check_fits;
 
     use super::*;
 
@@ -133,7 +138,7 @@ mod tests {
             memory: prism_types::Bytes(gib << 30),
             ..Resources::default()
         };
-        let failure = can_hold(&memory(16), &memory(500))
+        let failure = check_fits(&memory(16), &memory(500))
             .map_err(Failure::from)
             .unwrap_err();
         assert_eq!(failure.exit(), crate::exit::Exit::Usage);

@@ -65,7 +65,7 @@ pub async fn of_last(
         return prism_local::retention::was_removed(job).then(|| {
             let text = format!("the run of {job} was removed to free disk space");
             Err(Failure::failed(Fault::File, text)
-                .because(Reason::NotFound, "")
+                .with_reason(Reason::NotFound, "")
                 .next("run its file again: prismctl run FILE"))
         });
     };
@@ -73,7 +73,7 @@ pub async fn of_last(
         return Some(Err(why.into()));
     }
     // An earlier one is over, whatever became of the last.
-    let is_earlier = home.has_run(job);
+    let is_earlier = home.has_earlier_job(job);
     let began = Instant::now();
     loop {
         if let Some(host) = home.offered_elsewhere() {
@@ -110,10 +110,10 @@ pub async fn of_last(
             }
             Ok(Some(_lock)) if home.is_unfinished() => return Some(Err(interrupted(&home, job))),
             Ok(Some(_lock)) if matches!(visit, RunAccess::Change | RunAccess::End) => {
-                let over = Failure::defect(format!(
+                let over = Failure::internal(format!(
                     "the local run {job} has already finished; nothing was changed"
                 ));
-                return Some(Err(over.because(Reason::WrongState, "").next(
+                return Some(Err(over.with_reason(Reason::WrongState, "").next(
                     "repeat the `prismctl run` command to retry incomplete tasks, with new limits if needed",
                 )));
             }
@@ -166,10 +166,10 @@ async fn through(
         }
     };
     drop(reading);
-    let port = crate::context::on_loopback(api).map_or(0, |at| at.port());
+    let port = crate::context::loopback_address(api).map_or(0, |at| at.port());
     let node = embedded::start((home.data(), port), Resources::default(), None, out).await;
     let node = node.map_err(|_| interrupted(home, job))?;
-    let offer = node.local.offer(home);
+    let offer = node.local.publish(home);
     let done = work.await;
     offer.close().await;
     node.local.stop().await;
@@ -194,10 +194,10 @@ async fn afterwards(
     work: impl AsyncFnOnce(&Server) -> CliResult,
 ) -> CliResult {
     let node = embedded::start((home.data(), 0), machine, None, out).await?;
-    let offer = node.local.offer(home);
+    let offer = node.local.publish(home);
     let done = match node.server(out) {
         Ok(mut server) => {
-            server.is_only_read = machine == Resources::default();
+            server.is_read_only = machine == Resources::default();
             work(&server).await
         }
         Err(e) => Err(e),
@@ -233,7 +233,7 @@ async fn run_on(
     let done = change(home, share, out, work).await;
     if let (Ok(_), Some((id, _))) = (&done, home.job()) {
         // Its name means it again.
-        home.note_job(&spec.name, &id);
+        home.record_job(&spec.name, &id);
     }
     done
 }
@@ -296,14 +296,14 @@ pub async fn keep(home: &RunDir, server: &Server) {
 /// Returns the id of the job whose view was kept.
 async fn keep_view(home: &RunDir, server: &Server) -> Option<String> {
     let (id, _) = home.job()?;
-    home.keep_view(&view(server, &id).await?);
+    home.save_view(&view(server, &id).await?);
     Some(id)
 }
 
 /// Keeps how the job before has ended.
 pub async fn keep_earlier(home: &RunDir, server: &Server, id: &str) {
     if let Some(view) = view(server, id).await {
-        home.keep_view(&view);
+        home.save_view(&view);
     }
 }
 
@@ -320,10 +320,13 @@ pub async fn keep_current(home: &RunDir, server: &Server) {
 
 /// A job as lists have it; a sweep with its best beam.
 async fn view(server: &Server, id: &str) -> Option<Value> {
-    let mut view = server.ask(RawRequest::new(Op::JobGet).at(id)).await.ok()?;
+    let mut view = server
+        .request(RawRequest::new(Op::JobGet).at(id))
+        .await
+        .ok()?;
     if view["kind"] == "sweep" {
         let ask = RawRequest::new(Op::SweepGet).at(id).query("summary", true);
-        let sweep = server.ask(ask).await.ok()?;
+        let sweep = server.request(ask).await.ok()?;
         for field in ["best", "objective"] {
             view[field] = sweep[field].clone();
         }

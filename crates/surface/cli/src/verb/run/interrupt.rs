@@ -18,7 +18,7 @@ const PRINT: Duration = Duration::from_secs(2);
 const TOLD_AFTER: u32 = 50;
 
 async fn nodes(server: &Server) -> Result<Vec<NodeView>, Failure> {
-    typed(&server.ask(RawRequest::new(Op::NodeList)).await?["items"])
+    typed(&server.request(RawRequest::new(Op::NodeList)).await?["items"])
 }
 
 /// Ends what runs, and waits until it is over, which its grace bounds. Where the node cannot do so, as on a full disk, they end with it.
@@ -29,7 +29,9 @@ pub async fn end_tasks(server: &Server, out: &CliOutput) -> Result<(), Failure> 
                 deadline: Some("0".to_owned()),
             };
             let ask = RawRequest::new(Op::NodeDrain).at(node.name).json(&body);
-            server.ask(ask.patient(Duration::from_secs(3))).await?;
+            server
+                .request(ask.extra_timeout(Duration::from_secs(3)))
+                .await?;
         }
         let has_work = |node: &NodeView| {
             node.drain
@@ -74,7 +76,7 @@ pub async fn take_work(server: &Server) -> Result<(), Failure> {
         .filter(|node| node.drain.is_some())
     {
         server
-            .ask(RawRequest::new(Op::NodeUncordon).at(node.name))
+            .request(RawRequest::new(Op::NodeUncordon).at(node.name))
             .await?;
     }
     Ok(())

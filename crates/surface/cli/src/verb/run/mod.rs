@@ -20,11 +20,11 @@ use prism_local::admission::Admission;
 use prism_local::claim::RunClaim;
 use prism_local::digest::digest;
 use prism_local::directory::RunDir;
-use prism_local::node::can_hold;
+use prism_local::node::check_fits;
 use prism_local::superseded;
 use prism_spec::Submission;
 
-use super::job::{self, WhatArgs, interruptible};
+use super::job::{self, SubmissionArgs, interruptible};
 use crate::dirs;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::text::quoted;
@@ -69,7 +69,7 @@ Exit codes: 0 success, 1 failure, 3 some tasks failed, 130 interrupted (and
 saved), 141 a single command was cancelled because its output pipe closed.")]
 pub struct RunArgs {
     #[command(flatten)]
-    what: WhatArgs,
+    what: SubmissionArgs,
     /// Start a new run instead of resuming an unfinished one
     #[arg(long)]
     new: bool,
@@ -78,44 +78,49 @@ pub struct RunArgs {
     local: bool,
 }
 
-/// Runs it.
+/// Runs the work on the configured server, or else locally.
 ///
 /// # Errors
-/// When the file is wrong, the server or node cannot be used, or the output cannot be written.
+/// Fails if the spec is invalid, the server or node is unusable, or the output cannot be written.
 pub fn run(args: &RunArgs, globals: &Globals, out: &CliOutput) -> CliResult {
-    // Only a node of its own needs threads. A short run on a server would wait for them to wake at each request.
-    let alone = crate::started(tokio::runtime::Builder::new_current_thread())?;
-    let done = crate::finish(alone, try_server(args, globals, out)).and_then(|tried| match tried {
-        Break(exit) => Ok(exit),
-        Continue(work) => crate::finish(crate::runtime()?, without_server(work, args, out)),
-    });
+    // Only an embedded node needs worker threads. Waking them for each request would slow down a
+    // short run on a server.
+    let single_threaded = crate::build_runtime(tokio::runtime::Builder::new_current_thread())?;
+    let done = crate::run_to_completion(single_threaded, try_server(args, globals, out)).and_then(
+        |tried| match tried {
+            Break(exit) => Ok(exit),
+            Continue(work) => {
+                crate::run_to_completion(crate::runtime()?, without_server(work, args, out))
+            }
+        },
+    );
     crate::input::remove_spooled();
     done
 }
 
-pub fn is_gone(target: &crate::settings::Target) -> bool {
-    target.may_be_gone() && !crate::context::answers_here(&target.api)
+pub fn is_stopped_dev(target: &crate::settings::Target) -> bool {
+    target.is_implicit_dev() && !crate::context::is_listening_locally(&target.api)
 }
 
-/// Runs it on the server, or hands it back with its digest.
+/// Runs the work on the server, or returns the submission and its digest for a local run.
 async fn try_server(
     args: &RunArgs,
     globals: &Globals,
     out: &CliOutput,
 ) -> Result<ControlFlow<Exit, (Submission, String)>, Failure> {
-    let runs_here = || {
+    let runs_locally = || {
         args.local
             || crate::server_startup::target(globals)
-                .is_ok_and(|target| target.as_ref().is_none_or(is_gone))
+                .is_ok_and(|target| target.as_ref().is_none_or(is_stopped_dev))
     };
-    let Some(mut submission) = args.what.submission(&runs_here, out)? else {
+    let Some(mut submission) = args.what.submission(&runs_locally, out)? else {
         return Ok(Break(Exit::Ok));
     };
     if submission.schedule.is_some() {
         return Err(super::schedule::needs_submit());
     }
-    if globals.typed_timeout().is_some() {
-        out.note(job::NO_TIME_LIMIT);
+    if globals.explicit_timeout().is_some() {
+        out.note(job::TIMEOUT_NOTE);
     }
     let target = match args.local {
         true => None,
@@ -125,20 +130,20 @@ async fn try_server(
         .as_ref()
         .and_then(|t| t.namespace.clone())
         .or(globals.namespace.clone());
-    spec_file::place(&mut submission, namespace.as_ref());
+    spec_file::apply_namespace(&mut submission, namespace.as_ref());
     work_in(&submission.spec.namespace);
     let digest = digest(&submission);
-    let home = RunDir::of(&digest)?;
-    let place = match target {
-        Some(target) if !goes_on_here(&digest, &target, globals, out).await? => {
+    let run_dir = RunDir::of(&digest)?;
+    let reachable = match target {
+        Some(target) if !resumes_locally(&digest, &target, globals, out).await? => {
             reachability::reachable(target, globals, out).await?
         }
         _ => None,
     };
-    if let Some(server) = place
-        && reachability::suits(&server, &submission.spec, out).await
+    if let Some(server) = reachable
+        && reachability::should_use_server(&server, &submission.spec, out).await
     {
-        return on_server(&server, (&submission, &home), &digest, args, out)
+        return on_server(&server, (&submission, &run_dir), &digest, args, out)
             .await
             .map(Break);
     }
@@ -151,60 +156,62 @@ async fn without_server(
     out: &CliOutput,
 ) -> CliResult {
     crate::offload_args::make_local(&mut submission.spec, out)?;
-    let is_settled = submission.spec.after.is_empty();
+    let is_independent = submission.spec.after.is_empty();
     let upstream = dependencies::settle_run(&mut submission, args.new)?;
-    let digest = if is_settled {
+    let digest = if is_independent {
         digest
     } else {
         self::digest(&submission)
     };
-    let home = RunDir::last_of(&digest)?;
-    let home = match args.new {
-        true => home,
-        false => home.inherit(&submission, out)?,
+    let run_dir = RunDir::last_of(&digest)?;
+    let run_dir = match args.new {
+        true => run_dir,
+        false => run_dir.inherit(&submission, out)?,
     };
-    embedded::fit_usual_memory(
+    embedded::fit_default_memory(
         &mut submission.spec.resources,
-        &prism_daemon::capacity(&home.root),
+        &prism_daemon::capacity(&run_dir.root),
         out,
     );
-    // Two filters may well have the same input, or none, and each is to print.
-    let is_filter = passthrough::is_so(&submission.spec.work, &args.what.origin(), out)
+    // Two pipeline filters may have identical or empty input, and each must produce its own output.
+    let is_filter = passthrough::applies(&submission.spec.work, &args.what.origin(), out)
         && (submission.has_stdin() || crate::input::is_empty_file());
-    let Some(claim) = interruptible(take(&home, args.new, is_filter, out)).await? else {
+    let Some(claim) = interruptible(claim_run_dir(&run_dir, args.new, is_filter, out)).await?
+    else {
         return Ok(Exit::Interrupted);
     };
     claim
         .home
         .note_input(&args.what.external_input(&submission));
-    here(claim, &submission, (&digest, upstream), args, out).await
+    run_locally(claim, &submission, (&digest, upstream), args, out).await
 }
 
-/// What was begun here goes on here, unless the server has done it since.
-async fn goes_on_here(
+/// Whether to resume an unfinished local run. False if the server has done the same work since.
+async fn resumes_locally(
     digest: &str,
     target: &crate::settings::Target,
     globals: &Globals,
     out: &CliOutput,
 ) -> Result<bool, Failure> {
-    let home = RunDir::last_of(digest)?;
-    if target.named || !home.is_unfinished() {
+    let run_dir = RunDir::last_of(digest)?;
+    if target.explicit || !run_dir.is_unfinished() {
         return Ok(false);
     }
     let (false, Ok(server)) = (
-        is_gone(target),
-        Server::new(target, globals.patience(), out),
+        is_stopped_dev(target),
+        Server::new(target, globals.request_timeout(), out),
     ) else {
         return Ok(true);
     };
-    if server_overlap::has_done_since(&home, digest, &server).await {
+    if server_overlap::has_done_since(&run_dir, digest, &server).await {
         return Ok(false);
     }
     out.note("resuming locally, where this run started; use --context to run it on a server");
     Ok(true)
 }
 
-/// Keeps whether the result of a job or sweep on a server is yet to be shown, which `run` of its file does then instead of starting anew.
+/// Records whether the result of a job or sweep on a server is yet to be shown. If so, the next
+/// `run` of its file shows it instead of starting over.
 pub fn note_unseen(sweep: &serde_json::Value, is_unseen: bool) {
     let digest = sweep["labels"][job::RUN_LABEL].as_str();
     let digest =
@@ -213,56 +220,56 @@ pub fn note_unseen(sweep: &serde_json::Value, is_unseen: bool) {
         digest.and_then(|digest| RunDir::of(digest).ok()),
         sweep["id"].as_str(),
     ) {
-        (Some(home), Some(id)) if is_unseen => home.watch(id),
-        (Some(home), Some(id)) => home.unwatch(id),
+        (Some(run_dir), Some(id)) if is_unseen => run_dir.watch(id),
+        (Some(run_dir), Some(id)) => run_dir.unwatch(id),
         _ => {}
     }
 }
 
 async fn on_server(
     server: &Server,
-    (submission, home): (&Submission, &RunDir),
+    (submission, run_dir): (&Submission, &RunDir),
     digest: &str,
     args: &RunArgs,
     out: &CliOutput,
 ) -> CliResult {
     let origin = args.what.origin();
-    let drive = RunDriver {
+    let driver = RunDriver {
         server,
         submission,
         origin: &origin,
         digest,
         out,
-        often: Duration::from_millis(500),
+        poll_interval: Duration::from_millis(500),
         is_resumed: Cell::default(),
         image: Default::default(),
         queue: args.what.attached.queue,
-        unseen: &|id| home.is_watched(id),
+        is_result_unseen: &|id| run_dir.is_watched(id),
         upstream: dependencies::upstream(server, &submission.spec).await?,
     };
-    let id = drive.start(args.new, false).await?;
-    home.watch(&id);
-    let mut rest = PrintPosition::default();
-    let over = tokio::select! {
-        over = interruptible(drive.until_over(&id, &mut rest)) => over,
-        never = note_never(&drive, &id, home) => match never {},
+    let id = driver.start(args.new, false).await?;
+    run_dir.watch(&id);
+    let mut position = PrintPosition::default();
+    let outcome = tokio::select! {
+        outcome = interruptible(driver.until_finished(&id, &mut position)) => outcome,
+        never = warn_unschedulable(&driver, &id, run_dir) => match never {},
     };
-    if over
+    if outcome
         .as_ref()
         .is_err_and(|e| e.is_quiet() && !result::note_if_unread(e.exit(), out))
     {
-        home.unwatch(&id);
+        run_dir.unwatch(&id);
     }
-    match over.map_err(job::end_unknown)? {
-        Some(had_all) => {
+    match outcome.map_err(job::outcome_unknown)? {
+        Some(is_complete) => {
             superseded::keep_of_server(server.client(), &submission.spec, &id).await;
             let shown = result::show(server, (submission, &origin), &id, out).await;
             match &shown {
-                Ok(exit) if !result::note_if_unread(*exit, out) => home.unwatch(&id),
+                Ok(exit) if !result::note_if_unread(*exit, out) => run_dir.unwatch(&id),
                 // Reading the results may have cleared the mark.
-                _ => home.watch(&id),
+                _ => run_dir.watch(&id),
             }
-            shown.map(|exit| unless_lost(exit, had_all))
+            shown.map(|exit| downgrade_if_incomplete(exit, is_complete))
         }
         None => {
             out.note(&format!(
@@ -274,59 +281,63 @@ async fn on_server(
     }
 }
 
-/// Says so if no node could ever run it. What is over in a moment is not asked about.
-async fn note_never(drive: &RunDriver<'_>, id: &str, home: &RunDir) -> std::convert::Infallible {
+/// Warns if no node could ever run the job. Waits briefly first, so that very short jobs skip the request.
+async fn warn_unschedulable(
+    driver: &RunDriver<'_>,
+    id: &str,
+    run_dir: &RunDir,
+) -> std::convert::Infallible {
     tokio::time::sleep(Duration::from_millis(50)).await;
-    if !drive.submission.spec.attached.offload.pools.is_empty() {
-        job::note_unusable_pools(id, drive.server, drive.out).await;
+    if !driver.submission.spec.attached.offload.pools.is_empty() {
+        job::note_unusable_pools(id, driver.server, driver.out).await;
     }
-    if let Some(why) = job::never(id, drive.server).await {
-        let asked = drive.submission.spec.reserves();
-        let way = match asked.fits(&prism_daemon::capacity(&home.root)) {
+    if let Some(why) = job::unschedulable_warning(id, driver.server).await {
+        let requested = driver.submission.spec.reserves();
+        let advice = match requested.fits(&prism_daemon::capacity(&run_dir.root)) {
             true => "--local runs it without the server",
             false => "it is too large for this machine too: request less",
         };
-        drive.out.note(&format!("{why}; {way}"));
+        driver.out.note(&format!("{why}; {advice}"));
     }
     std::future::pending().await
 }
 
-/// How a run ends of whose output a part was dropped: what is not all of it is no success.
-fn unless_lost(exit: Exit, had_all: bool) -> Exit {
-    match (exit, had_all) {
+/// Downgrades success to partial success if some output was dropped.
+fn downgrade_if_incomplete(exit: Exit, is_complete: bool) -> Exit {
+    match (exit, is_complete) {
         (Exit::Ok, false) => Exit::Partial,
         (exit, _) => exit,
     }
 }
 
-/// Takes the place of a run, and says what a person would like to know of it before that begins.
-async fn take(
-    home: &RunDir,
+/// Claims the run directory and prints any warnings before the run starts.
+async fn claim_run_dir(
+    run_dir: &RunDir,
     new: bool,
     is_filter: bool,
     out: &CliOutput,
 ) -> Result<RunClaim, Failure> {
-    let removed = home.make_room();
+    let removed = run_dir.reclaim_space();
     if removed > 0 {
         let runs = human::plural(removed, "earlier run");
         out.note(&format!("the disk is full: {runs} removed to free space"));
     }
-    let claim = home.claim(new, is_filter, out).await?;
-    let home = &claim.home;
+    let claim = run_dir.claim(new, is_filter, out).await?;
+    let run_dir = &claim.home;
     // A run that is killed never reaches the pruning at its end.
-    home.prune_interrupted(|removal| out.note(removal));
-    home.has_room()?;
-    if dirs::is_temporary(&home.root) {
+    run_dir.prune_interrupted(|removal| out.note(removal));
+    run_dir.check_free_space()?;
+    if dirs::is_temporary(&run_dir.root) {
         out.note(&format!(
             "{}: run data is stored in {}",
             dirs::why_temporary(),
-            home.root.display()
+            run_dir.root.display()
         ));
     }
     if let Some(limits) = crate::ulimits::told() {
         out.note(&limits);
     }
-    for file in home.left_running() {
+    for file in run_dir.orphaned_runs() {
         out.note(&format!(
             "a run of {file} was killed, but its tasks are still running; stop them with: prismd end"
         ));
@@ -343,138 +354,139 @@ async fn until_final(server: &Server, id: &str) -> Result<(), Failure> {
 }
 
 async fn start_node<'a>(
-    home: &'a RunDir,
+    run_dir: &'a RunDir,
     submission: &'a Submission,
     out: &CliOutput,
 ) -> Result<(embedded::Node, Admission<'a>), Failure> {
-    let machine = prism_daemon::capacity(&home.dir);
-    can_hold(&machine, &submission.spec.reserves())?;
-    if let Some(own) = &submission.spec.aggregate_resources {
-        can_hold(&machine, own)?;
+    let machine = prism_daemon::capacity(&run_dir.dir);
+    check_fits(&machine, &submission.spec.reserves())?;
+    if let Some(aggregate) = &submission.spec.aggregate_resources {
+        check_fits(&machine, aggregate)?;
     }
-    let admission = Admission::ask(home, &submission.spec, machine, out).await?;
+    let admission = Admission::ask(run_dir, &submission.spec, machine, out).await?;
     let share = admission.share.unwrap_or_default();
-    let node = embedded::start((home.data(), 0), share, Some(submission), out).await?;
+    let node = embedded::start((run_dir.data(), 0), share, Some(submission), out).await?;
     Ok((node, admission))
 }
 
-async fn here(
+async fn run_locally(
     claim: RunClaim,
     submission: &Submission,
     (digest, upstream): (&str, dependencies::Upstream),
     args: &RunArgs,
     out: &CliOutput,
 ) -> CliResult {
-    let home = &claim.home.clone();
-    let Some((node, mut admission)) = interruptible(start_node(home, submission, out)).await?
+    let run_dir = &claim.home.clone();
+    let Some((node, mut admission)) = interruptible(start_node(run_dir, submission, out)).await?
     else {
-        out.note(&saved(submission, home));
+        out.note(&resume_message(submission, run_dir));
         return Ok(Exit::Interrupted);
     };
-    let (was_unfinished, last) = (home.is_unfinished(), home.job());
+    let (was_unfinished, last) = (run_dir.is_unfinished(), run_dir.job());
     let unseen = |id: &str| was_unfinished && last.as_ref().is_none_or(|(last, _)| **last <= *id);
-    let (offer, server) = (node.local.offer(home), node.server(out)?);
+    let (offer, server) = (node.local.publish(run_dir), node.server(out)?);
     let origin = args.what.origin();
-    let mut rest = PrintPosition::default();
-    let worked = interruptible(async {
-        home.mark_unfinished(&own_words())?;
-        home.note_sweep(&own_words(), &submission.spec);
+    let mut position = PrintPosition::default();
+    let run_result = interruptible(async {
+        run_dir.mark_unfinished(&run_arguments())?;
+        run_dir.note_sweep(&run_arguments(), &submission.spec);
 
-        let drive = RunDriver {
+        let driver = RunDriver {
             server: &server,
             submission,
             origin: &origin,
             digest,
             out,
-            often: Duration::from_millis(150),
+            poll_interval: Duration::from_millis(150),
             is_resumed: Cell::default(),
             image: Default::default(),
             queue: args.what.attached.queue,
-            unseen: &unseen,
+            is_result_unseen: &unseen,
             upstream,
         };
-        let id = drive.start(args.new || claim.is_spare, true).await?;
-        // At once: its tasks have begun, and it may be interrupted at any moment.
-        home.note_job(&submission.spec.name, &id);
-        drive.cancel_others(Some(&id)).await?;
+        let id = driver.start(args.new || claim.is_spare, true).await?;
+        // Record the job immediately: its tasks have started, and an interrupt can arrive at any time.
+        run_dir.record_job(&submission.spec.name, &id);
+        driver.cancel_others(Some(&id)).await?;
         if let Some((before, _)) = last.as_ref().filter(|(before, _)| *before != id) {
-            inspect::keep_earlier(home, &server, before).await;
+            inspect::keep_earlier(run_dir, &server, before).await;
         }
         interrupt::take_work(&server).await?;
-        inspect::keep(home, &server).await;
-        let is_over = until_final(&server, &id);
-        admission.wait(&node.local, is_over, out).await?;
-        let had_all = tokio::select! {
-            over = drive.until_over(&id, &mut rest) => over,
+        inspect::keep(run_dir, &server).await;
+        let finished = until_final(&server, &id);
+        admission.wait(&node.local, finished, out).await?;
+        let is_complete = tokio::select! {
+            outcome = driver.until_finished(&id, &mut position) => outcome,
             () = admission.adjust(&node.local) => Ok(true),
-            () = home.tell_when_full(out) => Ok(true),
-            () = inspect::keep_current(home, &server) => Ok(true),
+            () = run_dir.report_disk_full(out) => Ok(true),
+            () = inspect::keep_current(run_dir, &server) => Ok(true),
         };
-        inspect::keep(home, &server).await;
-        let had_all = had_all?;
+        inspect::keep(run_dir, &server).await;
+        let is_complete = is_complete?;
         let shown = result::show(&server, (submission, &origin), &id, out).await;
-        shown.map(|exit| unless_lost(exit, had_all))
+        shown.map(|exit| downgrade_if_incomplete(exit, is_complete))
     })
     .await;
-    if matches!(worked, Ok(None)) {
-        interruptible(interrupt::end_and_print(&server, &rest, out)).await?;
+    if matches!(run_result, Ok(None)) {
+        interruptible(interrupt::end_and_print(&server, &position, out)).await?;
     }
-    // Asked once more, it does not wait for the node to end in order: the data is safe without.
-    let ended = interruptible(async {
-        if let Ok(Some(_)) = &worked {
+    // A second interrupt skips the graceful shutdown. The data is safe without it.
+    let stopped = interruptible(async {
+        if let Ok(Some(_)) = &run_result {
             offer.close().await;
         } else {
             drop(offer);
-            inspect::keep(home, &server).await;
+            inspect::keep(run_dir, &server).await;
         }
         node.local.stop().await;
         Ok(())
     })
     .await?;
-    let exit = over(home, claim, worked, ended.is_some(), out)?;
+    let exit = finish_run(run_dir, claim, run_result, stopped.is_some(), out)?;
     if exit == Exit::Interrupted {
-        out.note(&saved(submission, home));
+        out.note(&resume_message(submission, run_dir));
     }
-    Ok(ended.map_or(Exit::Interrupted, |()| exit))
+    Ok(stopped.map_or(Exit::Interrupted, |()| exit))
 }
 
-/// Marks a run and says so as it ended; `in_order` is whether its node did.
-fn over(
-    home: &RunDir,
+/// Records and reports the outcome of a local run. `stopped_cleanly` is whether its node shut down gracefully.
+fn finish_run(
+    run_dir: &RunDir,
     claim: RunClaim,
-    worked: Result<Option<Exit>, Failure>,
-    in_order: bool,
+    run_result: Result<Option<Exit>, Failure>,
+    stopped_cleanly: bool,
     out: &CliOutput,
 ) -> CliResult {
-    let survivors = prism_daemon::take_survivors(&home.data());
+    let survivors = prism_daemon::take_survivors(&run_dir.data());
     survivors.lines().for_each(|line| out.note(line));
-    match worked {
+    match run_result {
         Ok(Some(exit)) => {
-            if in_order && let Some(stays) = prism_daemon::remove_scratch(&home.data()) {
-                out.note(&stays);
+            if stopped_cleanly && let Some(warning) = prism_daemon::remove_scratch(&run_dir.data())
+            {
+                out.note(&warning);
             }
             if !result::note_if_unread(exit, out) {
-                home.mark_finished()?;
+                run_dir.mark_finished()?;
             }
             drop(claim);
-            home.prune_interrupted(|removal| out.note(removal));
-            home.prune();
+            run_dir.prune_interrupted(|removal| out.note(removal));
+            run_dir.prune();
             Ok(exit)
         }
         Ok(None) => {
-            home.prune_interrupted(|removal| out.note(removal));
-            home.prune();
+            run_dir.prune_interrupted(|removal| out.note(removal));
+            run_dir.prune();
             Ok(Exit::Interrupted)
         }
         Err(e) => {
             if e.is_quiet() {
                 if !result::note_if_unread(e.exit(), out) {
-                    home.mark_finished()?;
+                    run_dir.mark_finished()?;
                 }
-            } else if home.job().is_none() && e.reason() == Some(prism_types::Reason::Invalid) {
-                // It was refused, so nothing is to go on here.
-                home.mark_finished()?;
-            } else if in_order {
+            } else if run_dir.job().is_none() && e.reason() == Some(prism_types::Reason::Invalid) {
+                // The job was rejected, so there is nothing to resume.
+                run_dir.mark_finished()?;
+            } else if stopped_cleanly {
                 out.note("the run is saved; repeat the command to resume it");
             }
             Err(e)
@@ -482,7 +494,7 @@ fn over(
     }
 }
 
-fn saved(submission: &Submission, home: &RunDir) -> String {
+fn resume_message(submission: &Submission, run_dir: &RunDir) -> String {
     let input = match submission.has_stdin() {
         true => " the same standard input and",
         false if command_line().any(|word| word.contains("/dev/fd/")) => {
@@ -497,8 +509,8 @@ fn saved(submission: &Submission, home: &RunDir) -> String {
         }
         false => "",
     };
-    let place = match prism_sandbox::goes_with_container(&home.dir) {
-        true if home.dir.starts_with(crate::dirs::OF_MACHINE) => {
+    let place = match prism_sandbox::goes_with_container(&run_dir.dir) {
+        true if run_dir.dir.starts_with(crate::dirs::SYSTEM_DATA_DIR) => {
             " in this container (docker run -v NAME:/var/lib/prism keeps it for the next container)"
         }
         true => {
@@ -513,7 +525,7 @@ fn saved(submission: &Submission, home: &RunDir) -> String {
 }
 
 /// The command line after `run`.
-fn own_words() -> String {
+fn run_arguments() -> String {
     resume_command(
         command_line()
             .skip(1)
@@ -526,13 +538,13 @@ fn command_line() -> impl Iterator<Item = String> {
     std::env::args_os().map(|arg| arg.to_string_lossy().into_owned())
 }
 
-/// The command line as it was given, without `--new`, for a shell.
+/// The original command line without `--new`, quoted for a shell.
 fn resume_command(args: impl Iterator<Item = String>) -> String {
-    let mut is_ours = true;
+    let mut before_separator = true;
     let words = args
         .filter(|a| {
-            is_ours &= a != "--";
-            !is_ours || a != "--new"
+            before_separator &= a != "--";
+            !before_separator || a != "--new"
         })
         .map(|a| quoted(&a));
     words.collect::<Vec<_>>().join(" ")

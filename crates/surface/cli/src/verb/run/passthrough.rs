@@ -18,30 +18,30 @@ use crate::output::{CliOutput, Format, spool};
 use crate::server::Server;
 use crate::verb::job;
 
-/// Whether that is what was asked for.
-pub fn is_so(work: &Work, origin: &Origin, out: &CliOutput) -> bool {
+/// Whether to stream output directly: a single task, no job file, and table format.
+pub fn applies(work: &Work, origin: &Origin, out: &CliOutput) -> bool {
     matches!(work, Work::Array { count: 1, .. })
         && !origin.is_job_file()
         && out.format == Format::Table
 }
 
-/// Where printing stood when it was interrupted.
+/// How far each stream has been printed, to continue from after an interrupt.
 #[derive(Debug, Default)]
 pub struct PrintPosition {
     job: String,
     output: LogsQuery,
     errors: LogsQuery,
-    /// Whether standard output waits for the last attempt.
-    is_held: bool,
+    /// Whether standard output is buffered until the last attempt finishes.
+    is_buffered: bool,
 }
 
 impl PrintPosition {
-    /// Prints what the task has said since, as when it saved its work.
+    /// Prints the task's output since this position, such as messages from saving its work on interrupt.
     ///
     /// # Errors
-    /// When that attempt has not begun, or its reader was interrupted too.
+    /// Fails if the attempt has not started, or the output's reader was interrupted too.
     pub async fn print(&self, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-        let output = (!self.is_held).then_some(&self.output);
+        let output = (!self.is_buffered).then_some(&self.output);
         let followed = output
             .into_iter()
             .chain([&self.errors])
@@ -53,8 +53,8 @@ impl PrintPosition {
             };
             let mut bytes = server.client().jobs().logs(&self.job, &query).await?;
             let mut screen = TerminalFilter::default();
-            while let Some(piece) = bytes.next().await? {
-                out.own(query.stream == Some(Stream::Stderr), &mut screen, &piece)
+            while let Some(chunk) = bytes.next().await? {
+                out.forward(query.stream == Some(Stream::Stderr), &mut screen, &chunk)
                     .await?;
             }
         }
@@ -62,34 +62,34 @@ impl PrintPosition {
     }
 }
 
-/// Prints both streams until the job is over; as it comes on a terminal, and where there is one attempt only. Elsewhere standard output is that of
-/// the last attempt, at the end: a file that it is written to would have lines of those that failed. Answers whether all of it was had.
+/// Prints both streams until the job finishes, and returns whether the output was complete.
 ///
-/// # Errors
-/// What the server says, or when the output cannot be written.
-pub async fn until_over(
-    drive: &RunDriver<'_>,
+/// Output is live on a terminal, or if only one attempt is expected. Otherwise only the last
+/// attempt's standard output is printed, at the end, so that a file gets no lines from failed
+/// attempts.
+pub async fn until_finished(
+    driver: &RunDriver<'_>,
     id: &str,
     rest: &mut PrintPosition,
 ) -> Result<bool, Failure> {
-    let (server, out) = (drive.server, drive.out);
+    let (server, out) = (driver.server, driver.out);
     let (mut screen, mut errors) = (TerminalFilter::default(), TerminalFilter::default());
-    let may_repeat = drive.submission.spec.retries > 0 || drive.is_resumed.get();
-    let mut kept = match may_repeat && !out.terminal {
+    let may_retry = driver.submission.spec.retries > 0 || driver.is_resumed.get();
+    let mut buffer = match may_retry && !out.terminal {
         true => Some(spool::unnamed_file()?),
         false => None,
     };
     id.clone_into(&mut rest.job);
-    rest.is_held = kept.is_some();
+    rest.is_buffered = buffer.is_some();
     let mut mixed = job::MixedAttempts::default();
-    let print = async |piece: &[u8]| match &mut kept {
-        Some(kept) => Ok(spool::write(kept, piece)?),
+    let print = async |chunk: &[u8]| match &mut buffer {
+        Some(buffer) => Ok(spool::write(buffer, chunk)?),
         None => {
-            mixed.see(piece);
-            out.own(false, &mut screen, piece).await
+            mixed.observe(chunk);
+            out.forward(false, &mut screen, chunk).await
         }
     };
-    let mut follow = job::JobFollower::unseen();
+    let mut follower = job::JobFollower::without_progress();
     let followed = tokio::try_join!(
         job::follow_output(
             server,
@@ -105,31 +105,31 @@ pub async fn until_over(
             Stream::Stderr,
             out,
             &mut rest.errors,
-            async |piece: &[u8]| { out.own(true, &mut errors, piece).await }
+            async |chunk: &[u8]| { out.forward(true, &mut errors, chunk).await }
         ),
-        follow.until_over(server, id, drive.often),
+        follower.until_finished(server, id, driver.poll_interval),
     );
     let printed = match followed {
-        // It was cancelled before it began.
+        // The task was cancelled before it started.
         Err(e) if e.reason() == Some(Reason::WrongState) => {
-            return follow
-                .until_over(server, id, drive.often)
+            return follower
+                .until_finished(server, id, driver.poll_interval)
                 .await
                 .map(|_| true);
         }
         followed => followed?.0,
     };
-    if let Some(mut kept) = kept {
-        if kept.stream_position()? > 0 {
+    if let Some(mut buffer) = buffer {
+        if buffer.stream_position()? > 0 {
             crate::broken_pipe::before_write();
         }
-        kept.rewind()?;
-        let copy = move || std::io::copy(&mut kept, &mut crate::stdio::stdout());
+        buffer.rewind()?;
+        let copy = move || std::io::copy(&mut buffer, &mut crate::stdio::stdout());
         match prism_spawn::blocking(copy)
             .await
             .map_err(std::io::Error::other)?
         {
-            // It is over, so a reader's end cuts nothing off.
+            // The job has finished, so a broken pipe interrupts no work.
             Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => return Err(e.into()),
             _ => {}
         }
@@ -137,22 +137,19 @@ pub async fn until_over(
     let rest = (screen.finish(), errors.finish());
     out.bytes(rest.0.as_bytes())?;
     let _ = crate::stdio::stderr().write_all(rest.1.as_bytes());
-    Ok(!mixed.tell(0, out) && printed.exit() == Exit::Ok)
+    Ok(!mixed.report(0, out) && printed.exit() == Exit::Ok)
 }
 
 /// Limits of the node that the program's own output does not show.
-const OF_MACHINE: [RunNote; 4] = [
+const NODE_LIMIT_NOTES: [RunNote; 4] = [
     RunNote::ProcessLimit,
     RunNote::SharedProcessLimit,
     RunNote::StartProcessLimit,
     RunNote::NoexecMount,
 ];
 
-/// Says how it ended, if that was not well. Answers whether its work seems to be lost.
-///
-/// # Errors
-/// What the server says.
-pub async fn tell(server: &Server, id: &str, out: &CliOutput) -> Result<bool, Failure> {
+/// Reports a failure or warnings of the task. Returns whether its work appears to have been in discarded files.
+pub async fn report_outcome(server: &Server, id: &str, out: &CliOutput) -> Result<bool, Failure> {
     let tasks = result::first_tasks(server, id, None).await?;
     let has_failed = tasks.iter().any(|task| task.status != TaskState::Completed);
     let table = out.rendered(&job::task_table(&tasks));
@@ -162,8 +159,8 @@ pub async fn tell(server: &Server, id: &str, out: &CliOutput) -> Result<bool, Fa
     let notable = tasks.iter().filter(|task| {
         let notes = task.run_notes();
         // A local run reports its leftovers when it finishes.
-        let stays = !server.is_embedded && notes.has(RunNote::ForeignOwner);
-        notes.may_lack_work() || stays || notes.has_any(&OF_MACHINE)
+        let has_leftovers = !server.is_embedded && notes.has(RunNote::ForeignOwner);
+        notes.may_lack_work() || has_leftovers || notes.has_any(&NODE_LIMIT_NOTES)
     });
     let is_shown = |note: &str| has_failed && table.contains(note);
     for note in notable.filter_map(|task| task.message.as_deref()?.lines().next()) {
@@ -171,5 +168,5 @@ pub async fn tell(server: &Server, id: &str, out: &CliOutput) -> Result<bool, Fa
             out.note(note);
         }
     }
-    Ok(result::seem_lost(&tasks))
+    Ok(result::seem_to_write_files(&tasks))
 }

@@ -16,15 +16,12 @@ use crate::output::{CliOutput, Format, doc, human};
 use crate::server::{Server, typed};
 use crate::verb::{job, sweep};
 
-/// Tasks that are shown as rows; of more, only those that failed.
-const ROWS: u32 = 200;
-/// The end of a task's output that is looked at for its last line.
-const OUTPUT_MAX: usize = 64 << 10;
+/// Maximum number of task rows. Larger jobs show only their failed tasks.
+const ROWS_MAX: u32 = 200;
+/// Number of trailing output bytes searched for a task's last line.
+const TAIL_BYTES: usize = 64 << 10;
 
-/// Prints the result of a job or sweep, and answers the exit code.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Prints the result of a job or sweep, and returns the exit status.
 pub async fn show(
     server: &Server,
     sent: (&Submission, &Origin),
@@ -57,47 +54,47 @@ async fn print(
     out: &CliOutput,
 ) -> CliResult {
     if submission.spec.sweep().is_some() {
-        let answer = server.ask(RawRequest::new(Op::SweepGet).at(id)).await?;
+        let response = server.request(RawRequest::new(Op::SweepGet).at(id)).await?;
         match out.format {
-            Format::Ndjson => each_result(server, id, out).await?,
-            _ => sweep::one(&answer, out)?,
+            Format::Ndjson => print_ndjson(server, id, out).await?,
+            _ => sweep::print_sweep(&response, out)?,
         }
-        let view: SweepView = typed(&answer)?;
+        let view: SweepView = typed(&response)?;
         note_missing(server, id, &submission.spec, origin, out).await;
         if view.counts.failed > 0 {
             out.note("repeat the command to retry only the failures, with different resources or aggregate if needed; --new starts a new run");
         }
-        return Ok(sweep::ended(&view));
+        return Ok(sweep::exit_status(&view));
     }
-    let answer = server.ask(RawRequest::new(Op::JobGet).at(id)).await?;
-    let view: JobView = typed(&answer)?;
+    let response = server.request(RawRequest::new(Op::JobGet).at(id)).await?;
+    let view: JobView = typed(&response)?;
     match out.format {
-        // What it printed is there already.
-        Format::Table if passthrough::is_so(&submission.spec.work, origin, out) => {
-            let lost = passthrough::tell(server, id, out).await?;
-            note_lost(lost, submission, out);
+        // The task's output has already been streamed.
+        Format::Table if passthrough::applies(&submission.spec.work, origin, out) => {
+            let lost = passthrough::report_outcome(server, id, out).await?;
+            note_discarded_files(lost, submission, out);
         }
-        Format::Ndjson => each_result(server, id, out).await?,
+        Format::Ndjson => print_ndjson(server, id, out).await?,
         Format::Csv => {
             job::csv(id, None, false, server, out).await?;
         }
-        Format::Json | Format::Yaml => job::one(&answer, out)?,
+        Format::Json | Format::Yaml => job::print_job(&response, out)?,
         Format::Table => {
             let lost = tasks(server, id, &view, out).await?;
-            note_lost(lost, submission, out);
-            job::one(&answer, out)?;
+            note_discarded_files(lost, submission, out);
+            job::print_job(&response, out)?;
         }
     }
     if view.counts.failed > 0 {
         note_missing(server, id, &submission.spec, origin, out).await;
     }
-    Ok(job::ended(view.status))
+    Ok(job::exit_status(view.status))
 }
 
-fn note_lost(lost: bool, submission: &Submission, out: &CliOutput) {
-    let sees_folders =
+fn note_discarded_files(lost: bool, submission: &Submission, out: &CliOutput) {
+    let keeps_files =
         submission.spec.writable_volumes().next().is_some() || submission.spec.has_outputs();
-    if lost && !sees_folders {
+    if lost && !keeps_files {
         let place = match submission.spec.isolation {
             IsolationSpec::Sandbox | IsolationSpec::MicroVm => "",
             IsolationSpec::None => " in their working or home directory",
@@ -106,21 +103,18 @@ fn note_lost(lost: bool, submission: &Submission, out: &CliOutput) {
     }
 }
 
-async fn each_result(server: &Server, id: &str, out: &CliOutput) -> Result<(), Failure> {
+async fn print_ndjson(server: &Server, id: &str, out: &CliOutput) -> Result<(), Failure> {
     let mut lines = server.client().jobs().results(id, None, false).await?;
     let mut gaps = job::MissingResults::default();
     while let Some(line) = lines.next_raw().await? {
-        gaps.see(&job::parsed(&line)?);
-        out.print(&doc::json_line_of(&String::from_utf8_lossy(&line)))?;
+        gaps.see(&job::parse_line(&line)?);
+        out.print(&doc::raw_json_line(&String::from_utf8_lossy(&line)))?;
     }
     gaps.tell(id, out);
     Ok(())
 }
 
-/// The first tasks of a job, of one state or of all, each with its result or the last line that it wrote.
-///
-/// # Errors
-/// What the server says.
+/// Fetches a job's first tasks, optionally filtered by state, each with its result or last output line.
 pub async fn first_tasks(
     server: &Server,
     id: &str,
@@ -128,19 +122,19 @@ pub async fn first_tasks(
 ) -> Result<Vec<TaskView>, Failure> {
     let mut lines = server.client().jobs().results(id, state, false).await?;
     let mut tasks: Vec<TaskView> = Vec::new();
-    while tasks.len() < ROWS as usize
+    while tasks.len() < ROWS_MAX as usize
         && let Some(line) = lines.next_raw().await?
     {
-        tasks.push(typed(&job::parsed(&line)?)?);
+        tasks.push(typed(&job::parse_line(&line)?)?);
     }
     add_last_lines(server, id, &mut tasks).await;
     Ok(tasks)
 }
 
-/// Puts the last line of its output in the place of a result that a completed task does not have.
+/// Uses the last output line as the result of each completed task that has none.
 pub async fn add_last_lines(server: &Server, id: &str, tasks: &mut [TaskView]) {
     use futures::StreamExt;
-    const AT_ONCE: usize = 32;
+    const CONCURRENCY: usize = 32;
     const EXPLAINED: [RunNote; 4] = [
         RunNote::NoResult,
         RunNote::EarlierResult,
@@ -150,30 +144,31 @@ pub async fn add_last_lines(server: &Server, id: &str, tasks: &mut [TaskView]) {
     let lacking = tasks.iter_mut().filter(|t| {
         t.result.is_none() && t.status == TaskState::Completed && !t.run_notes().has_any(&EXPLAINED)
     });
-    // A node that is away holds up its own tasks only.
+    // Group by node, so that an unreachable node delays only its own tasks.
     let mut by_node = std::collections::BTreeMap::<_, Vec<_>>::new();
     for task in lacking {
         by_node.entry(task.node.clone()).or_default().push(task);
     }
     let nodes = futures::stream::iter(by_node.into_values());
     nodes
-        .for_each_concurrent(AT_ONCE, |tasks| add_lines_of_node(server, id, tasks))
+        .for_each_concurrent(CONCURRENCY, |tasks| add_lines_of_node(server, id, tasks))
         .await;
 }
 
 async fn add_lines_of_node(server: &Server, id: &str, mut tasks: Vec<&mut TaskView>) {
     let messages: Vec<_> = tasks.iter().map(|task| task.message.clone()).collect();
-    // It stays when the node is away, or the caller gives up.
+    // This placeholder remains if the node is unreachable or the caller times out.
     for task in &mut tasks {
         let node = task.node.as_deref().unwrap_or("its node");
         task.message
             .get_or_insert_with(|| format!("no output received from {node}"));
     }
-    for (task, said) in tasks.into_iter().zip(messages) {
+    for (task, message) in tasks.into_iter().zip(messages) {
         match last_line(server, id, task.index).await {
-            Ok(line) => (task.result, task.message) = (line.map(Value::String), said),
+            Ok(line) => (task.result, task.message) = (line.map(Value::String), message),
             Err(e) => {
-                task.message = said.or(Some(format!("its output cannot be read: {}", e.message())));
+                task.message =
+                    message.or(Some(format!("its output cannot be read: {}", e.message())));
                 if e.reason() == Some(prism_types::Reason::Lost) {
                     return;
                 }
@@ -182,10 +177,10 @@ async fn add_lines_of_node(server: &Server, id: &str, mut tasks: Vec<&mut TaskVi
     }
 }
 
-/// Shows them; answers whether their work seems to be lost.
+/// Prints the task table. Returns whether the tasks' work appears to have been in discarded files.
 async fn tasks(server: &Server, id: &str, job: &JobView, out: &CliOutput) -> Result<bool, Failure> {
     let total = job.counts.total;
-    let all = total <= u64::from(ROWS);
+    let all = total <= u64::from(ROWS_MAX);
     let state = (!all).then_some(TaskState::Failed.as_str());
     let tasks = first_tasks(server, id, state).await?;
     if !tasks.is_empty() {
@@ -208,22 +203,22 @@ async fn tasks(server: &Server, id: &str, job: &JobView, out: &CliOutput) -> Res
             human::plural(total, "task")
         ));
     }
-    Ok(seem_lost(&tasks))
+    Ok(seem_to_write_files(&tasks))
 }
 
-/// Whether the work of these tasks seems to be in files that they wrote. That of those which say nothing may also be elsewhere, so that
-/// it is told of once.
-pub fn seem_lost(tasks: &[TaskView]) -> bool {
-    // What else should they have done?
+/// Whether the tasks appear to have written their results to files. Silence is weak evidence, so it
+/// counts only the first time.
+pub fn seem_to_write_files(tasks: &[TaskView]) -> bool {
+    // A task that completes without any output has probably written files.
     let silent = |task: &TaskView| {
         task.status == TaskState::Completed && task.result.is_none() && task.message.is_none()
     };
     let silent = !tasks.is_empty() && tasks.iter().all(silent);
-    tasks.iter().any(says_saved) || silent && dirs::first_time("files-of-tasks")
+    tasks.iter().any(mentions_saving) || silent && dirs::first_time("files-of-tasks")
 }
 
-/// Whether a task ends by saying that it has written a file.
-fn says_saved(task: &TaskView) -> bool {
+/// Whether a task's last line says that it wrote a file.
+fn mentions_saving(task: &TaskView) -> bool {
     let Some(Value::String(line)) = &task.result else {
         return false;
     };
@@ -232,7 +227,7 @@ fn says_saved(task: &TaskView) -> bool {
     words.any(|word| ["saved", "saving", "wrote", "written", "writing"].contains(&word))
 }
 
-/// The last line that a task wrote, for tasks that have no JSON result. Output that is gone is no failure of the run.
+/// Fetches the last output line of a task without a JSON result. Missing output does not fail the run.
 async fn last_line(server: &Server, id: &str, index: u32) -> Result<Option<String>, Failure> {
     let query = LogsQuery {
         task: Some(index),
@@ -242,15 +237,15 @@ async fn last_line(server: &Server, id: &str, index: u32) -> Result<Option<Strin
     let mut bytes = Vec::new();
     while let Some(data) = stream.next().await? {
         bytes.extend_from_slice(&data);
-        if bytes.len() > 4 * OUTPUT_MAX {
-            bytes.drain(..bytes.len() - OUTPUT_MAX);
+        if bytes.len() > 4 * TAIL_BYTES {
+            bytes.drain(..bytes.len() - TAIL_BYTES);
         }
     }
-    Ok(shown_line(&bytes))
+    Ok(last_text_line(&bytes))
 }
 
-/// The last line of an output that is not blank; of what is no text, that it is none.
-fn shown_line(output: &[u8]) -> Option<String> {
+/// The last non-blank line of the output, or `(binary)` if it is not text.
+fn last_text_line(output: &[u8]) -> Option<String> {
     let mut lines = output.split(|b| *b == b'\n').rev();
     let line = lines.find(|line| !line.trim_ascii().is_empty())?;
     Some(match std::str::from_utf8(line) {
@@ -261,11 +256,11 @@ fn shown_line(output: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::shown_line;
+    use super::last_text_line;
 
     #[test]
-    fn the_last_words_are_shown_if_they_are_words() {
-        let shown = |output: &[u8]| shown_line(output);
+    fn the_last_line_is_shown_unless_it_is_binary() {
+        let shown = |output: &[u8]| last_text_line(output);
         assert_eq!(shown(b"one\ntwo\r\n\n").as_deref(), Some("two\r"));
         assert_eq!(shown(b"\x1f\x8b\x08\0\0\nab").as_deref(), Some("(binary)"));
         assert_eq!(shown(b"caf\xe9").as_deref(), Some("(binary)"));

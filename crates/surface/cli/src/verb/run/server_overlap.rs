@@ -49,7 +49,7 @@ pub async fn note_later_run(name: &str, server: &Server, out: &CliOutput) {
     let Some((here, _)) = RunDir::of_job(name).and_then(|home| home.job()) else {
         return;
     };
-    let there = server.ask(RawRequest::new(Op::JobGet).at(name)).await;
+    let there = server.request(RawRequest::new(Op::JobGet).at(name)).await;
     // Ids are in the order of time.
     if there.is_ok_and(|job| job["id"].as_str().is_some_and(|id| *id < *here)) {
         out.note(&format!(
@@ -65,7 +65,7 @@ fn id_here(name: &str) -> Option<String> {
 /// Adds how a run of this name is reached while the server is not. It is not taken unasked: the server's may be the later one.
 pub fn offer_id(failure: Failure, name: Option<&str>) -> Failure {
     match name.and_then(id_here) {
-        Some(id) => failure.and(&format!(
+        Some(id) => failure.append(&format!(
             "for the local run with that name, use its ID {id}"
         )),
         None => failure,
@@ -79,7 +79,7 @@ pub fn offer_id(failure: Failure, name: Option<&str>) -> Failure {
 pub async fn refuse_open_in_both(names: &[&str], server: &Server) -> Result<(), Failure> {
     use prism_types::Reason;
     for name in names {
-        match server.ask(RawRequest::new(Op::JobGet).at(*name)).await {
+        match server.request(RawRequest::new(Op::JobGet).at(*name)).await {
             Ok(job) if job["finished"].is_null() => {
                 let (here, there) = (
                     id_here(name).unwrap_or_default(),
@@ -88,8 +88,8 @@ pub async fn refuse_open_in_both(names: &[&str], server: &Server) -> Result<(), 
                 let text = format!(
                     "{name} is both a local run and a job on the server; nothing was changed"
                 );
-                return Err(Failure::defect(text)
-                    .because(Reason::Conflict, "")
+                return Err(Failure::internal(text)
+                    .with_reason(Reason::Conflict, "")
                     .next(format!("use an ID: {here} (local) or {there} (server)")));
             }
             Err(e) if e.reason() != Some(Reason::NotFound) => return Err(offer_id(e, Some(name))),
@@ -107,7 +107,7 @@ pub(super) async fn has_done_since(home: &RunDir, digest: &str, server: &Server)
         .query("label", label)
         .query("state", "COMPLETED")
         .query("limit", 1);
-    let Ok(Ok(list)) = tokio::time::timeout(PATIENCE, server.ask(ask)).await else {
+    let Ok(Ok(list)) = tokio::time::timeout(PATIENCE, server.request(ask)).await else {
         return false;
     };
     let ids = list["items"][0]["id"].as_str().zip(home.job());

@@ -44,7 +44,7 @@ fn note_which_work_is_meant(spec: &JobSpec, out: &CliOutput) {
     let told = command.argv.iter().chain(spec.env.values());
     let names = told.flat_map(|text| work_paths(text).map(|(_, name)| name));
     let (machines, own): (Vec<_>, Vec<_>) = names
-        .filter(|name| !spec.brings(name))
+        .filter(|name| !spec.provides_path(name))
         .partition(|name| is_in_machines_work(name));
     if let Some(name) = machines.first() {
         out.note(&format!(

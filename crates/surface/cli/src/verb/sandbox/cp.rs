@@ -36,11 +36,11 @@ pub struct CpArgs {
     _recursive: bool,
 }
 
-/// Pieces between the disk and the connection.
-const AHEAD: usize = 4;
+/// Number of chunks buffered between the disk and the connection.
+const BUFFERED_CHUNKS: usize = 4;
 
-/// `box:path` is in a sandbox; `./box:path` and `/x:y` are here.
-fn there(text: &Path) -> Option<(&str, String)> {
+/// Splits `box:path` into sandbox and path. Returns `None` for local paths such as `./box:path` and `/x:y`.
+fn parse_remote(text: &Path) -> Option<(&str, String)> {
     let (sandbox, path) = text.to_str()?.split_once(':')?;
     let path = match path.strip_prefix('~') {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("/root{rest}"),
@@ -50,17 +50,17 @@ fn there(text: &Path) -> Option<(&str, String)> {
     (!sandbox.is_empty() && !sandbox.contains(['/', '.'])).then_some((sandbox, path))
 }
 
-/// Copies.
+/// Copies files into or out of a sandbox.
 ///
 /// # Errors
-/// When a path is wrong or cannot be read or written, or what the server says; what was copied before stays.
+/// Fails if a path is invalid or inaccessible, or a request fails. Files already copied are kept.
 pub async fn run(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let failure = match copy(args, server, out).await {
         Err(failure) if failure.reason() == Some(Reason::NotFound) => failure,
         done => return done,
     };
     // A missing sandbox and a missing path have the same code, so ask whether the sandbox exists.
-    let remote = there(&args.to).or_else(|| there(args.from.first()?));
+    let remote = parse_remote(&args.to).or_else(|| parse_remote(args.from.first()?));
     let Some((sandbox, path)) = remote else {
         return Err(failure);
     };
@@ -78,37 +78,39 @@ fn missing_path_advice(sandbox: &str, path: &str) -> String {
 
 async fn copy(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let sandboxes = server.client().sandboxes();
-    // Such as `run-10:30.log`.
-    let is_here = |from: &Path| there(&args.to).is_some() && from.exists();
-    let theirs = args.from.iter().filter(|from| !is_here(from));
-    let inside: Vec<(&str, String)> = theirs.filter_map(|from| there(from)).collect();
-    let of_one = inside.len() == args.from.len()
-        && inside.iter().all(|(sandbox, _)| *sandbox == inside[0].0);
-    let copied = match (there(&args.to), &inside[..]) {
+    // A local file name can contain a colon, as in `run-10:30.log`.
+    let is_local = |from: &Path| parse_remote(&args.to).is_some() && from.exists();
+    let candidates = args.from.iter().filter(|from| !is_local(from));
+    let remote: Vec<(&str, String)> = candidates.filter_map(|from| parse_remote(from)).collect();
+    let same_sandbox = remote.len() == args.from.len()
+        && remote.iter().all(|(sandbox, _)| *sandbox == remote[0].0);
+    let copied = match (parse_remote(&args.to), &remote[..]) {
         (Some((sandbox, to)), []) => {
             let to = destination(&args.from, &to).to_owned();
-            let any = args.from.iter().any(|from| from.exists());
+            let any_exists = args.from.iter().any(|from| from.exists());
             let sources = args
                 .from
                 .iter()
-                // One that is missing beside others is told of as they are packed.
-                .map(|from| match any && !from.exists() && !is_stream(from) {
-                    true => Ok(from.clone()),
-                    false => source(from),
-                })
+                // If other sources exist, a missing one is reported during packing.
+                .map(
+                    |from| match any_exists && !from.exists() && !is_stream(from) {
+                        true => Ok(from.clone()),
+                        false => source(from),
+                    },
+                )
                 .collect::<Result<_, _>>()?;
-            put(
+            upload(
                 sources,
                 &sandboxes.channel(sandbox, Endpoint::Unpack(to)).await?,
             )
             .await?
         }
-        (None, [(sandbox, path)]) if of_one && is_stream(&args.to) => {
+        (None, [(sandbox, path)]) if same_sandbox && is_stream(&args.to) => {
             return print(server, (sandbox, path), &args.to).await;
         }
-        (None, [(sandbox, _), ..]) if of_one => {
-            let paths = inside.iter().map(|(_, path)| path.clone()).collect();
-            get(
+        (None, [(sandbox, _), ..]) if same_sandbox => {
+            let paths = remote.iter().map(|(_, path)| path.clone()).collect();
+            download(
                 &sandboxes.channel(sandbox, Endpoint::Pack(paths)).await?,
                 args.to.clone(),
             )
@@ -118,7 +120,7 @@ async fn copy(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Fai
             return Err(Failure::usage("exactly one of the two sides must be in a sandbox, as NAME:PATH; nothing was copied").next("prismctl sandbox cp ./file box:file"));
         }
     };
-    tell(&copied, out)
+    print_summary(&copied, out)
 }
 
 /// As with `cp -r`, a single directory becomes a missing `new/`. The API would put it inside, so the slash is dropped.
@@ -136,7 +138,7 @@ async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Res
         true => Failure::from(e).next("only a single file can be copied to a stream; for a pattern: prismctl sandbox exec NAME -- sh -c 'cat PATTERN'"),
         false => e.into(),
     })?;
-    // Opened anew, a file behind one of ours would have another position, and be written over.
+    // Use the inherited descriptors. Reopening a redirected file would give a separate offset and overwrite data.
     let mut to: Box<dyn Write> = match to.to_str() {
         Some("-" | "/dev/stdout" | "/dev/fd/1") => Box::new(crate::stdio::BlockingIo(io::stdout())),
         Some("/dev/stderr" | "/dev/fd/2") => Box::new(crate::stdio::BlockingIo(io::stderr())),
@@ -144,14 +146,15 @@ async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Res
             std::fs::File::options()
                 .append(true)
                 .open(to)
-                .map_err(stays)?,
+                .map_err(copy_failure)?,
         ),
     };
     loop {
         match bytes.next().await {
             Ok(Some(data)) => to.write_all(&data)?,
             Ok(None) => return Ok(to.flush()?),
-            // An answer that has begun can only break off. Who is still there says why, or the file was the cause.
+            // A streaming response cannot carry an error. If `stat` reveals none, the file itself
+            // was probably the cause.
             Err(_) => {
                 files.stat(path).await?;
                 let text = format!(
@@ -164,8 +167,8 @@ async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Res
     }
 }
 
-/// Says what was copied and what was not.
-fn tell(copied: &CopySummary, out: &CliOutput) -> Result<(), Failure> {
+/// Prints what was copied, skipped and failed.
+fn print_summary(copied: &CopySummary, out: &CliOutput) -> Result<(), Failure> {
     for path in &copied.left_out {
         out.note(&format!("skipped: {path}: a socket, pipe or device"));
     }
@@ -186,7 +189,7 @@ fn tell(copied: &CopySummary, out: &CliOutput) -> Result<(), Failure> {
     }
 }
 
-/// Whether it is standard output, a pipe or a device, which takes a file's bytes and must not be replaced by it.
+/// Whether the path is a standard stream, pipe or device, which must be written to instead of replaced.
 fn is_stream(to: &Path) -> bool {
     let standard = ["-", "/dev/stdout", "/dev/stderr", "/dev/fd"]
         .iter()
@@ -197,9 +200,9 @@ fn is_stream(to: &Path) -> bool {
             .is_ok_and(|meta| !meta.is_file() && !meta.is_dir())
 }
 
-/// A source that is there; `.` and `..` by the name of their directory.
+/// Checks that a source exists, and resolves `.` and `..` to the directory's real name.
 fn source(from: &Path) -> Result<PathBuf, Failure> {
-    let unread = |e| {
+    let read_error = |e| {
         Failure::file(format!(
             "cannot read {}: {e}; nothing was copied",
             from.display()
@@ -212,32 +215,32 @@ fn source(from: &Path) -> Result<PathBuf, Failure> {
         ))
         .next("pipe it in instead: prismctl sandbox exec -i NAME -- sh -c 'cat > FILE'"));
     }
-    let whole = from.canonicalize().map_err(unread)?;
+    let canonical = from.canonicalize().map_err(read_error)?;
     let is_named =
         from.file_name().is_some() || from.as_os_str().as_encoded_bytes().ends_with(b"/.");
-    Ok(if is_named { from.to_owned() } else { whole })
+    Ok(if is_named { from.to_owned() } else { canonical })
 }
 
-fn stays(e: io::Error) -> Failure {
+fn copy_failure(e: io::Error) -> Failure {
     Failure::file(format!("cannot copy: {e}; files already copied are kept"))
 }
 
-/// Ends the work at Ctrl-C, so that the file that was on its way is removed.
+/// Cancels `work` on Ctrl-C, so that the partially copied file is removed.
 async fn unless_interrupted(
     work: impl Future<Output = Result<(), ClientError>>,
 ) -> Result<Result<(), ClientError>, Failure> {
     tokio::select! {
         done = work => Ok(done),
-        () = crate::signals::ending() => Err(Failure::new(Exit::Interrupted, Fault::AnswerLost, "interrupted; files already copied are kept")),
+        () = crate::signals::ending() => Err(Failure::new(Exit::Interrupted, Fault::ResponseLost, "interrupted; files already copied are kept")),
     }
 }
 
-async fn put(sources: Vec<PathBuf>, channel: &Channel) -> Result<CopySummary, Failure> {
-    let (to, mut pieces) = mpsc::channel(AHEAD);
+async fn upload(sources: Vec<PathBuf>, channel: &Channel) -> Result<CopySummary, Failure> {
+    let (to, mut chunks) = mpsc::channel(BUFFERED_CHUNKS);
     let packed = prism_spawn::blocking(move || transfer::pack(&sources, ChannelWriter(to)));
     let sent = unless_interrupted(async move {
         let mut ready = Vec::new();
-        while pieces.recv_many(&mut ready, AHEAD).await > 0 {
+        while chunks.recv_many(&mut ready, BUFFERED_CHUNKS).await > 0 {
             channel
                 .write(std::mem::take(&mut ready).concat().into(), false)
                 .await?;
@@ -246,41 +249,41 @@ async fn put(sources: Vec<PathBuf>, channel: &Channel) -> Result<CopySummary, Fa
     })
     .await;
     let (packed, unpacked) = (
-        packed.await.map_err(|e| stays(e.into()))?,
-        channel.close().await.map_err(in_its_own_words),
+        packed.await.map_err(|e| copy_failure(e.into()))?,
+        channel.close().await.map_err(without_outcome_note),
     );
-    // Whoever gave up first knows why.
+    // Prefer the receiver's error: it failed first and knows the cause.
     if let Err(e) = sent? {
         return Err(unpacked.err().unwrap_or(e).into());
     }
-    let copied = packed.map_err(stays)?;
+    let copied = packed.map_err(copy_failure)?;
     unpacked?;
     Ok(copied)
 }
 
-async fn get(channel: &Channel, path: PathBuf) -> Result<CopySummary, Failure> {
-    let (to, pieces) = mpsc::channel(AHEAD);
+async fn download(channel: &Channel, path: PathBuf) -> Result<CopySummary, Failure> {
+    let (to, chunks) = mpsc::channel(BUFFERED_CHUNKS);
     let target = Target {
-        // A link that the command line names is written through.
+        // Follow a destination symlink given on the command line.
         path: path.canonicalize().unwrap_or(path),
         room: u64::MAX,
         inherits_owner: false,
         renames_directory: true,
     };
     let unpacked = prism_spawn::blocking(move || {
-        transfer::unpack(ChannelReader(pieces, Bytes::new()), target)
+        transfer::unpack(ChannelReader(chunks, Bytes::new()), target)
     });
     let received = unless_interrupted(async move {
         let mut bytes = channel.read().await?;
-        while let Some(piece) = bytes.next().await?
-            && to.send(piece).await.is_ok()
+        while let Some(chunk) = bytes.next().await?
+            && to.send(chunk).await.is_ok()
         {}
         Ok(())
     })
     .await;
     let (unpacked, packed) = (
-        unpacked.await.map_err(|e| stays(e.into()))?,
-        channel.close().await.map_err(in_its_own_words),
+        unpacked.await.map_err(|e| copy_failure(e.into()))?,
+        channel.close().await.map_err(without_outcome_note),
     );
     if unpacked
         .as_ref()
@@ -288,7 +291,7 @@ async fn get(channel: &Channel, path: PathBuf) -> Result<CopySummary, Failure> {
     {
         received?.and(packed)?;
     }
-    unpacked.map_err(stays)
+    unpacked.map_err(copy_failure)
 }
 
 struct ChannelWriter(mpsc::Sender<Vec<u8>>);
@@ -317,8 +320,8 @@ impl Read for ChannelReader {
     }
 }
 
-/// The failure of a copy says itself what has arrived.
-fn in_its_own_words(mut error: prism_client::ClientError) -> prism_client::ClientError {
+/// Suppresses the generic outcome note on a 4xx error, whose message already says what was copied.
+fn without_outcome_note(mut error: prism_client::ClientError) -> prism_client::ClientError {
     if let prism_client::ClientError::Api {
         status: ..500,
         body,

@@ -17,8 +17,8 @@ use crate::server::{Server, typed};
 use crate::spec_file;
 use crate::verb::token::duration_text;
 
-/// How long a start may take on top of the usual patience (unpacking a snapshot).
-pub const START_MAX: Duration = Duration::from_secs(120);
+/// Extra time allowed for a start on top of the request timeout, such as for unpacking a snapshot.
+pub const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Create a sandbox and wait for it to start.
 #[derive(Args, Debug)]
@@ -80,7 +80,7 @@ pub struct CreateArgs {
     no_wait: bool,
 }
 
-/// `NAME=VALUE` in two.
+/// Splits `NAME=VALUE` at the first `=`.
 pub fn pair(s: &str) -> Result<(String, String), String> {
     match s.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
@@ -88,25 +88,25 @@ pub fn pair(s: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Makes it.
+/// Creates the sandbox.
 ///
 /// # Errors
-/// When the file is wrong, what the server says, or when it could not start.
+/// Fails if the file is invalid, the server rejects the request or the sandbox cannot start.
 pub async fn run(args: CreateArgs, server: &Server, out: &CliOutput) -> CliResult {
     let wait = !args.no_wait;
     let queue = args.attached.queue;
     let body = body(
         args,
         server.target().namespace.as_ref(),
-        server.target().namespace_is_named,
+        server.target().namespace_is_explicit,
     )?;
-    let ask = RawRequest::new(Op::SandboxCreate)
+    let request = RawRequest::new(Op::SandboxCreate)
         .query("wait", wait)
         .json(&body)
-        .patient(START_MAX);
+        .extra_timeout(START_TIMEOUT);
     let start = async {
-        started(
-            crate::verb::job::if_it_fits(server, ask, queue).await?,
+        await_start(
+            crate::verb::job::submit_if_schedulable(server, request, queue).await?,
             wait,
             server,
             out,
@@ -116,53 +116,53 @@ pub async fn run(args: CreateArgs, server: &Server, out: &CliOutput) -> CliResul
     crate::verb::image::with_progress(server, body["image"].as_str(), start).await
 }
 
-/// Prints a sandbox that was to start, and fails unless it runs or nobody waits for that.
-pub(super) async fn started(
-    mut answer: Value,
+/// Prints a starting sandbox. Fails if it has already ended or, with `wait`, does not reach the running state.
+pub(super) async fn await_start(
+    mut response: Value,
     wait: bool,
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    let mut view: SandboxView = typed(&answer)?;
+    let mut view: SandboxView = typed(&response)?;
     let since = std::time::Instant::now();
-    while wait && view.status == InstanceState::Starting && since.elapsed() < START_MAX {
+    while wait && view.status == InstanceState::Starting && since.elapsed() < START_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(200)).await;
-        answer = server
-            .ask(RawRequest::new(Op::SandboxGet).at(view.id.to_string()))
+        response = server
+            .request(RawRequest::new(Op::SandboxGet).at(view.id.to_string()))
             .await?;
-        view = typed(&answer)?;
+        view = typed(&response)?;
     }
     if out.format == Format::Table {
         out.print(&format!("{}\n", view.id))?;
     } else {
-        out.doc(&answer, Table::fields)?;
+        out.doc(&response, Table::fields)?;
     }
     if view.status.is_final() {
         let why = view
             .message
             .unwrap_or_else(|| "the server gave no reason".to_owned());
-        let failure = Failure::defect(format!("sandbox {} could not start: {why}", view.id))
+        let failure = Failure::internal(format!("sandbox {} could not start: {why}", view.id))
             .next(format!("prismctl explain {}", view.id));
         return Err(match view.reason {
-            Some(reason) => failure.because(reason, ""),
+            Some(reason) => failure.with_reason(reason, ""),
             None => failure,
         });
     }
     if view.status != InstanceState::Running && wait {
         let id = view.id.to_string();
-        let why = match crate::verb::job::never(&id, server).await {
+        let why = match crate::verb::job::unschedulable_warning(&id, server).await {
             Some(why) => why,
             None => {
                 typed::<prism_api::ExplainView>(
-                    &server.ask(RawRequest::new(Op::Explain).at(&id)).await?,
+                    &server.request(RawRequest::new(Op::Explain).at(&id)).await?,
                 )?
                 .summary
             }
         };
-        return Err(Failure::defect(format!(
+        return Err(Failure::internal(format!(
             "sandbox {id} is pending, and nothing was started: {why}"
         ))
-        .because(prism_types::Reason::NoPlacement, "")
+        .with_reason(prism_types::Reason::NoPlacement, "")
         .next(format!("remove it with: prismctl sandbox rm {id}")));
     }
     Ok(Exit::Ok)
@@ -189,8 +189,8 @@ fn set_machine_fields(args: &CreateArgs, body: &mut Value) {
     }
 }
 
-/// The file's fields with the flags laid over them.
-fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Value, Failure> {
+/// Builds the request body from the file, with the flags overriding its fields.
+fn body(args: CreateArgs, namespace: Option<&Name>, is_explicit: bool) -> Result<Value, Failure> {
     let mut body = match &args.file {
         None => json!({}),
         Some(path) if !path.exists() && path.to_string_lossy().parse::<Name>().is_ok() => {
@@ -217,9 +217,9 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Va
         },
     };
     set_machine_fields(&args, &mut body);
-    // A context is no flag.
-    let of_file = body["namespace"].as_str().filter(|name| *name != "default");
-    let namespace = namespace.filter(|_| is_named || of_file.is_none());
+    // Only an explicit namespace overrides the file's. The context's does not.
+    let from_file = body["namespace"].as_str().filter(|name| *name != "default");
+    let namespace = namespace.filter(|_| is_explicit || from_file.is_none());
     let map = |pairs: Vec<(String, String)>| {
         Some(pairs.into_iter().collect::<BTreeMap<_, _>>()).filter(|m| !m.is_empty())
     };
@@ -238,11 +238,11 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Va
     for (name, value) in flags.as_object().into_iter().flatten() {
         match (value, body.get_mut(name)) {
             (Value::Null, _) => {}
-            (Value::Object(more), Some(Value::Object(of_file))) => of_file.extend(more.clone()),
+            (Value::Object(more), Some(Value::Object(from_file))) => from_file.extend(more.clone()),
             _ => body[name] = value.clone(),
         }
     }
-    // Nothing said of it would be an hour, and a `null` is not sent.
+    // Request no time limit explicitly: the server defaults to one hour, and `null` is not sent.
     if body.get("timeout").is_none_or(Value::is_null) {
         body["timeout"] = json!("0");
     }
@@ -260,7 +260,7 @@ fn add_volumes(flags: &[String], body: &mut Value) -> Result<(), Failure> {
     let parsed = prism_spec::parse_file("flags.json", text.as_bytes())
         .map_err(|e| Failure::usage(format!("--volume: {}", e.message)))?;
     let Document::Sandbox(mut spec) = parsed else {
-        return Err(Failure::defect(
+        return Err(Failure::internal(
             "--volume was not parsed as a sandbox field",
         ));
     };
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_come_before_the_file() {
+    fn flags_override_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("box.yaml");
         std::fs::write(&path, "sandbox: box\nresources: {cpu: 1, memory: 64Mi}\n").unwrap();

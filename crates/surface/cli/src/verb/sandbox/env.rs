@@ -46,7 +46,7 @@ pub fn variable(text: &str) -> Result<(String, String), String> {
 
 fn text(path: &Path) -> Result<String, String> {
     let bytes = std::fs::File::open(path)
-        .and_then(|file| crate::spec_file::at_most(file, FILE_MAX))
+        .and_then(|file| crate::spec_file::read_limited(file, FILE_MAX))
         .map_err(|e| e.to_string())?;
     let text = String::from_utf8(bytes)
         .ok()

@@ -68,7 +68,7 @@ pub struct ExecOptions {
 impl ExecOptions {
     fn into_body(self, detach: bool) -> Result<ExecBody, Failure> {
         let mut env = environment(self.env.read()?, self.tty);
-        if !self.tty && !detach && streams_meet() {
+        if !self.tty && !detach && outputs_are_shared() {
             env.entry(prism_types::STDERR_VARIABLE.to_owned())
                 .or_insert_with(|| "stdout".to_owned());
         }
@@ -98,7 +98,7 @@ impl ExecOptions {
         out: &CliOutput,
     ) -> CliResult {
         let (stdin, tty) = (self.stdin || self.tty, self.tty);
-        needs_terminal(tty, out)?;
+        require_terminal(tty, out)?;
         let stream = execs.stream(&self.into_body(false)?).await?;
         if !stdin && crate::input::is_unread() {
             out.note("warning: standard input is not sent to the command: use -i to send it, or </dev/null for no input");
@@ -110,7 +110,7 @@ impl ExecOptions {
             exec: stream.id().to_owned(),
             stdin,
             tty,
-            owns: true,
+            owns_command: true,
             hung_up: Default::default(),
         };
         follow(stream, &forwarder, out).await
@@ -132,7 +132,7 @@ pub async fn run(args: ExecArgs, server: &Server, out: &CliOutput) -> CliResult 
     if let Some(exit) = &view.exit
         && exit.reason == Some(prism_types::Reason::StartFailed)
     {
-        return over(exit, 0, target, out);
+        return report_exit(exit, 0, target, out);
     }
     if stdin && !std::io::stdin().is_terminal() {
         out.note(&format!("the command's standard input stays open; send input with: prismctl sandbox attach -i {} {}", args.sandbox, view.id));
@@ -144,7 +144,7 @@ pub async fn run(args: ExecArgs, server: &Server, out: &CliOutput) -> CliResult 
     Ok(Exit::Ok)
 }
 
-pub(super) fn needs_terminal(tty: bool, out: &CliOutput) -> Result<(), Failure> {
+pub(super) fn require_terminal(tty: bool, out: &CliOutput) -> Result<(), Failure> {
     if tty && !(std::io::stdin().is_terminal() && out.terminal) {
         return Err(Failure::usage(
             "-t needs a terminal on standard input and output; nothing was started",
@@ -154,30 +154,31 @@ pub(super) fn needs_terminal(tty: bool, out: &CliOutput) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Whether our two outputs are one terminal, pipe or file. Then the command's are one too: only so is their order exact.
-fn streams_meet() -> bool {
-    let which =
+/// Whether our stdout and stderr are the same terminal, pipe or file. If so, the command's streams
+/// are merged, as only that preserves their order.
+fn outputs_are_shared() -> bool {
+    let file_id =
         |stat: rustix::io::Result<rustix::fs::Stat>| stat.ok().map(|s| (s.st_dev, s.st_ino));
-    let output = which(rustix::fs::fstat(std::io::stdout()));
-    output == which(rustix::fs::fstat(std::io::stderr()))
-        && output != which(rustix::fs::stat("/dev/null"))
+    let output = file_id(rustix::fs::fstat(std::io::stdout()));
+    output == file_id(rustix::fs::fstat(std::io::stderr()))
+        && output != file_id(rustix::fs::stat("/dev/null"))
 }
 
-/// Prints what a command prints, and ends as it does.
+/// Streams a command's output and returns its exit status.
 pub(super) async fn follow(
     mut stream: ExecStream,
-    beside: &InputForwarder<'_>,
+    forwarder: &InputForwarder<'_>,
     out: &CliOutput,
 ) -> CliResult {
-    let raw = if beside.tty {
+    let raw = if forwarder.tty {
         Some(RawMode::enter()?)
     } else {
         None
     };
     let mut missed = MissedOutput::default();
-    let (heard, input_is_lost) = (Cell::new(false), Cell::new(false));
+    let (got_output, input_is_lost) = (Cell::new(false), Cell::new(false));
     let interrupted = Cell::new(false);
-    let mut screen = beside.tty.then(|| match beside.owns {
+    let mut screen = forwarder.tty.then(|| match forwarder.owns_command {
         true => OutputLimiter::default(),
         false => OutputLimiter::replaying(),
     });
@@ -190,50 +191,51 @@ pub(super) async fn follow(
                     offset,
                     data,
                 } => {
-                    heard.set(true);
-                    missed.look(out, stream, (offset, data.len()));
+                    got_output.set(true);
+                    missed.observe(out, stream, (offset, data.len()));
                     let written = match &mut screen {
                         Some(screen) => {
                             if interrupted.take() {
                                 screen.interrupt();
                             }
-                            // Keys get their turn, also while output is always there.
+                            // Yield, so that continuous output cannot starve keyboard input.
                             tokio::task::yield_now().await;
                             write(stream, &screen.take(&data))
                         }
-                        None => write_apart(stream, data).await,
+                        None => write_off_thread(stream, data).await,
                     };
-                    if let Err(unread) = written {
-                        return Err(without_reader(unread, beside).await);
+                    if let Err(write_error) = written {
+                        return Err(on_write_failure(write_error, forwarder).await);
                     }
                 }
-                // It was told to end for that, and its end can overtake the answer: the loss is what has to be said.
+                // The command was signalled because input was lost, and its exit may arrive first.
+                // Wait, so that the loss is reported.
                 ExecOutput::Exit(_) if input_is_lost.get() => std::future::pending().await,
                 ExecOutput::Exit(exit) => return Ok(exit),
             }
         }
         Err(Failure::failed(
-            Fault::AnswerLost,
+            Fault::ResponseLost,
             "the command's output ended without an exit status",
         )
-        .next(beside.target.command("logs")))
+        .next(forwarder.target.command("logs")))
     };
     let ended = tokio::select! {
-        // Signals are listened for before anything is printed that somebody could answer with one.
+        // Install the signal handlers before printing anything that could prompt a signal.
         biased;
-        failure = beside.signals() => Err(failure),
-        failure = beside.input(&input_is_lost, &interrupted) => Err(failure),
+        failure = forwarder.signals() => Err(failure),
+        failure = forwarder.input(&input_is_lost, &interrupted) => Err(failure),
         ended = output => ended,
-        never = full_disk::tell(beside.server, beside.target, &heard, out) => match never {},
+        never = full_disk::tell(forwarder.server, forwarder.target, &got_output, out) => match never {},
     };
     if let Some(screen) = &mut screen {
-        let _the_window_is_gone = write(Stream::Stdout, &screen.pause());
+        let _ = write(Stream::Stdout, &screen.pause());
     }
     drop(raw);
-    over(&ended?, missed.bytes, beside.target, out)
+    report_exit(&ended?, missed.bytes, forwarder.target, out)
 }
 
-/// What comes next; meanwhile a screen is told that the output pauses.
+/// Reads the next output event, notifying the output limiter if the output pauses.
 async fn next(
     stream: &mut ExecStream,
     screen: Option<&mut OutputLimiter>,
@@ -243,25 +245,26 @@ async fn next(
         if let Ok(output) = tokio::time::timeout(PAUSE, &mut next).await {
             return Ok(output?);
         }
-        // The next write tells of a window that is gone.
-        let _unwritten = write(Stream::Stdout, &screen.pause());
+        // If the terminal is gone, the next write reports it.
+        let _ = write(Stream::Stdout, &screen.pause());
     }
     Ok(next.await?)
 }
 
-/// How this ends when its output cannot be written. A reader that has left does not make a success of a command that is cut off or failed.
-async fn without_reader(unread: Failure, beside: &InputForwarder<'_>) -> Failure {
-    let view = beside.execs.get(&beside.exec, None).await;
+/// Hangs up the command after a failed write and returns the failure. A broken pipe must not turn
+/// an interrupted or failed command into a success.
+async fn on_write_failure(write_error: Failure, forwarder: &InputForwarder<'_>) -> Failure {
+    let view = forwarder.execs.get(&forwarder.exec, None).await;
     let ended = view.ok().and_then(|view| view.exit);
-    beside.hang_up().await;
-    match unread.is_quiet() {
-        true => unread.with_exit(ended.as_ref().map_or(Exit::BY_SIGPIPE, status)),
-        false => unread,
+    forwarder.hang_up().await;
+    match write_error.is_quiet() {
+        true => write_error.with_exit(ended.as_ref().map_or(Exit::BY_SIGPIPE, status)),
+        false => write_error,
     }
 }
 
-/// How this ends, now that the command did.
-fn over(exit: &ExitView, missed: u64, target: ExecTarget<'_>, out: &CliOutput) -> CliResult {
+/// Reports how the command exited and returns our exit status.
+fn report_exit(exit: &ExitView, missed: u64, target: ExecTarget<'_>, out: &CliOutput) -> CliResult {
     let notes = exit.run_notes();
     match (&exit.message, exit.reason) {
         (Some(why), Some(prism_types::Reason::StartFailed)) => {
@@ -270,7 +273,7 @@ fn over(exit: &ExitView, missed: u64, target: ExecTarget<'_>, out: &CliOutput) -
                 Fault::Usage,
                 format!("the command did not start: {why}"),
             );
-            let failure = failure.because(prism_types::Reason::StartFailed, "");
+            let failure = failure.with_reason(prism_types::Reason::StartFailed, "");
             return Err(match target {
                 _ if !notes.has(RunNote::ProgramNotFound) => failure,
                 ExecTarget::Sandbox(sandbox) if why.contains("/etc/alternatives") => failure.next(format!(
@@ -283,7 +286,7 @@ fn over(exit: &ExitView, missed: u64, target: ExecTarget<'_>, out: &CliOutput) -
             });
         }
         (Some(message), reason) if exit.code != Some(0) || reason.is_some() => {
-            // What the log has dropped since it was printed here is no loss, and what was missed has been told.
+            // Omit log truncation notes: the output was already printed, and any gap was already reported.
             let parts: Vec<&str> = message
                 .split("; ")
                 .filter(|part| !MessageMarker::LogTruncated.ends(part))
@@ -291,10 +294,13 @@ fn over(exit: &ExitView, missed: u64, target: ExecTarget<'_>, out: &CliOutput) -
             let is_only_blocked = parts.len() == 1 && notes.has(RunNote::NetworkBlocked);
             let message = parts.join("; ");
             if !message.is_empty() {
-                out.note(&told(&message, reason.filter(|_| !is_only_blocked)));
+                out.note(&prefix_reason(
+                    &message,
+                    reason.filter(|_| !is_only_blocked),
+                ));
             }
         }
-        // A pipeline ends well without the program that was killed.
+        // A pipeline can succeed even though one of its processes was killed.
         (Some(message), None) if notes.has(RunNote::ProcessKilled) => out.note(message),
         _ => {}
     }
@@ -303,23 +309,23 @@ fn over(exit: &ExitView, missed: u64, target: ExecTarget<'_>, out: &CliOutput) -
     }
     match (status(exit), missed) {
         (Exit::Ok, 1..) => Err(Failure::failed(
-            Fault::AnswerLost,
+            Fault::ResponseLost,
             format!("the command succeeded, but {missed} bytes of its output are missing above"),
         )),
         (status, _) => Ok(status),
     }
 }
 
-/// Output that the server did not keep until it was read: the connection was lost for too long.
+/// Tracks output that the server dropped before we read it, because the connection was down for too long.
 #[derive(Default)]
 struct MissedOutput {
     bytes: u64,
-    /// Offset behind what came last, of standard output and standard error.
+    /// Next expected offsets of standard output and standard error.
     next: [u64; 2],
 }
 
 impl MissedOutput {
-    fn look(&mut self, out: &CliOutput, stream: Stream, (offset, length): (u64, usize)) {
+    fn observe(&mut self, out: &CliOutput, stream: Stream, (offset, length): (u64, usize)) {
         let next = &mut self.next[usize::from(stream == Stream::Stderr)];
         if offset > *next {
             let missed = offset - *next;
@@ -332,13 +338,13 @@ impl MissedOutput {
     }
 }
 
-/// Why a command did not end well, with the kind of reason first.
-fn told(message: &str, reason: Option<prism_types::Reason>) -> String {
+/// Prefixes a failure message with its reason.
+fn prefix_reason(message: &str, reason: Option<prism_types::Reason>) -> String {
     let kind = reason.map(|r| format!("{}: ", r.as_str().replace('_', " ")));
     kind.unwrap_or_default() + message
 }
 
-/// What was asked for; programs on a terminal are told which kind it is.
+/// Adds `TERM` to the requested environment for a command on a terminal.
 fn environment(mut env: prism_types::Labels, tty: bool) -> prism_types::Labels {
     if tty && !env.contains_key("TERM") {
         let term = std::env::var("TERM").ok().filter(|t| !t.is_empty());
@@ -347,7 +353,7 @@ fn environment(mut env: prism_types::Labels, tty: bool) -> prism_types::Labels {
     env
 }
 
-/// Its output as it is: whoever asked for the command asked for what it prints.
+/// Writes the command's output unescaped, because the user chose to run it.
 fn write(stream: Stream, data: &[u8]) -> Result<(), Failure> {
     match stream {
         Stream::Stdout => {
@@ -360,8 +366,8 @@ fn write(stream: Stream, data: &[u8]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The same from another thread, so that signals and input reach the command while a reader pauses.
-async fn write_apart(
+/// Writes output on a blocking thread, so that signals and input still reach the command while the reader stalls.
+async fn write_off_thread(
     stream: Stream,
     data: impl AsRef<[u8]> + Send + 'static,
 ) -> Result<(), Failure> {
@@ -369,11 +375,11 @@ async fn write_apart(
     written.await.map_err(std::io::Error::other)?
 }
 
-/// As shells do it.
+/// Maps a command's exit to a status, following shell conventions.
 fn status(exit: &ExitView) -> Exit {
     let code = match (exit.code, exit.signal, exit.reason) {
         (_, _, Some(prism_types::Reason::Timeout)) => 124,
-        // It has ended well at SIGTERM, and not done its work.
+        // The command exited with 0 on SIGTERM, without finishing its work.
         (Some(0), _, Some(prism_types::Reason::Cancelled)) => 143,
         (Some(code), _, _) => u8::try_from(code & 0xff).unwrap_or(1),
         (None, Some(signal), _) => u8::try_from(128 + (signal & 0x7f)).unwrap_or(1),
@@ -410,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn it_ends_as_its_command() {
+    fn exit_status_follows_shell_conventions() {
         assert_eq!(exit(Some(0), None, None), 0);
         assert_eq!(exit(Some(7), None, Some(Reason::ExitCode)), 7);
         assert_eq!(exit(None, Some(9), Some(Reason::Signal)), 137);

@@ -17,18 +17,18 @@ use crate::exit::{Exit, Failure};
 use crate::server::Server;
 use crate::signals::is_hangup_ignored;
 
-/// A second Ctrl-C within this time kills a command that did not end at the first; so long the server is waited for then.
-const IMPATIENT: Duration = Duration::from_secs(2);
-/// A command that is still there so long after its window was closed is told once more.
-const HANG_UP_AGAIN: Duration = Duration::from_secs(1);
-/// Input that is read ahead of what the server has taken, in pieces of at most [`PIECE`].
-const AHEAD: usize = 4;
-const PIECE: usize = 32 << 10;
+/// A second Ctrl-C within this time kills the command. Also the timeout for the requests that stop it.
+const KILL_WINDOW: Duration = Duration::from_secs(2);
+/// Delay before SIGHUP is resent to a command that outlives its terminal.
+const HANGUP_RESEND_DELAY: Duration = Duration::from_secs(1);
+/// Number of input chunks buffered ahead of the server, each at most [`CHUNK_BYTES`].
+const BUFFERED_CHUNKS: usize = 4;
+const CHUNK_BYTES: usize = 32 << 10;
 const CTRL_C: u8 = 3;
-/// How soon input is sent again that a slow command could not take.
-const FEED_AGAIN: Duration = Duration::from_millis(100);
+/// Delay before resending input that a slow command could not accept.
+const INPUT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What goes on while the output comes. Each of these ends only with a failure.
+/// Forwards input and signals while output is streamed. Its forwarding loops return only on failure.
 pub(super) struct InputForwarder<'a> {
     pub server: &'a Server,
     pub execs: Execs,
@@ -36,34 +36,35 @@ pub(super) struct InputForwarder<'a> {
     pub exec: String,
     pub stdin: bool,
     pub tty: bool,
-    /// Whether it ends with us; else we only look on.
-    pub owns: bool,
-    /// Whether it was told that we are gone.
+    /// Whether we started the command and stop it when we exit. False if we are only attached.
+    pub owns_command: bool,
+    /// Set once the hangup has been sent.
     pub hung_up: tokio::sync::OnceCell<()>,
 }
 
 impl InputForwarder<'_> {
-    /// Feeds our standard input. Once it has set `is_lost`, its failure follows; `interrupted` is set when Ctrl-C is typed.
+    /// Forwards standard input. Sets `is_lost` before returning a failure for lost input, and
+    /// `interrupted` when Ctrl-C is typed.
     pub(super) async fn input(&self, is_lost: &Cell<bool>, interrupted: &Cell<bool>) -> Failure {
         if self.stdin {
-            let mut pieces = read_ahead();
+            let mut chunks = read_ahead();
             loop {
-                let piece = pieces.recv().await;
-                let last = piece.is_none();
-                // A terminal has no end but its loss, and nobody typed Ctrl-D.
+                let chunk = chunks.recv().await;
+                let last = chunk.is_none();
+                // EOF on a raw terminal means that it closed, not that the user typed Ctrl-D.
                 if last && self.tty {
                     break;
                 }
-                if self.tty && piece.as_ref().is_some_and(|keys| keys.contains(&CTRL_C)) {
+                if self.tty && chunk.as_ref().is_some_and(|keys| keys.contains(&CTRL_C)) {
                     interrupted.set(true);
                 }
-                match self.feed(piece.unwrap_or_default(), last).await {
-                    // Whoever types sees what has arrived.
+                match self.feed(chunk.unwrap_or_default(), last).await {
+                    // On a terminal, the user can see which input arrived.
                     Err(e) if e.outcome() == Outcome::Unknown && !self.tty => {
                         is_lost.set(true);
                         return self.input_lost().await;
                     }
-                    // A command that ended or closed its input takes no more; its exit tells the rest.
+                    // The command exited or closed its input. Its exit status reports the outcome.
                     Err(e) if e.outcome() != Outcome::Unknown => break,
                     _ if last => break,
                     _ => {}
@@ -73,16 +74,17 @@ impl InputForwarder<'_> {
         std::future::pending().await
     }
 
-    /// A piece may or may not have arrived. The command must not take what it has for all, so it gets no end of input.
+    /// Handles a chunk that may not have arrived. Sends no EOF, so that the command cannot mistake
+    /// partial input for complete input.
     async fn input_lost(&self) -> Failure {
-        let state = match self.owns && self.send("TERM").await.is_ok() {
+        let state = match self.owns_command && self.send("TERM").await.is_ok() {
             true => "the command was sent SIGTERM",
             false => "the command is still waiting for the rest",
         };
 
         Failure::new(
             Exit::Unreachable,
-            Fault::AnswerLost,
+            Fault::ResponseLost,
             format!(
                 "the connection to the server was lost, and only part of the input arrived; {state}"
             ),
@@ -90,21 +92,21 @@ impl InputForwarder<'_> {
         .next(self.target.list_commands())
     }
 
-    /// Sends a piece of input, for as long as it takes the command to read what it has already.
-    async fn feed(&self, piece: Bytes, last: bool) -> Result<(), ClientError> {
+    /// Sends a chunk of input, retrying until the command has read enough to accept it.
+    async fn feed(&self, chunk: Bytes, last: bool) -> Result<(), ClientError> {
         loop {
-            let piece = piece.clone();
-            match self.execs.input(&self.exec, piece, last).await {
-                // The end can be said twice.
+            let chunk = chunk.clone();
+            match self.execs.input(&self.exec, chunk, last).await {
+                // Sending EOF is idempotent.
                 Err(e) if e.is_retryable() && (last || e.outcome() == Outcome::NotApplied) => {
-                    tokio::time::sleep(FEED_AGAIN).await;
+                    tokio::time::sleep(INPUT_RETRY_DELAY).await;
                 }
-                fed => return fed,
+                result => return result,
             }
         }
     }
 
-    /// One that has ended meanwhile needs none.
+    /// Sends a signal. Succeeds if the command has already exited.
     async fn send(&self, signal: &str) -> Result<(), ClientError> {
         match self.execs.signal(&self.exec, signal).await {
             Err(e) if matches!(e.reason(), Some(Reason::NotFound | Reason::WrongState)) => Ok(()),
@@ -112,52 +114,54 @@ impl InputForwarder<'_> {
         }
     }
 
-    /// Nobody reads its output any more. A closed window is noticed in two ways, and two signals at once can end a shell before its jobs.
+    /// Signals the command that nobody reads its output. Runs only once: a closed terminal is
+    /// detected in two ways, and two simultaneous signals can kill a shell before its jobs.
     pub(super) async fn hang_up(&self) {
-        self.hung_up.get_or_init(|| self.tell_hang_up()).await;
+        self.hung_up.get_or_init(|| self.send_hang_up()).await;
     }
 
-    async fn tell_hang_up(&self) {
-        if !self.owns {
+    async fn send_hang_up(&self) {
+        if !self.owns_command {
             return;
         }
         let signal = if self.tty { "HUP" } else { "TERM" };
-        let sent = tokio::time::timeout(IMPATIENT, self.send(signal)).await;
+        let sent = tokio::time::timeout(KILL_WINDOW, self.send(signal)).await;
         if !self.tty || !matches!(sent, Ok(Ok(()))) {
             return;
         }
-        // Bash sleeps on after a SIGHUP that comes just before it waits for a key.
-        let looked = self.execs.get(&self.exec, Some(HANG_UP_AGAIN));
-        let looked = tokio::time::timeout(IMPATIENT, looked).await;
-        if !matches!(looked, Ok(Ok(view)) if view.exit.is_some()) {
-            let _nobody_to_tell = tokio::time::timeout(IMPATIENT, self.send(signal)).await;
+        // Bash keeps sleeping if SIGHUP arrives just before it waits for a key.
+        let polled = self.execs.get(&self.exec, Some(HANGUP_RESEND_DELAY));
+        let polled = tokio::time::timeout(KILL_WINDOW, polled).await;
+        if !matches!(polled, Ok(Ok(view)) if view.exit.is_some()) {
+            let _ = tokio::time::timeout(KILL_WINDOW, self.send(signal)).await;
         }
     }
 
-    /// Tells it the size of our window.
+    /// Sends the terminal size to the command.
     pub(super) async fn resize(&self) {
-        let _the_next_change_tells_again = self.execs.resize(&self.exec, size()).await;
+        // On failure, the next resize sends the size again.
+        let _ = self.execs.resize(&self.exec, size()).await;
     }
 
-    fn left(&self, how: &str) -> Failure {
+    fn interruption(&self, detail: &str) -> Failure {
         Failure::new(
             Exit::Interrupted,
-            Fault::AnswerLost,
-            format!("interrupted; {how}"),
+            Fault::ResponseLost,
+            format!("interrupted; {detail}"),
         )
         .next(self.target.list_commands())
     }
 
-    /// Gives up on a command that was signalled, if a full disk keeps its end from us.
-    async fn end_waits(&self) -> Option<Failure> {
-        tokio::time::sleep(IMPATIENT).await;
+    /// Stops waiting for a signalled command if a full disk blocks its exit report.
+    async fn blocked_by_full_disk(&self) -> Option<Failure> {
+        tokio::time::sleep(KILL_WINDOW).await;
         let node = full_node(self.server, self.target).await?;
-        Some(self.left(&format!(
+        Some(self.interruption(&format!(
             "the command received the signal; its output is blocked because the disk of node {node} is full"
         )))
     }
 
-    /// Passes on what the keyboard and the window say.
+    /// Forwards signals and terminal size changes.
     pub(super) async fn signals(&self) -> Failure {
         let kinds = [
             SignalKind::interrupt(),
@@ -177,37 +181,37 @@ impl InputForwarder<'_> {
         let mut hangup = (!is_hangup_ignored())
             .then(|| signal(SignalKind::hangup()).ok())
             .flatten();
-        // It may have changed before anybody listened: Docker sets it just after the start.
+        // The size may have changed before the handler was installed: Docker sets it just after the start.
         if self.tty {
             self.resize().await;
         }
-        let mut before: Option<Instant> = None;
-        let mut unanswered = false;
+        let mut last_signal: Option<Instant> = None;
+        let mut awaiting_exit = false;
         loop {
             let name = tokio::select! {
-                Some(failure) = self.end_waits(), if std::mem::take(&mut unanswered) => return failure,
+                Some(failure) = self.blocked_by_full_disk(), if std::mem::take(&mut awaiting_exit) => return failure,
                 _ = interrupt.recv() => "INT",
                 _ = quit.recv() => "QUIT",
                 _ = terminate.recv() => "TERM",
                 Some(()) = async { hangup.as_mut()?.recv().await } => {
                     self.hang_up().await;
-                    return self.left("the terminal was closed");
+                    return self.interruption("the terminal was closed");
                 }
                 _ = window.recv(), if self.tty => {
                     self.resize().await;
                     continue;
                 }
             };
-            if !self.owns {
-                return self.left("the command is still running in the sandbox");
+            if !self.owns_command {
+                return self.interruption("the command is still running in the sandbox");
             }
-            match before.replace(Instant::now()).map(|at| at.elapsed()) {
-                // `timeout` sends one to us and another to our group.
+            match last_signal.replace(Instant::now()).map(|at| at.elapsed()) {
+                // Ignore a duplicate: `timeout` signals both this process and its group.
                 Some(since) if since < Duration::from_millis(100) => {}
-                Some(since) if since < IMPATIENT => {
-                    return match tokio::time::timeout(IMPATIENT, self.send("KILL")).await {
-                        Ok(Ok(())) => self.left("the command was killed"),
-                        _ => self.left(&format!(
+                Some(since) if since < KILL_WINDOW => {
+                    return match tokio::time::timeout(KILL_WINDOW, self.send("KILL")).await {
+                        Ok(Ok(())) => self.interruption("the command was killed"),
+                        _ => self.interruption(&format!(
                             "the command may still run in the {}",
                             self.target.noun()
                         )),
@@ -217,27 +221,27 @@ impl InputForwarder<'_> {
                     if let Err(e) = self.send(name).await {
                         return e.into();
                     }
-                    // However long that took, one that came meanwhile is the same.
-                    before = Some(Instant::now());
-                    unanswered = true;
+                    // Reset the time, so that a signal received during a slow send counts as a duplicate.
+                    last_signal = Some(Instant::now());
+                    awaiting_exit = true;
                 }
             }
         }
     }
 }
 
-/// Standard input can only be read by blocking, so a thread of its own does; it ends with the process.
+/// Reads standard input on a dedicated thread, because reads block. The thread exits with the process.
 pub(crate) fn read_ahead() -> mpsc::Receiver<Bytes> {
-    let (send, pieces) = mpsc::channel(AHEAD);
+    let (send, chunks) = mpsc::channel(BUFFERED_CHUNKS);
     std::thread::spawn(move || {
         let mut stdin = crate::stdio::stdin();
-        let mut piece = vec![0; PIECE];
+        let mut chunk = vec![0; CHUNK_BYTES];
         loop {
-            match stdin.read(&mut piece) {
+            match stdin.read(&mut chunk) {
                 Ok(0) | Err(_) => return,
                 Ok(n) => {
                     if send
-                        .blocking_send(Bytes::copy_from_slice(&piece[..n]))
+                        .blocking_send(Bytes::copy_from_slice(&chunk[..n]))
                         .is_err()
                     {
                         return;
@@ -246,5 +250,5 @@ pub(crate) fn read_ahead() -> mpsc::Receiver<Bytes> {
             }
         }
     });
-    pieces
+    chunks
 }

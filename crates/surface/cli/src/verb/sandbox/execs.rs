@@ -5,7 +5,7 @@ use prism_api::{ExecView, LIMIT_MAX, Op, Page};
 use prism_client::RawRequest;
 use prism_types::Reason;
 
-use super::exec::{follow, needs_terminal};
+use super::exec::{follow, require_terminal};
 use super::exec_input::InputForwarder;
 use super::exec_target::ExecTarget;
 use crate::exit::{CliResult, Failure};
@@ -36,7 +36,7 @@ impl ExecSelector {
                 .at(&self.sandbox)
                 .query("limit", LIMIT_MAX)
                 .maybe("cursor", cursor);
-            let page: Page<ExecView> = typed(&server.ask(ask).await?)?;
+            let page: Page<ExecView> = typed(&server.request(ask).await?)?;
             for exec in page.items {
                 match &self.exec {
                     Some(id) if exec.id == *id => return Ok(exec),
@@ -53,12 +53,12 @@ impl ExecSelector {
         let failure = match (found.len(), &self.exec) {
             (1, _) => return Ok(found.remove(0)),
             (0, Some(id)) => {
-                Failure::defect(format!("sandbox {} has no command {id:?}", self.sandbox))
-                    .because(Reason::NotFound, "")
+                Failure::internal(format!("sandbox {} has no command {id:?}", self.sandbox))
+                    .with_reason(Reason::NotFound, "")
             }
             (0, None) => {
-                Failure::defect(format!("no command is running in sandbox {}", self.sandbox))
-                    .because(Reason::NotFound, "")
+                Failure::internal(format!("no command is running in sandbox {}", self.sandbox))
+                    .with_reason(Reason::NotFound, "")
             }
             (many, _) => Failure::usage(format!("{many} commands match; specify a command ID")),
         };
@@ -114,13 +114,13 @@ pub(super) async fn attach(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    needs_terminal(tty, out)?;
+    require_terminal(tty, out)?;
     let ExecView { id: exec, exit, .. } = which.find(server).await?;
     if exit.is_some() && (stdin || tty) {
-        return Err(Failure::defect(format!(
+        return Err(Failure::internal(format!(
             "command {exec} has finished and accepts no input; nothing was sent"
         ))
-        .because(Reason::WrongState, "")
+        .with_reason(Reason::WrongState, "")
         .next(format!(
             "for its output: prismctl sandbox attach {} {exec}",
             which.sandbox
@@ -135,7 +135,7 @@ pub(super) async fn attach(
         exec,
         stdin: stdin || tty,
         tty,
-        owns: false,
+        owns_command: false,
         hung_up: Default::default(),
     };
     if tty {

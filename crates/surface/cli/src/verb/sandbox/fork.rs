@@ -5,7 +5,7 @@ use prism_api::{FORK_MAX, Op};
 use prism_client::RawRequest;
 use serde_json::Value;
 
-use super::create::{START_MAX, started};
+use super::create::{START_TIMEOUT, await_start};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::server::{Server, typed};
@@ -31,15 +31,15 @@ pub(super) async fn run(args: ForkArgs, server: &Server, out: &CliOutput) -> Res
     let request = RawRequest::new(Op::SandboxFork)
         .at(args.sandbox)
         .query("count", args.count)
-        .patient(START_MAX);
-    let copies: Vec<Value> = typed(&server.ask(request).await?["items"])?;
+        .extra_timeout(START_TIMEOUT);
+    let copies: Vec<Value> = typed(&server.request(request).await?["items"])?;
     // Every ID is printed even if a copy fails, so that scripts can remove the others.
     let print_all = async {
         let mut result = Ok(());
         for copy in copies {
-            result = result.and(started(copy, true, server, out).await.map(drop));
+            result = result.and(await_start(copy, true, server, out).await.map(drop));
         }
         result
     };
-    out.as_one(print_all).await
+    out.merge_documents(print_all).await
 }

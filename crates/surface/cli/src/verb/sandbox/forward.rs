@@ -117,8 +117,8 @@ impl PortForwarder<'_> {
                     view.id,
                     view.message.unwrap_or_default()
                 );
-                Err(Failure::defect(why)
-                    .because(Reason::WrongState, "")
+                Err(Failure::internal(why)
+                    .with_reason(Reason::WrongState, "")
                     .next("prismctl sandbox ls"))
             }
             Err(e @ ClientError::Api { .. }) if !e.is_retryable() => Err(e.into()),

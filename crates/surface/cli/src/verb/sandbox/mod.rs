@@ -165,17 +165,17 @@ pub enum SandboxCommand {
 }
 
 impl SandboxCommand {
-    /// Says where `--timeout` is not what people mean by it.
+    /// Points to the right flag where `--timeout` is easily mistaken for a run time limit.
     pub fn note_timeout(&self, out: &CliOutput) {
-        let meant = match self {
+        let advice = match self {
             Self::Create(_) => "use --lifetime to limit how long a sandbox runs",
             Self::Exec(_) => "use --time-limit to limit how long a command runs",
             _ => return,
         };
-        out.note(&format!("--timeout applies to server requests; {meant}"));
+        out.note(&format!("--timeout applies to server requests; {advice}"));
     }
 
-    /// The sandbox it names, and whether it changes something.
+    /// The sandbox named, and whether the subcommand modifies state.
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Create(_) => (None, true),
@@ -193,7 +193,7 @@ impl SandboxCommand {
             Self::Fork(args) => (Some(args.sandbox.clone()), true),
             Self::Forward(args) => (Some(args.sandbox.clone()), false),
             Self::Exec(args) => (Some(args.sandbox.clone()), false),
-            // Of several, the first ones are gone when a later one cannot be removed.
+            // With several sandboxes, an error must not claim that nothing changed: earlier ones may have succeeded.
             Self::Rm { sandboxes }
             | Self::Stop { sandboxes }
             | Self::Pause(pause::PauseArgs { sandboxes })
@@ -204,23 +204,20 @@ impl SandboxCommand {
     }
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `sandbox` subcommand.
 pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         SandboxCommand::Create(args) => return create::run(*args, server, out).await,
         SandboxCommand::Ls { list, all, owner } => {
-            let ask = list
-                .narrow(RawRequest::new(Op::SandboxList))
+            let request = list
+                .apply_filters(RawRequest::new(Op::SandboxList))
                 .maybe("owner", owner)
                 .maybe("all", all.then_some(true))
                 .maybe(
                     "kept",
                     (out.format == crate::output::Format::Table).then_some(true),
                 );
-            show(server, out, ask, list.limit, list.watch, listing).await?;
+            show(server, out, request, list.limit, list.watch, listing).await?;
         }
         SandboxCommand::Get { sandbox } => {
             print_view(RawRequest::new(Op::SandboxGet).at(sandbox), server, out).await?
@@ -246,10 +243,10 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
         SandboxCommand::Fork(args) => fork::run(args, server, out).await?,
         SandboxCommand::Stop { sandboxes } => stop(&sandboxes, server, out).await?,
         SandboxCommand::Start { sandbox } => {
-            let ask = RawRequest::new(Op::SandboxStart)
+            let request = RawRequest::new(Op::SandboxStart)
                 .at(sandbox)
-                .patient(create::START_MAX);
-            return create::started(server.ask(ask).await?, true, server, out).await;
+                .extra_timeout(create::START_TIMEOUT);
+            return create::await_start(server.request(request).await?, true, server, out).await;
         }
         SandboxCommand::Extend {
             sandbox,
@@ -275,7 +272,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
 async fn remove(sandbox: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let impact = ImpactReport::of(Op::SandboxDelete, sandbox, server).await?;
     server
-        .ask(RawRequest::new(Op::SandboxDelete).at(sandbox))
+        .request(RawRequest::new(Op::SandboxDelete).at(sandbox))
         .await?;
     impact.print(out);
     out.note(&format!("removed sandbox {sandbox}"));
@@ -294,11 +291,11 @@ async fn logs(
     } else {
         Stream::Stdout
     };
-    let whole = match exec {
+    let full_id = match exec {
         Some(exec) => execs::ExecSelector::whole_id(sandbox, exec, server).await,
         None => None,
     };
-    let exec = whole.as_deref().or(exec);
+    let exec = full_id.as_deref().or(exec);
     let mut query = LogsQuery {
         stream: Some(stream),
         offset: Some(0),
@@ -312,7 +309,7 @@ async fn logs(
     Ok(copied.exit())
 }
 
-/// Gives it another end, and says which.
+/// Sets a new lifetime and prints the sandbox.
 async fn extend(
     sandbox: &str,
     lifetime: String,
@@ -331,9 +328,9 @@ async fn extend(
 
 /// Sends a request that returns a sandbox, and prints the sandbox.
 async fn print_view(request: RawRequest, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let answer = server.ask(request).await?;
-    let view: SandboxView = typed(&answer)?;
-    out.doc(&answer, || fields(&view, now()))?;
+    let response = server.request(request).await?;
+    let view: SandboxView = typed(&response)?;
+    out.doc(&response, || fields(&view, now()))?;
     Ok(())
 }
 
@@ -348,29 +345,29 @@ async fn stop(sandboxes: &[String], server: &Server, out: &CliOutput) -> Result<
     let stop = async |sandbox: &str| {
         let view: SandboxView = typed(
             &server
-                .ask(
+                .request(
                     RawRequest::new(Op::SandboxStop)
                         .at(sandbox)
-                        .patient(create::START_MAX),
+                        .extra_timeout(create::START_TIMEOUT),
                 )
                 .await?,
         )?;
         out.note(&format!(
             "sandbox {sandbox} is {}; its files are kept {}",
             view.status,
-            kept(&view)
+            retention_text(&view)
         ));
         Ok(())
     };
     bulk::each(sandboxes, ("stopped", "prismctl sandbox ls"), out, stop).await
 }
 
-fn kept(sandbox: &SandboxView) -> String {
+fn retention_text(sandbox: &SandboxView) -> String {
     format!(
         "until {}",
         sandbox
             .kept_until
-            .map_or("it is removed".to_owned(), human::moment)
+            .map_or("it is removed".to_owned(), human::timestamp)
     )
 }
 
@@ -421,9 +418,9 @@ fn add_attachments(t: &mut Table, s: &SandboxView) {
             }
             continue;
         }
-        let each = list.as_array().into_iter().flatten();
+        let entries = list.as_array().into_iter().flatten();
         let names =
-            each.filter_map(|it| it.as_str().or(it["name"].as_str()).or(it["path"].as_str()));
+            entries.filter_map(|it| it.as_str().or(it["name"].as_str()).or(it["path"].as_str()));
         t.row([field, &Vec::from_iter(names).join(", ")]);
     }
 }
@@ -447,7 +444,7 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
         t.row(["why", message]);
     }
     if s.kept.is_some() {
-        t.row(["files", &format!("kept {}", kept(s))]);
+        t.row(["files", &format!("kept {}", retention_text(s))]);
     }
     t.row(["image", &s.image]);
     if let Some(snapshot) = &s.snapshot {
@@ -474,7 +471,7 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
     if !labels.is_empty() {
         t.row(["labels", &labels.join(", ")]);
     }
-    t.row(["created", &human::moment(s.created)]);
+    t.row(["created", &human::timestamp(s.created)]);
     if let Some(at) = s.expires {
         let left = at.since(now);
         let when = if left.0 > 0 {
@@ -482,10 +479,10 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
         } else {
             String::new()
         };
-        t.row(["ends", &format!("{}{when}", human::moment(at))]);
+        t.row(["ends", &format!("{}{when}", human::timestamp(at))]);
     }
     if let Some(at) = s.finished {
-        t.row(["ended", &human::moment(at)]);
+        t.row(["ended", &human::timestamp(at)]);
     }
     t
 }

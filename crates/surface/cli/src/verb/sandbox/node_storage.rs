@@ -6,7 +6,7 @@ use prism_client::RawRequest;
 use prism_types::offer::legacy::{ALL_SENT, BUCKET};
 use serde_json::Value;
 
-use crate::listing::pages;
+use crate::listing::fetch_all;
 use crate::output::CliOutput;
 use crate::server::Server;
 
@@ -18,7 +18,7 @@ async fn names(
     ask: RawRequest,
     is_meant: impl Fn(&Value) -> bool,
 ) -> Option<String> {
-    let list = pages(server, &ask, 100_000).await.ok()?;
+    let list = fetch_all(server, &ask, 100_000).await.ok()?;
     let meant = list["items"]
         .as_array()?
         .iter()
@@ -39,7 +39,7 @@ async fn names(
 
 /// Lists what would go with a node, for servers that have no preview.
 pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
-    let known = server.ask(RawRequest::new(Op::NodeGet).at(node)).await;
+    let known = server.request(RawRequest::new(Op::NodeGet).at(node)).await;
     let snapshots = match &known {
         Ok(view) if !view["labels"][BUCKET].is_null() => {
             "these snapshots, apart from any copies in the bucket"

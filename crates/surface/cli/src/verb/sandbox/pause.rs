@@ -6,7 +6,7 @@ use prism_client::RawRequest;
 use prism_types::Millis;
 use serde_json::{Value, json};
 
-use super::create::START_MAX;
+use super::create::START_TIMEOUT;
 use super::human;
 use crate::bulk;
 use crate::exit::Failure;
@@ -30,8 +30,8 @@ impl PauseArgs {
         out: &CliOutput,
     ) -> Result<(), Failure> {
         let one = async |sandbox: &str| {
-            let request = RawRequest::new(op).at(sandbox).patient(START_MAX);
-            let answer = server.ask(request).await?;
+            let request = RawRequest::new(op).at(sandbox).extra_timeout(START_TIMEOUT);
+            let answer = server.request(request).await?;
             if out.format != Format::Table {
                 out.doc(&answer, Table::fields)?;
             }
@@ -87,8 +87,8 @@ pub(super) fn add_rows(table: &mut Table, sandbox: &SandboxView) {
             "pause retention",
             sandbox.pause_retention_ms.map(Millis).map(human::duration),
         ),
-        ("paused", sandbox.paused_at.map(human::moment)),
-        ("kept until", sandbox.paused_until.map(human::moment)),
+        ("paused", sandbox.paused_at.map(human::timestamp)),
+        ("kept until", sandbox.paused_until.map(human::timestamp)),
     ] {
         if let Some(value) = value {
             table.row([name, &value]);

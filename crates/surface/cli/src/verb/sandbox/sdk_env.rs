@@ -12,7 +12,7 @@ use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
 
 pub(super) async fn run(server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    server.ask(RawRequest::new(Op::CallerGet)).await?;
+    server.request(RawRequest::new(Op::CallerGet)).await?;
     let target = server.target();
     let token = target.token.clone().ok_or_else(|| Failure::usage("the E2B SDKs cannot use a client certificate; create a token with `prismctl token create` and set PRISM_TOKEN"))?;
     let key = E2bKey {
@@ -27,7 +27,7 @@ pub(super) async fn run(server: &Server, out: &CliOutput) -> Result<(), Failure>
         // The server reports the real domain. This one keeps an SDK from falling back to E2B's cloud.
         ("E2B_DOMAIN", "localhost".to_owned()),
     ]);
-    out.close_to_others();
+    out.restrict_stdout_file();
     if out.format == Format::Table {
         for (name, value) in &variables {
             out.print(&format!("export {name}={}\n", quoted(value)))?;
@@ -35,7 +35,7 @@ pub(super) async fn run(server: &Server, out: &CliOutput) -> Result<(), Failure>
     } else {
         out.doc(&json!(variables), Table::fields)?;
     }
-    if target.trusted.pin.is_some() || target.trusted.ca.is_some() {
+    if target.tls.pin.is_some() || target.tls.ca.is_some() {
         out.note("the SDKs must trust this server's certificate authority: add its certificate to SSL_CERT_FILE (Python) or NODE_EXTRA_CA_CERTS (Node.js)");
     }
     Ok(())

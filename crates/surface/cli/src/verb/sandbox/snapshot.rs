@@ -74,7 +74,7 @@ pub(super) async fn run(
         let remove = async |snapshot: &str| {
             let impact = ImpactReport::of(Op::SnapshotDelete, snapshot, server).await?;
             server
-                .ask(RawRequest::new(Op::SnapshotDelete).at(snapshot))
+                .request(RawRequest::new(Op::SnapshotDelete).at(snapshot))
                 .await?;
             impact.print(out);
             out.note(&format!("removed snapshot {snapshot}"));
@@ -92,8 +92,8 @@ pub(super) async fn run(
         .at(sandbox)
         .maybe("name", args.name)
         .maybe("memory", args.memory.then_some(true))
-        .patient(create::START_MAX);
-    let answer = server.ask(ask).await?;
+        .extra_timeout(create::START_TIMEOUT);
+    let answer = server.request(ask).await?;
     let saved: SnapshotView = typed(&answer)?;
     out.doc(&answer, || snapshots(std::slice::from_ref(&saved)))?;
     if saved.name.is_some() {
@@ -126,7 +126,7 @@ fn snapshots(all: &[SnapshotView]) -> Table {
             } else {
                 human::count(s.files)
             },
-            human::moment(s.created),
+            human::timestamp(s.created),
             s.name.clone().unwrap_or_default(),
         ]);
     }

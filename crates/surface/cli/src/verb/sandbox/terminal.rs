@@ -5,17 +5,17 @@ use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetat
 
 use crate::exit::Failure;
 
-/// The terminal in raw mode until this is dropped.
+/// Keeps the terminal in raw mode until dropped.
 #[derive(Debug)]
 pub struct RawMode {
-    before: Termios,
+    original: Termios,
 }
 
 impl RawMode {
     /// Enters raw mode.
     ///
     /// # Errors
-    /// When standard input is no terminal.
+    /// Fails if standard input is not a terminal.
     pub fn enter() -> Result<Self, Failure> {
         let fail = |e| {
             Failure::failed(
@@ -23,19 +23,19 @@ impl RawMode {
                 format!("cannot set the terminal up: {e}"),
             )
         };
-        let before = tcgetattr(std::io::stdin()).map_err(fail)?;
-        let mut raw = before.clone();
+        let original = tcgetattr(std::io::stdin()).map_err(fail)?;
+        let mut raw = original.clone();
         raw.make_raw();
-        // What was typed ahead is for the command.
+        // Do not flush typed-ahead input, which belongs to the command.
         tcsetattr(std::io::stdin(), OptionalActions::Drain, &raw).map_err(fail)?;
-        Ok(Self { before })
+        Ok(Self { original })
     }
 }
 
 impl Drop for RawMode {
     fn drop(&mut self) {
-        // Nothing is left to try when the terminal itself is gone.
-        let _ = tcsetattr(std::io::stdin(), OptionalActions::Drain, &self.before);
+        // Nothing can be restored if the terminal is gone.
+        let _ = tcsetattr(std::io::stdin(), OptionalActions::Drain, &self.original);
     }
 }
 

@@ -10,7 +10,7 @@ use crate::server::Server;
 
 pub(super) async fn run(sandbox: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let answer = server
-        .ask(RawRequest::new(Op::SandboxUsage).at(sandbox))
+        .request(RawRequest::new(Op::SandboxUsage).at(sandbox))
         .await?;
     let usage: SandboxUsage = typed(&answer)?;
     out.doc(&answer, || fields(&usage))?;

@@ -76,15 +76,15 @@ impl ScheduleCommand {
 /// # Errors
 /// If a request fails or the output cannot be written.
 pub async fn run(command: ScheduleCommand, server: &Server, out: &CliOutput) -> CliResult {
-    let ask = |op: Op, schedule: &str| server.ask(RawRequest::new(op).at(schedule));
+    let ask = |op: Op, schedule: &str| server.request(RawRequest::new(op).at(schedule));
     match command {
         ScheduleCommand::Ls { list } => {
-            let request = list.narrow(RawRequest::new(Op::ScheduleList));
+            let request = list.apply_filters(RawRequest::new(Op::ScheduleList));
             listing::show(server, out, request, list.limit, list.watch, show::listing).await?;
         }
         ScheduleCommand::Get { schedule, watch } => {
             let render = async || show::details(&ask(Op::ScheduleGet, &schedule).await?, out);
-            listing::repeat(out, watch, render).await?;
+            listing::print_or_watch(out, watch, render).await?;
         }
         ScheduleCommand::Pause { schedule } => {
             return report(&ask(Op::SchedulePause, &schedule).await?, out);

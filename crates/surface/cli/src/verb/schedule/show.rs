@@ -9,7 +9,7 @@ use crate::server::{typed, typed_all};
 
 pub(super) fn next_run(view: &ScheduleView) -> String {
     match view.next_run {
-        Some(time) => human::moment(time),
+        Some(time) => human::timestamp(time),
         None if view.paused => "paused".to_owned(),
         None => "never".to_owned(),
     }
@@ -46,7 +46,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
 
 pub(super) fn details(answer: &Value, out: &CliOutput) -> Result<String, Failure> {
     if out.format != Format::Table {
-        return Ok(out.shown(answer, Table::fields));
+        return Ok(out.format_doc(answer, Table::fields));
     }
     let view: ScheduleView = typed(answer)?;
     let mut fields = Table::fields();
@@ -78,11 +78,11 @@ pub(super) fn details(answer: &Value, out: &CliOutput) -> Result<String, Failure
             run.job.map(|id| format!("job {id}")),
             run.manual.then(|| "manual".to_owned()),
             run.through
-                .map(|last| format!("all runs through {}", human::moment(last))),
+                .map(|last| format!("all runs through {}", human::timestamp(last))),
             run.message.clone(),
         ];
         let detail: Vec<String> = parts.into_iter().flatten().collect();
-        runs.row_uncut([human::moment(run.due), result(&run), detail.join("; ")]);
+        runs.row_uncut([human::timestamp(run.due), result(&run), detail.join("; ")]);
     }
     Ok(format!(
         "{}\n{}",

@@ -89,7 +89,7 @@ async fn build_one(
 
 /// The connected nodes on this machine. A node loads images only from its own disk.
 async fn local_nodes(server: &Server) -> Result<Vec<String>, Failure> {
-    let page = listing::pages(server, &RawRequest::new(Op::NodeList), u32::MAX).await?;
+    let page = listing::fetch_all(server, &RawRequest::new(Op::NodeList), u32::MAX).await?;
     let system = rustix::system::uname();
     let hostname = system.nodename().to_str().ok();
     let nodes = page["items"].as_array().into_iter().flatten();
@@ -109,7 +109,7 @@ async fn load(
     let name = image.reference.clone();
     let canonical =
         |name: &str| Reference::parse(name).map_or_else(|_| name.to_owned(), |image| image.name());
-    let page = listing::pages(server, &RawRequest::new(Op::ImageList), u32::MAX).await?;
+    let page = listing::fetch_all(server, &RawRequest::new(Op::ImageList), u32::MAX).await?;
     for stored in typed::<Vec<ImageView>>(&page["items"])? {
         if canonical(&stored.name) == canonical(&name) {
             nodes.retain(|node| !stored.nodes.contains(node));
@@ -122,7 +122,7 @@ async fn load(
     let parent = dirs::state()
         .unwrap_or_else(std::env::temp_dir)
         .join("builds");
-    let scratch = dirs::make_private(&parent)
+    let scratch = dirs::create_private(&parent)
         .and_then(|()| tempfile::tempdir_in(&parent))
         .map_err(|e| {
             Failure::file(format!(
@@ -137,7 +137,11 @@ async fn load(
         out.note(&format!("loading {name} on node {node}"));
         let body = json!({"path": path, "name": name, "node": node});
         server
-            .ask(RawRequest::new(Op::ImageLoad).json(&body).patient(PATIENCE))
+            .request(
+                RawRequest::new(Op::ImageLoad)
+                    .json(&body)
+                    .extra_timeout(PATIENCE),
+            )
             .await?;
     }
     Ok(())

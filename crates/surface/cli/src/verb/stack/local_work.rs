@@ -29,7 +29,7 @@ pub(super) async fn blocking<T: Send + 'static>(
         let _running = running;
         work()
     });
-    task.await.map_err(|e| Failure::defect(e.to_string()))?
+    task.await.map_err(|e| Failure::internal(e.to_string()))?
 }
 
 pub(super) async fn interruptible(command: impl Future<Output = CliResult>) -> CliResult {
@@ -51,6 +51,6 @@ impl From<CheckoutError> for Failure {
             FailureKind::Io => return Self::file(error.message),
             _ => return Self::invalid(error.message),
         };
-        Self::defect(error.message).because(reason, "")
+        Self::internal(error.message).with_reason(reason, "")
     }
 }

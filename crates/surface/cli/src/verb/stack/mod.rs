@@ -56,7 +56,7 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
             if outer != ProjectArgs::default() {
                 out.note("`ls` lists all stacks; the project options do not apply");
             }
-            let ask = list.narrow(RawRequest::new(Op::StackList));
+            let ask = list.apply_filters(RawRequest::new(Op::StackList));
             listing::show(server()?, out, ask, list.limit, list.watch, show::listing).await?;
         }
         StackCommand::Get {

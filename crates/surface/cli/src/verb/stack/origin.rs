@@ -160,7 +160,7 @@ pub(super) async fn name_to_remove(
         location.unwrap_or_default()
     );
     Err(Failure::invalid(message)
-        .because(Reason::WrongState, "")
+        .with_reason(Reason::WrongState, "")
         .state("nothing was changed")
         .next(format!("select this project's stack with -p NAME, or remove the other one with: prismctl stack down {name}")))
 }

@@ -23,7 +23,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("why", Column::Cut),
     ]);
     for view in typed_all::<StackView>(items)? {
-        table.row_in_full([
+        table.row_wrapped([
             view.name,
             view.status.to_string(),
             format!("{}/{}", view.services_ready, view.services.len()),
@@ -43,10 +43,12 @@ pub(super) async fn details(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    listing::repeat(out, watch, async || {
-        let answer = server.ask(RawRequest::new(Op::StackGet).at(name)).await?;
+    listing::print_or_watch(out, watch, async || {
+        let answer = server
+            .request(RawRequest::new(Op::StackGet).at(name))
+            .await?;
         if out.format != Format::Table {
-            return Ok(out.shown(&answer, Table::fields));
+            return Ok(out.format_doc(&answer, Table::fields));
         }
         let view: StackView = typed(&answer)?;
         Ok([fields(&view), services(&view)]
@@ -92,8 +94,8 @@ fn fields(view: &StackView) -> Table {
         .iter()
         .flat_map(|service| listeners::warnings(&service.workload));
     section(&mut table, "warnings", warnings);
-    table.row(["created", &human::moment(view.created)]);
-    table.row(["updated", &human::moment(view.updated)]);
+    table.row(["created", &human::timestamp(view.created)]);
+    table.row(["updated", &human::timestamp(view.updated)]);
     table
 }
 
@@ -119,7 +121,7 @@ pub(super) fn services(stack: &StackView) -> Table {
             .as_ref()
             .map(|f| format!("revision {} failed: {}", f.revision, f.message));
         let why = view.waiting.as_ref().or(view.message.as_ref());
-        table.row_in_full([
+        table.row_wrapped([
             service.name.clone(),
             status(service),
             format!("{}/{}", view.ready, view.replicas),
@@ -147,14 +149,14 @@ pub(super) async fn webhook(name: &str, server: &Server, out: &CliOutput) -> Res
         server.target().api.trim_end_matches('/'),
         webhook.path
     );
-    out.close_to_others();
+    out.restrict_stdout_file();
     if out.format != Format::Table {
         let document = json!({"url": url, "path": webhook.path, "secret": webhook.secret});
         return out.doc(&document, Table::fields);
     }
     out.note("add a push webhook with these values; the Git host must be able to reach the URL");
     // A table would wrap the values, which must be copied whole.
-    out.foreign(format!("url     {url}\nsecret  {}\n", webhook.secret).as_bytes())
+    out.print_remote(format!("url     {url}\nsecret  {}\n", webhook.secret).as_bytes())
 }
 
 pub(super) fn plan(plan: &StackPlan) -> Table {

@@ -134,7 +134,7 @@ fn a_bind_includes_ignored_files_and_reports_sockets() {
         ("a", ""),
     ]);
     let _socket = std::os::unix::net::UnixListener::bind(root.path().join("db.sock")).unwrap();
-    let (out, notes) = CliOutput::stdio(Format::Table, false).holding_notes();
+    let (out, notes) = CliOutput::stdio(Format::Table, false).with_deferred_notes();
     assert_eq!(
         ScannedBind::read(root.path(), &out)
             .unwrap()
@@ -155,7 +155,7 @@ fn an_import_refuses_a_pipe_by_name() {
         rustix::fs::Mode::RUSR,
     )
     .unwrap();
-    let (out, _notes) = CliOutput::stdio(Format::Table, false).holding_notes();
+    let (out, _notes) = CliOutput::stdio(Format::Table, false).with_deferred_notes();
     let scanned = ScannedBind::read(root.path(), &out).unwrap();
     assert!(
         scanned
@@ -268,7 +268,7 @@ fn local_variables_are_sent_without_changing_their_values() {
 }
 
 fn import_warnings(root: &TempDir) -> String {
-    let (out, _notes) = CliOutput::stdio(Format::Table, false).holding_notes();
+    let (out, _notes) = CliOutput::stdio(Format::Table, false).with_deferred_notes();
     let scanned = ScannedBind::read(root.path(), &out).unwrap();
     scanned.import_warnings().unwrap().concat()
 }

@@ -303,7 +303,7 @@ impl<'a> BeamTable<'a> {
             };
             (self.heading(*source), column)
         };
-        let mut table = Table::with(columns.iter().map(head).collect::<Vec<_>>());
+        let mut table = Table::with_columns(columns.iter().map(head).collect::<Vec<_>>());
         for row in self.rows.iter().filter(|row| row.has_begun()) {
             table.row(columns.iter().map(|source| {
                 let short = match source {
@@ -349,7 +349,7 @@ impl<'a> BeamTable<'a> {
                 .iter()
                 .map(|source| csv_cell(&cell(*source)))
                 .collect();
-            out.foreign((cells.join(",") + "\n").as_bytes())
+            out.print_remote((cells.join(",") + "\n").as_bytes())
         };
         print(&|source| self.heading(source))?;
         let mut rows = self

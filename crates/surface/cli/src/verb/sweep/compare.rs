@@ -7,12 +7,12 @@ use prism_client::RawRequest;
 use prism_types::{Millis, Reason};
 use serde_json::{Value, json};
 
-use super::show::{aggregate, counted, flatten};
+use super::show::{aggregate, beam_counts, flatten};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, typed};
 use crate::settings;
-use crate::verb::job::{exact, shown_state};
+use crate::verb::job::{exact, state_label};
 use crate::verb::run::{self, RunAccess};
 
 /// Shows them.
@@ -47,15 +47,15 @@ pub async fn compare(names: &[String], server: Option<&Server>, out: &CliOutput)
 async fn find(name: &str, server: Option<&Server>, out: &CliOutput) -> Result<Value, Failure> {
     let ask = || RawRequest::new(Op::SweepGet).at(name);
     let missing = match server {
-        Some(server) => match server.ask(ask()).await {
-            Err(e) if e.reason() == Some(Reason::NotFound) && !server.target().named => e,
+        Some(server) => match server.request(ask()).await {
+            Err(e) if e.reason() == Some(Reason::NotFound) && !server.target().explicit => e,
             answer => return answer,
         },
         None => settings::no_server(Some(name)),
     };
     let mut found = Value::Null;
     let here = run::of_last(name, RunAccess::Peek, out, async |server| {
-        found = server.ask(ask()).await?;
+        found = server.request(ask()).await?;
         Ok(Exit::Ok)
     });
     Box::pin(here).await.unwrap_or(Err(missing))?;
@@ -92,7 +92,7 @@ fn over_seeds(sweep: &SweepView, field: &str) -> Option<String> {
 
 fn table(sweeps: &[SweepView]) -> Table {
     let names = sweeps.iter().map(|s| (s.name.clone(), Column::Cut));
-    let mut table = Table::with(
+    let mut table = Table::with_columns(
         [("sweep".to_owned(), Column::Whole)]
             .into_iter()
             .chain(names)
@@ -110,7 +110,7 @@ fn table(sweeps: &[SweepView]) -> Table {
         }
     };
     row("id", &|s| Some(s.id.to_string()));
-    row("status", &|s| Some(shown_state(s.status, s.paused)));
+    row("status", &|s| Some(state_label(s.status, s.paused)));
     row("why", &|s| s.message.clone());
     row("objective", &|s| {
         s.objective
@@ -154,7 +154,7 @@ fn table(sweeps: &[SweepView]) -> Table {
         });
     }
     row("aggregate", &aggregate);
-    row("beams", &|s| Some(counted(s)));
+    row("beams", &|s| Some(beam_counts(s)));
     row("beam time", &|s| Some(human::duration(beams_time(s))));
     row("took", &|s| {
         Some(human::duration(s.finished?.since(s.started?)))

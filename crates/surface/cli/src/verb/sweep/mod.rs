@@ -18,10 +18,10 @@ use prism_client::RawRequest;
 use prism_spec::Submission;
 use prism_types::FailureCause;
 use serde_json::Value;
-pub use show::{ended, listing, one};
+pub use show::{exit_status, listing, print_sweep};
 pub use warnings::all as doubts;
 
-use super::job::{self, WhichArgs};
+use super::job::{self, FilterArgs};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{ListArgs, show};
 use crate::output::{CliOutput, human};
@@ -49,7 +49,7 @@ pub enum SweepCommand {
         #[command(flatten)]
         list: ListArgs,
         #[command(flatten)]
-        which: WhichArgs,
+        which: FilterArgs,
     },
     /// Show a sweep and all its beams (trials)
     Get {
@@ -112,7 +112,7 @@ pub enum SweepCommand {
 }
 
 impl SweepCommand {
-    /// The sweep it names, and whether it changes something.
+    /// The sweep named, and whether the subcommand modifies state.
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Run(_) => (None, true),
@@ -145,30 +145,29 @@ pub struct SweepRunArgs {
     offload: crate::offload_args::OffloadArgs,
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `sweep` subcommand.
 pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         SweepCommand::Run(args) => return submit(&args, server, out).await,
         SweepCommand::Ls { list, which } => {
-            let ask = which.narrow(list.narrow(RawRequest::new(Op::SweepList)));
-            show(server, out, ask, list.limit, list.watch, listing).await?;
+            let request = which.apply_filters(list.apply_filters(RawRequest::new(Op::SweepList)));
+            show(server, out, request, list.limit, list.watch, listing).await?;
         }
         SweepCommand::Get { sweep, shown } => {
-            let answer = server.ask(RawRequest::new(Op::SweepGet).at(sweep)).await?;
-            show::show_as(&answer, &shown, out)?;
+            let response = server
+                .request(RawRequest::new(Op::SweepGet).at(sweep))
+                .await?;
+            show::show_as(&response, &shown, out)?;
         }
         SweepCommand::Files(args) => return job::files::run(&args, server, out).await,
         SweepCommand::Report { sweep, file } => {
             return report::run(&sweep, file, server, out).await;
         }
         SweepCommand::Finish { sweep } => {
-            let answer = server
-                .ask(RawRequest::new(Op::SweepFinish).at(sweep))
+            let response = server
+                .request(RawRequest::new(Op::SweepFinish).at(sweep))
                 .await?;
-            return until_over(&answer, false, server, out).await;
+            return wait_and_print(&response, false, server, out).await;
         }
         SweepCommand::Compare { sweeps } => return compare(&sweeps, Some(server), out).await,
         SweepCommand::Extend {
@@ -177,41 +176,50 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
             points,
             detach,
         } => {
-            let ask = RawRequest::new(Op::SweepExtend)
+            let request = RawRequest::new(Op::SweepExtend)
                 .at(sweep)
                 .maybe("points", points);
-            let answer = match file {
-                Some(file) => extend_by(ask, &read(&file, server, out)?, server).await?,
-                None => server.ask(ask).await?,
+            let response = match file {
+                Some(file) => extend_with_file(request, &read(&file, server, out)?, server).await?,
+                None => server.request(request).await?,
             };
-            out.note(&extended(&typed(&answer)?));
+            out.note(&extension_summary(&typed(&response)?));
             if points.is_some() {
                 out.note("the new points use the originally submitted script and files");
             }
-            super::run::note_unseen(&answer, !server.is_embedded);
-            let exit = until_over(&answer, detach, server, out).await?;
+            super::run::note_unseen(&response, !server.is_embedded);
+            let exit = wait_and_print(&response, detach, server, out).await?;
             if !detach && exit != Exit::Interrupted {
-                super::run::note_unseen(&answer, false);
+                super::run::note_unseen(&response, false);
             }
             return Ok(exit);
         }
         SweepCommand::Rm(args) => job::remove(&args, Op::SweepRemove, server, out).await?,
-        SweepCommand::Cancel { sweep } => act(Op::SweepCancel, sweep, server, out).await?,
-        SweepCommand::Pause { sweep } => act(Op::SweepPause, sweep, server, out).await?,
-        SweepCommand::Resume { sweep } => act(Op::SweepResume, sweep, server, out).await?,
+        SweepCommand::Cancel { sweep } => {
+            send_and_print(Op::SweepCancel, sweep, server, out).await?
+        }
+        SweepCommand::Pause { sweep } => send_and_print(Op::SweepPause, sweep, server, out).await?,
+        SweepCommand::Resume { sweep } => {
+            send_and_print(Op::SweepResume, sweep, server, out).await?
+        }
     }
     Ok(Exit::Ok)
 }
 
 /// Applies an action to a sweep and prints the sweep.
-async fn act(op: Op, sweep: String, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let answer = server.ask(RawRequest::new(op).at(sweep)).await?;
-    one(&answer, out)?;
+async fn send_and_print(
+    op: Op,
+    sweep: String,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let response = server.request(RawRequest::new(op).at(sweep)).await?;
+    print_sweep(&response, out)?;
     Ok(())
 }
 
-/// What to say of a sweep that was just extended.
-pub fn extended(sweep: &SweepView) -> String {
+/// The note to print for a sweep that was just extended.
+pub fn extension_summary(sweep: &SweepView) -> String {
     let kept = sweep
         .completed
         .iter()
@@ -224,15 +232,15 @@ pub fn extended(sweep: &SweepView) -> String {
     )
 }
 
-async fn extend_by(
-    ask: RawRequest,
+async fn extend_with_file(
+    request: RawRequest,
     file: &prism_spec::Submission,
     server: &Server,
 ) -> Result<serde_json::Value, Failure> {
-    let answer = server
-        .ask(ask.json(&crate::project::upload::body(server, file).await?))
+    let response = server
+        .request(request.json(&crate::project::upload::body(server, file).await?))
         .await;
-    answer.inspect_err(|e| {
+    response.inspect_err(|e| {
         crate::project::version::note_newest(file, e.has_cause(FailureCause::ProjectChanged))
     })
 }
@@ -245,7 +253,7 @@ fn read(file: &Path, server: &Server, out: &CliOutput) -> Result<Submission, Fai
                 .next(format!("prismctl job submit {}", file.display())),
         );
     }
-    spec_file::place(&mut submission, server.target().namespace.as_ref());
+    spec_file::apply_namespace(&mut submission, server.target().namespace.as_ref());
     if server.is_embedded {
         crate::offload_args::make_local(&mut submission.spec, out)?;
         super::run::settle_after(&mut submission.spec)?;
@@ -258,22 +266,27 @@ async fn submit(args: &SweepRunArgs, server: &Server, out: &CliOutput) -> CliRes
     args.offload.apply(&mut submission.spec)?;
     crate::lints::doubts(&submission)
         .iter()
-        .for_each(|doubt| out.note(doubt));
-    let answer = job::send(server, &submission, None, args.queue).await?;
+        .for_each(|warning| out.note(warning));
+    let response = job::send(server, &submission, None, args.queue).await?;
     if submission.schedule.is_some() {
-        return super::schedule::report(&answer, out);
+        return super::schedule::report(&response, out);
     }
-    let sweep: SweepView = typed(&answer)?;
+    let sweep: SweepView = typed(&response)?;
     if !args.detach {
         out.note(&format!("submitted sweep {}", sweep.id));
     }
     sweep.message.iter().for_each(|message| out.note(message));
-    job::warn(&sweep.id.to_string(), server, out).await;
-    until_over(&answer, args.detach, server, out).await
+    job::warn_unschedulable(&sweep.id.to_string(), server, out).await;
+    wait_and_print(&response, args.detach, server, out).await
 }
 
-/// Waits for a sweep and shows it; with `detach` only its id.
-async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &CliOutput) -> CliResult {
+/// Waits for a sweep and prints it. With `detach`, only prints its ID.
+async fn wait_and_print(
+    sweep: &Value,
+    detach: bool,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
     let id = sweep["id"].as_str().unwrap_or_default().to_owned();
     if detach {
         out.print(&format!("{id}\n"))?;
@@ -282,18 +295,18 @@ async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &CliOutpu
     if server.is_embedded {
         super::run::take_work(server).await?;
     }
-    let mut follow = job::JobFollower::new(out);
-    let over = job::interruptible(follow.until_over(server, &id, job::LOOK_MIN)).await?;
-    drop(follow);
-    if over.is_none() {
+    let mut follower = job::JobFollower::new(out);
+    let finished = job::interruptible(follower.until_finished(server, &id, job::POLL_MIN)).await?;
+    drop(follower);
+    if finished.is_none() {
         if !server.is_embedded {
             out.note(&format!("no longer waiting; the sweep continues: prismctl job wait {id}, then prismctl sweep get {id}"));
         }
         return Ok(Exit::Interrupted);
     }
-    let answer = server.ask(RawRequest::new(Op::SweepGet).at(id)).await?;
-    one(&answer, out)?;
-    let sweep: SweepView = typed(&answer)?;
+    let response = server.request(RawRequest::new(Op::SweepGet).at(id)).await?;
+    print_sweep(&response, out)?;
+    let sweep: SweepView = typed(&response)?;
     if sweep.counts.failed > 0 && server.is_embedded {
         out.note("to retry only the failures, use `prismctl run` with the sweep file");
     } else if sweep.counts.failed > 0 {
@@ -302,5 +315,5 @@ async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &CliOutpu
             sweep.id
         ));
     }
-    Ok(ended(&sweep))
+    Ok(exit_status(&sweep))
 }

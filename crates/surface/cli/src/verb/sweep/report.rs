@@ -125,7 +125,11 @@ pub(super) async fn run(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    let mut sweep: SweepView = typed(&server.ask(RawRequest::new(Op::SweepGet).at(name)).await?)?;
+    let mut sweep: SweepView = typed(
+        &server
+            .request(RawRequest::new(Op::SweepGet).at(name))
+            .await?,
+    )?;
     let mut html = head(&sweep.name);
     let best = sweep
         .best
@@ -133,7 +137,7 @@ pub(super) async fn run(
         .map(|best| job::best(best, sweep.objective.as_ref()));
     let lines = [
         sweep.task.clone(),
-        format!("{}: {}", sweep.status, super::show::counted(&sweep)),
+        format!("{}: {}", sweep.status, super::show::beam_counts(&sweep)),
     ]
     .into_iter()
     .chain(best)

@@ -9,28 +9,32 @@ use super::warnings;
 use crate::exit::{Exit, Failure};
 use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{now, typed, typed_all};
-use crate::verb::job::{self, compact, shown_state};
+use crate::verb::job::{self, compact, state_label};
 
-/// Shows one sweep.
+/// Prints one sweep.
 ///
 /// # Errors
-/// When the answer is none, or the output cannot be written.
-pub fn one(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
-    show_as(answer, &ShownArgs::default(), out)
+/// Fails if the response is not a sweep, or the output cannot be written.
+pub fn print_sweep(response: &Value, out: &CliOutput) -> Result<(), Failure> {
+    show_as(response, &ShownArgs::default(), out)
 }
 
-pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &CliOutput) -> Result<(), Failure> {
-    let mut sweep: SweepView = typed(answer)?;
-    for doubt in warnings::all(&sweep) {
-        out.note(&doubt);
+pub(super) fn show_as(
+    response: &Value,
+    options: &ShownArgs,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let mut sweep: SweepView = typed(response)?;
+    for warning in warnings::all(&sweep) {
+        out.note(&warning);
     }
     if !matches!(out.format, Format::Table | Format::Csv) {
-        if *shown != ShownArgs::default() {
+        if *options != ShownArgs::default() {
             return Err(Failure::usage(
                 "--sort and --columns require table or CSV output",
             ));
         }
-        return out.doc(answer, Table::fields);
+        return out.doc(response, Table::fields);
     }
     let results = sweep.completed.iter_mut().map(|beam| &mut beam.result);
     for result in results
@@ -39,14 +43,15 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &CliOutput) -> Res
     {
         flatten(result);
     }
-    let points = super::seeds::by_point(&sweep).filter(|_| !shown.seeds);
-    let beams = BeamTable::of(points.as_ref().unwrap_or(&sweep), shown)?;
+    let points = super::seeds::by_point(&sweep).filter(|_| !options.seeds);
+    let beams = BeamTable::of(points.as_ref().unwrap_or(&sweep), options)?;
     if out.format == Format::Csv {
-        // What has no place among rows of beams.
-        let left = sweep.pending.len() as u64;
-        let left = (left > 0).then(|| format!("{} not finished yet", human::plural(left, "beam")));
-        let last = aggregate(&sweep).map(|said| format!("aggregate: {said}"));
-        [&left, &sweep.message, &last]
+        // Print information that does not fit the CSV rows as notes.
+        let pending = sweep.pending.len() as u64;
+        let pending =
+            (pending > 0).then(|| format!("{} not finished yet", human::plural(pending, "beam")));
+        let last = aggregate(&sweep).map(|text| format!("aggregate: {text}"));
+        [&pending, &sweep.message, &last]
             .into_iter()
             .flatten()
             .for_each(|note| out.note(note));
@@ -65,7 +70,7 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &CliOutput) -> Res
     out.table(&fields)
 }
 
-/// Gives what lies deeper in a result columns such as `val.loss`.
+/// Flattens nested result fields into dotted names such as `val.loss`.
 pub(super) fn flatten(result: &mut Value) {
     let Value::Object(fields) = result else {
         return;
@@ -73,8 +78,8 @@ pub(super) fn flatten(result: &mut Value) {
     for (name, mut value) in std::mem::take(fields) {
         flatten(&mut value);
         match value {
-            Value::Object(deeper) => {
-                for (inner, value) in deeper {
+            Value::Object(nested) => {
+                for (inner, value) in nested {
                     fields.entry(format!("{name}.{inner}")).or_insert(value);
                 }
             }
@@ -83,59 +88,59 @@ pub(super) fn flatten(result: &mut Value) {
     }
 }
 
-/// The result of its aggregate, or why there is none.
+/// Formats the result of the aggregate step, or the reason why there is none.
 pub(super) fn aggregate(sweep: &SweepView) -> Option<String> {
     let a = sweep.aggregate.as_ref()?;
-    let said = a.message.as_deref().unwrap_or_default();
+    let text = a.message.as_deref().unwrap_or_default();
     Some(match (a.reason, &a.result) {
         (Some(reason), _) if a.status == "failed" => {
-            format!("failed, {}", super::beams::why(reason, said, a.run_notes()))
+            format!("failed, {}", super::beams::why(reason, text, a.run_notes()))
         }
         (None, Some(result)) => compact(result),
-        _ if said.is_empty() && a.status == "done" => format!(
+        _ if text.is_empty() && a.status == "done" => format!(
             "done, and printed no JSON object; its output: prismctl job logs {} --task aggregate",
             sweep.id
         ),
-        _ if said.is_empty() => a.status.clone(),
-        _ => format!("{}: {said}", a.status),
+        _ if text.is_empty() => a.status.clone(),
+        _ => format!("{}: {text}", a.status),
     })
 }
 
-/// How many beams it has, and what became of them.
-pub(super) fn counted(sweep: &SweepView) -> String {
-    let (over, left) = (sweep.completed.len() as u64, sweep.pending.len() as u64);
+/// Summarizes the number of beams (trials) by outcome.
+pub(super) fn beam_counts(sweep: &SweepView) -> String {
+    let (finished, pending) = (sweep.completed.len() as u64, sweep.pending.len() as u64);
     let mut text = format!(
         "{} of {} finished",
-        human::count(over),
-        human::count(over + left)
+        human::count(finished),
+        human::count(finished + pending)
     );
-    let ended = |status| {
+    let count_with = |status| {
         sweep
             .completed
             .iter()
             .filter(|b| b.status == status)
             .count()
     };
-    let has_none = |beam: &&BeamView| {
+    let lacks_metric = |beam: &&BeamView| {
         sweep.objective.as_ref().is_some_and(|o| {
             let printed = beam.result.as_ref().and_then(|r| r.get(&o.metric));
-            let was_due = beam.status == BeamStatus::Done
+            let expects_metric = beam.status == BeamStatus::Done
                 || (beam.status == BeamStatus::EarlyStopped && printed.is_some());
-            was_due && printed.and_then(super::beams::number).is_none()
+            expects_metric && printed.and_then(super::beams::number).is_none()
         })
     };
-    for (n, what) in [
+    for (n, label) in [
         (
-            sweep.completed.iter().filter(has_none).count(),
+            sweep.completed.iter().filter(lacks_metric).count(),
             "diverged or without a value",
         ),
-        (ended(BeamStatus::EarlyStopped), "stopped early"),
+        (count_with(BeamStatus::EarlyStopped), "stopped early"),
         (
-            ended(BeamStatus::Withdrawn),
+            count_with(BeamStatus::Withdrawn),
             "withdrawn based on their longer runs",
         ),
-        (ended(BeamStatus::Failed), "failed"),
-        (ended(BeamStatus::Cancelled), "cancelled"),
+        (count_with(BeamStatus::Failed), "failed"),
+        (count_with(BeamStatus::Cancelled), "cancelled"),
         (
             sweep
                 .pending
@@ -146,25 +151,25 @@ pub(super) fn counted(sweep: &SweepView) -> String {
         ),
     ] {
         if n > 0 {
-            text.push_str(&format!(", {} {what}", human::count(n as u64)));
+            text.push_str(&format!(", {} {label}", human::count(n as u64)));
         }
     }
     text
 }
 
-/// The exit code that goes with how a sweep ended. A beam that was given up early by rule is no failure.
-pub fn ended(sweep: &SweepView) -> Exit {
-    let well = |s: &BeamStatus| !matches!(s, BeamStatus::Failed | BeamStatus::Cancelled);
-    let counted = sweep.counts.failed + sweep.counts.cancelled == 0;
-    let all_well = (!sweep.truncated || counted)
+/// The exit status for a finished sweep. Early stopping of a beam is not a failure.
+pub fn exit_status(sweep: &SweepView) -> Exit {
+    let is_ok = |s: &BeamStatus| !matches!(s, BeamStatus::Failed | BeamStatus::Cancelled);
+    let no_failures = sweep.counts.failed + sweep.counts.cancelled == 0;
+    let all_ok = (!sweep.truncated || no_failures)
         && sweep.pending.is_empty()
-        && sweep.completed.iter().all(|b| well(&b.status))
+        && sweep.completed.iter().all(|b| is_ok(&b.status))
         && sweep
             .aggregate
             .as_ref()
             .is_none_or(|a| a.status.eq_ignore_ascii_case("done"));
-    match job::ended(sweep.status) {
-        // It was asked which is best.
+    match job::exit_status(sweep.status) {
+        // The sweep has an objective but found no best beam.
         Exit::Ok if sweep.objective.is_some() && sweep.best.is_none() => Exit::Partial,
         Exit::Ok
             if warnings::unsure(sweep).is_some()
@@ -172,15 +177,15 @@ pub fn ended(sweep: &SweepView) -> Exit {
         {
             Exit::Partial
         }
-        Exit::Partial if all_well => Exit::Ok,
+        Exit::Partial if all_ok => Exit::Ok,
         other => other,
     }
 }
 
-/// Sweeps as rows.
+/// Builds a table with one row per sweep.
 ///
 /// # Errors
-/// When an answer is none.
+/// Fails if an item is not a sweep summary.
 pub fn listing(items: &[Value]) -> Result<Table, Failure> {
     let mut t = Table::new([
         ("id", Column::Whole),
@@ -198,7 +203,7 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
         t.row([
             s.id.to_string(),
             s.name,
-            shown_state(s.status, s.paused),
+            state_label(s.status, s.paused),
             format!(
                 "{}/{}",
                 s.counts.completed + s.counts.failed,
@@ -206,8 +211,8 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
             ),
             s.counts.failed.to_string(),
             s.best.map_or(String::new(), |best| {
-                let told = job::best(&best, s.objective.as_ref());
-                told.trim_start_matches("best ").to_owned()
+                let text = job::best(&best, s.objective.as_ref());
+                text.trim_start_matches("best ").to_owned()
             }),
             human::age(s.created, now),
             s.owner.unwrap_or_default(),
@@ -224,12 +229,12 @@ fn fields(sweep: &SweepView) -> Table {
     if !sweep.task.is_empty() {
         t.row(["task", &sweep.task]);
     }
-    t.row(["status", &shown_state(sweep.status, sweep.paused)]);
+    t.row(["status", &state_label(sweep.status, sweep.paused)]);
     if let Some(message) = &sweep.message {
         t.row(["why", message]);
     }
     job::remote::add_rows(&mut t, sweep.remote.as_ref());
-    t.row(["beams", &counted(sweep)]);
+    t.row(["beams", &beam_counts(sweep)]);
     if sweep.truncated {
         t.row([
             "not shown",
@@ -242,7 +247,7 @@ fn fields(sweep: &SweepView) -> Table {
             job::best(best, sweep.objective.as_ref()).trim_start_matches("best "),
         ]);
     }
-    // With a space the table has them, each with its point.
+    // If the sweep has parameters, the beam table already shows each result with its point.
     for r in sweep
         .results
         .iter()
@@ -252,8 +257,8 @@ fn fields(sweep: &SweepView) -> Table {
         let output = r.output.as_ref().map_or_else(|| r.status.clone(), compact);
         t.row([&format!("runner {}", r.runner), &output]);
     }
-    if let Some(said) = aggregate(sweep) {
-        t.row_in_full(["aggregate".to_owned(), said]);
+    if let Some(text) = aggregate(sweep) {
+        t.row_wrapped(["aggregate".to_owned(), text]);
     }
     let started = sweep
         .completed
@@ -273,7 +278,7 @@ mod tests {
     use prism_api::Described;
     use serde_json::json;
 
-    /// The sample of the wire type with these fields: it keeps working when others are added.
+    /// Overrides fields of the wire type's sample, so that new fields do not break the tests.
     fn sample(status: &str, beams: Value) -> SweepView {
         let mut v = serde_json::to_value(SweepView::sample()).unwrap();
         let fields = json!({
@@ -321,16 +326,19 @@ mod tests {
     }
 
     #[test]
-    fn early_stopped_beams_are_fine() {
+    fn early_stopped_beams_are_not_failures() {
         let fine = json!([
             beam(0, "done", json!(1)),
             beam(1, "early_stopped", json!(0))
         ]);
         let bad = json!([beam(0, "done", json!(1)), beam(1, "failed", json!(0))]);
-        assert_eq!(ended(&sample("COMPLETED", fine.clone())), Exit::Ok);
-        assert_eq!(ended(&sample("PARTIALLY_COMPLETED", fine)), Exit::Ok);
-        assert_eq!(ended(&sample("PARTIALLY_COMPLETED", bad)), Exit::Partial);
-        assert_eq!(ended(&sample("FAILED", json!([]))), Exit::Failure);
+        assert_eq!(exit_status(&sample("COMPLETED", fine.clone())), Exit::Ok);
+        assert_eq!(exit_status(&sample("PARTIALLY_COMPLETED", fine)), Exit::Ok);
+        assert_eq!(
+            exit_status(&sample("PARTIALLY_COMPLETED", bad)),
+            Exit::Partial
+        );
+        assert_eq!(exit_status(&sample("FAILED", json!([]))), Exit::Failure);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 use prism_client::RawRequest;
 
-/// What a token may do; each role may do what the ones before it may.
+/// A token's role. Each role includes the permissions of those before it.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum RoleArg {
     /// Read-only access
@@ -76,17 +76,17 @@ pub enum TokenCommand {
     Revoke(revoke::RevokeArgs),
 }
 
-/// Checks a duration, and passes on what was written.
+/// Validates a duration and returns it as entered.
 pub fn duration_text(s: &str) -> Result<String, String> {
     parse_duration(s).map(|_| s.to_owned())
 }
 
-/// What is said, or nothing at all.
-pub fn some<T>(said: Vec<T>) -> Option<Vec<T>> {
-    (!said.is_empty()).then_some(said)
+/// Returns `None` for an empty list.
+pub fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {
+    (!items.is_empty()).then_some(items)
 }
 
-/// Takes one of these words.
+/// A clap parser that accepts one of the given values.
 pub fn words<T>(all: &'static [T]) -> impl clap::builder::TypedValueParser<Value = T>
 where
     T: Copy + std::fmt::Display + std::str::FromStr<Err = String> + Send + Sync + 'static,
@@ -98,10 +98,7 @@ where
     PossibleValuesParser::new(words).try_map(|text| text.parse::<T>())
 }
 
-/// Does it.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Runs a `token` subcommand.
 pub async fn run(command: TokenCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         TokenCommand::Create {
@@ -116,16 +113,16 @@ pub async fn run(command: TokenCommand, server: &Server, out: &CliOutput) -> Cli
             let body = TokenCreate {
                 name,
                 role: role.into(),
-                namespaces: some(namespace),
-                resources: some(resources),
-                verbs: some(verbs),
+                namespaces: non_empty(namespace),
+                resources: non_empty(resources),
+                verbs: non_empty(verbs),
                 expires_in,
                 allow_plain: allow_plain.then_some(true),
             };
-            let answer = server
-                .ask(RawRequest::new(Op::TokenCreate).json(&body))
+            let response = server
+                .request(RawRequest::new(Op::TokenCreate).json(&body))
                 .await?;
-            created(&answer, out)?;
+            print_created(&response, out)?;
         }
         TokenCommand::Ls(watch) => {
             show(
@@ -143,19 +140,19 @@ pub async fn run(command: TokenCommand, server: &Server, out: &CliOutput) -> Cli
     Ok(Exit::Ok)
 }
 
-/// The token alone on standard output, so that it can go straight into a file.
-fn created(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
-    let t: TokenCreated = typed(answer)?;
-    out.close_to_others();
+/// Prints only the token to standard output, so that it can be redirected to a file.
+fn print_created(response: &Value, out: &CliOutput) -> Result<(), Failure> {
+    let t: TokenCreated = typed(response)?;
+    out.restrict_stdout_file();
     if out.format != Format::Table {
-        return out.doc(answer, Table::fields);
+        return out.doc(response, Table::fields);
     }
     let text = t.token.ok_or_else(|| {
-        Failure::defect(format!(
+        Failure::internal(format!(
             "token {} was already created; its secret is shown only once",
             t.id
         ))
-        .because(prism_types::Reason::WrongState, "")
+        .with_reason(prism_types::Reason::WrongState, "")
         .next(format!(
             "prismctl token revoke {}, then create a new one",
             t.id
@@ -187,10 +184,10 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             token.role.to_string(),
             scope_of(&token),
             human::age(token.created, now),
-            token.expires.map_or("never".to_owned(), human::moment),
+            token.expires.map_or("never".to_owned(), human::timestamp),
             token
                 .allow_plain
-                .filter(|may| *may)
+                .filter(|allowed| *allowed)
                 .map_or("", |_| "yes")
                 .to_owned(),
             token.owner.unwrap_or_default(),
@@ -199,25 +196,25 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
     Ok(t)
 }
 
-/// What a token is for, such as `in team: read of jobs, events`.
+/// Formats a token's scope, such as `in team: read on jobs, events`.
 fn scope_of(token: &TokenView) -> String {
     let joined = |words: Vec<String>| words.join(", ");
     let texts = |all: &[Noun]| joined(all.iter().map(ToString::to_string).collect());
     let verbs = token.verbs.as_ref();
     let verbs = verbs.map(|all| joined(all.iter().map(ToString::to_string).collect()));
     let nouns = token.resources.as_deref().map(texts);
-    let what = match (verbs, nouns) {
+    let access = match (verbs, nouns) {
         (None, None) => None,
         (Some(verbs), None) => Some(format!("{verbs} on all")),
         (None, Some(nouns)) => Some(nouns),
         (Some(verbs), Some(nouns)) => Some(format!("{verbs} on {nouns}")),
     };
-    let spaces = token.namespaces.as_ref();
-    let spaces = spaces.map(|all| joined(all.iter().map(ToString::to_string).collect()));
-    match (spaces, what) {
+    let namespaces = token.namespaces.as_ref();
+    let namespaces = namespaces.map(|all| joined(all.iter().map(ToString::to_string).collect()));
+    match (namespaces, access) {
         (None, None) => "all".to_owned(),
-        (None, Some(what)) => what,
-        (Some(spaces), None) => format!("in {spaces}"),
-        (Some(spaces), Some(what)) => format!("in {spaces}: {what}"),
+        (None, Some(access)) => access,
+        (Some(namespaces), None) => format!("in {namespaces}"),
+        (Some(namespaces), Some(access)) => format!("in {namespaces}: {access}"),
     }
 }

@@ -6,7 +6,7 @@ use prism_client::RawRequest;
 use prism_types::JobState;
 
 use crate::exit::Failure;
-use crate::listing::pages;
+use crate::listing::fetch_all;
 use crate::output::{CliOutput, human};
 use crate::server::{Server, typed};
 
@@ -31,7 +31,9 @@ pub(super) async fn run(
     let id = prism_api::without_secret(&args.id);
     let before = tokens(server).await;
     let ask = RawRequest::new(Op::TokenRevoke).at(id);
-    server.ask(ask.maybe("made", args.made.as_ref())).await?;
+    server
+        .request(ask.maybe("made", args.made.as_ref()))
+        .await?;
     out.note(&format!("token {id} is revoked"));
     // A token that has revoked itself is told no more.
     let after = tokens(server).await;
@@ -75,7 +77,7 @@ pub(super) async fn run(
 }
 
 async fn tokens(server: &Server) -> Option<Vec<TokenView>> {
-    let list = pages(server, &RawRequest::new(Op::TokenList), u32::MAX).await;
+    let list = fetch_all(server, &RawRequest::new(Op::TokenList), u32::MAX).await;
     typed(&list.ok()?["items"]).ok()
 }
 
@@ -95,8 +97,8 @@ async fn note_work(token: &TokenView, server: &Server, out: &CliOutput) {
         let list = server
             .client()
             .clone()
-            .within(None)
-            .ask(ask)
+            .in_namespace(None)
+            .request(ask)
             .await
             .unwrap_or_default();
         list["items"].as_array().map_or(0, Vec::len) as u64

@@ -10,7 +10,7 @@ use prism_client::RawRequest;
 use prism_types::Reason;
 
 use crate::exit::{CliResult, Exit, Failure};
-use crate::listing::{WatchArgs, repeat};
+use crate::listing::{WatchArgs, print_or_watch};
 use crate::output::{self, CliOutput, Format, Table};
 use crate::server::{Server, typed};
 
@@ -47,7 +47,7 @@ pub async fn run(args: &TopArgs, server: &Server, out: &CliOutput) -> CliResult 
     let watch = WatchArgs {
         watch: args.watch.watch || fills_screen,
     };
-    repeat(out, watch, async || {
+    print_or_watch(out, watch, async || {
         let text = render(&args.window, server, out).await?;
         Ok(if fills_screen {
             fit_height(&text)
@@ -64,9 +64,9 @@ async fn render(window: &str, server: &Server, out: &CliOutput) -> Result<String
     let request = RawRequest::new(Op::OverviewGet)
         .query("window", window)
         .maybe("namespace", server.target().namespace.as_ref());
-    let response = server.client().ask(request).await?;
+    let response = server.client().request(request).await?;
     if out.format != Format::Table {
-        return Ok(out.shown(&response, Table::fields));
+        return Ok(out.format_doc(&response, Table::fields));
     }
     let overview: Overview = typed(&response)?;
     let events = recent_events(server).await?;
@@ -88,7 +88,7 @@ async fn recent_events(server: &Server) -> Result<Vec<EventView>, Failure> {
         .query("kind", OVERVIEW_EVENT_KINDS)
         .query("order", "desc")
         .query("limit", RECENT_EVENTS);
-    match server.ask(request).await {
+    match server.request(request).await {
         Err(error) if error.reason() == Some(Reason::Forbidden) => Ok(Vec::new()),
         response => Ok(typed::<EventPage>(&response?)?.items),
     }

@@ -13,8 +13,8 @@ const TREND_WIDTH: usize = 20;
 pub(super) fn summary(overview: &Overview, window: &str) -> Table {
     let (nodes, workloads) = (&overview.nodes, &overview.workloads);
     let period = match overview.partial_since() {
-        Some(start) => format!("since {}, when the leader started", human::moment(start)),
-        None => format!("{window} until {}", human::moment(overview.now)),
+        Some(start) => format!("since {}, when the leader started", human::timestamp(start)),
+        None => format!("{window} until {}", human::timestamp(overview.now)),
     };
     let nodes = format!(
         "{} healthy, {} suspect, {} offline, {} cordoned",

@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn a_closed_pipe_does_not_change_the_outcome() {
-        for waited in [Ok(()), Err(Failure::defect("revision 2 failed"))] {
+        for waited in [Ok(()), Err(Failure::internal("revision 2 failed"))] {
             let closed = Failure::from(Error::from(ErrorKind::BrokenPipe));
             assert_eq!(outcome(waited.clone(), Err(closed)), waited);
         }

@@ -47,7 +47,7 @@ async fn show_output(channel: &Channel, is_raw: bool, out: &CliOutput) -> Result
         if is_raw {
             out.bytes(&data)?;
         } else {
-            out.foreign(&data)?;
+            out.print_remote(&data)?;
         }
     }
     Ok(())

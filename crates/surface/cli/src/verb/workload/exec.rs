@@ -38,8 +38,8 @@ pub(super) async fn run(args: WorkloadExecArgs, server: &Server, out: &CliOutput
             None => format!("the workload is {}", view.status),
         };
         let message = format!("exec needs a running instance of workload {name}, but {state}");
-        return Err(Failure::defect(message)
-            .because(Reason::WrongState, "")
+        return Err(Failure::internal(message)
+            .with_reason(Reason::WrongState, "")
             .next(format!("prismctl workload get {name}")));
     };
     out.detail(&format!(

@@ -32,11 +32,11 @@ pub(super) fn failed(view: &WorkloadView, failure: &RolloutFailureView) -> Failu
         WorkloadReason::Exited | WorkloadReason::HookFailed => (Reason::ExitCode, inspect),
         _ => (Reason::StartFailed, inspect),
     };
-    Failure::defect(format!(
+    Failure::internal(format!(
         "revision {revision} of workload {name} failed ({reason}): {message}"
     ))
-    .and(&aftermath(view, *revision))
-    .because(code, "")
+    .append(&aftermath(view, *revision))
+    .with_reason(code, "")
     .next(next)
 }
 
@@ -74,8 +74,8 @@ pub(super) fn superseded(view: &WorkloadView, revision: u64, change: &str) -> Fa
             view.revision
         );
     }
-    Failure::defect(message)
-        .because(Reason::Conflict, "")
+    Failure::internal(message)
+        .with_reason(Reason::Conflict, "")
         .next(format!("prismctl events --subject {}", view.id))
 }
 
@@ -85,7 +85,7 @@ pub(crate) fn wait_interrupted(failure: Failure) -> Failure {
         "the change was accepted, but checking its progress failed: {}",
         failure.message()
     );
-    failure.told(message)
+    failure.with_message(message)
 }
 
 #[cfg(test)]

@@ -65,7 +65,7 @@ impl FileArgs {
         Arc::make_mut(&mut file.spec.instance).namespace = inputs.spec.namespace.clone();
         file.spec
             .set_inputs(&inputs.spec)
-            .map_err(Failure::defect)?;
+            .map_err(Failure::internal)?;
         Ok((file, server))
     }
 }
@@ -78,7 +78,7 @@ pub(crate) async fn upload_inputs(
     // `--namespace` overrides the file, which overrides the context.
     let target = server.target();
     if let Some(namespace) = &target.namespace
-        && (target.namespace_is_named || inputs.spec.namespace.as_str() == "default")
+        && (target.namespace_is_explicit || inputs.spec.namespace.as_str() == "default")
     {
         inputs.spec.namespace = namespace.clone();
     }

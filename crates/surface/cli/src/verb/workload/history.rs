@@ -20,7 +20,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
     ]);
     for revision in typed_all::<RevisionView>(items)? {
         let details = details(&revision);
-        table.row_in_full([
+        table.row_wrapped([
             revision.revision.to_string(),
             status(&revision).to_owned(),
             revision.cause.to_string(),

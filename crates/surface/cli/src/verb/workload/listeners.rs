@@ -94,9 +94,9 @@ fn is_listening(view: &WorkloadView, elapsed: Duration) -> Result<bool, Failure>
         closed.name,
         closed.causes()
     );
-    Err(Failure::defect(message)
-        .and("the workload stays applied, and the nodes keep trying")
-        .because(Reason::StartFailed, "")
+    Err(Failure::internal(message)
+        .append("the workload stays applied, and the nodes keep trying")
+        .with_reason(Reason::StartFailed, "")
         .next(format!("prismctl workload get {name}")))
 }
 

@@ -203,7 +203,7 @@ impl LogPrinter<'_> {
         let (label, buffer, screen) = (&cursor.label, &mut cursor.buffer, &mut cursor.screen);
         let mut write = async |data: &[u8]| {
             let lines = buffer.push(data, &self.prefix(label, is_current));
-            self.out.own(is_stderr, screen, &lines).await
+            self.out.forward(is_stderr, screen, &lines).await
         };
         copy_to(self.out, &mut write, &mut cursor.query, &open).await?;
         Ok(())
@@ -214,7 +214,7 @@ impl LogPrinter<'_> {
         let prefix = self.prefix(&cursor.label, cursor.is_current);
         let rest = cursor.buffer.flush(&prefix);
         self.out
-            .own(cursor.is_stderr(), &mut cursor.screen, &rest)
+            .forward(cursor.is_stderr(), &mut cursor.screen, &rest)
             .await
     }
 }

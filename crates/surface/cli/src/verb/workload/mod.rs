@@ -197,7 +197,7 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
         WorkloadCommand::Plan(args) => plan::run(&args, server, out).await?,
         WorkloadCommand::Ls { list, owner } => {
             let ask = list
-                .narrow(RawRequest::new(Op::WorkloadList))
+                .apply_filters(RawRequest::new(Op::WorkloadList))
                 .maybe("owner", owner);
             listing::show(server, out, ask, list.limit, list.watch, show::listing).await?;
         }
@@ -218,11 +218,11 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
         } => {
             let render = async || {
                 let answer = server
-                    .ask(RawRequest::new(Op::WorkloadGet).at(&workload))
+                    .request(RawRequest::new(Op::WorkloadGet).at(&workload))
                     .await?;
                 show::details(&answer, out)
             };
-            listing::repeat(out, watch, render).await?;
+            listing::print_or_watch(out, watch, render).await?;
         }
         WorkloadCommand::Console(select) => console::run(&select, server, out).await?,
         WorkloadCommand::Snapshot(command) => snapshot::run(command, server, out).await?,

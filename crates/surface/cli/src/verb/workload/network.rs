@@ -37,7 +37,7 @@ pub(crate) fn route(route: &RouteView) -> String {
     };
     let expiry = certificate
         .expires
-        .map(|at| format!(", expires {}", human::moment(at)));
+        .map(|at| format!(", expires {}", human::timestamp(at)));
     format!(
         "{text} (certificate {}{})",
         certificate.state,

@@ -39,9 +39,9 @@ pub(super) async fn run(
 /// Fails if a node cannot delete the workload's volumes.
 pub(crate) fn check_removable(view: &WorkloadView) -> Result<(), Failure> {
     if let Some(error) = view.removal_error() {
-        return Err(Failure::defect(error)
-                .and("Prism keeps retrying. To keep the data instead, repeat the command without --volumes")
-                .because(Reason::WrongState, ""));
+        return Err(Failure::internal(error)
+                .append("Prism keeps retrying. To keep the data instead, repeat the command without --volumes")
+                .with_reason(Reason::WrongState, ""));
     }
     Ok(())
 }

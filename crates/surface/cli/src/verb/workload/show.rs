@@ -26,7 +26,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("why", Column::Cut),
     ]);
     for view in typed_all::<WorkloadView>(items)? {
-        table.row_in_full([
+        table.row_wrapped([
             view.name,
             view.status.to_string(),
             format!("{}/{}", view.ready, view.replicas),
@@ -47,7 +47,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
 /// Renders one workload in the selected format.
 pub(super) fn details(answer: &Value, out: &CliOutput) -> Result<String, Failure> {
     if out.format != Format::Table {
-        return Ok(out.shown(answer, Table::fields));
+        return Ok(out.format_doc(answer, Table::fields));
     }
     let view: WorkloadView = typed(answer)?;
     let mut text = out.rendered(&fields(&view));
@@ -120,8 +120,8 @@ fn fields(view: &WorkloadView) -> Table {
     if !labels.is_empty() {
         table.row(["labels", &labels.join(", ")]);
     }
-    table.row(["created", &human::moment(view.created)]);
-    table.row(["updated", &human::moment(view.updated)]);
+    table.row(["created", &human::timestamp(view.created)]);
+    table.row(["updated", &human::timestamp(view.updated)]);
     table
 }
 
@@ -176,7 +176,7 @@ fn instances(all: &[InstanceView]) -> Table {
     for instance in all {
         let restart = instance
             .next_restart
-            .map(|at| format!("next start at {}", human::moment(at)));
+            .map(|at| format!("next start at {}", human::timestamp(at)));
         let last_exit = instance
             .last_exit
             .as_ref()
@@ -189,7 +189,7 @@ fn instances(all: &[InstanceView]) -> Table {
             .chain(last_exit)
             .chain(restart)
             .collect();
-        table.row_in_full([
+        table.row_wrapped([
             slot(instance),
             instance.revision.to_string(),
             instance.status.to_string(),

@@ -79,8 +79,8 @@ pub(super) async fn run(
         }
     };
     let request = request_for(op, &args.select, server).await?;
-    let request = request.at(args.snapshot.as_str()).patient(DISK_WAIT);
-    let answer = server.ask(request).await?;
+    let request = request.at(args.snapshot.as_str()).extra_timeout(DISK_WAIT);
+    let answer = server.request(request).await?;
     if out.format != Format::Table {
         out.doc(&answer, Table::fields)?;
     }
@@ -102,7 +102,7 @@ async fn request_for(
 fn listing(items: &[Value]) -> Result<Table, Failure> {
     let mut table = Table::new([("name", Column::Whole), ("created", Column::Whole)]);
     for snapshot in typed_all::<DiskSnapshotView>(items)? {
-        table.row([snapshot.name, human::moment(snapshot.created)]);
+        table.row([snapshot.name, human::timestamp(snapshot.created)]);
     }
     Ok(table)
 }

@@ -68,7 +68,7 @@ impl TimeLimit {
         let left = Duration::from_millis(limit.0).saturating_sub(self.since.elapsed());
         tokio::time::timeout(left, work).await.map_err(|_| {
             let message = format!("timed out after {limit}: {state}");
-            Failure::new(TIMED_OUT, Fault::Output, message).because(Reason::Timeout, "")
+            Failure::new(TIMED_OUT, Fault::Output, message).with_reason(Reason::Timeout, "")
         })
     }
 }

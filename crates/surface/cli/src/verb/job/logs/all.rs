@@ -11,15 +11,15 @@ use prism_types::{Reason, RunNote};
 
 use super::in_order::{BufferedOutput, PrintTurn};
 use super::unavailable::UnavailableLogs;
-use super::{LogsArgs, MixedAttempts, PrintedLog, follow_output, one};
+use super::{LogsArgs, MixedAttempts, PrintedLog, follow_output, write_task_log};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, human, spool};
 use crate::server::Server;
 
-/// Tasks that are read at once.
-const AHEAD: usize = 32;
+/// Number of task logs fetched concurrently.
+const PREFETCH_TASKS: usize = 32;
 
-/// What reads the outputs of one job.
+/// Reads the task logs of one job.
 struct Reader<'a> {
     args: &'a LogsArgs,
     server: &'a Server,
@@ -30,31 +30,31 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Writes a task's output to its file, or prints as much as its turn allows.
-    async fn task(&self, task: u32, held: &mut BufferedOutput) -> Result<PrintedLog, Failure> {
-        let Some(folder) = &self.args.out else {
+    /// Writes a task's log to its file. Without `--out`, buffers the log until it is this task's turn to print.
+    async fn task(&self, task: u32, buffer: &mut BufferedOutput) -> Result<PrintedLog, Failure> {
+        let Some(dir) = &self.args.out else {
             let mut mixed = MixedAttempts::default();
-            let (ahead, notes) = self.out.holding_notes();
-            let copied = self.read(task, &ahead, |piece| {
-                held.note(notes.try_iter());
+            let (deferred, notes) = self.out.with_deferred_notes();
+            let copied = self.read(task, &deferred, |chunk| {
+                buffer.note(notes.try_iter());
                 let is_turn = self.turn.get() == Some(task);
                 if is_turn {
-                    mixed.see(piece);
+                    mixed.observe(chunk);
                 }
-                held.write(piece, is_turn, self.out)
+                buffer.write(chunk, is_turn, self.out)
             });
             let copied = copied.await;
-            held.note(notes.try_iter());
+            buffer.note(notes.try_iter());
             let mut copied = copied?;
-            copied.is_not_one_attempt |= mixed.tell(task, self.out);
+            copied.is_partial_or_mixed |= mixed.report(task, self.out);
             return Ok(copied);
         };
-        // The order of the names is that of the tasks.
-        let name = format!("{task:0digits$}.{}", self.ending(), digits = self.digits);
-        to_file(&folder.join(name), self, task).await
+        // Zero-pad the index, so that file names sort in task order.
+        let name = format!("{task:0digits$}.{}", self.extension(), digits = self.digits);
+        to_file(&dir.join(name), self, task).await
     }
 
-    fn ending(&self) -> &'static str {
+    fn extension(&self) -> &'static str {
         if self.args.stderr { "err" } else { "out" }
     }
 
@@ -79,20 +79,20 @@ impl Reader<'_> {
                 stream,
                 out,
                 &mut LogsQuery::default(),
-                async |piece: &[u8]| write(piece),
+                async |chunk: &[u8]| write(chunk),
             )
             .await;
         }
         let open = async |query: &LogsQuery| Ok(server.client().jobs().logs(id, query).await?);
-        one(
+        write_task_log(
             args,
             task,
             out,
-            |piece| {
-                if piece.is_empty() {
+            |chunk| {
+                if chunk.is_empty() {
                     Ok(())
                 } else {
-                    write(piece)
+                    write(chunk)
                 }
             },
             open,
@@ -100,49 +100,46 @@ impl Reader<'_> {
         .await
     }
 
-    /// Says so where the folder has outputs that are none of this job.
-    fn note_others(&self, total: u32) {
-        let Some(folder) = &self.args.out else {
+    /// Prints a note if the directory contains logs from another job.
+    fn note_unrelated_files(&self, total: u32) {
+        let Some(dir) = &self.args.out else {
             return;
         };
         let is_other = |name: &str| {
-            name.rsplit_once('.').is_some_and(|(task, ending)| {
-                ending == self.ending()
+            name.rsplit_once('.').is_some_and(|(task, extension)| {
+                extension == self.extension()
                     && task
                         .parse::<u32>()
                         .is_ok_and(|number| number >= total || task.len() != self.digits)
             })
         };
-        let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
+        let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
         let others = files
             .filter(|file| is_other(&file.file_name().to_string_lossy()))
             .count();
         if others > 0 {
             self.out.note(&format!(
                 "{} also contains {} from another job",
-                folder.display(),
+                dir.display(),
                 human::plural(others as u64, "file")
             ));
         }
     }
 }
 
-/// Writes them.
-///
-/// # Errors
-/// What the server says, or when the output cannot be written.
+/// Prints or saves the logs of all tasks.
 pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
     let job = server.client().jobs().get(&args.job).await?;
-    // The name may mean another one before all is read.
+    // Use the ID, because a newer job may take the name while we read.
     let id = job.id.to_string();
     let total = u32::try_from(job.counts.total).unwrap_or(u32::MAX);
-    if let Some(folder) = &args.out {
-        std::fs::create_dir_all(folder).map_err(|e| cannot_write(folder, &e))?;
+    if let Some(dir) = &args.out {
+        std::fs::create_dir_all(dir).map_err(|e| cannot_write(dir, &e))?;
     }
-    let absent = &UnavailableLogs::find(server, &job, args).await;
+    let unavailable = &UnavailableLogs::find(server, &job, args).await;
     // A file or pipe must not get the lines of an attempt that fails.
-    let may_repeat = args.follow && job.spec.as_ref().is_some_and(|spec| spec["retries"] != 0);
-    let is_live = out.terminal || !may_repeat;
+    let may_retry = args.follow && job.spec.as_ref().is_some_and(|spec| spec["retries"] != 0);
+    let is_live = out.terminal || !may_retry;
     let reader = &Reader {
         args,
         server,
@@ -151,19 +148,19 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult
         digits: total.saturating_sub(1).to_string().len(),
         turn: PrintTurn::new(is_live.then_some(0)),
     };
-    let each = futures::stream::iter(0..total).map(|task| async move {
-        let mut held = BufferedOutput::default();
-        let written = match absent.why(task, &reader.id) {
+    let logs = futures::stream::iter(0..total).map(|task| async move {
+        let mut buffer = BufferedOutput::default();
+        let written = match unavailable.why(task, &reader.id) {
             Some(why) => Err(why),
-            None => reader.task(task, &mut held).await,
+            None => reader.task(task, &mut buffer).await,
         };
-        (task, held, written)
+        (task, buffer, written)
     });
-    let mut each = each.buffered(AHEAD);
+    let mut logs = logs.buffered(PREFETCH_TASKS);
     let (mut missing, mut partial) = (0, false);
     let mut printed = vec![0; total as usize];
-    while let Some((task, mut held, written)) = each.next().await {
-        held.print(out)?;
+    while let Some((task, mut buffer, written)) = logs.next().await {
+        buffer.print(out)?;
         reader.turn.set(is_live.then_some(task + 1));
         match written {
             Ok(copied) => {
@@ -176,22 +173,22 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult
                     Some(Reason::WrongState | Reason::NotFound | Reason::Lost)
                 ) =>
             {
-                left_out(&mut missing, e.message().to_owned(), out);
+                note_missing_log(&mut missing, e.message().to_owned(), out);
             }
             Err(e) => return Err(e),
         }
     }
-    reader.note_others(total);
+    reader.note_unrelated_files(total);
     if !args.follow && !job.status.is_final() {
         out.note(&format!(
             "the job has not finished{}",
-            crate::verb::job::or_follow(server)
+            crate::verb::job::follow_hint(server)
         ));
     }
     if args.follow {
         partial |= note_retried(server, &reader.id, &printed, out).await?;
     }
-    partial |= note_cut(server, &reader.id, out).await;
+    partial |= note_incomplete(server, &reader.id, out).await;
     if missing > 0 {
         out.note(&format!(
             "output is missing for {}",
@@ -204,7 +201,8 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult
     })
 }
 
-/// A `job retry` takes up tasks whose turn is over. Answers whether any has got further than the attempt that was `printed`.
+/// Warns if `job retry` restarted tasks that were already printed. Returns whether any task is past
+/// its `printed` attempt.
 async fn note_retried(
     server: &Server,
     id: &str,
@@ -228,39 +226,39 @@ async fn note_retried(
     Ok(retried > 0)
 }
 
-/// What a task printed before it failed or was cancelled looks like all of it. Answers whether any was cancelled.
-async fn note_cut(server: &Server, id: &str, out: &CliOutput) -> bool {
+/// Warns that failed or cancelled tasks may have incomplete output. Returns whether any task was cancelled.
+async fn note_incomplete(server: &Server, id: &str, out: &CliOutput) -> bool {
     let Ok(job) = server.client().jobs().get(id).await else {
         return false;
     };
-    if let Some(doubt) = &job.message
+    if let Some(warning) = &job.message
         && job.run_notes().has(RunNote::IgnoredError)
     {
-        out.note(doubt);
+        out.note(warning);
     }
     let is_sweep = job.kind == prism_api::JobKind::Sweep;
-    // A sweep ends beams early by its plan.
+    // A sweep stops beams (trials) early on purpose.
     let cancelled = if is_sweep { 0 } else { job.counts.cancelled };
-    for (count, how) in [(job.counts.failed, "failed"), (cancelled, "cancelled")] {
+    for (count, outcome) in [(job.counts.failed, "failed"), (cancelled, "cancelled")] {
         if count > 0 {
             let tasks = human::plural(count, "task");
             out.note(&format!(
-                "{tasks} {how}, so the output may be incomplete: prismctl job results {id}"
+                "{tasks} {outcome}, so the output may be incomplete: prismctl job results {id}"
             ));
         }
     }
     cancelled > 0
 }
 
-/// Says so at its place, of the first ones.
-fn left_out(missing: &mut u64, why: String, out: &CliOutput) {
+/// Counts a missing log, and prints the reason in place for the first 20.
+fn note_missing_log(missing: &mut u64, why: String, out: &CliOutput) {
     *missing += 1;
     if *missing <= 20 {
         out.note(&why);
     }
 }
 
-/// A file that is there may be the only copy by now: it is replaced by a whole one only.
+/// Saves a task's log. Only a complete log replaces an existing file, which may be the only remaining copy.
 async fn to_file(path: &Path, reader: &Reader<'_>, task: u32) -> Result<PrintedLog, Failure> {
     let fail = |e| cannot_write(path, &e);
     let new = if path.exists() {
@@ -270,11 +268,12 @@ async fn to_file(path: &Path, reader: &Reader<'_>, task: u32) -> Result<PrintedL
     };
     let mut file = File::create(&new).map_err(fail)?;
     if let Some(old) = path.metadata().ok().filter(|_| new != path) {
-        let _some_disks_have_no_modes = file.set_permissions(old.permissions());
+        // Some file systems do not support permissions.
+        let _ = file.set_permissions(old.permissions());
     }
     let copied = reader
-        .read(task, reader.out, |piece| {
-            spool::write(&mut file, piece).map_err(fail)
+        .read(task, reader.out, |chunk| {
+            spool::write(&mut file, chunk).map_err(fail)
         })
         .await;
     match &copied {

@@ -43,7 +43,7 @@ impl BufferedOutput {
         }
         if has_turn {
             self.print(out)?;
-            return out.foreign(piece);
+            return out.print_remote(piece);
         }
         self.bytes += piece.len() as u64;
         if self.first.len() < IN_MEMORY {
@@ -78,7 +78,7 @@ impl BufferedOutput {
 
 fn print(mut part: impl BufRead, out: &CliOutput) -> Result<(), Failure> {
     while let piece @ [_, ..] = part.fill_buf()? {
-        out.foreign(piece)?;
+        out.print_remote(piece)?;
         let length = piece.len();
         part.consume(length);
     }

@@ -8,7 +8,7 @@ use prism_types::{NodeState, Reason};
 
 use super::LogsArgs;
 use crate::exit::Failure;
-use crate::listing::pages;
+use crate::listing::fetch_all;
 use crate::server::{Server, typed};
 
 pub(super) struct UnavailableLogs {
@@ -38,7 +38,7 @@ impl UnavailableLogs {
             ),
             None => return None,
         };
-        Some(Failure::defect(format!("task {task} {why}")).because(reason, ""))
+        Some(Failure::internal(format!("task {task} {why}")).with_reason(reason, ""))
     }
 }
 
@@ -64,7 +64,7 @@ async fn not_run(
 
 /// Tasks that are over and whose node is not there, with its name.
 async fn away(server: &Server, job: &str) -> Result<BTreeMap<u32, String>, Failure> {
-    let nodes = pages(server, &RawRequest::new(Op::NodeList), u32::MAX).await?;
+    let nodes = fetch_all(server, &RawRequest::new(Op::NodeList), u32::MAX).await?;
     let nodes: Vec<NodeView> = typed(&nodes["items"])?;
     let gone: BTreeSet<String> = nodes
         .into_iter()

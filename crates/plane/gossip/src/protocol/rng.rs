@@ -12,20 +12,20 @@ impl GossipRng {
         Self(SmallRng::seed_from_u64(seed))
     }
 
-    /// For the protocol library.
+    /// Derives an independent generator for the protocol library.
     pub(crate) fn split(&mut self) -> SmallRng {
         SmallRng::seed_from_u64(self.0.random())
     }
 
-    pub(crate) fn number(&mut self) -> u64 {
+    pub(crate) fn next_u64(&mut self) -> u64 {
         self.0.random()
     }
 
-    /// One of them.
-    pub(crate) fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
-        match from.len() {
+    /// Picks a random element.
+    pub(crate) fn pick<T: Copy>(&mut self, items: &[T]) -> Option<T> {
+        match items.len() {
             0 => None,
-            n => from.get(self.0.random_range(0..n)).copied(),
+            n => items.get(self.0.random_range(0..n)).copied(),
         }
     }
 }

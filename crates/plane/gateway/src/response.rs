@@ -9,9 +9,9 @@ use serde_json::value::RawValue;
 
 use crate::api_error::{ApiError, ApiResult};
 
-/// Offset of the first byte of an answer that is a piece of output.
+/// Header with the offset of the first byte in a chunk of output.
 pub(crate) const X_OFFSET: HeaderName = HeaderName::from_static("x-offset");
-/// Which attempt of a task an output is of.
+/// Header with the task attempt that the output belongs to.
 pub(crate) const X_ATTEMPT: HeaderName = HeaderName::from_static("x-attempt");
 
 /// Names the workload instance that an output or exec belongs to.
@@ -20,7 +20,7 @@ pub(crate) fn set_instance(response: &mut Response<Body>, id: prism_types::Insta
     response.headers_mut().insert("x-instance", value);
 }
 
-/// JSON with the status that the table says for success (the pipeline sets it).
+/// Builds a JSON response. The pipeline sets the success status from the route table.
 pub(crate) fn json(value: &impl Serialize) -> ApiResult<Response<Body>> {
     let bytes = serde_json::to_vec(value).map_err(|e| {
         ApiError::new(
@@ -28,31 +28,31 @@ pub(crate) fn json(value: &impl Serialize) -> ApiResult<Response<Body>> {
             format!("cannot encode the response as JSON: {e}"),
         )
     })?;
-    Ok(of("application/json", bytes))
+    Ok(with_type("application/json", bytes))
 }
 
-/// A body of a type.
-pub(crate) fn of(kind: &'static str, body: impl Into<Body>) -> Response<Body> {
+/// Builds a response with the given content type.
+pub(crate) fn with_type(content_type: &'static str, body: impl Into<Body>) -> Response<Body> {
     let mut response = Response::new(body.into());
     response
         .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
-/// Nothing: 204.
-pub(crate) fn nothing() -> Response<Body> {
+/// Builds an empty 204 response.
+pub(crate) fn no_content() -> Response<Body> {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::NO_CONTENT;
     response
 }
 
-/// One line of JSON.
+/// Serializes `value` as one line of NDJSON.
 pub(crate) fn line(value: &impl Serialize) -> Bytes {
     one_line(serde_json::to_string(value).unwrap_or_default()).into()
 }
 
-/// JSON with its line end, and without the characters at which Python ends a line too.
+/// Appends a newline, and escapes the other characters that Python treats as line breaks.
 pub(crate) fn one_line(mut json: String) -> String {
     for end in ['\u{85}', '\u{2028}', '\u{2029}'] {
         if json.contains(end) {
@@ -62,7 +62,7 @@ pub(crate) fn one_line(mut json: String) -> String {
     json + "\n"
 }
 
-/// A page of items that are JSON already, and may have numbers that 64 bits do not hold.
+/// Builds a page from pre-serialized JSON items, which may contain numbers wider than 64 bits.
 pub(crate) fn page_of_texts(
     items: impl Iterator<Item = String>,
     next: Option<String>,

@@ -21,137 +21,138 @@ use rustls::{
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::join::check;
-use crate::peers::shown;
+use crate::join::checksum;
+use crate::peers::to_tls_chain;
 use crate::signatures::signatures;
 use crate::{IdentityError, JoinSecret, JoinToken, Key, NotTrusted, Pin};
 
-/// What every one begins with; scanners for leaked secrets know it by that.
+/// Prefix of the token, which secret scanners can match.
 const PREFIX: &str = "pb1";
-/// An Ed25519 private key in PKCS #8 (RFC 8410, section 7), up to its 32 bytes.
-const ED25519: [u8; 16] = [
+/// The PKCS #8 encoding of an Ed25519 private key (RFC 8410, section 7), without the final 32 key bytes.
+const ED25519_PKCS8_PREFIX: [u8; 16] = [
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];
 
-/// What servers that are to found a cluster together have in common.
+/// The secret shared by the servers that bootstrap a cluster together.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct CommonToken([u8; 32]);
+pub struct BootstrapToken([u8; 32]);
 
-impl CommonToken {
-    /// A new one.
+impl BootstrapToken {
+    /// Generates a random token.
     ///
     /// # Errors
-    /// When the system gives no random numbers.
+    /// Fails if the system random number generator fails.
     pub fn generate() -> Result<Self, IdentityError> {
         let mut secret = [0; 32];
-        getrandom::fill(&mut secret).map_err(|why| IdentityError::Make {
+        getrandom::fill(&mut secret).map_err(|why| IdentityError::Create {
             what: "a secret",
             why: why.to_string(),
         })?;
         Ok(Self(secret))
     }
 
-    /// The string. Whoever has it can take part in founding the cluster; it is of no use once all have joined.
+    /// The secret text form. It allows taking part in the bootstrap, and is useless once all servers have joined.
     pub fn expose(&self) -> String {
         let body = format!("{PREFIX}.{}", BASE64.encode(self.0));
-        format!("{body}.{}", check(&body))
+        format!("{body}.{}", checksum(&body))
     }
 
-    /// A secret for one use: it tells neither the token nor those for other uses.
-    fn derived(&self, what: &str) -> [u8; 32] {
+    /// Derives a secret for one purpose. It reveals neither the token nor the other derived secrets.
+    fn derive_secret(&self, purpose: &str) -> [u8; 32] {
         let mut digest = Sha256::new();
-        digest.update(what.as_bytes());
+        digest.update(purpose.as_bytes());
         digest.update([0]);
         digest.update(self.0);
         digest.finalize().into()
     }
 
-    /// A name for logs, which tells nothing else.
+    /// A non-secret identifier for logs.
     pub fn label(&self) -> String {
-        let digest = self.derived("prism common token label 1");
+        let digest = self.derive_secret("prism common token label 1");
         digest.iter().take(4).map(|b| format!("{b:02x}")).collect()
     }
 
-    /// What the others join with, once the root of the cluster is known.
-    pub fn join(&self, pin: Pin) -> JoinToken {
-        let (id, secret) = self.joins();
+    /// Derives the join token for the other servers, once the root's pin is known.
+    pub fn join_token(&self, pin: Pin) -> JoinToken {
+        let (id, secret) = self.join_credentials();
         JoinToken { id, secret, pin }
     }
 
-    /// Public half and secret of that, for whoever founds.
-    pub fn joins(&self) -> (TokenId, JoinSecret) {
-        let digest = self.derived("prism common token join id 1");
+    /// The ID and secret of the derived join token, for the founding server.
+    pub fn join_credentials(&self) -> (TokenId, JoinSecret) {
+        let digest = self.derive_secret("prism common token join id 1");
         let mut id = [0; 16];
         id.copy_from_slice(&digest[..16]);
-        // The text of an id has room for 128 bits, whatever they are.
+        // The text form of an ID can represent any 128 bits.
         let id = TokenId(Id(u128::from_be_bytes(id)));
-        let secret = self.derived("prism common token join secret 1");
-        (id, JoinSecret::received(secret))
+        let secret = self.derive_secret("prism common token join secret 1");
+        (id, JoinSecret::from_bytes(secret))
     }
 
     fn key(&self) -> Result<Key, IdentityError> {
-        let mut der = ED25519.to_vec();
-        der.extend(self.derived("prism common token tls key 1"));
+        let mut der = ED25519_PKCS8_PREFIX.to_vec();
+        der.extend(self.derive_secret("prism common token tls key 1"));
         let der = PrivatePkcs8KeyDer::from(der);
         KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)
             .map(Key)
-            .map_err(IdentityError::make("a key from the bootstrap token"))
+            .map_err(IdentityError::create("a key from the bootstrap token"))
     }
 
-    /// How a connection between two who have the token is taken and made: both ends show its key, and nobody else has that.
+    /// Builds the server and client TLS configurations for token holders. Both sides present the
+    /// key derived from the token.
     ///
     /// # Errors
-    /// When the library makes no certificate of the key, which it does.
+    /// Fails if the library cannot create a certificate for the key, which is not expected.
     pub fn tls(&self) -> Result<(ServerConfig, ClientConfig), IdentityError> {
         let key = self.key()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
-        let made = params.self_signed(&key.0);
-        let made = made.map_err(IdentityError::make(
+        let certificate = params.self_signed(&key.0);
+        let certificate = certificate.map_err(IdentityError::create(
             "a certificate from the bootstrap token",
         ))?;
-        let chain = [made.der().to_vec()];
+        let chain = [certificate.der().to_vec()];
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let same = Arc::new(SameKeyVerifier {
+        let verifier = Arc::new(SameKeyVerifier {
             pin: key.pin(),
             provider: provider.clone(),
         });
-        let wrong =
-            |why: rustls::Error| IdentityError::read("the bootstrap token's certificate", why);
+        let invalid =
+            |why: rustls::Error| IdentityError::invalid("the bootstrap token's certificate", why);
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(wrong)?
-            .with_client_cert_verifier(same.clone())
-            .with_single_cert(shown(&chain), key.for_tls())
-            .map_err(wrong)?;
+            .map_err(invalid)?
+            .with_client_cert_verifier(verifier.clone())
+            .with_single_cert(to_tls_chain(&chain), key.for_tls())
+            .map_err(invalid)?;
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(wrong)?
+            .map_err(invalid)?
             .dangerous()
-            .with_custom_certificate_verifier(same)
-            .with_client_auth_cert(shown(&chain), key.for_tls())
-            .map_err(wrong)?;
+            .with_custom_certificate_verifier(verifier)
+            .with_client_auth_cert(to_tls_chain(&chain), key.for_tls())
+            .map_err(invalid)?;
         client.resumption = Resumption::disabled();
         Ok((server, client))
     }
 }
 
-impl fmt::Debug for CommonToken {
+impl fmt::Debug for BootstrapToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "CommonToken({}, ..)", self.label())
     }
 }
 
-impl FromStr for CommonToken {
+impl FromStr for BootstrapToken {
     type Err = String;
 
-    /// What is wrong is said without the string, which is a secret.
+    /// Errors never include the text, which is secret.
     fn from_str(text: &str) -> Result<Self, String> {
         const FORM: &str =
             "expected pb1.SECRET.CHECK, as printed by `prismctl server bootstrap-token`";
-        let bad = |what: &str| format!("invalid bootstrap token: {what}; {FORM}");
+        let bad = |problem: &str| format!("invalid bootstrap token: {problem}; {FORM}");
         let text = text.trim();
         let parts: Vec<&str> = text.split('.').collect();
         let [prefix, secret, sum] = parts[..] else {
@@ -160,7 +161,7 @@ impl FromStr for CommonToken {
         if prefix != PREFIX {
             return Err(bad("it does not begin with pb1"));
         }
-        if check(&format!("{prefix}.{secret}")) != sum {
+        if checksum(&format!("{prefix}.{secret}")) != sum {
             return Err(bad(
                 "its checksum does not match, so it was truncated or altered",
             ));
@@ -175,7 +176,7 @@ impl FromStr for CommonToken {
     }
 }
 
-/// Takes whoever has the same key.
+/// Accepts only peers with the same key.
 #[derive(Debug)]
 struct SameKeyVerifier {
     pin: Pin,
@@ -183,12 +184,12 @@ struct SameKeyVerifier {
 }
 
 impl SameKeyVerifier {
-    fn judge(&self, leaf: &CertificateDer<'_>) -> Result<(), rustls::Error> {
+    fn verify(&self, leaf: &CertificateDer<'_>) -> Result<(), rustls::Error> {
         let key = X509Certificate::from_der(leaf).map(|(_, c)| Pin::of(c.public_key().raw));
         if key.is_ok_and(|pin| pin == self.pin) {
             return Ok(());
         }
-        let why = OtherError(Arc::new(NotTrusted::Stranger));
+        let why = OtherError(Arc::new(NotTrusted::UnknownIssuer));
         Err(rustls::Error::InvalidCertificate(CertificateError::Other(
             why,
         )))
@@ -206,7 +207,7 @@ impl ClientCertVerifier for SameKeyVerifier {
         _: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        self.judge(leaf)?;
+        self.verify(leaf)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -222,7 +223,7 @@ impl ServerCertVerifier for SameKeyVerifier {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        self.judge(leaf)?;
+        self.verify(leaf)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -234,43 +235,46 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_comes_back_and_every_change_of_a_character_shows() {
-        let token = CommonToken([7; 32]);
-        let good = token.expose();
-        assert_eq!(good.parse(), Ok(token));
-        assert_eq!(format!(" {good}\n").parse(), Ok(token));
+    fn a_token_round_trips_and_any_altered_character_is_detected() {
+        let token = BootstrapToken([7; 32]);
+        let valid = token.expose();
+        assert_eq!(valid.parse(), Ok(token));
+        assert_eq!(format!(" {valid}\n").parse(), Ok(token));
         let secret = BASE64.encode([7; 32]);
-        for at in 0..good.len() {
+        for at in 0..valid.len() {
             for other in ['A', '.', '0', 'z', '\0', '-'] {
-                let mut bad = good.clone().into_bytes();
+                let mut bad = valid.clone().into_bytes();
                 if bad[at] == other as u8 {
                     continue;
                 }
                 bad[at] = other as u8;
                 let bad = String::from_utf8(bad).unwrap();
-                let why = bad.parse::<CommonToken>().unwrap_err();
+                let why = bad.parse::<BootstrapToken>().unwrap_err();
                 assert!(!why.contains(&secret[..8]), "{why}");
             }
-            assert!(good[..at].parse::<CommonToken>().is_err(), "cut at {at}");
+            assert!(
+                valid[..at].parse::<BootstrapToken>().is_err(),
+                "cut at {at}"
+            );
         }
         for body in ["pb1.", "pb1.AA", "pb1.=", "pb2.AA"] {
-            let text = format!("{body}.{}", check(body));
-            assert!(text.parse::<CommonToken>().is_err(), "{text}");
+            let text = format!("{body}.{}", checksum(body));
+            assert!(text.parse::<BootstrapToken>().is_err(), "{text}");
         }
         assert!(!format!("{token:?}").contains(&secret[..8]));
-        assert!(good.parse::<JoinToken>().is_err());
+        assert!(valid.parse::<JoinToken>().is_err());
     }
 
     #[test]
-    fn everything_follows_from_the_secret_and_from_nothing_else() {
-        let (a, b) = (CommonToken([1; 32]), CommonToken([2; 32]));
+    fn derived_values_depend_only_on_the_secret() {
+        let (a, b) = (BootstrapToken([1; 32]), BootstrapToken([2; 32]));
         assert_eq!(a.key().unwrap().pin(), a.key().unwrap().pin());
         assert_ne!(a.key().unwrap().pin(), b.key().unwrap().pin());
-        assert_eq!(a.joins().0, a.join(Pin([9; 32])).id);
-        assert_ne!(a.joins().0, b.joins().0);
-        assert_ne!(a.joins().1, b.joins().1);
-        assert_ne!(a.joins().1.expose(), a.0);
-        let text = a.join(Pin([9; 32])).expose();
-        assert_eq!(text.parse(), Ok(a.join(Pin([9; 32]))));
+        assert_eq!(a.join_credentials().0, a.join_token(Pin([9; 32])).id);
+        assert_ne!(a.join_credentials().0, b.join_credentials().0);
+        assert_ne!(a.join_credentials().1, b.join_credentials().1);
+        assert_ne!(a.join_credentials().1.expose(), a.0);
+        let text = a.join_token(Pin([9; 32])).expose();
+        assert_eq!(text.parse(), Ok(a.join_token(Pin([9; 32]))));
     }
 }

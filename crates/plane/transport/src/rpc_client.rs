@@ -12,91 +12,96 @@ use prism_types::{InstanceId, Reason, Rejection};
 use serde::de::DeserializeOwned;
 
 use crate::call_codec::{decode_answer, encode};
-use crate::calls::{PendingCalls, gone};
+use crate::calls::{PendingCalls, not_connected};
 use crate::frame::FrameKind;
 use crate::read::{LastReceived, RoundTrip};
 use crate::request::Request;
 use crate::versions::{NAMED, STAGING};
 use crate::write::{OutgoingMessage, SendQueues};
 
-/// A node that has said nothing for so long is not waited for. One that is there says something every 5 s at the least.
-const QUIET: Duration = Duration::from_secs(8);
+/// Calls fail once the node has been silent for this long. A live node sends a frame at least every 5 s.
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(8);
 
-/// A node at the other end of a connection. No call waits for one that has fallen silent, however long the call itself may take. When the
-/// connection is over every call is refused, and those under way are answered that it is not
-/// known what became of them.
+/// A node at the other end of a connection.
+///
+/// A call fails when the node goes silent, however long the call itself may take. After the
+/// connection closes, new calls are rejected and pending calls fail with an unknown outcome.
 #[derive(Clone, Debug)]
 pub struct RemoteNode {
-    pub(crate) lanes: SendQueues,
+    pub(crate) queues: SendQueues,
     pub(crate) calls: Arc<PendingCalls>,
     pub(crate) round_trip: RoundTrip,
     pub(crate) version: u16,
-    pub(crate) heard: LastReceived,
-    /// For messages.
+    pub(crate) last_received: LastReceived,
+    /// The node's name, for error messages.
     pub(crate) name: Option<Arc<str>>,
 }
 
 impl RemoteNode {
-    /// The same, which says in its refusals which node it is.
+    /// Sets the node name used in error messages.
     #[must_use]
-    pub fn named(mut self, name: &str) -> Self {
+    pub fn with_name(mut self, name: &str) -> Self {
         self.name = Some(name.into());
         self
     }
 
-    /// `node w3 has said nothing for 9 s`
-    fn silent(&self) -> String {
+    /// For example, `node w3 has not responded for 9 s`.
+    fn silence_message(&self) -> String {
         let name = self.name.as_deref();
         let name = name.map_or_else(|| "the node".to_owned(), |name| format!("node {name}"));
-        let seconds = self.heard.silence().as_secs();
+        let seconds = self.last_received.silence().as_secs();
         format!("{name} has not responded for {seconds} s")
     }
 
-    fn not_asked(&self) -> Rejection {
+    fn not_sent_error(&self) -> Rejection {
         let why = format!(
             "{}, so the request was not sent and nothing was changed; retry when prismctl node ls shows it online",
-            self.silent()
+            self.silence_message()
         );
         Rejection::retryable(Reason::Lost, why)
     }
 
-    fn not_awaited(&self) -> Rejection {
+    fn no_response_error(&self) -> Rejection {
         let why = format!(
             "{}; the request may have been applied; check the result when prismctl node ls shows the node online",
-            self.silent()
+            self.silence_message()
         );
         Rejection::unknown(Reason::Lost, why)
     }
 
-    async fn ask<T: DeserializeOwned>(&self, request: Request) -> Result<T, NodeError> {
+    async fn call<T: DeserializeOwned>(&self, request: Request) -> Result<T, NodeError> {
         if self.version < request.since() {
             return Err(too_old());
         }
         let body = encode(self.version, &request).map_err(|e| {
             Rejection::new(Reason::Internal, format!("cannot encode the request: {e}"))
         })?;
-        if self.heard.silence() >= QUIET {
-            return Err(self.not_asked());
+        if self.last_received.silence() >= UNRESPONSIVE_AFTER {
+            return Err(self.not_sent_error());
         }
-        let asked = self.calls.begin()?;
+        let pending = self.calls.register()?;
         let call = OutgoingMessage {
             kind: FrameKind::Call,
-            number: asked.number,
+            number: pending.number,
             body,
         };
-        let answer = async {
-            self.lanes.calls.send(call).await.map_err(|_| gone())?;
-            asked.answer().await
+        let response = async {
+            self.queues
+                .calls
+                .send(call)
+                .await
+                .map_err(|_| not_connected())?;
+            pending.response().await
         };
-        let answer = tokio::select! {
-            answer = answer => answer?,
-            () = self.heard.silent_for(QUIET) => return Err(self.not_awaited()),
+        let response = tokio::select! {
+            response = response => response?,
+            () = self.last_received.silent_for(UNRESPONSIVE_AFTER) => return Err(self.no_response_error()),
         };
-        decode_answer(self.version, &answer)
+        decode_answer(self.version, &response)
     }
 
-    async fn ask_exec(&self, request: Request) -> Result<ExecInfo, NodeError> {
-        let mut exec: ExecInfo = self.ask(request).await?;
+    async fn call_exec(&self, request: Request) -> Result<ExecInfo, NodeError> {
+        let mut exec: ExecInfo = self.call(request).await?;
         self.infer_legacy_notes(&mut exec);
         Ok(exec)
     }
@@ -110,13 +115,13 @@ impl RemoteNode {
     }
 }
 
-/// A length as it is sent.
-fn wide(length: usize) -> u64 {
+/// Converts a length to its wire type.
+fn wire_length(length: usize) -> u64 {
     u64::try_from(length).unwrap_or(u64::MAX)
 }
 
 impl NodeRpc for RemoteNode {
-    fn stages(&self) -> bool {
+    fn supports_staging(&self) -> bool {
         self.version >= STAGING
     }
 
@@ -124,7 +129,7 @@ impl NodeRpc for RemoteNode {
         &self,
         call: prism_protocol::DataCall,
     ) -> BoxFuture<'_, Result<prism_protocol::DataAnswer, NodeError>> {
-        Box::pin(self.ask(Request::Data { call }))
+        Box::pin(self.call(Request::Data { call }))
     }
 
     fn round_trip(&self) -> Option<Duration> {
@@ -136,7 +141,7 @@ impl NodeRpc for RemoteNode {
         sandbox: InstanceId,
         exec: ExecRequest,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
-        Box::pin(self.ask_exec(Request::Exec { sandbox, exec }))
+        Box::pin(self.call_exec(Request::Exec { sandbox, exec }))
     }
 
     fn exec_info(
@@ -145,7 +150,7 @@ impl NodeRpc for RemoteNode {
         exec: String,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<ExecInfo, NodeError>> {
-        Box::pin(self.ask_exec(Request::ExecInfo {
+        Box::pin(self.call_exec(Request::ExecInfo {
             sandbox,
             exec,
             wait,
@@ -154,7 +159,7 @@ impl NodeRpc for RemoteNode {
 
     fn execs(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<Vec<ExecInfo>, NodeError>> {
         Box::pin(async move {
-            let mut execs: Vec<ExecInfo> = self.ask(Request::Execs { sandbox }).await?;
+            let mut execs: Vec<ExecInfo> = self.call(Request::Execs { sandbox }).await?;
             for exec in &mut execs {
                 self.infer_legacy_notes(exec);
             }
@@ -169,7 +174,7 @@ impl NodeRpc for RemoteNode {
         data: Blob,
         eof: bool,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::ExecInput {
+        Box::pin(self.call(Request::ExecInput {
             sandbox,
             exec,
             data,
@@ -183,7 +188,7 @@ impl NodeRpc for RemoteNode {
         exec: String,
         signal: i32,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::ExecSignal {
+        Box::pin(self.call(Request::ExecSignal {
             sandbox,
             exec,
             signal,
@@ -197,7 +202,7 @@ impl NodeRpc for RemoteNode {
         rows: u16,
         columns: u16,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::ExecResize {
+        Box::pin(self.call(Request::ExecResize {
             sandbox,
             exec,
             rows,
@@ -213,11 +218,11 @@ impl NodeRpc for RemoteNode {
         max: usize,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
-        Box::pin(self.ask(Request::Output {
+        Box::pin(self.call(Request::Output {
             of,
             stream,
             offset,
-            max: wide(max),
+            max: wire_length(max),
             wait,
         }))
     }
@@ -229,11 +234,11 @@ impl NodeRpc for RemoteNode {
         offset: u64,
         max: usize,
     ) -> BoxFuture<'_, Result<Chunk, NodeError>> {
-        Box::pin(self.ask(Request::FileRead {
+        Box::pin(self.call(Request::FileRead {
             sandbox,
             path,
             offset,
-            max: wide(max),
+            max: wire_length(max),
         }))
     }
 
@@ -244,7 +249,7 @@ impl NodeRpc for RemoteNode {
         data: Blob,
         mode: u32,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::FileWrite {
+        Box::pin(self.call(Request::FileWrite {
             sandbox,
             path,
             data,
@@ -257,7 +262,7 @@ impl NodeRpc for RemoteNode {
         sandbox: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<Vec<FileEntry>, NodeError>> {
-        Box::pin(self.ask(Request::FileList { sandbox, path }))
+        Box::pin(self.call(Request::FileList { sandbox, path }))
     }
 
     fn file_stat(
@@ -265,7 +270,7 @@ impl NodeRpc for RemoteNode {
         sandbox: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<FileEntry, NodeError>> {
-        Box::pin(self.ask(Request::FileStat { sandbox, path }))
+        Box::pin(self.call(Request::FileStat { sandbox, path }))
     }
 
     fn file_mkdir(
@@ -273,7 +278,7 @@ impl NodeRpc for RemoteNode {
         sandbox: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::FileMkdir { sandbox, path }))
+        Box::pin(self.call(Request::FileMkdir { sandbox, path }))
     }
 
     fn file_remove(
@@ -281,18 +286,18 @@ impl NodeRpc for RemoteNode {
         sandbox: InstanceId,
         path: String,
     ) -> BoxFuture<'_, Result<(), NodeError>> {
-        Box::pin(self.ask(Request::FileRemove { sandbox, path }))
+        Box::pin(self.call(Request::FileRemove { sandbox, path }))
     }
 
     fn snapshot(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<SnapshotInfo, NodeError>> {
-        Box::pin(self.ask(Request::Snapshot { sandbox }))
+        Box::pin(self.call(Request::Snapshot { sandbox }))
     }
 
     fn snapshots(
         &self,
         sandbox: Option<InstanceId>,
     ) -> BoxFuture<'_, Result<Vec<SnapshotInfo>, NodeError>> {
-        Box::pin(self.ask(Request::Snapshots { sandbox }))
+        Box::pin(self.call(Request::Snapshots { sandbox }))
     }
 
     fn image_load(
@@ -300,7 +305,7 @@ impl NodeRpc for RemoteNode {
         path: String,
         name: Option<String>,
     ) -> BoxFuture<'_, Result<String, NodeError>> {
-        Box::pin(self.ask(Request::ImageLoad { path, name }))
+        Box::pin(self.call(Request::ImageLoad { path, name }))
     }
 
     fn channel(
@@ -308,11 +313,11 @@ impl NodeRpc for RemoteNode {
         sandbox: InstanceId,
         call: ChannelCall,
     ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
-        Box::pin(self.ask(Request::Channel { sandbox, call }))
+        Box::pin(self.call(Request::Channel { sandbox, call }))
     }
 
     fn snapshot_call(&self, call: SnapshotCall) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
-        Box::pin(self.ask(Request::SnapshotCall { call }))
+        Box::pin(self.call(Request::SnapshotCall { call }))
     }
 
     fn instance_call(
@@ -320,14 +325,14 @@ impl NodeRpc for RemoteNode {
         id: InstanceId,
         call: InstanceCall,
     ) -> BoxFuture<'_, Result<InstanceAnswer, NodeError>> {
-        Box::pin(self.ask(Request::Instance { id, call }))
+        Box::pin(self.call(Request::Instance { id, call }))
     }
 
     fn is_stopped(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<bool, NodeError>> {
-        Box::pin(self.ask(Request::IsStopped { sandbox }))
+        Box::pin(self.call(Request::IsStopped { sandbox }))
     }
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, NodeError>> {
-        Box::pin(self.ask(Request::Images))
+        Box::pin(self.call(Request::Images))
     }
 }

@@ -11,21 +11,21 @@ use tempfile::TempDir;
 
 use crate::procs;
 use crate::program::{Output, Running};
-use crate::wait::{LIMIT, until_within};
+use crate::wait::{TIMEOUT, until_within};
 
-/// A place for programs. Dropping it ends every process that was started in it and removes it; after a failed test the
-/// logs are printed first.
+/// An isolated set of directories for a test's programs. Dropping it kills every process started in
+/// it and removes the directories. Logs are printed first if the test failed.
 #[derive(Debug)]
-pub struct Place {
+pub struct TestEnv {
     directory: TempDir,
-    count: AtomicU32,
+    launch_count: AtomicU32,
 }
 
-impl Place {
-    /// Makes one.
+impl TestEnv {
+    /// Creates the directories.
     ///
     /// # Panics
-    /// When the temporary directory cannot be written.
+    /// If the temporary directory is not writable.
     pub fn new() -> Self {
         let directory = tempfile::Builder::new()
             .prefix("pe")
@@ -38,11 +38,11 @@ impl Place {
         }
         Self {
             directory,
-            count: AtomicU32::new(0),
+            launch_count: AtomicU32::new(0),
         }
     }
 
-    /// Its path.
+    /// The root directory.
     pub fn path(&self) -> &Path {
         self.directory.path()
     }
@@ -52,15 +52,15 @@ impl Place {
         self.path().join("work")
     }
 
-    /// Where `prismd` keeps its data.
+    /// The data directory of `prismd`.
     pub fn data(&self) -> PathBuf {
         self.path().join("data")
     }
 
-    /// Writes a file of the test's own and answers its path.
+    /// Writes a file in the work directory and returns its path.
     ///
     /// # Panics
-    /// When it cannot be written.
+    /// If the write fails.
     pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> String {
         let path = self.work().join(name);
         if let Some(parent) = path.parent() {
@@ -70,31 +70,31 @@ impl Place {
         path.to_string_lossy().into_owned()
     }
 
-    /// A command of Prism that sees only this place.
+    /// Builds a command for a Prism binary, with environment variables that point only at these directories.
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new(binaries().join(program));
-        let at = |name: &str| self.path().join(name);
+        let subdir = |name: &str| self.path().join(name);
         command
             .env_clear()
             .env("PRISM_REGISTRIES", "127.0.0.1,localhost")
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
-            .env("HOME", at("home"))
-            .env("TMPDIR", at("tmp"))
-            .env("XDG_CONFIG_HOME", at("config"))
-            .env("XDG_DATA_HOME", at("data"))
-            .env("XDG_STATE_HOME", at("state"))
-            .env("XDG_CACHE_HOME", at("cache"))
-            .env("XDG_RUNTIME_DIR", at("run"))
+            .env("HOME", subdir("home"))
+            .env("TMPDIR", subdir("tmp"))
+            .env("XDG_CONFIG_HOME", subdir("config"))
+            .env("XDG_DATA_HOME", subdir("data"))
+            .env("XDG_STATE_HOME", subdir("state"))
+            .env("XDG_CACHE_HOME", subdir("cache"))
+            .env("XDG_RUNTIME_DIR", subdir("run"))
             .env("NO_COLOR", "1")
             .stdin(Stdio::null())
             .current_dir(self.work());
         command
     }
 
-    /// Starts a program of Prism.
+    /// Starts a Prism binary.
     ///
     /// # Panics
-    /// When it cannot be started.
+    /// If it cannot be spawned.
     pub fn start(&self, program: &str, args: &[&str]) -> Running {
         let mut command = self.command(program);
         command.args(args);
@@ -106,61 +106,61 @@ impl Place {
     /// # Panics
     /// When it cannot be started.
     pub fn launch(&self, command: Command) -> Running {
-        let n = self.count.fetch_add(1, Ordering::Relaxed);
+        let n = self.launch_count.fetch_add(1, Ordering::Relaxed);
         Running::start(command, self.path().join("logs").join(n.to_string()))
             .unwrap_or_else(|e| panic!("{e:#}"))
     }
 
-    /// Runs `prismctl` to its end.
+    /// Runs `prismctl` to completion.
     ///
     /// # Panics
-    /// When it does not end in time.
+    /// On timeout.
     #[track_caller]
     pub fn ctl(&self, args: &[&str]) -> Output {
-        self.start("prismctl", args).wait(LIMIT)
+        self.start("prismctl", args).wait(TIMEOUT)
     }
 
-    /// Runs `prismctl` to its end with this as its standard input.
+    /// Runs `prismctl` to completion with `input` on stdin.
     ///
     /// # Panics
-    /// When it does not end in time.
+    /// On timeout.
     #[track_caller]
     pub fn ctl_with(&self, input: &[u8], args: &[&str]) -> Output {
         let path = self.write("input", input);
         let file = fs::File::open(path).expect("it was just written");
         let mut command = self.command("prismctl");
         command.args(args).stdin(file);
-        self.launch(command).wait(LIMIT)
+        self.launch(command).wait(TIMEOUT)
     }
 
-    /// Every process that was started here and still runs, as text.
+    /// The PID and command line of every process still running in this environment.
     pub fn processes(&self) -> Vec<String> {
-        procs::of(self.path())
+        procs::using_dir(self.path())
             .into_iter()
             .map(procs::describe)
             .collect()
     }
 
-    /// Kills every process that was started here, supervisors and sandboxes included, and waits until they are gone.
+    /// Kills every process in this environment, including supervisors and sandboxes, and waits for them to exit.
     ///
     /// # Panics
-    /// When they are not.
+    /// On timeout.
     pub fn kill_all(&self) {
         until_within(Duration::from_secs(30), "the end of what ran", || {
-            let left = procs::of(self.path());
-            left.iter().copied().for_each(procs::kill);
-            left.iter().copied().for_each(procs::thaw);
-            left.is_empty().then_some(())
+            let remaining = procs::using_dir(self.path());
+            remaining.iter().copied().for_each(procs::kill);
+            remaining.iter().copied().for_each(procs::thaw);
+            remaining.is_empty().then_some(())
         });
     }
 
-    /// Everything that the programs printed, for messages.
+    /// The tail of every log and stderr file, for failure messages.
     pub fn logs(&self) -> String {
         let mut text = String::new();
         let mut files = Vec::new();
-        collect(&self.path().join("logs"), &mut files);
-        collect(&self.data(), &mut files);
-        collect(&self.path().join("state"), &mut files);
+        collect_files(&self.path().join("logs"), &mut files);
+        collect_files(&self.data(), &mut files);
+        collect_files(&self.path().join("state"), &mut files);
         files.retain(|path| path.extension().is_some_and(|e| e == "err" || e == "log"));
         files.sort();
         for path in files {
@@ -177,17 +177,17 @@ impl Place {
         text
     }
 
-    /// Fails when a program of Prism panicked here.
+    /// Asserts that no Prism process panicked in this environment.
     ///
     /// # Panics
-    /// Then.
+    /// If a log contains a panic message.
     #[track_caller]
     pub fn assert_no_panic(&self) {
         let logs = self.logs();
         assert!(!logs.contains("panicked at"), "{logs}");
     }
 
-    /// Where a file of the repository is, such as `examples/digits/sweep.yaml`.
+    /// Resolves a path relative to the repository root, such as `examples/digits/sweep.yaml`.
     pub fn repo(path: &str) -> String {
         let root = std::env::var_os("PRISM_REPO_DIR").map_or_else(
             || PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")),
@@ -197,56 +197,56 @@ impl Place {
     }
 }
 
-impl Default for Place {
+impl Default for TestEnv {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Drop for Place {
+impl Drop for TestEnv {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("{}", self.logs());
         }
-        let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| self.kill_all()));
-        if ended.is_err() && !std::thread::panicking() {
+        let killed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| self.kill_all()));
+        if killed.is_err() && !std::thread::panicking() {
             panic!("these could not be ended: {:?}", self.processes());
         }
         unmount(self.path());
     }
 }
 
-/// Detaches what is still mounted beneath a directory, so that it can be removed.
+/// Detaches all mounts under a directory, so that it can be removed.
 fn unmount(directory: &Path) {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let prefix = directory.to_string_lossy();
     for line in mounts.lines().rev() {
         let target = line.split(' ').nth(1).unwrap_or_default();
         if target.starts_with(&*prefix) {
-            // Removing the directory says so if this did not work.
+            // If this fails, removing the directory fails too.
             let _ = rustix::mount::unmount(target, rustix::mount::UnmountFlags::DETACH);
         }
     }
 }
 
-fn collect(directory: &Path, into: &mut Vec<PathBuf>) {
+fn collect_files(directory: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         match entry.file_type() {
-            Ok(kind) if kind.is_dir() => collect(&entry.path(), into),
+            Ok(kind) if kind.is_dir() => collect_files(&entry.path(), into),
             Ok(kind) if kind.is_file() => into.push(entry.path()),
             _ => {}
         }
     }
 }
 
-/// Directory of the built binaries: `PRISM_BIN_DIR`, or where cargo put this test's neighbours.
+/// Directory of the built binaries: `PRISM_BIN_DIR`, or the Cargo output directory of this test.
 fn binaries() -> PathBuf {
-    found().unwrap_or_else(|e| panic!("{e:#}"))
+    find_binaries().unwrap_or_else(|e| panic!("{e:#}"))
 }
 
-fn found() -> Result<PathBuf> {
-    if let Some(told) = std::env::var_os("PRISM_BIN_DIR") {
-        return Ok(told.into());
+fn find_binaries() -> Result<PathBuf> {
+    if let Some(dir) = std::env::var_os("PRISM_BIN_DIR") {
+        return Ok(dir.into());
     }
     let test = std::env::current_exe().context("where this test is")?;
     let release = test

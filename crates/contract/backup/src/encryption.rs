@@ -15,27 +15,27 @@ use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use crate::BackupError;
 
 /// Magic bytes at the start of an encrypted file.
-pub const SEALED_MAGIC: [u8; 8] = *b"PRISMSEA";
+pub const ENCRYPTED_MAGIC: [u8; 8] = *b"PRISMSEA";
 /// Minimum passphrase length in characters.
 pub const PASSPHRASE_MIN: usize = 12;
 
 const VERSION: u32 = 1;
-const HEAD: usize = 40;
-const PIECE: usize = 64 << 10;
-const TAG: usize = 16;
+const HEADER_BYTES: usize = 40;
+const CHUNK_BYTES: usize = 64 << 10;
+const TAG_BYTES: usize = 16;
 /// Argon2 cost for new files: memory in KiB, passes and parallelism.
 const COST: [u32; 3] = [64 << 10, 3, 1];
 /// Maximum Argon2 cost, so that a malicious file cannot exhaust resources.
 const COST_MAX: [u32; 3] = [256 << 10, 10, 4];
 
-fn head_of(cost: [u32; 3], salt: &[u8; 16]) -> [u8; HEAD] {
-    let mut head = [0; HEAD];
-    head[..8].copy_from_slice(&SEALED_MAGIC);
+fn encode_header(cost: [u32; 3], salt: &[u8; 16]) -> [u8; HEADER_BYTES] {
+    let mut header = [0; HEADER_BYTES];
+    header[..8].copy_from_slice(&ENCRYPTED_MAGIC);
     for (n, number) in [VERSION, cost[0], cost[1], cost[2]].into_iter().enumerate() {
-        head[8 + 4 * n..12 + 4 * n].copy_from_slice(&number.to_le_bytes());
+        header[8 + 4 * n..12 + 4 * n].copy_from_slice(&number.to_le_bytes());
     }
-    head[24..].copy_from_slice(salt);
-    head
+    header[24..].copy_from_slice(salt);
+    header
 }
 
 fn key(
@@ -47,15 +47,15 @@ fn key(
     let params = Params::new(memory, passes, lanes, Some(32)).map_err(|e| failed(&e))?;
     let argon = Argon2::new(Algorithm::Argon2id, argon2::Version::V0x13, params);
     let mut key = [0; 32];
-    let made = argon.hash_password_into(passphrase.as_bytes(), salt, &mut key);
-    made.map_err(|e| failed(&e))?;
+    let derived = argon.hash_password_into(passphrase.as_bytes(), salt, &mut key);
+    derived.map_err(|e| failed(&e))?;
     let key = UnboundKey::new(&CHACHA20_POLY1305, &key).map_err(|e| failed(&e))?;
     Ok(LessSafeKey::new(key))
 }
 
-fn nonce(piece: u64, last: bool) -> Nonce {
+fn nonce(chunk: u64, last: bool) -> Nonce {
     let mut bytes = [0; 12];
-    bytes[3..11].copy_from_slice(&piece.to_be_bytes());
+    bytes[3..11].copy_from_slice(&chunk.to_be_bytes());
     bytes[11] = u8::from(last);
     Nonce::assume_unique_for_key(bytes)
 }
@@ -65,9 +65,9 @@ fn nonce(piece: u64, last: bool) -> Nonce {
 pub struct EncryptingWriter<W: Write> {
     sink: W,
     key: LessSafeKey,
-    head: [u8; HEAD],
-    piece: Vec<u8>,
-    count: u64,
+    header: [u8; HEADER_BYTES],
+    chunk: Vec<u8>,
+    chunk_index: u64,
 }
 
 impl<W: Write> std::fmt::Debug for EncryptingWriter<W> {
@@ -83,29 +83,29 @@ impl<W: Write> EncryptingWriter<W> {
     /// Fails if writing fails or the passphrase is too short.
     pub fn new(mut sink: W, passphrase: &str, salt: [u8; 16]) -> Result<Self, BackupError> {
         if passphrase.chars().count() < PASSPHRASE_MIN {
-            return Err(BackupError::Short);
+            return Err(BackupError::PassphraseTooShort);
         }
-        let head = head_of(COST, &salt);
+        let header = encode_header(COST, &salt);
         let key = key(passphrase, COST, &salt)?;
-        sink.write_all(&head)?;
+        sink.write_all(&header)?;
         Ok(Self {
             sink,
             key,
-            head,
-            piece: Vec::with_capacity(PIECE + TAG),
-            count: 0,
+            header,
+            chunk: Vec::with_capacity(CHUNK_BYTES + TAG_BYTES),
+            chunk_index: 0,
         })
     }
 
-    fn seal(&mut self, last: bool) -> io::Result<()> {
-        let (nonce, bound) = (nonce(self.count, last), Aad::from(&self.head[..]));
+    fn write_chunk(&mut self, last: bool) -> io::Result<()> {
+        let (nonce, aad) = (nonce(self.chunk_index, last), Aad::from(&self.header[..]));
         let sealed = self
             .key
-            .seal_in_place_append_tag(nonce, bound, &mut self.piece);
+            .seal_in_place_append_tag(nonce, aad, &mut self.chunk);
         sealed.map_err(|_| io::Error::other("encryption failed"))?;
-        self.sink.write_all(&self.piece)?;
-        self.piece.clear();
-        self.count += 1;
+        self.sink.write_all(&self.chunk)?;
+        self.chunk.clear();
+        self.chunk_index += 1;
         Ok(())
     }
 
@@ -114,7 +114,7 @@ impl<W: Write> EncryptingWriter<W> {
     /// # Errors
     /// Returns any error from the sink.
     pub fn finish(mut self) -> io::Result<W> {
-        self.seal(true)?;
+        self.write_chunk(true)?;
         self.sink.flush()?;
         Ok(self.sink)
     }
@@ -122,11 +122,11 @@ impl<W: Write> EncryptingWriter<W> {
 
 impl<W: Write> Write for EncryptingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.piece.len() == PIECE {
-            self.seal(false)?;
+        if self.chunk.len() == CHUNK_BYTES {
+            self.write_chunk(false)?;
         }
-        let taken = bytes.len().min(PIECE - self.piece.len());
-        self.piece.extend_from_slice(&bytes[..taken]);
+        let taken = bytes.len().min(CHUNK_BYTES - self.chunk.len());
+        self.chunk.extend_from_slice(&bytes[..taken]);
         Ok(taken)
     }
 
@@ -140,13 +140,13 @@ impl<W: Write> Write for EncryptingWriter<W> {
 pub struct DecryptingReader<R: Read> {
     source: R,
     key: LessSafeKey,
-    head: [u8; HEAD],
+    header: [u8; HEADER_BYTES],
     /// Ciphertext read ahead from the next chunk.
     ahead: Vec<u8>,
-    open: Vec<u8>,
+    plaintext: Vec<u8>,
     used: usize,
-    count: u64,
-    over: bool,
+    chunk_index: u64,
+    finished: bool,
 }
 
 impl<R: Read> std::fmt::Debug for DecryptingReader<R> {
@@ -155,9 +155,9 @@ impl<R: Read> std::fmt::Debug for DecryptingReader<R> {
     }
 }
 
-/// Reads until the buffer has `most` bytes or the source ends.
-fn fill(source: &mut impl Read, bytes: &mut Vec<u8>, most: usize) -> io::Result<()> {
-    let left = most.saturating_sub(bytes.len()) as u64;
+/// Reads until the buffer has `max` bytes or the source ends.
+fn fill(source: &mut impl Read, bytes: &mut Vec<u8>, max: usize) -> io::Result<()> {
+    let left = max.saturating_sub(bytes.len()) as u64;
     source.take(left).read_to_end(bytes).map(drop)
 }
 
@@ -167,91 +167,97 @@ impl<R: Read> DecryptingReader<R> {
     /// # Errors
     /// Fails if the file is unencrypted, uses a newer format or exceeds the Argon2 cost limits.
     pub fn new(mut source: R, passphrase: &str) -> Result<Self, BackupError> {
-        let mut bytes = Vec::with_capacity(HEAD);
-        fill(&mut source, &mut bytes, HEAD)?;
+        let mut bytes = Vec::with_capacity(HEADER_BYTES);
+        fill(&mut source, &mut bytes, HEADER_BYTES)?;
         match bytes.get(..8) {
-            Some(magic) if magic == SEALED_MAGIC => {}
-            Some(magic) if magic == crate::MAGIC => return Err(BackupError::NotSealed),
-            _ => return Err(BackupError::Foreign),
+            Some(magic) if magic == ENCRYPTED_MAGIC => {}
+            Some(magic) if magic == crate::MAGIC => return Err(BackupError::NotEncrypted),
+            _ => return Err(BackupError::NotABackup),
         }
         let size = bytes.len() as u64;
-        let head: [u8; HEAD] = bytes.try_into().map_err(|_| BackupError::Cut { size })?;
+        let header: [u8; HEADER_BYTES] = bytes
+            .try_into()
+            .map_err(|_| BackupError::Truncated { size })?;
         let number = |n: usize| {
-            let bytes = head[8 + 4 * n..12 + 4 * n].iter().rev();
+            let bytes = header[8 + 4 * n..12 + 4 * n].iter().rev();
             bytes.fold(0, |n, b| (n << 8) | u32::from(*b))
         };
         if number(0) > VERSION {
-            return Err(BackupError::Newer {
+            return Err(BackupError::NewerFormat {
                 found: number(0),
                 known: VERSION,
             });
         }
         let cost = [number(1), number(2), number(3)];
-        let sound = cost
+        let within_limits = cost
             .iter()
             .zip(COST_MAX)
-            .all(|(n, most)| (1..=most).contains(n));
-        if number(0) == 0 || !sound || cost[0] < 8 * cost[2] {
+            .all(|(n, max)| (1..=max).contains(n));
+        if number(0) == 0 || !within_limits || cost[0] < 8 * cost[2] {
             let why = "the header has invalid encryption parameters";
             return Err(BackupError::Damaged { offset: 8, why });
         }
         Ok(Self {
-            key: key(passphrase, cost, &head[24..])?,
+            key: key(passphrase, cost, &header[24..])?,
             source,
-            head,
+            header,
             ahead: Vec::new(),
-            open: Vec::new(),
+            plaintext: Vec::new(),
             used: 0,
-            count: 0,
-            over: false,
+            chunk_index: 0,
+            finished: false,
         })
     }
 
     /// Decrypts the next chunk.
     fn next(&mut self) -> Result<(), BackupError> {
-        // One byte more than a piece says whether another follows.
-        fill(&mut self.source, &mut self.ahead, PIECE + TAG + 1)?;
-        let last = self.ahead.len() <= PIECE + TAG;
-        let at = HEAD as u64 + self.count * (PIECE + TAG) as u64;
-        if self.ahead.len() < TAG {
+        // Read one extra byte to find out whether another chunk follows.
+        fill(
+            &mut self.source,
+            &mut self.ahead,
+            CHUNK_BYTES + TAG_BYTES + 1,
+        )?;
+        let last = self.ahead.len() <= CHUNK_BYTES + TAG_BYTES;
+        let at = HEADER_BYTES as u64 + self.chunk_index * (CHUNK_BYTES + TAG_BYTES) as u64;
+        if self.ahead.len() < TAG_BYTES {
             let size = at + self.ahead.len() as u64;
-            return Err(BackupError::Cut { size });
+            return Err(BackupError::Truncated { size });
         }
         let next = match last {
             true => Vec::new(),
-            false => self.ahead.split_off(PIECE + TAG),
+            false => self.ahead.split_off(CHUNK_BYTES + TAG_BYTES),
         };
-        let (nonce, bound) = (nonce(self.count, last), Aad::from(&self.head[..]));
+        let (nonce, aad) = (nonce(self.chunk_index, last), Aad::from(&self.header[..]));
         let size = at + self.ahead.len() as u64;
-        let opened = self.key.open_in_place(nonce, bound, &mut self.ahead);
+        let opened = self.key.open_in_place(nonce, aad, &mut self.ahead);
         let length = match opened {
             Ok(plain) => plain.len(),
-            Err(_) if self.count == 0 => return Err(BackupError::WrongPassphrase),
-            Err(_) if last => return Err(BackupError::Cut { size }),
+            Err(_) if self.chunk_index == 0 => return Err(BackupError::WrongPassphrase),
+            Err(_) if last => return Err(BackupError::Truncated { size }),
             Err(_) => {
                 let why = "an encrypted chunk failed authentication";
                 return Err(BackupError::Damaged { offset: at, why });
             }
         };
-        self.open = std::mem::replace(&mut self.ahead, next);
-        self.open.truncate(length);
+        self.plaintext = std::mem::replace(&mut self.ahead, next);
+        self.plaintext.truncate(length);
         self.used = 0;
-        self.count += 1;
-        self.over = last;
+        self.chunk_index += 1;
+        self.finished = last;
         Ok(())
     }
 }
 
 impl<R: Read> Read for DecryptingReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.used == self.open.len() {
-            if self.over {
+        while self.used == self.plaintext.len() {
+            if self.finished {
                 return Ok(0);
             }
             self.next()?;
         }
-        let taken = into.len().min(self.open.len() - self.used);
-        into[..taken].copy_from_slice(&self.open[self.used..self.used + taken]);
+        let taken = into.len().min(self.plaintext.len() - self.used);
+        into[..taken].copy_from_slice(&self.plaintext[self.used..self.used + taken]);
         self.used += taken;
         Ok(taken)
     }

@@ -19,21 +19,23 @@ impl Control {
     pub(crate) async fn deliver(&self, deliveries: Vec<(NodeId, Delivery)>) {
         for (node, delivery) in deliveries {
             match delivery {
-                Delivery::Message(message) => self.tell(node, *message),
-                Delivery::Assign { job, lanes, tasks } => {
-                    self.assign(node, job, lanes, tasks).await
-                }
+                Delivery::Message(message) => self.send_to_worker(node, *message),
+                Delivery::Assign {
+                    job,
+                    lanes: slots,
+                    tasks,
+                } => self.assign(node, job, slots, tasks).await,
                 Delivery::Orders(ids) => {
                     self.trace_orders(node, &ids).await;
                     let orders = self.read(|s| instance_orders(s, &ids)).await;
-                    self.tell(node, ToWorker::Apply(orders));
+                    self.send_to_worker(node, ToWorker::Apply(orders));
                 }
             }
         }
     }
 
     /// Sends a message to a node's worker, if it has a session.
-    pub(crate) fn tell(&self, node: NodeId, message: ToWorker) {
+    pub(crate) fn send_to_worker(&self, node: NodeId, message: ToWorker) {
         let mut sessions = self.sessions();
         let Some(session) = sessions.get_mut(&node) else {
             return;
@@ -41,7 +43,7 @@ impl Control {
         let Err(e) = session.link.outbox.try_send(message) else {
             return;
         };
-        // A worker that went away ends its session itself.
+        // A closed channel needs no warning: the worker has disconnected.
         if matches!(e, mpsc::error::TrySendError::Full(_)) {
             tracing::warn!(%node, "worker cannot keep up with its messages; restarting its session");
         }
@@ -49,14 +51,14 @@ impl Control {
         self.end_session(node);
     }
 
-    pub(crate) fn job_over(&self, job: JobId) {
-        let told = self.sessions().forget_job(job);
-        for node in told {
-            self.tell(node, ToWorker::JobOver(job));
+    pub(crate) fn notify_job_finished(&self, job: JobId) {
+        let nodes = self.sessions().forget_job(job);
+        for node in nodes {
+            self.send_to_worker(node, ToWorker::JobOver(job));
         }
     }
 
-    async fn assign(&self, node: NodeId, job: JobId, lanes: u32, mut tasks: Vec<AssignedTask>) {
+    async fn assign(&self, node: NodeId, job: JobId, slots: u32, mut tasks: Vec<AssignedTask>) {
         let Some(spec) = self.read(|s| s.job(job).map(|j| j.spec().clone())).await else {
             return;
         };
@@ -67,7 +69,7 @@ impl Control {
             return;
         }
         let aggregate = spec.sweep().and_then(|s| s.aggregate_index());
-        let learns = spec.sweep().is_some_and(|s| s.learns());
+        let learns = spec.sweep().is_some_and(|s| s.is_adaptive());
         for task in &mut tasks {
             task.input = match aggregate == Some(task.index) {
                 true => match results::aggregate_input(self, job).await {
@@ -77,19 +79,27 @@ impl Control {
                         None
                     }
                 },
-                false if learns => self.chosen(job, task.index).await,
+                false if learns => self.chosen_params(job, task.index).await,
                 false => None,
             };
         }
-        self.tell(node, ToWorker::Assign { job, lanes, tasks });
+        self.send_to_worker(
+            node,
+            ToWorker::Assign {
+                job,
+                lanes: slots,
+                tasks,
+            },
+        );
     }
 
-    async fn chosen(&self, job: JobId, index: u32) -> Option<Bytes> {
-        let chosen = self.read(|s| s.job(job)?.chosen(index).cloned()).await?;
-        serde_json::to_vec(&chosen).ok().map(Bytes::from)
+    async fn chosen_params(&self, job: JobId, index: u32) -> Option<Bytes> {
+        let chosen_params = self.read(|s| s.job(job)?.chosen(index).cloned()).await?;
+        serde_json::to_vec(&chosen_params).ok().map(Bytes::from)
     }
 
-    /// Sends a job's spec and files to a node, once in a session and again when it was extended. False if it has no session.
+    /// Sends a job's spec and files to a node, once per session and again after the job is
+    /// extended. Returns `false` if the node has no session.
     pub(crate) async fn send_job(&self, node: NodeId, job: JobId) -> bool {
         let Some(spec) = self.read(|s| s.job(job).map(|j| j.spec().clone())).await else {
             return false;
@@ -109,7 +119,7 @@ impl Control {
                 }
             }
         }
-        // Noted and sent under one lock: whoever finds it noted may rely on its being sent before.
+        // Record and send under one lock, so that a job recorded in the session has always been sent already.
         let mut sessions = self.sessions();
         let Some(session) = sessions.get_mut(&node) else {
             return false;
@@ -117,7 +127,7 @@ impl Control {
         if session.add_job(job, revision) {
             let bundle = ToWorker::Job(Box::new(JobBundle { job, spec, blobs }));
             if session.link.outbox.try_send(bundle).is_err() {
-                // The worker does not keep up: its session starts over.
+                // The worker cannot keep up, so restart its session.
                 drop(sessions);
                 self.end_session(node);
                 return false;
@@ -137,8 +147,8 @@ impl Control {
             .map(Bytes::copy_from_slice)
     }
 
-    /// Tells a node whose output it keeps.
-    pub(crate) async fn tell_log_owners(&self, node: NodeId, ids: Vec<Id>) {
+    /// Sends a node the namespaces that own the logs it stores.
+    pub(crate) async fn send_log_owners(&self, node: NodeId, ids: Vec<Id>) {
         let owner = |state: &State, id: Id| {
             let job = state.job(JobId(id)).map(|job| &job.spec().namespace);
             let instance = || Some(&state.instance(InstanceId(id))?.spec.namespace);
@@ -148,15 +158,15 @@ impl Control {
         let owners = self
             .read(|s| ids.into_iter().map(|id| owner(s, id)).collect())
             .await;
-        // A leader that is none any more may not know the newest jobs.
+        // A deposed leader may not know the newest jobs.
         if self.confirm().await.is_ok() {
-            self.tell(node, ToWorker::LogOwners(owners));
+            self.send_to_worker(node, ToWorker::LogOwners(owners));
         }
     }
 
-    /// Acknowledges outcomes.
+    /// Acknowledges task outcomes to the worker.
     pub(crate) fn acknowledge(&self, node: NodeId, tasks: Vec<TaskRef>) {
-        self.tell(node, ToWorker::Ack(tasks));
+        self.send_to_worker(node, ToWorker::Ack(tasks));
     }
 }
 

@@ -12,16 +12,16 @@ use super::{Disk, TAIL, VOTE, fatal};
 use crate::OpenError;
 use crate::raft::{LeaderId, LogId, Vote};
 
-/// Numbers with a checksum behind them.
-fn seal(numbers: &[u64]) -> Vec<u8> {
+/// Encodes numbers followed by their CRC-32.
+fn encode_with_crc(numbers: &[u64]) -> Vec<u8> {
     let mut bytes: Vec<u8> = numbers.iter().flat_map(|n| n.to_le_bytes()).collect();
     let crc = crc32fast::hash(&bytes);
     bytes.extend(crc.to_le_bytes());
     bytes
 }
 
-/// The numbers, if the checksum and the length are right.
-fn unseal<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
+/// Decodes the numbers. Returns `None` if the length or checksum is wrong.
+fn decode_with_crc<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     let (body, crc) = bytes.split_last_chunk::<4>()?;
     if body.len() != N * 8 || crc32fast::hash(body) != u32::from_le_bytes(*crc) {
         return None;
@@ -33,17 +33,24 @@ fn unseal<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     Some(numbers)
 }
 
-/// Makes the vote durable, or ends the process.
+/// Writes the vote durably. Exits the process on failure.
 pub(crate) fn write_vote(disk: &Disk, vote: &Vote) {
     let leader = vote.leader_id;
     let numbers = [leader.term, leader.node_id, u64::from(vote.committed)];
-    let (path, spare, bytes) = (disk.path("vote"), disk.path("spare"), seal(&numbers));
-    // A server with a full disk has to vote, if only for its successor: the room for that is kept in a file that nobody reads.
-    let _none_yet = fs::remove_file(&spare);
+    let (path, spare, bytes) = (
+        disk.path("vote"),
+        disk.path("spare"),
+        encode_with_crc(&numbers),
+    );
+    // A server with a full disk must still vote, if only for its successor. The spare file reserves
+    // the space for that, and may not exist yet.
+    let _ = fs::remove_file(&spare);
     disk.replace(&VOTE, &path, |file| {
-        disk.full.wait(&path, || file.write_all_at(&bytes, 0))
+        disk.space
+            .retry_while_full(&path, || file.write_all_at(&bytes, 0))
     });
-    let _the_next_one_waits = fs::write(&spare, [0; 4096]);
+    // Without the spare file, the next vote waits for free space.
+    let _ = fs::write(&spare, [0; 4096]);
 }
 
 /// The vote, if one was ever written.
@@ -54,7 +61,7 @@ pub(crate) fn read_vote(disk: &Disk) -> Result<Option<Vote>, OpenError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(OpenError::io("read", &path)(error)),
     };
-    let [term, node, committed] = unseal(&bytes)
+    let [term, node, committed] = decode_with_crc(&bytes)
         .ok_or_else(|| OpenError::corrupt(&path, 0, "its checksum does not match"))?;
     Ok(Some(Vote {
         leader_id: LeaderId::new(term, node),
@@ -65,15 +72,15 @@ pub(crate) fn read_vote(disk: &Disk) -> Result<Option<Vote>, OpenError> {
 /// How far the log is known to be durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tail {
-    /// The segment that is written to.
+    /// The active segment.
     pub(crate) segment: u64,
-    /// The end of what is durable in it.
+    /// The end of the durable data in that segment.
     pub(crate) offset: u64,
     /// The latest entry known to be committed.
     pub(crate) committed: Option<LogId>,
 }
 
-/// The open file of the tail.
+/// The open `tail` file.
 #[derive(Debug)]
 pub(crate) struct TailFile {
     file: File,
@@ -82,7 +89,7 @@ pub(crate) struct TailFile {
 
 impl TailFile {
     fn numbers(tail: &Tail) -> [u64; 6] {
-        let (some, id) = match tail.committed {
+        let (has_committed, id) = match tail.committed {
             Some(id) => (1, id),
             None => (
                 0,
@@ -96,27 +103,31 @@ impl TailFile {
         [
             tail.segment,
             tail.offset,
-            some,
+            has_committed,
             leader.term,
             leader.node_id,
             id.index,
         ]
     }
 
-    /// Makes the file of a new store.
-    pub(crate) fn make(disk: &Disk) {
+    /// Creates the file for a new store.
+    pub(crate) fn create(disk: &Disk) {
         let tail = Tail {
             segment: 1,
             ..Tail::default()
         };
-        disk.replace_with(&TAIL, &disk.path("tail"), &seal(&Self::numbers(&tail)));
+        disk.replace_with(
+            &TAIL,
+            &disk.path("tail"),
+            &encode_with_crc(&Self::numbers(&tail)),
+        );
     }
 
-    /// Opens it and reads what it says.
+    /// Opens the file and reads the recorded tail.
     pub(crate) fn open(disk: &Disk) -> Result<(Self, Tail), OpenError> {
         let path = disk.path("tail");
         let bytes = fs::read(&path).map_err(OpenError::io("read", &path))?;
-        let [segment, offset, some, term, node, index] = unseal(&bytes)
+        let [segment, offset, has_committed, term, node, index] = decode_with_crc(&bytes)
             .ok_or_else(|| OpenError::corrupt(&path, 0, "its checksum does not match"))?;
         let file = OpenOptions::new()
             .write(true)
@@ -129,23 +140,26 @@ impl TailFile {
         let tail = Tail {
             segment,
             offset,
-            committed: (some != 0).then_some(id),
+            committed: (has_committed != 0).then_some(id),
         };
         Ok((Self { file, path }, tail))
     }
 
-    /// Notes a new tail. Not synced: after a kill the kernel still has it, and after a power loss an older tail is
-    /// true as well, only less sharp.
-    pub(crate) fn note(&self, tail: &Tail) {
+    /// Records a new tail without syncing. The page cache survives a kill, and after a power loss
+    /// an older tail is still a valid lower bound.
+    pub(crate) fn record(&self, tail: &Tail) {
         point!("raft.tail.before_note")
-            .and_then(|()| self.file.write_all_at(&seal(&Self::numbers(tail)), 0))
+            .and_then(|()| {
+                self.file
+                    .write_all_at(&encode_with_crc(&Self::numbers(tail)), 0)
+            })
             .and_then(|()| point!("raft.tail.after_note"))
             .unwrap_or_else(|error| fatal("write", &self.path, &error));
     }
 
-    /// Notes a tail that is nearer than the last one, durably: the log is about to be cut there.
-    pub(crate) fn retreat(&self, disk: &Disk, tail: &Tail) {
-        self.note(tail);
+    /// Durably moves the tail backwards, before the log is truncated there.
+    pub(crate) fn rewind(&self, disk: &Disk, tail: &Tail) {
+        self.record(tail);
         disk.sync(&self.file, &self.path);
     }
 }

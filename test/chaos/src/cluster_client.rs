@@ -9,10 +9,10 @@ use prism_client::{Client, ClientError, RawRequest, TlsOptions};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
-/// How the servers are reached.
+/// Addresses and credentials of the servers.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
-    /// Their addresses.
+    /// The servers' API URLs.
     pub urls: Vec<String>,
     /// The pin of the cluster's root.
     pub pin: String,
@@ -20,38 +20,38 @@ pub struct Access {
     pub token: String,
 }
 
-/// A client of every server, for one thread.
+/// A blocking client for each server, for use by one thread.
 #[derive(Debug)]
-pub struct Desk {
+pub struct ClusterClient {
     runtime: Runtime,
     clients: Vec<Client>,
 }
 
-/// How long the harness waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// Default request timeout.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A name in which only the harness writes.
-const PROBE: &str = "probe";
+/// A namespace that only the harness writes to.
+const PROBE_NAMESPACE: &str = "probe";
 
-impl Desk {
-    /// One with the harness's patience.
+impl ClusterClient {
+    /// Creates a client with the default timeout.
     ///
     /// # Errors
-    /// When the system gives no thread of I/O, or an address is none.
+    /// Fails if the runtime cannot start or an address is invalid.
     pub fn new(access: &Access) -> Result<Self> {
-        Self::patient(access, PATIENCE)
+        Self::with_timeout(access, REQUEST_TIMEOUT)
     }
 
-    /// One that waits so long for each answer.
+    /// Creates a client with the given request timeout.
     ///
     /// # Errors
-    /// As [`Desk::new`].
-    pub fn patient(access: &Access, patience: Duration) -> Result<Self> {
-        let security = TlsOptions {
+    /// See [`Self::new`].
+    pub fn with_timeout(access: &Access, timeout: Duration) -> Result<Self> {
+        let tls = TlsOptions {
             pin: Some(access.pin.clone()),
             ..TlsOptions::default()
         };
-        let client = |url: &String| Client::secured(url, Some(&access.token), patience, &security);
+        let client = |url: &String| Client::with_tls(url, Some(&access.token), timeout, &tls);
         let clients = access.urls.iter().map(client).collect::<Result<_, _>>()?;
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -65,95 +65,86 @@ impl Desk {
         self.clients.len()
     }
 
-    /// A call to one server.
-    ///
-    /// # Errors
-    /// What came of it.
-    pub fn ask(&self, server: usize, ask: RawRequest) -> Result<Value, ClientError> {
-        self.runtime.block_on(self.clients[server].ask(ask))
+    /// Sends a request to one server.
+    pub fn request(&self, server: usize, request: RawRequest) -> Result<Value, ClientError> {
+        self.runtime.block_on(self.clients[server].request(request))
     }
 
-    /// Every recorded result of a job.
-    ///
-    /// # Errors
-    /// When they cannot be read.
-    pub fn lines(&self, server: usize, job: &str) -> Result<Vec<Value>> {
+    /// Fetches all recorded results of a job.
+    pub fn results(&self, server: usize, job: &str) -> Result<Vec<Value>> {
         self.runtime.block_on(async {
-            let mut lines = self.clients[server]
+            let mut results = self.clients[server]
                 .jobs()
                 .results(job, None, false)
                 .await?;
             let mut all = Vec::new();
-            while let Some(task) = lines.next().await? {
+            while let Some(task) = results.next().await? {
                 all.push(serde_json::to_value(task)?);
             }
             Ok(all)
         })
     }
 
-    /// The first good answer of any server.
-    fn any<T, F>(&self, call: impl Fn(Client) -> F) -> Result<T>
+    /// Tries each server in turn and returns the first successful response.
+    fn try_each<T, F>(&self, call: impl Fn(Client) -> F) -> Result<T>
     where
         F: Future<Output = prism_client::Result<T>>,
     {
         let mut last = None;
         for client in &self.clients {
             match self.runtime.block_on(call(client.clone())) {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(e) => last = Some(e),
             }
         }
         Err(last.context("there is a server")?.into())
     }
 
-    /// The servers, as the leader knows them.
+    /// Lists the servers as the leader sees them.
     ///
     /// # Errors
-    /// When nobody says.
+    /// Fails if no server responds successfully.
     pub fn peers(&self) -> Result<Vec<PeerView>> {
-        let page = self.any(|c| async move { c.ask(RawRequest::new(Op::PeerList)).await })?;
+        let page =
+            self.try_each(|c| async move { c.request(RawRequest::new(Op::PeerList)).await })?;
         Ok(serde_json::from_value(page["items"].clone())?)
     }
 
-    /// How many nodes are in which state.
+    /// Counts the nodes by state.
     ///
     /// # Errors
-    /// When nobody says.
+    /// Fails if no server responds successfully.
     pub fn nodes(&self) -> Result<NodeCounts> {
-        let info = self.any(|c| async move { c.cluster().await })?;
+        let info = self.try_each(|c| async move { c.cluster().await })?;
         Ok(info.nodes)
     }
 
-    /// Places nothing on a node.
-    ///
-    /// # Errors
-    /// When it is refused.
+    /// Stops scheduling work on a node.
     pub fn cordon(&self, node: &str) -> Result<()> {
-        self.any(|c| async move { c.nodes().cordon(node).await })?;
+        self.try_each(|c| async move { c.nodes().cordon(node).await })?;
         Ok(())
     }
 
-    /// Writes something new through one server.
-    ///
-    /// # Errors
-    /// What came of it.
+    /// Writes a new value through one server, to test that it accepts writes.
     pub fn probe(&self, server: usize) -> Result<()> {
         let now = std::time::UNIX_EPOCH.elapsed()?;
         let quota = json!({"instances": now.as_millis() as u64 % 1_000_000_000});
-        self.ask(
+        self.request(
             server,
-            RawRequest::new(Op::NamespacePut).at(PROBE).json(&quota),
+            RawRequest::new(Op::NamespacePut)
+                .at(PROBE_NAMESPACE)
+                .json(&quota),
         )?;
         Ok(())
     }
 
-    /// What each server says of itself, for a message.
+    /// Each server's health response or error, for diagnostics.
     pub fn health(&self) -> Vec<String> {
         let all = self.clients.iter().map(|client| {
-            let said = self
+            let response = self
                 .runtime
-                .block_on(client.ask(RawRequest::new(Op::Health)));
-            match said {
+                .block_on(client.request(RawRequest::new(Op::Health)));
+            match response {
                 Ok(view) => format!("{}: {view}", client.address()),
                 Err(e) => format!("{}: {e}", client.address()),
             }

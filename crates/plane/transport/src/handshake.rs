@@ -5,28 +5,28 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::WireError;
 use crate::versions::{OURS, PROTOCOL_VERSIONS, STAGING};
 
-/// What every connection begins with.
+/// The first bytes of every connection.
 const MAGIC: [u8; 4] = *b"PRSM";
 
-/// Greets and is greeted; answers the newest version that both speak.
+/// Performs the handshake, and returns the newest version that both sides support.
 ///
 /// # Errors
-/// When there is none, or the other end is something else.
-pub(crate) async fn greet<S>(stream: &mut S) -> Result<u16, WireError>
+/// Fails if there is none, or the peer uses another protocol.
+pub(crate) async fn handshake<S>(stream: &mut S) -> Result<u16, WireError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     stream.write_all(&greeting(OURS)).await?;
     stream.flush().await?;
-    let mut theirs = [0; 8];
+    let mut peer_greeting = [0; 8];
     stream
-        .read_exact(&mut theirs)
+        .read_exact(&mut peer_greeting)
         .await
         .map_err(|e| match e.kind() {
             std::io::ErrorKind::UnexpectedEof => WireError::Closed,
             _ => e.into(),
         })?;
-    choose(OURS, theirs)
+    choose_version(OURS, peer_greeting)
 }
 
 #[doc(hidden)]
@@ -37,11 +37,14 @@ pub fn greeting((min, max): (u16, u16)) -> [u8; 8] {
 }
 
 #[doc(hidden)]
-pub fn choose((ours_min, ours_max): (u16, u16), theirs: [u8; 8]) -> Result<u16, WireError> {
-    let [p, r, s, m, a, b, c, d] = theirs;
+pub fn choose_version(
+    (ours_min, ours_max): (u16, u16),
+    peer_greeting: [u8; 8],
+) -> Result<u16, WireError> {
+    let [p, r, s, m, a, b, c, d] = peer_greeting;
     let (theirs_min, theirs_max) = (u16::from_le_bytes([a, b]), u16::from_le_bytes([c, d]));
     if [p, r, s, m] != MAGIC || theirs_min > theirs_max {
-        return Err(WireError::Stranger);
+        return Err(WireError::UnknownProtocol);
     }
     let newest = ours_max.min(theirs_max);
     // The handshake announces a range, so it cannot exclude the unreleased versions 4 to 8.

@@ -4,31 +4,28 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::Random;
 
-/// What to run.
+/// Options of a soak test.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted {
-    /// How long faults are given.
+pub struct SoakOptions {
+    /// How long to inject faults, in minutes.
     pub minutes: u64,
-    /// Where all choices come from; a new one unless given.
+    /// Seed for all random choices. Defaults to a fresh seed.
     pub seed: Option<u64>,
 }
 
-impl Wanted {
-    /// As this program's arguments say (`--minutes N`, `--seed S`, also with `=`); so many minutes unless they do.
+impl SoakOptions {
+    /// Parses `--minutes N` and `--seed S` (also with `=`) from the command line. `minutes` is the default duration.
     ///
     /// # Errors
-    /// What is wrong with them, and what was expected.
-    pub fn of_arguments(minutes: u64) -> Result<Self> {
-        Self::of(std::env::args().skip(1), minutes)
+    /// Names the invalid argument and the expected form.
+    pub fn from_args(minutes: u64) -> Result<Self> {
+        Self::parse(std::env::args().skip(1), minutes)
     }
 
-    /// The same of these.
-    ///
-    /// # Errors
-    /// As of [`Wanted::of_arguments`].
-    pub fn of(args: impl IntoIterator<Item = String>, minutes: u64) -> Result<Self> {
+    /// Parses `args` like [`SoakOptions::from_args`].
+    pub fn parse(args: impl IntoIterator<Item = String>, minutes: u64) -> Result<Self> {
         let seed = None;
-        let mut wanted = Self { minutes, seed };
+        let mut options = Self { minutes, seed };
         let mut args = args.into_iter();
         while let Some(arg) = args.next() {
             let (name, value) = match arg.split_once('=') {
@@ -40,19 +37,19 @@ impl Wanted {
                 .parse()
                 .with_context(|| format!("{name}: expected a number, found {value:?}"))?;
             match name.as_str() {
-                "--minutes" => wanted.minutes = value,
-                "--seed" => wanted.seed = Some(value),
+                "--minutes" => options.minutes = value,
+                "--seed" => options.seed = Some(value),
                 _ => bail!("no argument {name:?}: expected --minutes N, --seed S"),
             }
         }
-        ensure!(wanted.minutes > 0, "--minutes: expected at least 1");
-        Ok(wanted)
+        ensure!(options.minutes > 0, "--minutes: expected at least 1");
+        Ok(options)
     }
 
-    /// Where the choices of the program of this name come from.
+    /// Creates the run's random number generator, labelled `name`.
     pub fn random(&self, name: &'static str) -> Random {
         match self.seed {
-            Some(seed) => Random::of(name, seed),
+            Some(seed) => Random::with_seed(name, seed),
             None => Random::new(name),
         }
     }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use prism_types::{Id, IdError, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// A cluster, named when it was founded and never again.
+/// A cluster's permanent ID, assigned at its creation.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -27,7 +27,7 @@ impl FromStr for ClusterId {
     }
 }
 
-/// What a holder may be at most. What it may do is decided where it asks.
+/// The highest role that a certificate grants. Each request is authorised separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -54,14 +54,14 @@ impl fmt::Display for Role {
     }
 }
 
-/// The holder of a certificate.
+/// The identity that a certificate names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CertSubject {
-    /// Whose member it is.
+    /// The cluster that the subject belongs to.
     pub cluster: ClusterId,
-    /// As what.
+    /// The subject's role.
     pub role: Role,
-    /// Which.
+    /// The subject's ID.
     pub id: NodeId,
 }
 
@@ -75,9 +75,9 @@ impl FromStr for CertSubject {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let bad = |what: &str| {
+        let bad = |problem: &str| {
             let shown: String = text.chars().take(120).collect();
-            format!("{:?} is not a valid member name: {what}", shown)
+            format!("{:?} is not a valid member name: {problem}", shown)
         };
         let rest = text
             .strip_prefix("spiffe://")
@@ -108,13 +108,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_come_back_and_nothing_else_is_one() {
-        // With letters, whose case counts.
+    fn subjects_round_trip_and_malformed_names_are_rejected() {
+        // Use IDs with letters, to test case sensitivity.
         let id = NodeId::new(7, u128::MAX);
         let cluster = ClusterId(Id::new(1, u128::MAX - 1));
         for (role, _) in Role::ALL {
-            let holder = CertSubject { cluster, role, id };
-            assert_eq!(holder.to_string().parse(), Ok(holder));
+            let subject = CertSubject { cluster, role, id };
+            assert_eq!(subject.to_string().parse(), Ok(subject));
         }
         let (c, n) = (cluster.to_string(), id.to_string());
         for bad in [

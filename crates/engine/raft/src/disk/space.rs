@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// How soon the disk is tried again.
-const AGAIN: Duration = Duration::from_millis(200);
+/// Delay between attempts while the disk is full.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Whether there is room.
+/// Tracks whether the disk is full.
 #[derive(Debug, Default)]
 pub struct DiskSpace {
     full: AtomicBool,
@@ -17,28 +17,32 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Whether something waits for room now.
+    /// Whether an operation is currently waiting for free space.
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
     }
 
-    /// From now on nothing waits any more.
+    /// Makes current and future operations fail instead of waiting.
     pub fn close(&self) {
         self.closing.store(true, Ordering::Relaxed);
     }
 
-    /// Takes a step that begins anew each time, as often as the disk is full.
-    pub fn wait<T>(&self, path: &Path, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    /// Runs an idempotent operation, retrying while the disk is full.
+    pub fn retry_while_full<T>(
+        &self,
+        path: &Path,
+        mut operation: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
         loop {
-            let done = step();
-            let full = done.as_ref().err().is_some_and(|e| {
+            let result = operation();
+            let full = result.as_ref().err().is_some_and(|e| {
                 matches!(e.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
             });
             if !full || self.closing.load(Ordering::Relaxed) {
                 if self.full.swap(false, Ordering::Relaxed) {
                     tracing::info!(file = %path.display(), "disk space is available again");
                 }
-                return done;
+                return result;
             }
             if !self.full.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
@@ -46,7 +50,7 @@ impl DiskSpace {
                     "the disk is full: the store is waiting for free space; no data is lost and running work continues"
                 );
             }
-            std::thread::sleep(AGAIN);
+            std::thread::sleep(RETRY_INTERVAL);
         }
     }
 }

@@ -13,76 +13,76 @@ use prism_pki::{JoinToken, Key};
 use prism_protocol::{Hello, NodeFacts, NodeRpc, Readings, ToControl, WorkerEnd, pair};
 use prism_runtime::Runtime;
 use prism_runtime_kit::{NoFiles, Noop};
-use prism_transport::carry_worker;
+use prism_transport::relay_worker;
 use prism_types::{Bytes, MilliCpu, NodeId, Resources};
 use prism_worker::Worker;
 
 use crate::servers::Server;
 
-/// Joins and greetings under way at once.
-pub const ABREAST: usize = 64;
-/// As a real worker's.
+/// Maximum number of concurrent joins and handshakes.
+pub const JOIN_CONCURRENCY: usize = 64;
+/// The heartbeat interval of a real worker.
 pub const HEARTBEAT: Duration = Duration::from_secs(2);
-/// Most time until all are there.
-const WAIT: Duration = Duration::from_secs(300);
-const LOOK: Duration = Duration::from_millis(50);
+/// Time limit for all workers to connect.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waits until the server has a session with all of them.
+/// Waits until the server reports `size` healthy workers.
 ///
 /// # Errors
-/// When they are not there in time.
-pub async fn there(server: &Server, size: usize) -> Result<()> {
-    let begin = Instant::now();
+/// Fails on timeout.
+pub async fn wait_for_workers(server: &Server, size: usize) -> Result<()> {
+    let start = Instant::now();
     loop {
         let healthy = server.client.cluster().await?.nodes.healthy as usize;
-        // The server's own node is one of them.
+        // The count includes the server's own node.
         if healthy > size {
             return Ok(());
         }
         ensure!(
-            begin.elapsed() < WAIT,
+            start.elapsed() < CONNECT_TIMEOUT,
             "{healthy} of {size} workers are there"
         );
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Workers that are played here.
-pub struct Played {
+/// A group of simulated workers.
+pub struct SimulatedWorkers {
     address: SocketAddr,
     token: JoinToken,
-    /// The number of its first one.
+    /// Index of the first worker, used for names and IDs.
     first: usize,
-    /// One for each.
-    pub live: Vec<tokio::task::JoinHandle<()>>,
-    /// What would answer for a sandbox of theirs; nobody asks.
+    /// The heartbeat task of each worker.
+    pub tasks: Vec<tokio::task::JoinHandle<()>>,
+    /// The handler for sandbox RPCs. Sessions require one, but it is never called.
     service: Arc<dyn NodeRpc>,
     _dir: tempfile::TempDir,
 }
 
-impl Drop for Played {
+impl Drop for SimulatedWorkers {
     fn drop(&mut self) {
-        for one in &self.live {
-            one.abort();
+        for task in &self.tasks {
+            task.abort();
         }
     }
 }
 
-impl Played {
-    /// None yet.
+impl SimulatedWorkers {
+    /// Creates an empty group with a new join token.
     ///
     /// # Errors
-    /// When the server makes no token for them.
+    /// Fails if the server does not issue the token.
     pub async fn new(server: &Server) -> Result<Self> {
         let token = server.join_token(10_000, MemberRole::Worker).await?;
-        Self::at(&server.members, &token, 0)
+        Self::with_token(&server.cluster_address, &token, 0)
     }
 
-    /// None yet, that come to this address with this token, and are numbered from this number on.
+    /// Creates an empty group whose workers join `address` with `token`, numbered from `first`.
     ///
     /// # Errors
-    /// When one of them is none.
-    pub fn at(address: &str, token: &str, first: usize) -> Result<Self> {
+    /// Fails if the address or token is malformed.
+    pub fn with_token(address: &str, token: &str, first: usize) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let config =
             prism_worker::Config::new(NodeId::new(1, 1), "played".parse()?, dir.path().join("w"));
@@ -96,35 +96,35 @@ impl Played {
             first,
             address: address.parse().context("where members come to")?,
             token: token.parse().map_err(anyhow::Error::msg)?,
-            live: Vec::new(),
+            tasks: Vec::new(),
         })
     }
 
-    /// Lets more join until there are so many; answers how long that took.
+    /// Adds workers until there are `size`, and returns the elapsed time.
     ///
     /// # Errors
-    /// When one is not let in.
-    pub async fn grow(&mut self, size: usize, abreast: usize) -> Result<Duration> {
-        let begin = Instant::now();
-        let more = iter(self.live.len()..size).map(|n| self.one(self.first + n));
-        let more: Vec<_> = more.buffer_unordered(abreast).try_collect().await?;
-        self.live.extend(more);
-        Ok(begin.elapsed())
+    /// Fails if a join is rejected.
+    pub async fn grow(&mut self, size: usize, concurrency: usize) -> Result<Duration> {
+        let start = Instant::now();
+        let more = iter(self.tasks.len()..size).map(|n| self.join_worker(self.first + n));
+        let more: Vec<_> = more.buffer_unordered(concurrency).try_collect().await?;
+        self.tasks.extend(more);
+        Ok(start.elapsed())
     }
 }
 
-impl Played {
-    /// Joins, and has a session from then on.
-    async fn one(&self, n: usize) -> Result<tokio::task::JoinHandle<()>> {
-        let who = JoiningNode {
+impl SimulatedWorkers {
+    /// Joins one worker and keeps its session open in a background task.
+    async fn join_worker(&self, n: usize) -> Result<tokio::task::JoinHandle<()>> {
+        let joining = JoiningNode {
             node: NodeId::new(1_700_000_000_000, n as u128 + 1),
             name: format!("w{n}").parse()?,
             server: None,
             on_etcd: false,
             by_vault: false,
         };
-        let me = join(self.address, &self.token, &who, Key::generate()?).await?;
-        let worker = self.session(&me).await?;
+        let membership = join(self.address, &self.token, &joining, Key::generate()?).await?;
+        let worker = self.session(&membership).await?;
         let hello = Hello {
             capacity: Resources {
                 cpu: MilliCpu(8_000),
@@ -137,7 +137,7 @@ impl Played {
                 cpus: 8,
                 ..NodeFacts::default()
             },
-            ..Hello::empty(who.node, who.name)
+            ..Hello::empty(joining.node, joining.name)
         };
         worker
             .to_control
@@ -146,23 +146,27 @@ impl Played {
         Ok(tokio::spawn(beat(worker, n)))
     }
 
-    async fn session(&self, me: &Membership) -> Result<WorkerEnd> {
-        let dialled = dial_session(self.address, me, me.trust()?).await?;
-        let (far, worker) = pair();
-        tokio::spawn(carry_worker(dialled.stream, far, self.service.clone()));
+    async fn session(&self, membership: &Membership) -> Result<WorkerEnd> {
+        let dialled = dial_session(self.address, membership, membership.trust()?).await?;
+        let (control_end, worker) = pair();
+        tokio::spawn(relay_worker(
+            dialled.stream,
+            control_end,
+            self.service.clone(),
+        ));
         Ok(worker)
     }
 }
 
-/// Sends heartbeats until the session ends; not all in the same moment.
+/// Sends heartbeats until the session ends, staggered across workers.
 async fn beat(mut worker: WorkerEnd, n: usize) {
     let offset = HEARTBEAT.mul_f64((n % 100) as f64 / 100.0);
     tokio::time::sleep(offset).await;
-    let mut times = tokio::time::interval(HEARTBEAT);
+    let mut ticker = tokio::time::interval(HEARTBEAT);
     loop {
         tokio::select! {
-            _ = times.tick() => {}
-            said = worker.from_control.recv() => match said {
+            _ = ticker.tick() => {}
+            message = worker.from_control.recv() => match message {
                 Some(_) => continue,
                 None => return,
             },

@@ -12,17 +12,17 @@ use crate::frame::FrameKind;
 use crate::request::Request;
 use crate::write::{OutgoingMessage, SendQueues};
 
-/// Calls that are carried out at once. The asking side keeps to less; one that was given up counts there no more when its cancel is
-/// still on its way.
-const AT_ONCE: usize = 2 * crate::calls::AT_ONCE;
+/// Maximum number of concurrent calls. It exceeds the client's limit, because the client stops
+/// counting a cancelled call while the cancellation is still in transit.
+const RUNNING_CALLS_MAX: usize = 2 * crate::calls::PENDING_CALLS_MAX;
 
-/// Most bytes that are answered to one call for output or a file.
+/// Maximum size of one output or file chunk in a response, in bytes.
 const CHUNK_MAX: u64 = 4 << 20;
 
-/// What is being carried out.
+/// Runs incoming calls and tracks them for cancellation.
 pub(crate) struct CallDispatcher {
     service: Arc<dyn NodeRpc>,
-    lanes: SendQueues,
+    queues: SendQueues,
     version: u16,
     running: Arc<RunningCalls>,
 }
@@ -31,51 +31,51 @@ pub(crate) struct CallDispatcher {
 struct RunningCalls(Mutex<HashMap<u64, AbortHandle>>);
 
 impl RunningCalls {
-    fn all(&self) -> MutexGuard<'_, HashMap<u64, AbortHandle>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<u64, AbortHandle>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl CallDispatcher {
-    pub(crate) fn new(service: Arc<dyn NodeRpc>, lanes: SendQueues, version: u16) -> Self {
+    pub(crate) fn new(service: Arc<dyn NodeRpc>, queues: SendQueues, version: u16) -> Self {
         Self {
             service,
-            lanes,
+            queues,
             version,
             running: Arc::default(),
         }
     }
 
-    /// Begins to carry a call out.
+    /// Starts running a call.
     ///
     /// # Errors
-    /// When it cannot be read, its number is taken, or there are too many.
+    /// Fails if the call is malformed, its number is in use, or too many are running.
     pub(crate) fn call(&self, number: u64, body: &[u8]) -> Result<(), WireError> {
         let version = self.version;
         let request: Request =
             decode(version, body).map_err(|_| WireError::Protocol("malformed call"))?;
-        let mut all = self.running.all();
-        if all.contains_key(&number) {
+        let mut calls = self.running.lock();
+        if calls.contains_key(&number) {
             return Err(WireError::Protocol("duplicate call number"));
         }
-        let (lanes, running) = (self.lanes.clone(), Arc::clone(&self.running));
-        if all.len() >= AT_ONCE {
+        let (queues, running) = (self.queues.clone(), Arc::clone(&self.running));
+        if calls.len() >= RUNNING_CALLS_MAX {
             return Err(WireError::Protocol("too many calls at once"));
         }
         let service = Arc::clone(&self.service);
         let task = prism_spawn::task(async move {
-            let body = carry_out(&*service, request, version).await;
-            running.all().remove(&number);
-            send(lanes, number, body).await;
+            let body = dispatch(&*service, request, version).await;
+            running.lock().remove(&number);
+            send_response(queues, number, body).await;
         });
-        // The lock is held, so its end cannot have come before this.
-        all.insert(number, task.abort_handle());
+        // The lock is still held, so the task cannot have tried to remove its entry yet.
+        calls.insert(number, task.abort_handle());
         Ok(())
     }
 
-    /// Nobody waits for a call any more. What it has begun in a sandbox goes on.
+    /// Cancels a call. Work that it already started in a sandbox continues.
     pub(crate) fn cancel(&self, number: u64) {
-        if let Some(task) = self.running.all().remove(&number) {
+        if let Some(task) = self.running.lock().remove(&number) {
             task.abort();
         }
     }
@@ -83,27 +83,28 @@ impl CallDispatcher {
 
 impl Drop for CallDispatcher {
     fn drop(&mut self) {
-        for (_, task) in self.running.all().drain() {
+        for (_, task) in self.running.lock().drain() {
             task.abort();
         }
     }
 }
 
-async fn send(lanes: SendQueues, number: u64, body: Vec<u8>) {
-    let answer = OutgoingMessage {
-        kind: FrameKind::Answer,
+async fn send_response(queues: SendQueues, number: u64, body: Vec<u8>) {
+    let response = OutgoingMessage {
+        kind: FrameKind::Response,
         number,
         body,
     };
-    let _over = lanes.calls.send(answer).await;
+    // The connection may have closed.
+    let _ = queues.calls.send(response).await;
 }
 
-/// A length that was asked for, as far as one answer goes.
+/// Clamps a requested length to the maximum chunk size.
 fn bounded(max: u64) -> usize {
     usize::try_from(max.min(CHUNK_MAX)).unwrap_or(usize::MAX)
 }
 
-async fn carry_out(node: &dyn NodeRpc, request: Request, version: u16) -> Vec<u8> {
+async fn dispatch(node: &dyn NodeRpc, request: Request, version: u16) -> Vec<u8> {
     use Request::*;
     match request {
         Exec { sandbox, exec } => encode(version, node.exec(sandbox, exec).await),

@@ -4,9 +4,9 @@ use std::io;
 use std::path::Path;
 
 /// Separator between the text and its checksum.
-const MARK: &[u8] = b"\n#";
+const SEPARATOR: &[u8] = b"\n#";
 /// Digits of the checksum.
-const DIGITS: usize = 16;
+const CHECKSUM_DIGITS: usize = 16;
 
 /// FNV-1a, which detects every single-byte change.
 fn checksum(bytes: &[u8]) -> u64 {
@@ -16,9 +16,9 @@ fn checksum(bytes: &[u8]) -> u64 {
 }
 
 /// Appends the checksum to the text.
-pub fn seal(mut text: Vec<u8>) -> Vec<u8> {
+pub fn append_checksum(mut text: Vec<u8>) -> Vec<u8> {
     let sum = checksum(&text);
-    text.extend(MARK);
+    text.extend(SEPARATOR);
     text.extend(format!("{sum:0DIGITS$x}\n").into_bytes());
     text
 }
@@ -28,15 +28,15 @@ pub fn seal(mut text: Vec<u8>) -> Vec<u8> {
 ///
 /// # Errors
 /// `InvalidData`, with the path and offset, if the file is corrupt.
-pub fn unseal<'b>(path: &Path, bytes: &'b [u8]) -> io::Result<&'b [u8]> {
-    let Some(at) = bytes.windows(MARK.len()).rposition(|w| w == MARK) else {
+pub fn verify_checksum<'b>(path: &Path, bytes: &'b [u8]) -> io::Result<&'b [u8]> {
+    let Some(at) = bytes.windows(SEPARATOR.len()).rposition(|w| w == SEPARATOR) else {
         return Ok(bytes);
     };
     let (text, rest) = bytes.split_at(at);
-    let wanted = format!("{:0DIGITS$x}\n", checksum(text)).into_bytes();
-    match rest.get(MARK.len()..) {
-        Some(found) if found == wanted => Ok(text),
-        Some(found) if found.len() != wanted.len() => {
+    let expected = format!("{:0DIGITS$x}\n", checksum(text)).into_bytes();
+    match rest.get(SEPARATOR.len()..) {
+        Some(found) if found == expected => Ok(text),
+        Some(found) if found.len() != expected.len() => {
             Err(damaged(path, at, "its checksum is incomplete"))
         }
         _ => Err(damaged(path, 0, "its checksum does not match")),
@@ -44,11 +44,11 @@ pub fn unseal<'b>(path: &Path, bytes: &'b [u8]) -> io::Result<&'b [u8]> {
 }
 
 /// Builds the error for a corrupt file.
-pub fn damaged(path: &Path, at: usize, what: &str) -> io::Error {
+pub fn damaged(path: &Path, at: usize, reason: &str) -> io::Error {
     let path = path.display();
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("{path} is damaged at byte {at}: {what}"),
+        format!("{path} is damaged at byte {at}: {reason}"),
     )
 }
 
@@ -57,23 +57,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_flipped_bit_and_any_cut_shows_or_changes_nothing() {
+    fn bit_flips_and_truncation_are_detectable_or_harmless() {
         let path = Path::new("f");
         let text = b"{\"a\": 1}";
-        let whole = seal(text.to_vec());
-        assert_eq!(unseal(path, &whole).unwrap(), text);
-        for bit in 0..whole.len() * 8 {
-            let mut bytes = whole.clone();
+        let intact = append_checksum(text.to_vec());
+        assert_eq!(verify_checksum(path, &intact).unwrap(), text);
+        for bit in 0..intact.len() * 8 {
+            let mut bytes = intact.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            // Without its mark it is not one text any more, which its reader sees.
-            match unseal(path, &bytes) {
-                Ok(found) => assert!(found.len() > text.len() + DIGITS, "bit {bit}"),
+            // With a corrupt separator, the checksum remains in the text, where the caller's parser detects it.
+            match verify_checksum(path, &bytes) {
+                Ok(found) => assert!(found.len() > text.len() + CHECKSUM_DIGITS, "bit {bit}"),
                 Err(e) => assert!(e.to_string().starts_with("f is damaged at byte"), "{e}"),
             }
         }
-        for cut in 0..whole.len() {
-            match unseal(path, &whole[..cut]) {
-                Ok(found) => assert!(found == &whole[..cut] && cut <= text.len() + 1),
+        for cut in 0..intact.len() {
+            match verify_checksum(path, &intact[..cut]) {
+                Ok(found) => assert!(found == &intact[..cut] && cut <= text.len() + 1),
                 Err(e) => assert!(e.to_string().contains("incomplete"), "{e}"),
             }
         }

@@ -11,21 +11,21 @@ use crate::protocol::key::{GossipKey, KeyId};
 use crate::protocol::profile::Profile;
 use crate::protocol::wire::Reply;
 
-/// Most questions under way at once.
-pub(crate) const MOST: usize = 16;
+/// Maximum number of concurrent queries.
+pub(crate) const MAX_PENDING: usize = 16;
 
-/// What is asked.
+/// The operation that a query requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
-    /// Which keys are there?
+    /// List the installed keys.
     Report,
-    /// Take this key; it seals nothing yet.
+    /// Install this key, for decryption only.
     Install(#[serde(with = "key")] GossipKey),
-    /// Seal with this key.
+    /// Make this key the primary.
     Use(KeyId),
-    /// Forget this key.
+    /// Remove this key.
     Remove(KeyId),
-    /// The asker leaves; its last profile.
+    /// The sender is leaving. Carries its final profile.
     Left(Box<Profile>),
 }
 
@@ -43,56 +43,56 @@ mod key {
     }
 }
 
-/// Why a node did not do it.
+/// Why a node rejected a key operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum KeyRefusal {
-    /// It lacks the key.
+pub enum KeyRejection {
+    /// The node does not have the key.
     #[error("it does not have the key")]
     Unknown,
-    /// The key is its primary.
+    /// The key is the node's primary.
     #[error("it uses that key as its primary key")]
     Primary,
-    /// Its ring is full.
+    /// The node's keyring is full.
     #[error("its keyring is full")]
     Full,
-    /// It has another key with the same id.
+    /// The node has another key with the same ID.
     #[error("it has another key with the same id")]
     Clash,
 }
 
-/// What one node answered.
+/// The outcome of a query on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueryOutcome {
-    /// Done, or it was so already.
+    /// The operation succeeded or had already been applied.
     Done,
-    /// The keys it has, its primary first.
+    /// The node's keys, primary first.
     Keys(Vec<KeyId>),
-    /// It did not do it.
-    Refused(KeyRefusal),
-    /// Nothing came within the deadline: it may have done it or not.
-    NoAnswer,
-    /// It is down and was not asked.
-    Away,
+    /// The node rejected the operation.
+    Rejected(KeyRejection),
+    /// The node did not respond in time, so the outcome is unknown.
+    NoResponse,
+    /// The node is down and was not queried.
+    Down,
 }
 
-/// One node's part in a question to all.
+/// One node's response to a cluster-wide query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeAnswer {
+pub struct QueryResponse {
     /// The node.
     pub id: NodeId,
-    /// Its name, if known.
+    /// The node's name, if known.
     pub name: Option<Name>,
-    /// What it answered.
+    /// The outcome on that node.
     pub outcome: QueryOutcome,
 }
 
-/// A question under way.
+/// A query in progress.
 #[derive(Debug)]
 pub(crate) struct PendingQuery {
     pub(crate) op: Op,
     pub(crate) waiting: BTreeSet<NodeId>,
-    pub(crate) answers: BTreeMap<NodeId, QueryOutcome>,
-    pub(crate) again: Duration,
+    pub(crate) responses: BTreeMap<NodeId, QueryOutcome>,
+    pub(crate) retransmit_at: Duration,
     pub(crate) deadline: Duration,
 }
 
@@ -101,10 +101,10 @@ impl From<Reply> for QueryOutcome {
         match reply {
             Reply::Done => Self::Done,
             Reply::Keys(keys) => Self::Keys(keys),
-            Reply::Unknown => Self::Refused(KeyRefusal::Unknown),
-            Reply::Primary => Self::Refused(KeyRefusal::Primary),
-            Reply::Full => Self::Refused(KeyRefusal::Full),
-            Reply::Clash => Self::Refused(KeyRefusal::Clash),
+            Reply::Unknown => Self::Rejected(KeyRejection::Unknown),
+            Reply::Primary => Self::Rejected(KeyRejection::Primary),
+            Reply::Full => Self::Rejected(KeyRejection::Full),
+            Reply::Clash => Self::Rejected(KeyRejection::Clash),
         }
     }
 }

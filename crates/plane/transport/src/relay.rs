@@ -1,0 +1,208 @@
+//! Connects a session's local message queues to a byte stream.
+
+use std::future::Future;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use prism_protocol::{ControlEnd, NodeRpc, WorkerEnd};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, sleep_until};
+
+use crate::WireError;
+use crate::calls::PendingCalls;
+use crate::frame::FrameKind;
+use crate::handshake::handshake;
+use crate::limits;
+use crate::message::SessionMessage;
+use crate::read::{InboundRoutes, LastReceived, RoundTrip, read};
+use crate::rpc_client::RemoteNode;
+use crate::rpc_server::CallDispatcher;
+use crate::write::{OutgoingMessage, SendQueues, send_queues, write};
+
+/// Interval between keepalive pings.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Pings of all connections are aligned to multiples of this.
+const PING_TICK: Duration = Duration::from_millis(50);
+
+/// Maximum duration of the handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The control plane's handle to a connection.
+#[derive(Clone, Debug)]
+pub struct Link {
+    /// The node at the other end.
+    pub node: RemoteNode,
+}
+
+/// A stream that has completed the version handshake.
+#[derive(Debug)]
+pub struct NegotiatedStream<S> {
+    stream: S,
+    version: u16,
+}
+
+/// Performs the handshake with the control plane.
+///
+/// # Errors
+/// Fails if the peer times out, has no version in common, or uses another protocol.
+pub async fn handshake_with_control<S>(mut stream: S) -> Result<NegotiatedStream<S>, WireError>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin,
+{
+    let version = timed_handshake(&mut stream).await?;
+    Ok(NegotiatedStream { stream, version })
+}
+
+/// Runs the worker's side: the handshake, then [`relay_negotiated`].
+pub async fn relay_worker<S>(stream: S, end: ControlEnd, service: Arc<dyn NodeRpc>) -> WireError
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin,
+{
+    match handshake_with_control(stream).await {
+        Ok(negotiated) => relay_negotiated(negotiated, end, service).await,
+        Err(why) => why,
+    }
+}
+
+/// Relays between the stream and the worker, which holds the other end of the channel pair. Runs
+/// until either closes, and returns the reason.
+pub async fn relay_negotiated<S>(
+    negotiated: NegotiatedStream<S>,
+    end: ControlEnd,
+    service: Arc<dyn NodeRpc>,
+) -> WireError
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin,
+{
+    let NegotiatedStream { stream, version } = negotiated;
+    let (queues, receivers) = send_queues();
+    let (reader, writer) = tokio::io::split(stream);
+    // The worker only responds to pings. That shows both sides that the other is alive, and with
+    // thousands of workers every extra ping loads the control plane.
+    let routes = InboundRoutes {
+        session: end.to_worker,
+        calls: None,
+        dispatcher: Some(CallDispatcher::new(service, queues.clone(), version)),
+        queues: queues.clone(),
+        round_trip: RoundTrip::default(),
+        started: Instant::now(),
+        version,
+        last_received: LastReceived::now(),
+    };
+    let finish = Notify::new();
+    tokio::select! {
+        why = read(reader, routes, limits::TO_WORKER) => why,
+        written = write(writer, receivers, None, &finish) => close_reason(written),
+        why = queue_messages(end.from_worker, version, queues, &finish) => why,
+    }
+}
+
+/// Performs the control plane's handshake. Returns the link, and a future that relays messages
+/// until either side closes and then yields the reason.
+///
+/// # Errors
+/// Fails if the handshake fails.
+pub async fn relay_control<S>(
+    mut stream: S,
+    end: WorkerEnd,
+) -> Result<(Link, impl Future<Output = WireError> + Send), WireError>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin,
+{
+    let version = timed_handshake(&mut stream).await?;
+    let (queues, receivers) = send_queues();
+    let calls = PendingCalls::new();
+    let link = Link {
+        node: RemoteNode {
+            queues: queues.clone(),
+            calls: Arc::clone(&calls),
+            round_trip: RoundTrip::default(),
+            version,
+            last_received: LastReceived::now(),
+            name: None,
+        },
+    };
+    let (round_trip, last_received) = (
+        link.node.round_trip.clone(),
+        link.node.last_received.clone(),
+    );
+    let relay = async move {
+        let (reader, writer) = tokio::io::split(stream);
+        let started = Instant::now();
+        let routes = InboundRoutes {
+            session: end.to_control,
+            calls: Some(Arc::clone(&calls)),
+            dispatcher: None,
+            queues: queues.clone(),
+            round_trip: round_trip.clone(),
+            started,
+            version,
+            last_received,
+        };
+        let finish = Notify::new();
+        let why = tokio::select! {
+            why = read(reader, routes, limits::to_control(version)) => why,
+            written = write(writer, receivers, Some(&*calls), &finish) => close_reason(written),
+            why = queue_messages(end.from_control, version, queues.clone(), &finish) => why,
+            why = send_pings(queues, round_trip, started) => why,
+        };
+        calls.close();
+        why
+    };
+    Ok((link, relay))
+}
+
+async fn timed_handshake<S>(stream: &mut S) -> Result<u16, WireError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let negotiation = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(stream)).await;
+    negotiation.unwrap_or(Err(WireError::Silent(HANDSHAKE_TIMEOUT.as_secs())))
+}
+
+fn close_reason(written: std::io::Result<()>) -> WireError {
+    written.map_or_else(WireError::Broken, |()| WireError::ClosedLocally)
+}
+
+/// Queues the session's messages in order, skipping those that its protocol version lacks. When the
+/// source closes, asks the writer to flush and finish. Returns only if the queue closes.
+async fn queue_messages<M: SessionMessage>(
+    mut messages: mpsc::Receiver<M>,
+    version: u16,
+    queues: SendQueues,
+    finish: &Notify,
+) -> WireError {
+    while let Some(message) = messages.recv().await {
+        for body in message.encode_all(version) {
+            let message = OutgoingMessage {
+                kind: FrameKind::Message,
+                number: 0,
+                body,
+            };
+            if queues.session.send(message).await.is_err() {
+                return WireError::ClosedLocally;
+            }
+        }
+    }
+    finish.notify_one();
+    std::future::pending().await
+}
+
+/// Sends periodic pings. Their responses show liveness in both directions and measure the round-trip time.
+async fn send_pings(queues: SendQueues, round_trip: RoundTrip, started: Instant) -> WireError {
+    loop {
+        let number = round_trip.sent(started.elapsed());
+        queues.keepalive(FrameKind::Ping, number);
+        sleep_until(align_to_tick(Instant::now() + PING_INTERVAL)).await;
+    }
+}
+
+/// Rounds `at` down to a process-wide tick. One wakeup for many connections is much cheaper than one for each.
+fn align_to_tick(at: Instant) -> Instant {
+    static EPOCH: OnceLock<Instant> = OnceLock::new();
+    let since = at.saturating_duration_since(*EPOCH.get_or_init(Instant::now));
+    let remainder = since.as_micros() % PING_TICK.as_micros();
+    at - Duration::from_micros(u64::try_from(remainder).unwrap_or(0))
+}

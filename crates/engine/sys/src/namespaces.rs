@@ -24,7 +24,7 @@ impl HelperState {
         // SAFETY: ifreq is plain data.
         let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
         for (to, from) in request.ifr_name.iter_mut().zip(*b"lo") {
-            *to = from.cast_signed();
+            *to = libc::c_char::from_ne_bytes(from.to_ne_bytes());
         }
         request.ifr_ifru.ifru_flags = i16::try_from(libc::IFF_UP).expect("a low bit");
         Ok(Self {

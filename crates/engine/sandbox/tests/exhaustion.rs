@@ -542,7 +542,7 @@ pub const CASES: &[support::Case] = &[
     ("deleted_files_on_disk", deleted_files_on_disk),
     ("files_on_disk", files_on_disk),
     (
-        "directories_without_end_on_disk",
+        "deeply_nested_directories_on_disk",
         deeply_nested_directories_on_disk,
     ),
     (
@@ -555,5 +555,8 @@ pub const CASES: &[support::Case] = &[
     ),
     ("a_flood_of_output", a_flood_of_output),
     ("processors", processors),
-    ("the_page_counts_them", case_counts_match_security_md),
+    (
+        "case_counts_match_security_md",
+        case_counts_match_security_md,
+    ),
 ];

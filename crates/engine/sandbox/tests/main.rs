@@ -17,10 +17,10 @@ mod starts;
 /// Tests that need cgroup files or user IDs which most hosts do not delegate to ordinary users.
 const ROOT_ONLY: &[&str] = &[
     "exhaustion::memory_by_files",
-    "runtime::who_crowds_is_held",
+    "runtime::a_run_that_saturates_its_limit_is_pinned",
     "runtime::the_user_of_an_exec_has_no_capabilities",
     "runtime::the_stop_signal_arrives_without_the_kill_capability",
-    "runtime::nobody_keeps_off_for_the_dead",
+    "runtime::affinity_is_restored_when_the_supervisor_dies",
 ];
 
 fn main() -> std::process::ExitCode {

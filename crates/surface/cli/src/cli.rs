@@ -13,14 +13,14 @@ use crate::verb;
 
 const ABOUT: &str = "Run jobs, parameter sweeps and sandboxes on your own machines";
 
-const LONG: &str = "\
+const LONG_ABOUT: &str = "\
 Run jobs, parameter sweeps and sandboxes on your own machines.
 
 `prismctl run FILE` needs no server: it runs a job or sweep locally, shows progress, prints the result and \
 leaves nothing running. Most other commands use the server of the current context, or the one selected with \
 --api or --context.";
 
-const AFTER: &str = "\
+const AFTER_HELP: &str = "\
 Examples:
   prismctl example digits                    create an example project
   prismctl run digits/sweep.yaml             run a parameter sweep
@@ -56,8 +56,8 @@ Files and environment:
     name = "prismctl",
     version,
     about = ABOUT,
-    long_about = LONG,
-    after_help = AFTER,
+    long_about = LONG_ABOUT,
+    after_help = AFTER_HELP,
     max_term_width = 110,
     subcommand_required = true,
     arg_required_else_help = true,

@@ -80,15 +80,15 @@ pub fn each_limit_reports_its_own_stop_cause() {
 /// Tests of runs that continue after a process was killed or a write failed.
 pub const CASES: &[Case] = &[
     (
-        "a_task_that_outlives_a_kill_for_memory_is_ended",
+        "a_task_that_outlives_an_oom_kill_is_stopped",
         a_task_that_outlives_an_oom_kill_is_stopped,
     ),
     (
-        "a_kill_for_memory_wins_over_a_later_time_limit",
+        "an_oom_kill_takes_precedence_over_a_later_timeout",
         an_oom_kill_takes_precedence_over_a_later_timeout,
     ),
     (
-        "half_a_file_in_memory_is_no_success",
+        "a_full_tmpfs_fails_the_task_despite_exit_code_zero",
         a_full_tmpfs_fails_the_task_despite_exit_code_zero,
     ),
 ];

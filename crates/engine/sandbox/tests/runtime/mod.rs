@@ -40,9 +40,12 @@ const BY_SUBJECT: [&[support::Case]; 10] = [
 
 pub fn cases() -> Vec<support::Case> {
     let others: &[support::Case] = &[
-        ("exits_are_told", runs::exit_statuses_are_reported),
         (
-            "what_cannot_start_says_why",
+            "exit_statuses_are_reported",
+            runs::exit_statuses_are_reported,
+        ),
+        (
+            "start_failures_report_their_cause",
             runs::start_failures_report_their_cause,
         ),
         (
@@ -54,7 +57,7 @@ pub fn cases() -> Vec<support::Case> {
             bounds::output_is_bounded_on_disk,
         ),
         (
-            "limits_end_runs_for_their_own_reasons",
+            "each_limit_reports_its_own_stop_cause",
             bounds::each_limit_reports_its_own_stop_cause,
         ),
         ("limits_hold", bounds::limits_hold),
@@ -62,7 +65,7 @@ pub fn cases() -> Vec<support::Case> {
         ("standard_input_is_fed", runs::standard_input_is_fed),
         ("terminals_work", runs::terminals_work),
         (
-            "tasks_of_many_are_heard_of",
+            "polled_tasks_report_start_and_exit",
             runs::polled_tasks_report_start_and_exit,
         ),
         (
@@ -70,14 +73,20 @@ pub fn cases() -> Vec<support::Case> {
             runs::tasks_behind_a_long_one_are_returned,
         ),
         ("sandboxes_run_programs", runs::sandboxes_run_programs),
-        ("stopping_has_grace", lives::stopping_allows_a_grace_period),
+        (
+            "stopping_allows_a_grace_period",
+            lives::stopping_allows_a_grace_period,
+        ),
         ("many_run_at_once", runs::many_run_at_once),
         ("files_layers_and_scratch", runs::files_layers_and_scratch),
         (
-            "scratch_directories_are_used_again",
+            "scratch_directories_are_reused",
             runs::scratch_directories_are_reused,
         ),
-        ("the_inside_is_usable", runs::common_tools_work_in_a_sandbox),
+        (
+            "common_tools_work_in_a_sandbox",
+            runs::common_tools_work_in_a_sandbox,
+        ),
         (
             "killed_daemons_lose_nothing",
             lives::killed_daemons_lose_nothing,
@@ -87,17 +96,17 @@ pub fn cases() -> Vec<support::Case> {
             lives::a_lease_ends_a_run_that_is_not_renewed,
         ),
         (
-            "groups_of_the_dead_are_removed",
+            "cgroups_of_dead_supervisors_are_removed",
             lives::cgroups_of_dead_supervisors_are_removed,
         ),
         (
-            "a_killed_supervisor_takes_all_with_it",
+            "killing_the_supervisor_kills_all_runs",
             lives::killing_the_supervisor_kills_all_runs,
         ),
         ("forgotten_runs_are_gone", lives::forgotten_runs_are_gone),
         ("nothing_leaks", lives::nothing_leaks),
         (
-            "the_host_is_described",
+            "host_capabilities_are_reported",
             runs::host_capabilities_are_reported,
         ),
     ];

@@ -10,15 +10,15 @@ use super::support::{Case, Node, id};
 
 pub const CASES: &[Case] = &[
     (
-        "whole_processors_are_a_tasks_own_from_its_start",
+        "whole_cpus_are_dedicated_from_task_start",
         whole_cpus_are_dedicated_from_task_start,
     ),
     (
-        "who_crowds_is_held",
+        "a_run_that_saturates_its_limit_is_pinned",
         a_run_that_saturates_its_limit_is_pinned,
     ),
     (
-        "nobody_keeps_off_for_the_dead",
+        "affinity_is_restored_when_the_supervisor_dies",
         affinity_is_restored_when_the_supervisor_dies,
     ),
 ];

@@ -35,7 +35,7 @@ pub enum ServerCommand {
 }
 
 /// Flags that only apply when creating a join token.
-const OF_NEW: [&str; 6] = ["uses", "role", "expires_in", "name", "labels", "from"];
+const CREATE_FLAGS: [&str; 6] = ["uses", "role", "expires_in", "name", "labels", "from"];
 
 /// Create a token for joining the cluster; it is shown only once.
 #[derive(Args, Debug)]
@@ -59,13 +59,13 @@ pub struct JoinTokenArgs {
     #[arg(long, value_name = "RANGE")]
     from: Vec<String>,
     /// List the join tokens instead, without their secrets
-    #[arg(long, conflicts_with_all = OF_NEW, conflicts_with = "revoke")]
+    #[arg(long, conflicts_with_all = CREATE_FLAGS, conflicts_with = "revoke")]
     ls: bool,
     /// Refresh the list until interrupted
-    #[arg(short, long, requires = "ls", conflicts_with_all = OF_NEW, conflicts_with = "revoke")]
+    #[arg(short, long, requires = "ls", conflicts_with_all = CREATE_FLAGS, conflicts_with = "revoke")]
     watch: bool,
     /// Revoke the join token with this full ID instead
-    #[arg(long, value_name = "ID", conflicts_with_all = OF_NEW)]
+    #[arg(long, value_name = "ID", conflicts_with_all = CREATE_FLAGS)]
     revoke: Option<String>,
 }
 

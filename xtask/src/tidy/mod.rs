@@ -4,6 +4,7 @@ mod crates;
 mod docs;
 mod features;
 mod licences;
+mod mechanisms;
 mod rings;
 mod sources;
 
@@ -20,6 +21,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("crates", crates::check),
     ("features", features::check),
     ("sources", sources::check),
+    ("mechanisms", mechanisms::check),
     ("docs", docs::check),
     ("licences", licences::check),
     ("vendored", crate::vendored::check),

@@ -1,0 +1,95 @@
+//! Refuses private copies of mechanisms that have one shared implementation.
+
+use anyhow::Result;
+
+use crate::repo::Repo;
+
+struct Mechanism {
+    /// Source text that indicates a copy.
+    patterns: &'static [&'static str],
+    /// What to use instead.
+    replacement: &'static str,
+    /// Path prefixes of the implementation and of the exceptions, each with its reason in a comment.
+    allowed: &'static [&'static str],
+}
+
+const MECHANISMS: &[Mechanism] = &[Mechanism {
+    patterns: &["\"{b:02x}\"", "\"{byte:02x}\"", "\"{:02x}\""],
+    replacement: "hex::encode",
+    allowed: &[
+        // Formats without allocating.
+        "crates/core/types/src/digest.rs",
+        // A MAC address has separators.
+        "crates/driver/vm-protocol/src/machine.rs",
+    ],
+}];
+
+/// Checks the product's sources. Tests may build their fixtures in any way.
+pub fn check(repo: &Repo) -> Result<Vec<String>> {
+    let files = repo.texts(&[".rs"])?;
+    let mut problems = Vec::new();
+    for mechanism in MECHANISMS {
+        for file in &files {
+            problems.extend(mechanism.copies(&file.path, &file.text));
+        }
+        for prefix in mechanism.allowed {
+            if !files.iter().any(|file| file.path.starts_with(prefix)) {
+                problems.push(format!("{}: {prefix} no longer exists", file!()));
+            }
+        }
+    }
+    Ok(problems)
+}
+
+impl Mechanism {
+    fn copies(&self, path: &str, text: &str) -> Vec<String> {
+        let is_product = (path.starts_with("crates/") || path.starts_with("src/"))
+            && !["/tests/", "tests.rs", "-kit/"]
+                .iter()
+                .any(|part| path.contains(part));
+        if !is_product || self.allowed.iter().any(|prefix| path.starts_with(prefix)) {
+            return Vec::new();
+        }
+        text.lines()
+            .take_while(|line| *line != "mod tests {")
+            .zip(1..)
+            .filter(|(line, _)| !line.trim_start().starts_with("//"))
+            .filter_map(|(line, number)| {
+                let pattern = self
+                    .patterns
+                    .iter()
+                    .find(|pattern| line.contains(**pattern))?;
+                Some(format!(
+                    "{path}:{number}: `{pattern}`: use {}",
+                    self.replacement
+                ))
+            })
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_product_code_outside_the_allowed_paths_is_refused() {
+        let mechanism = Mechanism {
+            patterns: &["copy("],
+            replacement: "shared",
+            allowed: &["crates/shared/"],
+        };
+        let text = "// copy()\ncopy();\nmod tests {\ncopy();\n}";
+        assert_eq!(
+            mechanism.copies("src/a.rs", text),
+            ["src/a.rs:2: `copy(`: use shared"]
+        );
+        for path in [
+            "crates/shared/src/a.rs",
+            "crates/a/tests/a.rs",
+            "bench/a.rs",
+        ] {
+            assert!(mechanism.copies(path, text).is_empty(), "{path}");
+        }
+    }
+}

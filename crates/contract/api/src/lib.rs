@@ -8,6 +8,8 @@ mod spec_fields;
 mod submission;
 #[macro_use]
 mod wire;
+#[macro_use]
+mod op;
 mod access;
 pub mod agent;
 mod changes;
@@ -28,10 +30,11 @@ mod lenient;
 mod login;
 mod namespace;
 mod node_work;
-mod op;
 mod openapi;
 mod overview;
+mod policy;
 mod pool;
+mod request;
 mod route;
 mod row;
 mod sandbox;
@@ -41,6 +44,7 @@ mod sweep;
 mod sweep_analysis;
 mod table;
 mod template;
+mod transport;
 mod webhook;
 mod workload;
 
@@ -87,7 +91,9 @@ pub use overview::{
     AgentCounts, ClusterUse, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, OverviewAgent,
     OverviewJob, OverviewJobs, OverviewPoint, Percentiles, ResourceUse, Throughput, WorkloadCounts,
 };
+pub use policy::{Policy, Replay};
 pub use pool::{MachineView, PoolCandidateView, PoolRemoval, PoolState, PoolView};
+pub use request::{ApiRequest, Untyped};
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Route};
 pub use sandbox::{
     SandboxCreate, SandboxForks, SandboxUpdate, SandboxUsage, SandboxView, TimeoutBody,
@@ -106,8 +112,9 @@ pub use sweep::{
 pub use sweep_analysis::{
     BeamCurve, BeamField, BeamSample, BeamSummary, SweepAnalysis, SweepParameter,
 };
-pub use table::ROUTES;
+pub use table::{ROUTES, routes};
 pub use template::{TemplateBody, TemplateView};
+pub use transport::{ApiTransport, JsonResponse, ResponseFuture};
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
 pub use workload::{
     CertificateState, CertificateView, FieldChangeView, INLINE_ITEMS_MAX, InstanceView,

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 pub use crate::op::Op;
-use crate::{Definitions, Described, Role};
+use crate::{Definitions, Described, Policy, Role, Untyped};
 
 /// HTTP methods that the API uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -166,6 +166,8 @@ pub struct Route {
     pub response: Payload,
     /// Alternative response body, selected by a parameter.
     pub alternate_response: Option<Payload>,
+    /// How middleware treats the route.
+    pub policy: Policy,
 }
 
 impl Route {
@@ -174,52 +176,14 @@ impl Route {
         !matches!(self.method, Method::Get)
     }
 
-    /// Whether the body can also be a Compose file.
-    pub const fn takes_yaml(&self) -> bool {
-        matches!(self.op, Op::StackApply | Op::StackPlan | Op::StackBinds)
+    /// Whether the route takes this query parameter.
+    pub fn has_param(&self, name: &str) -> bool {
+        self.query.iter().any(|param| param.name == name)
     }
 
     /// Whether the route can respond with server-sent events.
     pub fn has_events(&self) -> bool {
-        self.query.iter().any(|param| param.name == "access_token")
-    }
-
-    /// Whether the resource has an `ETag` for use with `If-Match` and `If-None-Match`.
-    pub const fn has_etag(&self) -> bool {
-        use Op::*;
-        matches!(
-            self.op,
-            NamespaceGet
-                | NamespacePut
-                | NamespaceRetention
-                | NamespaceRemove
-                | FileGet
-                | FilePut
-                | FileDelete
-                | SecretGet
-                | SecretSet
-                | SecretRemove
-                | WebhookGet
-                | WebhookPut
-                | WebhookRemove
-                | NodeGet
-                | NodeLabel
-                | VolumeGet
-                | VolumePut
-                | VolumeRemove
-                | WorkloadGet
-                | WorkloadApply
-                | WorkloadDelete
-                | WorkloadScale
-                | WorkloadStop
-                | WorkloadStart
-                | WorkloadRestart
-                | WorkloadRollback
-                | StackGet
-                | StackApply
-                | StackDelete
-                | StackRedeploy
-        )
+        self.has_param("access_token")
     }
 
     /// Checks that a token may call the route. The handler must still filter resources with
@@ -283,4 +247,21 @@ pub(crate) const fn events<T: Described + Serialize>() -> Payload {
         schema: T::schema,
         sample: sample_value::<T>,
     }
+}
+
+/// A type that a row can name as its request or response body.
+pub(crate) trait BodyType {
+    const PAYLOAD: Payload;
+}
+
+impl<T: Described + Serialize> BodyType for T {
+    const PAYLOAD: Payload = json::<T>();
+}
+
+impl BodyType for () {
+    const PAYLOAD: Payload = Payload::Empty;
+}
+
+impl BodyType for Untyped {
+    const PAYLOAD: Payload = Payload::Raw;
 }

@@ -4,7 +4,7 @@
 use prism_types::{Noun, Verb};
 
 use crate::route::{Access, Method, Op, Param, ParamKind, Payload, Reach, Route};
-use crate::{BODY_MAX, BODY_MAX_LARGE, LIMIT_MAX, Role};
+use crate::{BODY_MAX, BODY_MAX_LARGE, LIMIT_MAX, Policy, Role};
 
 pub(crate) const fn param(name: &'static str, kind: ParamKind, doc: &'static str) -> Param {
     Param { name, kind, doc }
@@ -211,13 +211,7 @@ pub(crate) const LIST_JOBS: &[Param] = &[
     ),
 ];
 
-pub(crate) const fn row(
-    method: Method,
-    op: Op,
-    path: &'static str,
-    noun: Noun,
-    summary: &'static str,
-) -> Route {
+pub(crate) const fn row(method: Method, path: &'static str, noun: Noun) -> Route {
     let one = names_one(path);
     let (role, verb) = match method {
         Method::Get => (Role::Viewer, Verb::Read),
@@ -244,14 +238,15 @@ pub(crate) const fn row(
         },
     };
     Route {
-        op,
+        op: Op(""),
         method,
         path,
         access: Access::Token(role),
         noun,
         verb,
         reach,
-        summary,
+        summary: "",
+        policy: Policy::DEFAULT,
         query,
         request: Payload::Empty,
         request_optional: false,
@@ -275,15 +270,42 @@ const fn names_one(path: &str) -> bool {
     false
 }
 
-pub(crate) const fn get(op: Op, path: &'static str, noun: Noun, summary: &'static str) -> Route {
-    row(Method::Get, op, path, noun, summary)
+pub(crate) const fn get(path: &'static str, noun: Noun) -> Route {
+    row(Method::Get, path, noun)
 }
 
-pub(crate) const fn post(op: Op, path: &'static str, noun: Noun, summary: &'static str) -> Route {
-    row(Method::Post, op, path, noun, summary)
+pub(crate) const fn post(path: &'static str, noun: Noun) -> Route {
+    row(Method::Post, path, noun)
+}
+
+pub(crate) const fn put(path: &'static str, noun: Noun) -> Route {
+    row(Method::Put, path, noun)
+}
+
+pub(crate) const fn delete(path: &'static str, noun: Noun) -> Route {
+    row(Method::Delete, path, noun)
 }
 
 impl Route {
+    /// Completes a row. A payload that the row has set overrides the default of its type.
+    pub(crate) const fn declare(
+        mut self,
+        op: Op,
+        doc: &'static str,
+        request: Payload,
+        response: Payload,
+    ) -> Self {
+        self.op = op;
+        self.summary = doc.trim_ascii_start();
+        if matches!(self.request, Payload::Empty) {
+            self.request = request;
+        }
+        if matches!(self.response, Payload::Empty) && !matches!(response, Payload::Empty) {
+            return self.answers(response);
+        }
+        self
+    }
+
     pub(crate) const fn open(mut self) -> Self {
         self.access = Access::Open;
         self

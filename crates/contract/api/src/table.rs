@@ -1,7 +1,10 @@
 //! The route table: the single source for routing, authorisation, the OpenAPI document and metric
 //! labels.
 
-use crate::route::Route;
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use crate::route::{Op, Route};
 
 mod access;
 mod agent_messages;
@@ -27,31 +30,42 @@ mod workload_instances;
 mod workload_machines;
 mod workloads;
 
-const PARTS: &[&[Route]] = &[
-    cluster::ROUTES,
-    overview::ROUTES,
-    nodes::ROUTES,
-    jobs::ROUTES,
-    sweeps::ROUTES,
-    sandboxes::ROUTES,
-    templates::ROUTES,
-    workloads::ROUTES,
-    workload_instances::ROUTES,
-    workload_machines::ROUTES,
-    stacks::ROUTES,
-    schedules::ROUTES,
-    agents::ROUTES,
-    agent_messages::ROUTES,
-    agent_program::ROUTES,
-    access::ROUTES,
-    logins::ROUTES,
-    events::ROUTES,
-    data::ROUTES,
-    impact::ROUTES,
-    webhooks::ROUTES,
-    clusters::ROUTES,
-    pools::ROUTES,
-];
+macro_rules! parts {
+    ($($part:ident,)+) => {
+        const PARTS: &[&[Route]] = &[$($part::ROUTES),+];
+
+        /// A typed request for each route.
+        pub mod routes {
+            $(pub use super::$part::*;)+
+        }
+    };
+}
+
+parts! {
+    cluster,
+    overview,
+    nodes,
+    jobs,
+    sweeps,
+    sandboxes,
+    templates,
+    workloads,
+    workload_instances,
+    workload_machines,
+    stacks,
+    schedules,
+    agents,
+    agent_messages,
+    agent_program,
+    access,
+    logins,
+    events,
+    data,
+    impact,
+    webhooks,
+    clusters,
+    pools,
+}
 
 /// All routes.
 ///
@@ -61,6 +75,15 @@ pub static ROUTES: &[Route] = &{
     concat(PARTS, &mut all);
     all
 };
+
+impl Route {
+    /// Returns the route of an operation.
+    pub fn of(op: Op) -> &'static Self {
+        static BY_OP: LazyLock<HashMap<Op, &Route>> =
+            LazyLock::new(|| ROUTES.iter().map(|route| (route.op, route)).collect());
+        BY_OP[&op]
+    }
+}
 
 const fn count(parts: &[&[Route]]) -> usize {
     match parts {

@@ -5,14 +5,9 @@ use std::collections::BTreeSet;
 
 use prism_api::{Access, Denied, Op, ROUTES, Reach, Role, Route};
 use prism_types::{Name, Noun, Scope, Verb};
-use proptest::prelude::*;
 
 #[test]
-fn operations_and_endpoints_map_one_to_one() {
-    for op in Op::ALL {
-        let rows = ROUTES.iter().filter(|r| r.op == *op).count();
-        assert_eq!(rows, 1, "{}", op.name());
-    }
+fn each_path_and_method_has_one_route() {
     let endpoints: BTreeSet<_> = ROUTES.iter().map(|r| (r.path, r.method)).collect();
     assert_eq!(endpoints.len(), ROUTES.len());
 }

@@ -555,5 +555,6 @@ pub(crate) async fn dispatch(
         | Op::RemoteForwardPut
         | Op::RemoteForwardDelete => boxed(|| crate::clusters::serve(app, request)).await,
         Op::ImageList => boxed(|| images::list(app, &request)).await,
+        _ => unreachable!("every route has a handler"),
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::header::ETAG;
 use axum::http::{HeaderValue, Response, StatusCode};
-use prism_api::Op;
 use prism_state::State;
 use prism_types::{Name, Noun, Reason};
 use serde_json::json;
@@ -161,10 +160,7 @@ pub(crate) fn check(request: &ApiRequest, tag: Option<&str>) -> ApiResult<Option
             Err(failed("If-None-Match failed: the resource already exists"))
         }
         // Other answers have more in them than their tag stands for.
-        Some(true)
-            if matches!(request.route.op, Op::FileGet | Op::JobFile)
-                && !request.query.flag("list") =>
-        {
+        Some(true) if request.route.policy.cacheable && !request.query.flag("list") => {
             let mut unchanged = response::no_content();
             *unchanged.status_mut() = StatusCode::NOT_MODIFIED;
             Ok(Some(tagged(unchanged, tag)))
@@ -189,7 +185,7 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
     if route.is_mutating() && has("if-unmodified-since") && !has("if-match") {
         return Err(failed("If-Unmodified-Since is not supported: use If-Match"));
     }
-    if route.is_mutating() && is_conditional && !route.has_etag() {
+    if route.is_mutating() && is_conditional && !route.policy.etag {
         return Err(failed(
             "this resource has no ETag, so conditional requests are not supported: use an Idempotency-Key to apply a request only once",
         ));
@@ -199,7 +195,7 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
             .param("name")
             .is_ok_and(|name| name.parse().is_ok_and(|name| !request.can_see(&name)));
     // Workload handlers check their own conditions, so that no lock is held through a wait or a pull.
-    if !route.has_etag() || is_hidden || route.noun == Noun::Workloads {
+    if !route.policy.etag || is_hidden || route.noun == Noun::Workloads {
         return crate::clusters::dispatch(app, request).await;
     }
     let (resource, app) = (Resource::of(app, &request).await?, app.clone());

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use prism_api::{Op, Route};
+use prism_api::Route;
 use prism_control::LeaderWatch;
 use prism_types::{Id, Reason, Rejection};
 use silence::{REPLACED, given_up, watched};
@@ -26,20 +26,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const POOL_SIZE: usize = 32;
 /// Maximum size of a body that is buffered for replay, in bytes.
 const REPLAY_BYTES_MAX: u64 = 64 << 10;
-/// Operations that a new leader would execute again. They go straight to a node, and their
-/// idempotency keys exist at most in the old leader's memory.
-const UNSAFE_TO_REPLAY: [Op; 10] = [
-    Op::WorkloadConsoleWrite,
-    Op::WorkloadSnapshotCreate,
-    Op::WorkloadSnapshotDelete,
-    Op::ExecInput,
-    Op::ExecSignal,
-    Op::WorkloadExecInput,
-    Op::WorkloadExecSignal,
-    Op::SandboxSignal,
-    Op::ChannelWrite,
-    Op::SnapshotCreate,
-];
 
 /// Why forwarding produced no response.
 pub(crate) enum ForwardError {
@@ -79,8 +65,7 @@ impl ReplayableRequest {
             .await
             .map_err(|e| ApiError::broken_body(&e))?;
         let has_key = head.headers.contains_key("idempotency-key");
-        let is_idempotent =
-            !route.is_mutating() || has_key && !UNSAFE_TO_REPLAY.contains(&route.op);
+        let is_idempotent = !route.is_mutating() || has_key && !route.policy.no_failover;
         let replay = Self {
             is_idempotent,
             pinned: None,

@@ -36,8 +36,8 @@ pub(crate) struct Heartbeat {
 
 impl Heartbeat {
     pub(crate) fn of(route: Option<&Route>, request: &mut Request<Body>, every: Duration) -> Self {
-        let Some((op, Ok(query))) =
-            route.map(|route| (route.op, Query::parse(route, request.uri().query())))
+        let Some((route, Ok(query))) =
+            route.map(|route| (route, Query::parse(route, request.uri().query())))
         else {
             return Self::default();
         };
@@ -58,15 +58,9 @@ impl Heartbeat {
         ];
         let is_limited = request.version() == Version::HTTP_10
             || marks.iter().any(|name| header(name).is_some());
-        let (follows, is_output) = (
-            query.flag("follow"),
-            matches!(
-                op,
-                Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs | Op::AgentLogs
-            ),
-        );
+        let (follows, is_output) = (query.flag("follow"), route.policy.output);
         let is_filtered =
-            op == Op::JobResults && query.text("state").or(query.text("from")).is_some();
+            route.op == Op::JobResults && query.text("state").or(query.text("from")).is_some();
         let takes_gzip =
             accept::weight(header("accept-encoding").unwrap_or_default(), "gzip") > 0.0;
         let gzip = is_limited && follows && takes_gzip && (is_output || is_filtered);

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, header::ETAG, request::Parts};
 use bytes::Bytes;
-use prism_api::{KEY_MAX, Op, Payload, Route};
+use prism_api::{KEY_MAX, Payload, Replay, Route};
 use prism_control::Control;
 use prism_state::{IdempotencyKey, Reply};
 use prism_types::{Name, Noun, Outcome, Reason, TokenId};
@@ -99,43 +99,17 @@ pub(crate) async fn as_stored(
 
 /// Runs the request's handler, without repeating a change already made under its idempotency key.
 pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
-    use Op::*;
     let Some(key) = request.key.clone() else {
         return conditions::serve(app, request).await;
     };
-    match request.route.op {
-        // These propose no command that stores the key, so cache the response. Finish despite a
-        // disconnect, because that client will retry.
-        ExecInput
-        | ChannelWrite
-        | SnapshotCreate
-        | FilePut
-        | FileDelete
-        | ArchivePut
-        | ExecSignal
-        | ExecResize
-        | SandboxSignal
-        | SecretSet
-        | VolumePut
-        | VolumeRemove
-        | ImageRemove
-        | SnapshotDelete
-        | WebhookTest
-        | WorkloadExecInput
-        | WorkloadExecSignal
-        | WorkloadExecResize
-        | SandboxPause
-        | SandboxResume
-        | WorkloadConsoleWrite
-        | WorkloadSnapshotCreate
-        | WorkloadSnapshotRestore
-        | WorkloadSnapshotDelete => {
+    match request.route.policy.replay {
+        Replay::Cached => {
             return run_to_completion(serve_cached(app.clone(), key, request)).await;
         }
-        ChannelOpen | ChannelClose | WorkloadConsoleOpen | WorkloadConsoleClose => {
+        Replay::CachedCancellable => {
             return serve_cached(app.clone(), key, request).await;
         }
-        _ => {}
+        Replay::Stored => {}
     }
     let Ok(Some(first)) = app
         .control

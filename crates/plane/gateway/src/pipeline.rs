@@ -201,10 +201,7 @@ async fn serve_or_forward(
     origin: (&str, &str),
 ) -> ApiResult<Response<Body>> {
     let router = &entry.router;
-    let is_local_route = matches!(
-        route.map(|r| r.op),
-        Some(Op::Health | Op::Metrics | Op::OpenApi | Op::OpenApiVersioned)
-    );
+    let is_local_route = route.is_some_and(|route| route.policy.local);
     if !router.is_leader() && route.is_some() {
         if route.is_some_and(|r| r.op == Op::Health) {
             return health::follower_health(router, &request);
@@ -269,11 +266,7 @@ async fn serve_or_forward(
 }
 
 fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, request_id: &str) {
-    if matches!(
-        route.op,
-        Op::ChannelWrite | Op::WorkloadConsoleWrite | Op::ContentWrite
-    ) || route.agent_call().is_some()
-    {
+    if route.policy.unlogged {
         return;
     }
     let (token, role) = (caller.token, caller.role);
@@ -432,7 +425,7 @@ pub(crate) fn check_disk_space(app: &App, route: &Route) -> ApiResult<()> {
     let why = match gauge.read() {
         // The state stays locked until pending writes complete.
         DiskSpace::Full(why) if route.access != Access::Open => why,
-        DiskSpace::Low(why) if adds_data(route.op) => why,
+        DiskSpace::Low(why) if route.policy.needs_disk => why,
         _ => return Ok(()),
     };
     let message = format!(
@@ -443,44 +436,6 @@ pub(crate) fn check_disk_space(app: &App, route: &Route) -> ApiResult<()> {
         .retryable();
     error.rejection.retry_after = Some(DISK_FULL_RETRY_AFTER);
     Err(error)
-}
-
-/// Whether an operation adds work or data. Backups and join tokens are exempt, because they help to
-/// recover from a full disk.
-fn adds_data(op: Op) -> bool {
-    matches!(
-        op,
-        Op::JobSubmit
-            | Op::SweepSubmit
-            | Op::SweepExtend
-            | Op::ScheduleApply
-            | Op::ScheduleRun
-            | Op::SandboxCreate
-            | Op::AgentPut
-            | Op::AgentUpgrade
-            | Op::SharedKeyPut
-            | Op::WorkloadApply
-            | Op::WorkloadPlan
-            | Op::StackApply
-            | Op::StackPlan
-            | Op::StackBinds
-            | Op::StackRedeploy
-            | Op::SnapshotCreate
-            | Op::SandboxFork
-            | Op::WorkloadSnapshotCreate
-            | Op::ImageLoad
-            | Op::ImagePull
-            | Op::ContentWrite
-            | Op::VolumePut
-            | Op::TemplatePut
-            | Op::WebhookPut
-            | Op::FilePut
-            | Op::ArchivePut
-            | Op::TokenCreate
-            | Op::CaIssue
-            | Op::NamespacePut
-            | Op::ClusterRestore
-    )
 }
 
 /// Builds the error for a path or method that matches no route.

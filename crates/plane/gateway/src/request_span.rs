@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::http::{HeaderValue, Request, Response};
 use futures::future::BoxFuture;
-use prism_api::{Op, Route};
+use prism_api::Route;
 use prism_telemetry::trace::{self, Span};
 
 const TRACEPARENT: &str = "traceparent";
@@ -30,17 +30,9 @@ pub(crate) fn begin(route: Option<&Route>, request: &mut Request<Body>, request_
     span
 }
 
-/// Polls, keystrokes and upload chunks would bury the traces that matter.
+/// Reads start no trace, because polls would bury the useful traces.
 fn starts_trace(route: &Route) -> bool {
-    let is_chunk = matches!(
-        route.op,
-        Op::ChannelWrite
-            | Op::WorkloadConsoleWrite
-            | Op::ContentWrite
-            | Op::ExecInput
-            | Op::WorkloadExecInput
-    );
-    route.is_mutating() && !is_chunk
+    route.changes() && !route.policy.untraced
 }
 
 /// Runs the handler inside the span, which ends when the response headers are ready.

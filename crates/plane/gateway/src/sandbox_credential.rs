@@ -120,7 +120,7 @@ async fn covers_restart(credential: &SandboxCredential, app: &App, route: &Route
             record.spec.pause.wake && is_resumable && !record.is_parked()
         })
     };
-    matches!(route.op, Op::SandboxStart | Op::TemplateGet) && app.control.read(may_wake).await
+    route.policy.wakes_sandbox && app.control.read(may_wake).await
 }
 
 /// Whether every sandbox credential may use a route.

@@ -46,10 +46,7 @@ pub(crate) fn acquire_slot(
     request: &ApiRequest,
 ) -> ApiResult<Option<OwnedSemaphorePermit>> {
     let waits = !request.route.is_mutating() && request.query.text("wait").is_some()
-        || matches!(
-            request.route.op,
-            Op::AgentStep | Op::AgentWait | Op::AgentCallCreate
-        )
+        || request.route.policy.long_poll
         || request.route.op == Op::EventList && crate::events::follows(request);
     if !waits
         && request

@@ -77,7 +77,7 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
             "ID of the last server-sent event received",
         ));
     }
-    if route.has_etag() || route.op == Op::JobFile {
+    if route.policy.etag || route.op == Op::JobFile {
         parameters.push(header(
             "If-Match",
             "Fail with 412 unless the resource has this ETag",
@@ -121,7 +121,7 @@ fn add_request_body(operation: &mut Value, route: &Route, defs: &mut Definitions
         let is_required = !route.request_optional || matches!(route.request, Payload::Raw);
         operation["requestBody"] = json!({"required": is_required, "content": content});
         // A second media type would change the signatures of generated clients.
-        if route.takes_yaml() {
+        if route.policy.yaml {
             operation["requestBody"]["description"] =
                 json!("The body can also be a Compose file, sent as `application/yaml`.");
         }
@@ -151,7 +151,7 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
             .entry("text/event-stream")
             .or_insert_with(server_sent_event);
     }
-    if route.has_etag() && route.method != Method::Delete {
+    if route.policy.etag && route.method != Method::Delete {
         success["headers"] = json!({"ETag": {"description": "Resource version, for use with `If-Match`", "schema": {"type": "string"}}});
     }
     if !media.is_empty() {
@@ -170,7 +170,7 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
             json!({"description": "The requested byte range", "content": success["content"]}),
         );
     }
-    if matches!(route.op, Op::JobFile | Op::FileGet) {
+    if route.policy.cacheable {
         all.insert(
             "304".to_owned(),
             json!({"description": "The file still matches `If-None-Match`"}),
@@ -254,13 +254,6 @@ fn content(op: Op, payload: &Payload, defs: &mut Definitions) -> Option<Value> {
             json!({"application/json": {"schema": {"type": "object", "additionalProperties": true}}})
         }
     })
-}
-
-impl Route {
-    /// Returns the route of an operation.
-    pub fn of(op: Op) -> &'static Self {
-        ROUTES.iter().find(|r| r.op == op).unwrap_or(&ROUTES[0])
-    }
 }
 
 impl std::fmt::Display for Method {

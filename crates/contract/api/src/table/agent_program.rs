@@ -7,7 +7,7 @@ use crate::agent::{
     CancelStepsBody, CompleteBody, EmptyBody, FailBody, FinishBody, StartBody, StartReply,
     StashBody, StashReply, StepBody, StepView, WaitBody,
 };
-use crate::route::{Op, Param, ParamKind, Route, json};
+use crate::route::{Param, ParamKind, Route};
 use crate::row::{WITHIN, param, post};
 
 const FENCE: Param = param(
@@ -16,8 +16,10 @@ const FENCE: Param = param(
     "The `fence` that `start` returned",
 );
 
-const fn call(op: Op, path: &'static str, summary: &'static str) -> Route {
-    post(op, path, Noun::Agents, summary)
+const fn call(path: &'static str) -> Route {
+    post(path, Noun::Agents)
+        .unaudited()
+        .unlogged()
         .query(&[WITHIN, FENCE])
         .large()
 }
@@ -30,59 +32,32 @@ impl Route {
     }
 }
 
-pub(super) const ROUTES: &[Route] = &[
-    call(
-        Op::AgentStart,
-        "/api/v1/agents/{name}/start",
-        "Get the state to recover from; an external agent also takes a new fence",
-    )
-    .takes(json::<StartBody>())
-    .optional()
-    .answers(json::<StartReply>()),
-    call(
-        Op::AgentStep,
-        "/api/v1/agents/{name}/step",
-        "Begin a step or get its recorded result, waiting at most 30 seconds",
-    )
-    .takes(json::<StepBody>())
-    .answers(json::<StepView>()),
-    call(
-        Op::AgentFinish,
-        "/api/v1/agents/{name}/finish",
-        "Record the outcome of a local step",
-    )
-    .takes(json::<FinishBody>())
-    .answers(json::<StepView>()),
-    call(
-        Op::AgentWait,
-        "/api/v1/agents/{name}/wait",
-        "Wait at most 30 seconds for the first of several steps",
-    )
-    .takes(json::<WaitBody>())
-    .answers(json::<StepView>()),
-    call(
-        Op::AgentCancelSteps,
-        "/api/v1/agents/{name}/cancel_steps",
-        "Cancel steps or a fiber",
-    )
-    .takes(json::<CancelStepsBody>())
-    .answers(json::<EmptyBody>()),
-    call(
-        Op::AgentStash,
-        "/api/v1/agents/{name}/stash",
-        "Save a fiber's state and drop its finished steps",
-    )
-    .takes(json::<StashBody>())
-    .answers(json::<StashReply>()),
-    call(
-        Op::AgentComplete,
-        "/api/v1/agents/{name}/complete",
-        "Complete an agent with a result",
-    )
-    .takes(json::<CompleteBody>())
-    .optional()
-    .answers(json::<EmptyBody>()),
-    call(Op::AgentFail, "/api/v1/agents/{name}/fail", "Fail an agent")
-        .takes(json::<FailBody>())
-        .answers(json::<EmptyBody>()),
-];
+declare_routes! {
+    /// Get the state to recover from; an external agent also takes a new fence
+    AgentStart(StartBody) -> StartReply = call("/api/v1/agents/{name}/start")
+        .optional();
+
+    /// Begin a step or get its recorded result, waiting at most 30 seconds
+    AgentStep(StepBody) -> StepView = call("/api/v1/agents/{name}/step")
+        .long_poll();
+
+    /// Record the outcome of a local step
+    AgentFinish(FinishBody) -> StepView = call("/api/v1/agents/{name}/finish");
+
+    /// Wait at most 30 seconds for the first of several steps
+    AgentWait(WaitBody) -> StepView = call("/api/v1/agents/{name}/wait")
+        .long_poll();
+
+    /// Cancel steps or a fiber
+    AgentCancelSteps(CancelStepsBody) -> EmptyBody = call("/api/v1/agents/{name}/cancel_steps");
+
+    /// Save a fiber's state and drop its finished steps
+    AgentStash(StashBody) -> StashReply = call("/api/v1/agents/{name}/stash");
+
+    /// Complete an agent with a result
+    AgentComplete(CompleteBody) -> EmptyBody = call("/api/v1/agents/{name}/complete")
+        .optional();
+
+    /// Fail an agent
+    AgentFail(FailBody) -> EmptyBody = call("/api/v1/agents/{name}/fail");
+}

@@ -3,7 +3,7 @@
 use prism_types::Noun;
 
 use crate::DataImpactPreview;
-use crate::route::{Op, Param, ParamKind, Route, json};
+use crate::route::{Op, Param, ParamKind};
 use crate::row::{WITHIN, get, param};
 
 pub(super) const ACCEPT_DATA_LOSS: Param = param(
@@ -30,44 +30,41 @@ const OPERATIONS: &[&str] = &[
     Op::NamespaceRemove.name(),
 ];
 
-pub(super) const ROUTES: &[Route] = &[get(
-    Op::DataImpactGet,
-    "/api/v1/data-impact",
-    Noun::Explain,
-    "Show what an operation would do to stored data; needs the right to that operation",
-)
-.for_any_token()
-.query(&[
-    param(
-        "operation",
-        ParamKind::Choice(OPERATIONS),
-        "Operation to preview; required",
-    ),
-    param(
-        "name",
-        ParamKind::Text,
-        "Name or ID in the operation's path; required",
-    ),
-    WITHIN,
-    param(
-        "volumes",
-        ParamKind::Flag,
-        "Whether a workload or stack is deleted with its volumes",
-    ),
-    param(
-        "node",
-        ParamKind::Text,
-        "Node whose copy of a volume is deleted",
-    ),
-    param(
-        "replicas",
-        ParamKind::Integer(u32::MAX as u64),
-        "Number of replicas to scale to",
-    ),
-    param(
-        "revision",
-        ParamKind::Integer(1 << 53),
-        "Revision to roll back to. Default: the previous one",
-    ),
-])
-.answers(json::<DataImpactPreview>())];
+declare_routes! {
+    /// Show what an operation would do to stored data; needs the right to that operation
+    DataImpactGet() -> DataImpactPreview = get("/api/v1/data-impact", Noun::Explain)
+        .for_any_token()
+        .query(&[
+            param(
+                "operation",
+                ParamKind::Choice(OPERATIONS),
+                "Operation to preview; required",
+            ),
+            param(
+                "name",
+                ParamKind::Text,
+                "Name or ID in the operation's path; required",
+            ),
+            WITHIN,
+            param(
+                "volumes",
+                ParamKind::Flag,
+                "Whether a workload or stack is deleted with its volumes",
+            ),
+            param(
+                "node",
+                ParamKind::Text,
+                "Node whose copy of a volume is deleted",
+            ),
+            param(
+                "replicas",
+                ParamKind::Integer(u32::MAX as u64),
+                "Number of replicas to scale to",
+            ),
+            param(
+                "revision",
+                ParamKind::Integer(1 << 53),
+                "Revision to roll back to. Default: the previous one",
+            ),
+        ]);
+}

@@ -3,53 +3,37 @@
 
 use prism_types::{Noun, Verb};
 
-use crate::route::{Method, Op, ParamKind, Route, json};
-use crate::row::{CURSOR, LIMIT, WITHIN, get, param, row};
+use crate::route::ParamKind;
+use crate::row::{CURSOR, LIMIT, WITHIN, delete, get, param, put};
 use crate::{Page, Role, TemplateBody, TemplateView};
 
 const ONE: &str = "/api/v1/templates/{name}";
 
-pub(super) const ROUTES: &[Route] = &[
-    get(
-        Op::TemplateList,
-        "/api/v1/templates",
-        Noun::Sandboxes,
-        "List a namespace's template records, sorted by name",
-    )
-    .role(Role::Submitter)
-    .verb(Verb::Change)
-    .query(&[WITHIN, LIMIT, CURSOR])
-    .answers(json::<Page<TemplateView>>()),
-    get(
-        Op::TemplateGet,
-        ONE,
-        Noun::Sandboxes,
-        "Get a template's record",
-    )
-    .role(Role::Submitter)
-    .verb(Verb::Change)
-    .answers(json::<TemplateView>()),
-    row(
-        Method::Put,
-        Op::TemplatePut,
-        ONE,
-        Noun::Sandboxes,
-        "Create or replace a template's record",
-    )
-    .takes(json::<TemplateBody>()),
-    row(
-        Method::Delete,
-        Op::TemplateDelete,
-        ONE,
-        Noun::Sandboxes,
-        "Delete a template's record, so that its snapshots can expire",
-    )
-    .query(&[
-        WITHIN,
-        param(
-            "if_version",
-            ParamKind::Integer(1 << 53),
-            "Delete only this version",
-        ),
-    ]),
-];
+declare_routes! {
+    /// List a namespace's template records, sorted by name
+    TemplateList() -> Page<TemplateView> = get("/api/v1/templates", Noun::Sandboxes)
+        .role(Role::Submitter)
+        .verb(Verb::Change)
+        .query(&[WITHIN, LIMIT, CURSOR]);
+
+    /// Get a template's record
+    TemplateGet() -> TemplateView = get(ONE, Noun::Sandboxes)
+        .role(Role::Submitter)
+        .verb(Verb::Change)
+        .wakes_sandbox();
+
+    /// Create or replace a template's record
+    TemplatePut(TemplateBody) = put(ONE, Noun::Sandboxes)
+        .needs_disk();
+
+    /// Delete a template's record, so that its snapshots can expire
+    TemplateDelete() = delete(ONE, Noun::Sandboxes)
+        .query(&[
+            WITHIN,
+            param(
+                "if_version",
+                ParamKind::Integer(1 << 53),
+                "Delete only this version",
+            ),
+        ]);
+}

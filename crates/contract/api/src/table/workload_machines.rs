@@ -3,79 +3,64 @@
 use prism_types::{Noun, Verb};
 
 use super::workload_instances::INSTANCE;
-use crate::route::{Method, Op, Payload, Route, json};
-use crate::row::{CURSOR, LIMIT, WITHIN, get, post, row};
-use crate::{ChannelTaken, ConsoleView, DiskSnapshotView, Page, Role};
+use crate::row::{CURSOR, LIMIT, WITHIN, delete, get, post};
+use crate::{ChannelTaken, ConsoleView, DiskSnapshotView, Page, Replay, Role, Untyped};
 
-pub(super) const ROUTES: &[Route] = &[
-    post(
-        Op::WorkloadConsoleOpen,
-        "/api/v1/workloads/{name}/console",
-        Noun::Workloads,
-        "Attach to an instance's serial console",
-    )
-    .query(&[WITHIN, INSTANCE])
-    .answers(json::<ConsoleView>()),
-    get(
-        Op::WorkloadConsoleRead,
-        "/api/v1/workloads/{name}/console/{channel}",
-        Noun::Workloads,
-        "Stream the console's new output",
-    )
-    .role(Role::Submitter)
-    .query(&[WITHIN, INSTANCE])
-    .answers(Payload::Raw),
-    post(
-        Op::WorkloadConsoleWrite,
-        "/api/v1/workloads/{name}/console/{channel}",
-        Noun::Workloads,
-        "Write to the console",
-    )
-    .query(&[WITHIN, INSTANCE])
-    .takes(Payload::Raw)
-    .optional()
-    .answers(json::<ChannelTaken>()),
-    row(
-        Method::Delete,
-        Op::WorkloadConsoleClose,
-        "/api/v1/workloads/{name}/console/{channel}",
-        Noun::Workloads,
-        "Detach from the console",
-    )
-    .verb(Verb::Change)
-    .query(&[WITHIN, INSTANCE]),
-    get(
-        Op::WorkloadSnapshotList,
-        "/api/v1/workloads/{name}/snapshots",
-        Noun::Workloads,
-        "List the snapshots of an instance's disks, oldest first",
-    )
-    .query(&[WITHIN, INSTANCE, LIMIT, CURSOR])
-    .answers(json::<Page<DiskSnapshotView>>()),
-    post(
-        Op::WorkloadSnapshotCreate,
-        "/api/v1/workloads/{name}/snapshots/{snapshot}",
-        Noun::Workloads,
-        "Snapshot an instance's disks under a new name",
-    )
-    .query(&[WITHIN, INSTANCE])
-    .created()
-    .answers(json::<DiskSnapshotView>()),
-    post(
-        Op::WorkloadSnapshotRestore,
-        "/api/v1/workloads/{name}/snapshots/{snapshot}/restore",
-        Noun::Workloads,
-        "Revert the disks of a stopped instance to a snapshot",
-    )
-    .query(&[WITHIN, INSTANCE])
-    .answers(json::<DiskSnapshotView>()),
-    row(
-        Method::Delete,
-        Op::WorkloadSnapshotDelete,
-        "/api/v1/workloads/{name}/snapshots/{snapshot}",
-        Noun::Workloads,
-        "Delete a snapshot of an instance's disks",
-    )
-    .query(&[WITHIN, INSTANCE])
-    .answers(json::<DiskSnapshotView>()),
-];
+declare_routes! {
+    /// Attach to an instance's serial console
+    WorkloadConsoleOpen() -> ConsoleView =
+        post("/api/v1/workloads/{name}/console", Noun::Workloads)
+        .query(&[WITHIN, INSTANCE])
+        .replay(Replay::CachedCancellable);
+
+    /// Stream the console's new output
+    WorkloadConsoleRead() -> Untyped =
+        get("/api/v1/workloads/{name}/console/{channel}", Noun::Workloads)
+        .role(Role::Submitter)
+        .query(&[WITHIN, INSTANCE]);
+
+    /// Write to the console
+    WorkloadConsoleWrite(Untyped) -> ChannelTaken =
+        post("/api/v1/workloads/{name}/console/{channel}", Noun::Workloads)
+        .query(&[WITHIN, INSTANCE])
+        .optional()
+        .replay(Replay::Cached)
+        .no_failover()
+        .unaudited()
+        .untraced()
+        .unlogged();
+
+    /// Detach from the console
+    WorkloadConsoleClose() = delete("/api/v1/workloads/{name}/console/{channel}", Noun::Workloads)
+        .verb(Verb::Change)
+        .query(&[WITHIN, INSTANCE])
+        .replay(Replay::CachedCancellable)
+        .unaudited();
+
+    /// List the snapshots of an instance's disks, oldest first
+    WorkloadSnapshotList() -> Page<DiskSnapshotView> =
+        get("/api/v1/workloads/{name}/snapshots", Noun::Workloads)
+        .query(&[WITHIN, INSTANCE, LIMIT, CURSOR]);
+
+    /// Snapshot an instance's disks under a new name
+    WorkloadSnapshotCreate() -> DiskSnapshotView =
+        post("/api/v1/workloads/{name}/snapshots/{snapshot}", Noun::Workloads)
+        .query(&[WITHIN, INSTANCE])
+        .created()
+        .replay(Replay::Cached)
+        .no_failover()
+        .needs_disk();
+
+    /// Revert the disks of a stopped instance to a snapshot
+    WorkloadSnapshotRestore() -> DiskSnapshotView =
+        post("/api/v1/workloads/{name}/snapshots/{snapshot}/restore", Noun::Workloads)
+        .query(&[WITHIN, INSTANCE])
+        .replay(Replay::Cached);
+
+    /// Delete a snapshot of an instance's disks
+    WorkloadSnapshotDelete() -> DiskSnapshotView =
+        delete("/api/v1/workloads/{name}/snapshots/{snapshot}", Noun::Workloads)
+        .query(&[WITHIN, INSTANCE])
+        .replay(Replay::Cached)
+        .no_failover();
+}

@@ -143,7 +143,7 @@ impl BodyEncoding {
                 .into_owned()
                 .into();
         }
-        if self.route.takes_yaml() {
+        if self.route.policy.yaml {
             return Ok(body);
         }
         let is_other = |media: &&Mime| {

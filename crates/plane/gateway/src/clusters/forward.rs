@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{Op, PREFIX, ROUTES, Route};
+use prism_api::{PREFIX, ROUTES, Route};
 use prism_state::{State, Subject};
 use prism_types::Reason;
 
@@ -12,14 +12,6 @@ use super::relay::{relay, relay_change, request_for};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-
-fn is_forward(op: Op) -> bool {
-    use Op::{RemoteForwardDelete, RemoteForwardGet, RemoteForwardPost, RemoteForwardPut};
-    matches!(
-        op,
-        RemoteForwardGet | RemoteForwardPost | RemoteForwardPut | RemoteForwardDelete
-    )
-}
 
 /// The route that decides a request's query, body and permissions.
 ///
@@ -29,7 +21,7 @@ pub(crate) fn inner_route(
     params: &[(String, String)],
 ) -> ApiResult<&'static Route> {
     let path = params.iter().find(|(name, _)| name == "path");
-    let Some((_, path)) = path.filter(|_| is_forward(outer.op)) else {
+    let Some((_, path)) = path.filter(|_| outer.policy.forwards) else {
         return Ok(outer);
     };
     let full = format!("{PREFIX}/{path}");

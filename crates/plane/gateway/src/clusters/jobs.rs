@@ -120,15 +120,14 @@ async fn serve(
     id: JobId,
     sent: Option<SentJob>,
 ) -> ApiResult<Response<Body>> {
-    use Op::*;
     let has_tasks = request
         .query
         .text("tasks")
         .or(request.query.text("indexes"))
         .is_some();
     match (request.route.op, sent) {
-        (JobResults | JobLogs, sent) => super::streams::serve(app, request, id, sent).await,
-        (SweepGet, _) => {
+        (Op::JobResults | Op::JobLogs, sent) => super::streams::serve(app, request, id, sent).await,
+        (Op::SweepGet, _) => {
             let _kept_until_read = app.control.hold(id);
             if let Some(limit) = request.query.duration("wait") {
                 watch::job_end(app, &request, id, limit).await?;
@@ -136,22 +135,36 @@ async fn serve(
             sweep(app, id, request.query.flag("summary")).await
         }
         (
-            JobTasks | JobProgress | JobFiles | JobFile | SweepResults | SweepBeams | SweepAnalysis,
+            Op::JobTasks
+            | Op::JobProgress
+            | Op::JobFiles
+            | Op::JobFile
+            | Op::SweepResults
+            | Op::SweepBeams
+            | Op::SweepAnalysis,
             Some(sent),
         ) => sent.relay(app, &sent.request(&request)).await,
-        (JobRetry | SweepFinish, Some(sent)) => {
+        (Op::JobRetry | Op::SweepFinish, Some(sent)) => {
             run_to_completion(act(app.clone(), request, sent)).await
         }
-        (JobCancel, Some(sent)) if has_tasks => {
+        (Op::JobCancel, Some(sent)) if has_tasks => {
             run_to_completion(act(app.clone(), request, sent)).await
         }
         // These are committed here first, so they also work while the cluster is unreachable.
-        (JobCancel | JobPause | JobResume | SweepCancel | SweepPause | SweepResume, Some(_)) => {
+        (
+            Op::JobCancel
+            | Op::JobPause
+            | Op::JobResume
+            | Op::SweepCancel
+            | Op::SweepPause
+            | Op::SweepResume,
+            Some(_),
+        ) => {
             jobs::change(app, &request, false).await?;
             changed(app, &request, id).await
         }
         (op, _) => {
-            if matches!(op, JobGet | JobRemove | SweepRemove) {
+            if matches!(op, Op::JobGet | Op::JobRemove | Op::SweepRemove) {
                 app.federation.refresh(id).await;
             }
             crate::app::dispatch(app, request.route, request).await

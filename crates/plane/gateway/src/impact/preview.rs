@@ -17,7 +17,10 @@ type Entries = ApiResult<Vec<DataImpactView>>;
 
 pub(crate) async fn get(app: &App, mut request: ApiRequest) -> ApiResult<Response<Body>> {
     let operation = request.query.text("operation");
-    let op = Op::ALL.iter().find(|op| Some(op.name()) == operation);
+    let op = prism_api::ROUTES
+        .iter()
+        .map(|route| &route.op)
+        .find(|op| Some(op.name()) == operation);
     let op = *op.ok_or_else(|| missing("operation"))?;
     let name = request
         .query

@@ -67,32 +67,25 @@ impl Auditor {
         request
     }
 
-    /// Expects success and an audit event.
-    pub async fn audited(&self, op: Op, target: &str, body: &str) -> HttpResponse {
-        self.send_audited(op, self.request(op, target, body.as_bytes()))
+    /// Expects success, and audit events as the route's policy declares.
+    pub async fn check(&self, op: Op, target: &str, body: &str) -> HttpResponse {
+        self.check_request(op, self.request(op, target, body.as_bytes()))
             .await
     }
 
-    /// Expects success and no audit event.
-    pub async fn unaudited(&self, op: Op, target: &str, body: &str) {
-        let request = self.request(op, target, body.as_bytes());
-        let (_, events) = self.send(op, request).await;
-        assert!(events.is_empty(), "{op:?}: {events:?}");
-    }
-
-    pub async fn send_audited(&self, op: Op, request: Request) -> HttpResponse {
+    pub async fn check_request(&self, op: Op, request: Request) -> HttpResponse {
         let (answer, events) = self.send(op, request).await;
-        assert_audited(op, &events);
+        assert_policy(op, &events);
         answer
     }
 
     /// A restore ends the leader's term, so its event is read from a restarted server.
-    pub async fn audited_restore(&mut self, backup: &[u8]) {
+    pub async fn check_restore(&mut self, backup: &[u8]) {
         let (op, before) = (Op::ClusterRestore, self.events().await);
         self.server.send(self.request(op, "", backup)).await.ok();
         self.server.stop.cancel();
         self.server = with_store(config(), self.store.clone()).await;
-        assert_audited(op, &self.new_events(op, &before).await);
+        assert_policy(op, &self.new_events(op, &before).await);
     }
 
     /// Returns the response and the new audit events.
@@ -137,8 +130,12 @@ impl Auditor {
     }
 }
 
-fn assert_audited(op: Op, events: &[Value]) {
-    assert!(!events.is_empty(), "{op:?} wrote no audit event");
+fn assert_policy(op: Op, events: &[Value]) {
+    assert_eq!(
+        events.is_empty(),
+        Route::of(op).policy.unaudited,
+        "{op:?}: {events:?}"
+    );
     for event in events {
         let field = |name: &str| event["audit"][name].as_str().unwrap();
         assert_eq!(field("op").replace('_', ""), op.name().to_lowercase());

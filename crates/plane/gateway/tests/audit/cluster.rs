@@ -17,25 +17,25 @@ use crate::pools;
 
 pub async fn access() -> Vec<Op> {
     let a = Auditor::start().await;
-    a.audited(Op::LoginLinkCreate, "", "").await;
-    a.audited(Op::SessionCreate, "", "").await;
-    a.audited(Op::SessionDelete, "", "").await;
+    a.check(Op::LoginLinkCreate, "", "").await;
+    a.check(Op::SessionCreate, "", "").await;
+    a.check(Op::SessionDelete, "", "").await;
     let viewer = r#"{"name": "t", "role": "viewer"}"#;
-    let token = a.audited(Op::TokenCreate, "", viewer).await.json();
+    let token = a.check(Op::TokenCreate, "", viewer).await.json();
     let [id, secret] = ["id", "token"].map(|field| token[field].as_str().unwrap());
-    a.audited(Op::TokenRevoke, id, "").await;
+    a.check(Op::TokenRevoke, id, "").await;
     a.assert_not_logged(&secret[30..]).await;
-    a.audited(Op::NamespacePut, "team", r#"{"cpu": 1}"#).await;
-    a.audited(Op::NamespaceRetention, "team", r#"{"keep": "1d"}"#)
+    a.check(Op::NamespacePut, "team", r#"{"cpu": 1}"#).await;
+    a.check(Op::NamespaceRetention, "team", r#"{"keep": "1d"}"#)
         .await;
-    a.audited(Op::NamespaceRemove, "team", "").await;
+    a.check(Op::NamespaceRemove, "team", "").await;
     a.finish().await
 }
 
 pub async fn backups() -> Vec<Op> {
     let mut a = Auditor::without_node(config()).await;
-    let backup = a.audited(Op::ClusterBackup, "", "").await;
-    a.audited_restore(&backup.body).await;
+    let backup = a.check(Op::ClusterBackup, "", "").await;
+    a.check_restore(&backup.body).await;
     a.finish().await
 }
 
@@ -52,9 +52,9 @@ pub async fn keys_and_certificates() -> Vec<Op> {
         sealed: vec![0],
     });
     a.server.control.propose(first_key, None).await.unwrap();
-    a.audited(Op::KeyInstall, "", r#"{"key": "hunter2"}"#).await;
-    a.audited(Op::KeyUse, "02020202", "").await;
-    a.audited(Op::KeyRemove, "01010101", "").await;
+    a.check(Op::KeyInstall, "", r#"{"key": "hunter2"}"#).await;
+    a.check(Op::KeyUse, "02020202", "").await;
+    a.check(Op::KeyRemove, "01010101", "").await;
 
     let request = prism_pki::Key::generate().unwrap().request_pem().unwrap();
     let certificate = "ab".repeat(32);
@@ -70,7 +70,7 @@ pub async fn keys_and_certificates() -> Vec<Op> {
         (Op::CaAllow, json!({"certificate": certificate})),
         (Op::CaRotate, json!({})),
     ] {
-        a.audited(op, "", &body.to_string()).await;
+        a.check(op, "", &body.to_string()).await;
     }
     a.finish().await
 }
@@ -78,7 +78,7 @@ pub async fn keys_and_certificates() -> Vec<Op> {
 /// Adds the member `n{number}` with a join token of its own. Number 1 is the harness's node.
 async fn join(a: &Auditor, number: u8, role: MemberRole) {
     let body = json!({"role": role.to_string()}).to_string();
-    let id = id_of(a.audited(Op::JoinTokenCreate, "", &body).await);
+    let id = id_of(a.check(Op::JoinTokenCreate, "", &body).await);
     let control = &a.server.control;
     let token = control
         .read(|s| s.join_tokens().next().cloned())
@@ -96,7 +96,7 @@ async fn join(a: &Auditor, number: u8, role: MemberRole) {
         data_format: DataFormat::CURRENT,
     });
     control.propose(join, None).await.unwrap();
-    a.audited(Op::JoinTokenRevoke, &id, "").await;
+    a.check(Op::JoinTokenRevoke, &id, "").await;
 }
 
 fn voter(number: u64) -> Peer {
@@ -122,7 +122,7 @@ pub async fn members() -> Vec<Op> {
     join(&a, 1, MemberRole::Server).await;
     join(&a, 2, MemberRole::Server).await;
     join(&a, 3, MemberRole::Worker).await;
-    a.audited(Op::NodeRemove, "n3", "").await;
+    a.check(Op::NodeRemove, "n3", "").await;
     // The request waits until the store has dropped the server's vote.
     let drop_vote = async {
         a.server
@@ -130,7 +130,7 @@ pub async fn members() -> Vec<Op> {
             .await;
         voters.store(1, Ordering::SeqCst);
     };
-    tokio::join!(a.audited(Op::PeerRemove, "n2", ""), drop_vote);
+    tokio::join!(a.check(Op::PeerRemove, "n2", ""), drop_vote);
     a.finish().await
 }
 
@@ -139,17 +139,17 @@ pub async fn nodes_and_pools() -> Vec<Op> {
     // Only a member's labels can be changed.
     join(&a, 1, MemberRole::Worker).await;
     a.server.connect().await;
-    a.audited(Op::NodeLabel, "n1", r#"{"set": {"rack": "r7"}}"#)
+    a.check(Op::NodeLabel, "n1", r#"{"set": {"rack": "r7"}}"#)
         .await;
-    a.audited(Op::NodeDrain, "n1", r#"{"deadline": "none"}"#)
+    a.check(Op::NodeDrain, "n1", r#"{"deadline": "none"}"#)
         .await;
-    a.audited(Op::NodeUncordon, "n1", "").await;
-    a.audited(Op::NodeCordon, "n1", "").await;
-    a.audited(Op::PoolApply, "burst", &pools::spec().to_string())
+    a.check(Op::NodeUncordon, "n1", "").await;
+    a.check(Op::NodeCordon, "n1", "").await;
+    a.check(Op::PoolApply, "burst", &pools::spec().to_string())
         .await;
-    a.audited(Op::PoolPause, "burst", "").await;
-    a.audited(Op::PoolResume, "burst", "").await;
-    a.audited(Op::PoolRemove, "burst", "").await;
+    a.check(Op::PoolPause, "burst", "").await;
+    a.check(Op::PoolResume, "burst", "").await;
+    a.check(Op::PoolRemove, "burst", "").await;
     a.finish().await
 }
 
@@ -158,15 +158,15 @@ pub async fn remote_clusters() -> Vec<Op> {
     let remote = server().await;
     let token = remote.token(Role::Admin).await;
     let link = json!({"url": format!("http://{}", remote.address), "token": token});
-    a.audited(Op::RemoteClusterPut, "far", &link.to_string())
+    a.check(Op::RemoteClusterPut, "far", &link.to_string())
         .await;
-    a.audited(Op::RemoteForwardPost, "far nodes/n1/cordon", "")
+    a.check(Op::RemoteForwardPost, "far nodes/n1/cordon", "")
         .await;
-    a.audited(Op::RemoteForwardPut, "far namespaces/team", r#"{"cpu": 1}"#)
+    a.check(Op::RemoteForwardPut, "far namespaces/team", r#"{"cpu": 1}"#)
         .await;
-    a.audited(Op::RemoteForwardDelete, "far namespaces/team", "")
+    a.check(Op::RemoteForwardDelete, "far namespaces/team", "")
         .await;
-    a.audited(Op::RemoteClusterRemove, "far", "").await;
+    a.check(Op::RemoteClusterRemove, "far", "").await;
     a.assert_not_logged(&token[30..]).await;
     a.finish().await
 }

@@ -16,27 +16,26 @@ pub async fn storage() -> Vec<Op> {
         ..config()
     })
     .await;
-    a.audited(Op::SecretSet, "key", SECRET).await;
-    a.audited(Op::SecretLink, "linked", r#"{"vault": "kv/app#key"}"#)
+    a.check(Op::SecretSet, "key", SECRET).await;
+    a.check(Op::SecretLink, "linked", r#"{"vault": "kv/app#key"}"#)
         .await;
-    a.audited(Op::SecretRemove, "key", "").await;
-    a.audited(Op::VolumePut, "v", r#"{"size": "8Mi"}"#).await;
-    a.audited(Op::VolumeRemove, "v", "").await;
-    a.audited(Op::ImageLoad, "", r#"{"path": "/x.tar", "name": "x"}"#)
+    a.check(Op::SecretRemove, "key", "").await;
+    a.check(Op::VolumePut, "v", r#"{"size": "8Mi"}"#).await;
+    a.check(Op::VolumeRemove, "v", "").await;
+    a.check(Op::ImageLoad, "", r#"{"path": "/x.tar", "name": "x"}"#)
         .await;
-    a.audited(Op::ImagePull, "", r#"{"name": "app"}"#).await;
-    a.audited(Op::ImageRemove, "app", "").await;
+    a.check(Op::ImagePull, "", r#"{"name": "app"}"#).await;
+    a.check(Op::ImageRemove, "app", "").await;
     let template = r#"{"if_version": 0, "snapshots": [], "document": "hunter2"}"#;
-    a.audited(Op::TemplatePut, "t", template).await;
-    a.audited(Op::TemplateDelete, "t", "").await;
+    a.check(Op::TemplatePut, "t", template).await;
+    a.check(Op::TemplateDelete, "t", "").await;
 
     // Uploaded content has no effect until an audited request refers to it.
     let digest = "ab".repeat(32);
     let offer = json!({"sha256": [digest]}).to_string();
-    a.unaudited(Op::ContentMissing, "", &offer).await;
+    a.check(Op::ContentMissing, "", &offer).await;
     let pieces = json!([{"sha256": digest, "size": 1, "offset": 0, "length": 1}]);
-    a.unaudited(Op::ContentWrite, "", &format!("{pieces}\nx"))
-        .await;
+    a.check(Op::ContentWrite, "", &format!("{pieces}\nx")).await;
     a.finish().await
 }
 
@@ -44,8 +43,8 @@ pub async fn webhooks() -> Vec<Op> {
     let a = Auditor::start().await;
     // The server rejects the delivery, which is audited all the same.
     let hook = json!({"url": format!("http://{}/hook", a.server.address)});
-    a.audited(Op::WebhookPut, "h", &hook.to_string()).await;
-    a.audited(Op::WebhookTest, "h", "").await;
-    a.audited(Op::WebhookRemove, "h", "").await;
+    a.check(Op::WebhookPut, "h", &hook.to_string()).await;
+    a.check(Op::WebhookTest, "h", "").await;
+    a.check(Op::WebhookRemove, "h", "").await;
     a.finish().await
 }

@@ -43,12 +43,26 @@ impl WorkKind {
     }
 
     pub(super) const fn routes(self) -> WorkRoutes {
-        use Op::*;
         let (create, list, get, delete) = match self {
-            Self::Sandbox => (SandboxCreate, SandboxList, SandboxGet, SandboxDelete),
-            Self::Job => (JobSubmit, JobList, JobGet, JobRemove),
-            Self::Sweep => (SweepSubmit, SweepList, SweepGet, SweepRemove),
-            Self::Workload => (WorkloadApply, WorkloadList, WorkloadGet, WorkloadDelete),
+            Self::Sandbox => (
+                Op::SandboxCreate,
+                Op::SandboxList,
+                Op::SandboxGet,
+                Op::SandboxDelete,
+            ),
+            Self::Job => (Op::JobSubmit, Op::JobList, Op::JobGet, Op::JobRemove),
+            Self::Sweep => (
+                Op::SweepSubmit,
+                Op::SweepList,
+                Op::SweepGet,
+                Op::SweepRemove,
+            ),
+            Self::Workload => (
+                Op::WorkloadApply,
+                Op::WorkloadList,
+                Op::WorkloadGet,
+                Op::WorkloadDelete,
+            ),
         };
         WorkRoutes {
             create,

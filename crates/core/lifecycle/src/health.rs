@@ -1,14 +1,13 @@
 //! Schedules the health probes of one run and counts their failures.
 
 use prism_spec::HealthCheck;
-use prism_types::{BootMs, Health, Millis};
+use prism_types::{Backoff, BootMs, Health, Millis};
 
 use crate::{Effect, SavedInstance};
 
 /// Until a probe passes, delays double from the first value to the second, so that a rollout does
 /// not wait for a whole interval.
-const FIRST_STARTUP_DELAY: Millis = Millis(50);
-const MAX_STARTUP_DELAY: Millis = Millis(1_000);
+const STARTUP_BACKOFF: Backoff = Backoff::from_millis(50, 1_000);
 
 const MAX_DETAIL_CHARS: usize = 300;
 
@@ -19,7 +18,7 @@ pub(crate) struct HealthMonitor {
     pub(crate) due: BootMs,
     /// Token of the probe in flight: the time at which it started.
     in_flight: Option<u64>,
-    startup_delay: Millis,
+    startup_steps: u32,
     start_period_end: BootMs,
     /// Earlier failures are not counted. At most one counts per interval, so that startup probes
     /// do not use up the retries.
@@ -32,9 +31,9 @@ impl HealthMonitor {
     pub(crate) fn new(check: HealthCheck, age: Millis, now: BootMs) -> Self {
         let start_period = Millis(check.start_period.0.saturating_sub(age.0));
         Self {
-            due: now.after(FIRST_STARTUP_DELAY),
+            due: now.after(STARTUP_BACKOFF.delay_ms(0)),
             in_flight: None,
-            startup_delay: FIRST_STARTUP_DELAY,
+            startup_steps: 0,
             count_from: now.after(start_period.max(check.interval)),
             start_period_end: now.after(start_period),
             failures: 0,
@@ -95,12 +94,16 @@ impl HealthMonitor {
     }
 
     fn schedule(&mut self, health: Health, now: BootMs) {
-        self.startup_delay = Millis(self.startup_delay.0 * 2).min(MAX_STARTUP_DELAY);
+        self.startup_steps = self.startup_steps.saturating_add(1);
         self.due = match (health, self.check.start_interval) {
             (Health::Starting, Some(interval)) if now < self.start_period_end => {
                 now.after(interval).min(self.start_period_end)
             }
-            (Health::Starting, _) => now.after(self.startup_delay.min(self.check.interval)),
+            (Health::Starting, _) => now.after(
+                STARTUP_BACKOFF
+                    .delay_ms(self.startup_steps)
+                    .min(self.check.interval),
+            ),
             _ => now.after(self.check.interval),
         };
     }

@@ -5,6 +5,7 @@
 
 pub mod agent;
 mod attempt;
+mod backoff;
 mod cause;
 mod digest;
 mod disk_snapshot;
@@ -49,6 +50,7 @@ mod trace;
 mod workload;
 
 pub use attempt::AttemptCause;
+pub use backoff::Backoff;
 pub use cause::FailureCause;
 pub use digest::Digest;
 pub use disk_snapshot::DiskSnapshot;

@@ -6,15 +6,14 @@ use std::thread;
 use std::time::Duration;
 
 use prism_driver::{DriverEvent, DriverResult, EventSink, ObservedRun};
-use prism_types::{InstanceId, TimeMs};
+use prism_types::{Backoff, InstanceId, TimeMs};
 use prism_vm_protocol::shim::MachineState;
 
 use crate::control::REQUEST_TIMEOUT;
 use crate::profile::MachineProfile;
 use crate::{MicroVmHost, lock, snapshot};
 
-const FIRST_RETRY: Duration = Duration::from_millis(1);
-const LAST_RETRY: Duration = Duration::from_millis(100);
+const CONNECT_BACKOFF: Backoff = Backoff::from_millis(1, 100);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -155,7 +154,7 @@ impl MicroVmHost {
 
 /// Returns when the guest is ready or its run has ended. The shim enforces the boot's deadline.
 fn await_boot(host: &Weak<MicroVmHost>, id: InstanceId, since: TimeMs) -> Option<()> {
-    let (control, mut delay) = (host.upgrade()?.control(id), FIRST_RETRY);
+    let (control, mut delay) = (host.upgrade()?.control(id), CONNECT_BACKOFF.first);
     // The socket appears shortly after the jail starts. From then on, the request blocks.
     while control
         .shim(REQUEST_TIMEOUT)
@@ -166,7 +165,7 @@ fn await_boot(host: &Weak<MicroVmHost>, id: InstanceId, since: TimeMs) -> Option
             return None;
         }
         thread::sleep(delay);
-        delay = (delay * 2).min(LAST_RETRY);
+        delay = CONNECT_BACKOFF.after(delay);
     }
     if let Err(e) = snapshot::finish_interrupted(&control) {
         tracing::warn!(%id, error = %e, "could not resume a guest after an interrupted snapshot");

@@ -10,6 +10,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
+use prism_types::Backoff;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
@@ -429,19 +430,13 @@ fn parse_cluster_id(response: &[u8]) -> Option<u64> {
 }
 
 /// Exponential backoff between retries.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct RetryBackoff(Duration);
-
-impl Default for RetryBackoff {
-    fn default() -> Self {
-        Self(Duration::from_millis(20))
-    }
-}
 
 impl RetryBackoff {
     pub(crate) async fn wait(&mut self) {
+        self.0 = Backoff::from_millis(20, 500).after(self.0);
         tokio::time::sleep(self.0).await;
-        self.0 = (self.0 * 2).min(Duration::from_millis(500));
     }
 }
 

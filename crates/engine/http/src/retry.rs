@@ -3,12 +3,16 @@
 use std::io;
 use std::time::{Duration, SystemTime};
 
+use prism_types::Backoff;
+
 use crate::status::StatusError;
 
 /// Limit on the sum of the pauses for one request.
 const WAIT_MAX: Duration = Duration::from_secs(60);
-const BUSY_PAUSES_MS: [u64; 6] = [250, 500, 1_000, 2_000, 4_000, 8_000];
-const FAILURE_PAUSES_MS: [u64; 3] = [100, 500, 2_000];
+const BUSY_BACKOFF: Backoff = Backoff::from_millis(250, 8_000);
+const BUSY_RETRIES: u32 = 6;
+const FAILURE_BACKOFF: Backoff = Backoff::from_millis(100, 2_000).with_factor(5);
+const FAILURE_RETRIES: u32 = 3;
 
 /// The failures after which a request is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,21 +46,24 @@ impl Retry {
         Err(error)
     }
 
-    fn pause(self, error: &io::Error, retries: usize) -> Option<Duration> {
+    fn pause(self, error: &io::Error, retries: u32) -> Option<Duration> {
         use io::ErrorKind::{
             ConnectionRefused, InvalidData, NotFound, PermissionDenied, StorageFull,
         };
-        let next = |pauses: &[u64]| pauses.get(retries).copied().map(Duration::from_millis);
         if let Some(response) = StatusError::of(error)
             && matches!(response.status.as_u16(), 429 | 502..=504)
         {
-            return Some(next(&BUSY_PAUSES_MS)?.max(response.retry_after.unwrap_or_default()));
+            let pause = BUSY_BACKOFF
+                .delay(retries)
+                .max(response.retry_after.unwrap_or_default());
+            return (retries < BUSY_RETRIES).then_some(pause);
         }
         let is_final = matches!(
             error.kind(),
             NotFound | PermissionDenied | InvalidData | StorageFull | ConnectionRefused
         );
-        next(&FAILURE_PAUSES_MS).filter(|_| self == Self::Transient && !is_final)
+        (self == Self::Transient && !is_final && retries < FAILURE_RETRIES)
+            .then(|| FAILURE_BACKOFF.delay(retries))
     }
 }
 
@@ -93,7 +100,7 @@ mod tests {
             let pause = |header, retries| Retry::Busy.pause(&failure(status, header), retries);
             assert_eq!(pause("7", 0), Some(Duration::from_secs(7)));
             assert_eq!(pause("-1", 2), Some(Duration::from_secs(1)));
-            assert_eq!(pause("0", BUSY_PAUSES_MS.len()), None);
+            assert_eq!(pause("0", BUSY_RETRIES), None);
         }
     }
 

@@ -19,7 +19,7 @@ use prism_runtime::{
     ServiceLink, Usage,
 };
 use prism_sys::processors;
-use prism_types::{Millis, RunId, RunReport};
+use prism_types::{Backoff, Millis, RunId, RunReport};
 
 use crate::hints;
 use crate::login::{self, RunLifetime};
@@ -467,9 +467,8 @@ impl ClientShared {
 
     /// Reconnects with exponential backoff. Returns `None` if the runtime is closed first.
     fn reconnect(&self, incarnation: u64) -> Option<(VersionedSocket, u64)> {
-        const BACKOFF_MIN: Duration = Duration::from_millis(20);
-        const BACKOFF_MAX: Duration = Duration::from_secs(5);
-        let mut pause = BACKOFF_MIN;
+        const BACKOFF: Backoff = Backoff::from_millis(20, 5_000);
+        let mut pause = BACKOFF.first;
         while !self.closed.load(Ordering::Acquire) {
             if let Ok(connected) = connect(&self.dir, self.idle, self.run_lifetime)
                 && let Ok(reader) = self.activate(&connected)
@@ -481,7 +480,7 @@ impl ClientShared {
                 return Some((reader, connected.incarnation));
             }
             std::thread::sleep(pause);
-            pause = (pause * 2).min(BACKOFF_MAX);
+            pause = BACKOFF.after(pause);
         }
         None
     }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_types::Backoff;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::task::JoinSet;
@@ -18,8 +19,7 @@ use crate::peer::PeerState;
 use crate::tunnels::LocalNode;
 use crate::wire::{ADMITTED, HANDSHAKE_TIMEOUT, LinkDirection};
 
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::from_millis(50, 5_000);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The head start of each address over the next one.
 const ADDRESS_STAGGER: Duration = Duration::from_millis(50);
@@ -35,7 +35,7 @@ pub(crate) async fn maintain(
     let _ = local.tls.subscribe().wait_for(Option::is_some).await;
     let direct = direction == LinkDirection::Direct;
     let mut entry = peer.entry.subscribe();
-    let mut backoff = MIN_BACKOFF;
+    let mut backoff = BACKOFF.first;
     loop {
         if direct {
             peer.wait_for(|pool| pool.missing_since.is_some() && pool.links.is_empty())
@@ -50,15 +50,15 @@ pub(crate) async fn maintain(
                 let started = Instant::now();
                 link::start(&local, &peer, socket, direct).cancelled().await;
                 if started.elapsed() > backoff {
-                    backoff = MIN_BACKOFF;
+                    backoff = BACKOFF.first;
                 }
             }
             Err(error) if direct => record_failure(&peer, &error),
             Err(error) => tracing::debug!(node = peer.node, %error, "cannot dial a reverse link"),
         }
         backoff = tokio::select! {
-            () = sleep(jitter(backoff)) => (backoff * 2).min(MAX_BACKOFF),
-            _ = entry.changed() => MIN_BACKOFF,
+            () = sleep(jitter(backoff)) => BACKOFF.after(backoff),
+            _ = entry.changed() => BACKOFF.first,
         };
     }
 }

@@ -1,7 +1,7 @@
 //! Decides when a certificate is renewed, and when a failed order is retried.
 
 use prism_control::ValidityPeriod;
-use prism_types::{Millis, TimeMs};
+use prism_types::{Backoff, Millis, TimeMs};
 
 const MINUTE: u64 = 60_000;
 
@@ -37,15 +37,15 @@ impl OrderHistory {
 
     /// Returns the time of the next try.
     pub(crate) fn failed(&mut self, kind: FailureKind, now: TimeMs) -> TimeMs {
-        let (first, factor, longest): (u64, u64, u64) = match kind {
-            FailureKind::Transient => (2_000, 2, 10 * MINUTE),
-            FailureKind::Refused => (MINUTE, 4, 360 * MINUTE),
-            FailureKind::RateLimited => (60 * MINUTE, 2, Millis::DAY.0),
+        let backoff = match kind {
+            FailureKind::Transient => Backoff::from_millis(2_000, 10 * MINUTE),
+            FailureKind::Refused => Backoff::from_millis(MINUTE, 360 * MINUTE).with_factor(4),
+            FailureKind::RateLimited => Backoff::from_millis(60 * MINUTE, Millis::DAY.0),
         };
         let count = &mut self.failures[kind as usize];
-        let pause = first.saturating_mul(factor.saturating_pow(*count));
+        let pause = backoff.delay_ms(*count);
         *count = count.saturating_add(1);
-        self.next_try = now.after(Millis(pause.min(longest)));
+        self.next_try = now.after(pause);
         self.next_try
     }
 }

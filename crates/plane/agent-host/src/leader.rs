@@ -5,30 +5,29 @@ use std::time::Duration;
 use prism_agents::BlobRef;
 use prism_api::agent::{AgentCall, AgentReply, StepView};
 use prism_protocol::{HostCall, HostReply, HostRequest, RunStatus};
-use prism_types::{AgentId, Outcome, Reason, Rejection};
+use prism_types::{AgentId, Backoff, Outcome, Reason, Rejection};
 
 use crate::run::HostedRun;
 
-const DELAY_MIN: Duration = Duration::from_millis(10);
-const DELAY_MAX: Duration = Duration::from_millis(500);
+const RESEND_BACKOFF: Backoff = Backoff::from_millis(10, 500);
 
 /// Resends between warnings: about 30 seconds, which is longer than an election.
 const WARN_EVERY: u32 = 60;
 
-/// An exponential delay between resends.
+/// Delays the resends of one call, and warns when there are many.
 #[derive(Default)]
-pub(crate) struct Backoff {
+pub(crate) struct Resends {
     delay: Duration,
     resends: u32,
 }
 
-impl Backoff {
+impl Resends {
     pub async fn wait(&mut self, agent: AgentId, error: String) {
         self.resends += 1;
         if self.resends.is_multiple_of(WARN_EVERY) {
             tracing::warn!(%agent, %error, "an agent is waiting for the servers");
         }
-        self.delay = (self.delay * 2).clamp(DELAY_MIN, DELAY_MAX);
+        self.delay = RESEND_BACKOFF.after(self.delay);
         tokio::time::sleep(self.delay).await;
     }
 }
@@ -64,7 +63,7 @@ impl HostedRun {
 
     /// Resends until the leader answers. The run's lease bounds the wait.
     pub async fn send(&self, call: &HostCall) -> Result<HostReply, Rejection> {
-        let mut backoff = Backoff::default();
+        let mut backoff = Resends::default();
         loop {
             match self.send_once(call, None).await {
                 Err(error) if is_transient(&error) => {
@@ -88,7 +87,7 @@ impl HostedRun {
                 Some(reply) => return Ok(reply),
                 None => {}
             }
-            tokio::time::sleep(DELAY_MIN).await;
+            tokio::time::sleep(RESEND_BACKOFF.first).await;
         }
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::activity::{LocalStep, RunActivity};
 use crate::command::CommandWatch;
-use crate::leader::{Backoff, program_call, program_reply, step_of};
+use crate::leader::{Resends, program_call, program_reply, step_of};
 use crate::run::{HostedRun, blocking, interrupted};
 
 /// How long a call waits for one writing step. The host cannot tell a parallel call from a nested
@@ -146,7 +146,7 @@ impl HostedRun {
 
     /// Loads the steps that began under an earlier daemon.
     pub async fn adopt_steps(&self) {
-        let mut backoff = Backoff::default();
+        let mut backoff = Resends::default();
         let open_steps = loop {
             match self.status().await {
                 Ok(status) => break status.open_steps,

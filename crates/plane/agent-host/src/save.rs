@@ -10,7 +10,7 @@ use prism_protocol::{HostCall, HostReply};
 use prism_types::{Reason, Rejection};
 use tokio::sync::OwnedMutexGuard;
 
-use crate::leader::{Backoff, is_transient, program_call};
+use crate::leader::{Resends, is_transient, program_call};
 use crate::run::{HostedRun, blocking};
 
 /// A quicker check for changes costs less than moving it to a blocking thread.
@@ -32,7 +32,7 @@ impl HostedRun {
     pub async fn restore(&self) -> Result<(), Rejection> {
         let status = self.status().await?;
         let version = status.directory;
-        let mut backoff = Backoff::default();
+        let mut backoff = Resends::default();
         let error = loop {
             let mut directory = self.lock_directory().await;
             let (options, blobs) = (self.directory_options.clone(), self.config.blobs.clone());
@@ -155,7 +155,7 @@ impl HostedRun {
             drop(directory);
             return self.send(call).await;
         };
-        let (mut backoff, mut tries) = (Backoff::default(), 1);
+        let (mut backoff, mut tries) = (Resends::default(), 1);
         loop {
             // Each resend uploads again, since only the previous leader may have the pieces.
             let blobs = self.config.blobs.clone();

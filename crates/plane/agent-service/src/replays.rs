@@ -10,14 +10,13 @@ use prism_agents::{
 };
 use prism_api::agent::StepCall;
 use prism_state::{DataFormat, State};
-use prism_types::{AgentId, TimeMs};
+use prism_types::{AgentId, Backoff, TimeMs};
 use tokio::time::Instant;
 
 use crate::long_poll::POLL_MAX;
 use crate::{AgentService, Result};
 
-const RECHECK_MIN: Duration = Duration::from_millis(2);
-const RECHECK_MAX: Duration = Duration::from_millis(250);
+const RECHECK_BACKOFF: Backoff = Backoff::from_millis(2, 250);
 /// Short, because the host blocks steps that write meanwhile.
 const STASH_HOLD: Duration = Duration::from_secs(1);
 
@@ -132,7 +131,10 @@ impl AgentService {
         if let (ProgramCall::Begin(begin), false) = (&mut *call, checks) {
             begin.replay.rule = ReplayRule::Undeclared;
         }
-        let (deadline, mut delay) = (Instant::now() + hold_limit(caller, call), RECHECK_MIN);
+        let (deadline, mut delay) = (
+            Instant::now() + hold_limit(caller, call),
+            RECHECK_BACKOFF.first,
+        );
         loop {
             if lock(&run).tracker.admit(call) {
                 break;
@@ -151,7 +153,7 @@ impl AgentService {
                 return Ok(false);
             }
             tokio::time::sleep(delay).await;
-            delay = (delay * 2).min(RECHECK_MAX);
+            delay = RECHECK_BACKOFF.after(delay);
         }
         let stage = lock(&run).tracker.stage();
         let committed = lock(&run).committed;

@@ -17,7 +17,7 @@ use prism_services::TableUpdate;
 use prism_store::BoxFuture;
 use prism_telemetry::{catalog, global};
 use prism_transport::{WireError, handshake_with_control, relay_negotiated};
-use prism_types::{Millis, Name, NodeId};
+use prism_types::{Backoff, Millis, Name, NodeId};
 use prism_worker::{Departure, Worker};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -33,8 +33,7 @@ use crate::worker_status::note_session;
 use crate::{NodeConfig, StartedAs, format, join_check, started_as};
 
 /// The initial and maximum delays between attempts to reach a server.
-const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(200);
-const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
+const RECONNECT_BACKOFF: Backoff = Backoff::from_millis(200, 5_000);
 /// The grace period for stopping tasks on a node that is no longer a member.
 const STOP_GRACE: Millis = Millis(5_000);
 /// How often the certificate is checked for renewal.
@@ -319,7 +318,7 @@ async fn session_loop(
 ) {
     let _panic_guard = PanicGuard("the worker's session");
     let service = worker.service();
-    let (mut wait, mut logged, mut short) = (RECONNECT_DELAY_MIN, String::new(), 0_u32);
+    let (mut wait, mut logged, mut short) = (RECONNECT_BACKOFF.first, String::new(), 0_u32);
     let mut rejoins = 0;
     loop {
         let dial = async {
@@ -349,7 +348,7 @@ async fn session_loop(
                 }
                 short = short % SHORT_SESSIONS_MAX + 1;
                 if started.elapsed() > STABLE_SESSION {
-                    (wait, short) = (RECONNECT_DELAY_MIN, 0);
+                    (wait, short) = (RECONNECT_BACKOFF.first, 0);
                 }
                 if short == SHORT_SESSIONS_MAX {
                     tracing::warn!(
@@ -383,7 +382,7 @@ async fn session_loop(
         }
         stop.run_until_cancelled(tokio::time::sleep(jittered(wait)))
             .await;
-        wait = (wait * 2).min(RECONNECT_DELAY_MAX);
+        wait = RECONNECT_BACKOFF.after(wait);
     }
 }
 

@@ -12,7 +12,7 @@ use locate::{LogHolder, ran};
 pub(crate) use locate::{error_of, holder};
 use prism_protocol::{Chunk, LogOf, NodeRpc, Stream};
 use prism_state::State;
-use prism_types::{NodeId, Reason, TaskRef, TaskState};
+use prism_types::{Backoff, NodeId, Reason, TaskRef, TaskState};
 
 use crate::accept::{BYTES, EVENTS};
 use crate::api_error::{ApiError, ApiResult};
@@ -29,6 +29,7 @@ const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Poll interval for a node that reports the end of the output while the attempt is still active.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_micros(250), POLL_INTERVAL);
 
 fn stream_of(request: &ApiRequest) -> Stream {
     match request.query.text("stream") {
@@ -140,7 +141,7 @@ impl Source {
     }
 
     async fn copy(&mut self, app: &App, mut chunk: Chunk, sink: &Sink) {
-        let (mut is_recorded, mut pause) = (false, Duration::from_micros(250));
+        let (mut is_recorded, mut pause) = (false, POLL_BACKOFF.first);
         loop {
             let end = chunk.end;
             let empty = chunk.data.is_empty();
@@ -155,7 +156,7 @@ impl Source {
                         Ok(false) => {
                             let job = app.control.await_change(task.job.0);
                             let _ = tokio::time::timeout(pause, job.change()).await;
-                            pause = (pause * 2).min(POLL_INTERVAL);
+                            pause = POLL_BACKOFF.after(pause);
                         }
                         Err(why) => return sink.abort(&why).await,
                     }

@@ -10,7 +10,7 @@ use bollard::exec::{StartExecOptions, StartExecResults};
 use bollard::models::ExecConfig;
 use futures::{Stream, StreamExt};
 use prism_driver::{DriverError, DriverEvent, DriverResult, ExecCommand, LogTarget, ObservedRun};
-use prism_types::{InstanceId, RunReport, StopCause};
+use prism_types::{Backoff, InstanceId, RunReport, StopCause};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::{Receiver, channel};
 
@@ -179,14 +179,15 @@ async fn supervise(
 
 /// The engine may close the output before it records the exit.
 pub(super) async fn wait_for_exit(engine: &EngineClient, exec: &str) -> DriverResult<i64> {
-    let mut delay = Duration::from_millis(5);
+    let backoff = Backoff::from_millis(5, 1_000);
+    let mut delay = backoff.first;
     loop {
         let found = request(engine.api.inspect_exec(exec)).await?;
         if let (Some(false), Some(code)) = (found.running, found.exit_code) {
             return Ok(code);
         }
         tokio::time::sleep(delay).await;
-        delay = (delay * 2).min(Duration::from_secs(1));
+        delay = backoff.after(delay);
     }
 }
 

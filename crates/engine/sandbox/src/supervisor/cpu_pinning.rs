@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use prism_sys::process::{self, Fork};
 use prism_sys::processors;
 use prism_sys::table::Entry;
-use prism_types::MilliCpu;
+use prism_types::{Backoff, MilliCpu};
 
 use super::cpu_reservations::CpuReservations;
 use super::run::{Run, RunKind};
@@ -233,7 +233,9 @@ impl Supervisor {
         run.pinning.interval = match run.pinning.is_confined {
             true => PINNED_INTERVAL,
             false if last_sample.is_none() => FIRST_SAMPLE_DELAY,
-            false => (run.pinning.interval * 2).min(UNPINNED_INTERVAL_MAX),
+            false => {
+                Backoff::new(FIRST_SAMPLE_DELAY, UNPINNED_INTERVAL_MAX).after(run.pinning.interval)
+            }
         };
         let at = now + run.pinning.interval;
         run.pinning.next_sample = Some(at);

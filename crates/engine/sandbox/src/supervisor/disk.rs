@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use prism_runtime::{Launch, Scratch};
 use prism_sys::process::{self, Fork};
 use prism_sys::table::{self, Entry, State};
-use prism_types::{Millis, RunId, RunNotes, StopCause};
+use prism_types::{Backoff, Millis, RunId, RunNotes, StopCause};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, statat};
 
 use super::limits::format_size;
@@ -294,7 +294,7 @@ impl Supervisor {
                 _ => account.last_usage,
             };
             account.interval = if (bytes, count) == account.last_usage {
-                (account.interval * 2).min(max_interval)
+                Backoff::new(SCAN_INTERVAL, max_interval).after(account.interval)
             } else {
                 SCAN_INTERVAL
             };

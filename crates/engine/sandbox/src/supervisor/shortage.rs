@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use prism_runtime::{Exec, Launch, RunObservation};
 use prism_sys::start_error::StartErrorKind;
-use prism_types::{MessageMarker, RunId, RunNote, RunReport, StopCause};
+use prism_types::{Backoff, MessageMarker, RunId, RunNote, RunReport, StopCause};
 use rustix::process::{Resource, getrlimit};
 
 use super::missing_program;
@@ -14,9 +14,8 @@ use super::run::RunPhase;
 use super::state::{Supervisor, now};
 use crate::hints;
 
-/// How soon it is tried again: at first, and at last.
-const SOON: Duration = Duration::from_millis(20);
-const SELDOM: Duration = Duration::from_secs(1);
+/// Delays between attempts to start runs during a shortage.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(20, 1_000);
 
 /// How long it is tried while nothing here runs that will end: others of this account or machine may make room.
 pub(super) const ALONE: Duration = Duration::from_secs(3);
@@ -152,7 +151,7 @@ impl Supervisor {
         let since = *shortage.alone.get_or_insert(since);
         let waits = !self.stopping && (others || now.duration_since(since) < ALONE);
         if waits {
-            shortage.pause = (shortage.pause * 2).clamp(SOON, SELDOM);
+            shortage.pause = RETRY_BACKOFF.after(shortage.pause);
             shortage.again = Some(now + shortage.pause);
         }
         waits

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use prism_api::EventView;
 use prism_state::{Command, Delivery, State, WebhookProgress, WebhookRecord};
-use prism_types::{Id, InstanceId, JobId, Millis, WorkloadId};
+use prism_types::{Backoff, Id, InstanceId, JobId, Millis, WorkloadId};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -19,8 +19,8 @@ use crate::leader_router::{LeaderRouter, RouteTarget};
 
 /// Messages that are tried side by side; later ones wait in the log.
 const PENDING_MAX: usize = 100;
-/// The pause after a failure doubles from a second up to this.
-const PAUSE_MAX: Millis = Millis(300_000);
+/// Delays after failed deliveries.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(1_000, 300_000);
 /// The longest `Retry-After` that is kept to.
 const ASKED_MAX: Millis = Millis(3_600_000);
 /// A message is given up when its event is so old, and it has failed so often.
@@ -258,7 +258,7 @@ fn note_failure(
 ) {
     let Delivery { seq, failures, .. } = progress.pending[at];
     progress.last_error = Some(format!("event {seq}: {:.300}", failure.why));
-    let pause = Millis(1000 << failures.min(20)).min(PAUSE_MAX);
+    let pause = RETRY_BACKOFF.delay_ms(failures);
     progress.pending[at] = Delivery {
         failures: failures + 1,
         due: now.after(pause),

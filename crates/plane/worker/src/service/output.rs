@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use prism_protocol::{Chunk, LogOf, NodeError, Stream};
-use prism_types::{Id, InstanceId, Reason, Rejection, RunId};
+use prism_types::{Backoff, Id, InstanceId, Reason, Rejection, RunId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -18,8 +18,7 @@ use crate::lease::boot_now;
 use crate::redact::Redactor;
 
 /// Initial and maximum interval between polls for new output. A command's exit ends the wait early.
-const POLL_INTERVAL_RANGE: (Duration, Duration) =
-    (Duration::from_millis(1), Duration::from_millis(50));
+const POLL_BACKOFF: Backoff = Backoff::from_millis(1, 50);
 /// Once the poll interval reaches this, an exec's output directory is watched. Most commands finish sooner.
 const WATCH_THRESHOLD: Duration = Duration::from_millis(4);
 /// Added to the interval for each other fast poller, so that the node's total polling cost stays constant.
@@ -168,7 +167,7 @@ impl Service {
     ) -> Result<Chunk, NodeError> {
         let mut watch = None;
         let deadline = wait.map(|w| Instant::now() + w);
-        let mut pause = POLL_INTERVAL_RANGE.0;
+        let mut pause = POLL_BACKOFF.first;
         loop {
             let task_ended = self.shared.task_ended.notified();
             // Check for completion before reading. The reverse order could miss the last bytes.
@@ -220,9 +219,9 @@ impl Service {
             if !chunk.data.is_empty() || chunk.end || deadline.is_none_or(|d| Instant::now() >= d) {
                 return Ok(chunk);
             }
-            let fast_poll = (pause < POLL_INTERVAL_RANGE.1).then(|| self.readers.register());
+            let fast_poll = (pause < POLL_BACKOFF.max).then(|| self.readers.register());
             let before = fast_poll.as_ref().map_or(0, |(_, before)| *before);
-            let interval = pause.max((DELAY_PER_POLLER * before).min(POLL_INTERVAL_RANGE.1));
+            let interval = pause.max((DELAY_PER_POLLER * before).min(POLL_BACKOFF.max));
             match ended {
                 Some(mut ended) => {
                     tokio::select! {
@@ -235,7 +234,7 @@ impl Service {
                 }
                 None => tokio::time::sleep(interval).await,
             }
-            pause = (pause * 2).min(POLL_INTERVAL_RANGE.1);
+            pause = POLL_BACKOFF.after(pause);
         }
     }
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use prism_api::{ImageLoad, ImageView, Op};
+use prism_types::Backoff;
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -122,15 +123,16 @@ pub async fn with_progress<T>(
         .and_then(|name| prism_content::Reference::parse(name).ok())
         .map(|image| image.name());
     let report = async {
-        let (mut progress, mut interval_secs) = (crate::project::Progress::new(), 1);
+        let backoff = Backoff::from_millis(1_000, 60_000);
+        let (mut progress, mut interval) = (crate::project::Progress::new(), backoff.first);
         loop {
-            tokio::time::sleep(std::time::Duration::from_secs(interval_secs)).await;
+            tokio::time::sleep(interval).await;
             let all = server
                 .request(RawRequest::new(Op::PullList))
                 .await
                 .and_then(|page| typed::<Vec<prism_api::PullView>>(&page["items"]))
                 .unwrap_or_default();
-            interval_secs = (interval_secs * 2).min(60);
+            interval = backoff.after(interval);
             if let Some(pull) = all.iter().find(|pull| Some(&pull.name) == image.as_ref()) {
                 let phase = if pull.done < pull.total {
                     "pulling"
@@ -142,7 +144,7 @@ pub async fn with_progress<T>(
                     pull.done,
                     pull.total,
                 );
-                interval_secs = 1;
+                interval = backoff.first;
             }
         }
     };

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use hyper::body::Incoming;
 use hyper::{Method, Response};
-use prism_types::{FailureCause, Outcome};
+use prism_types::{Backoff, FailureCause, Outcome};
 
 use super::{CONNECT_TIMEOUT, Call, Client};
 use crate::{ClientError, Result};
 
-/// Maximum delay between attempts.
-const BACKOFF_MAX: Duration = Duration::from_millis(800);
+/// Delays between attempts.
+const BACKOFF: Backoff = Backoff::from_millis(20, 800);
 /// How long to retry an exceeded quota, because work that was just removed may still be stopping.
 const QUOTA_WAIT: Duration = Duration::from_secs(6);
 /// How long a read waits for a disconnected node.
@@ -35,7 +35,7 @@ impl Client {
         let started = Instant::now();
         let mut deadline = started + self.inner.timeout + call.extra_timeout;
         let mut outage = self.outage.filter(|_| call.method == Method::GET);
-        let mut pause = Duration::from_millis(20);
+        let mut pause = BACKOFF.first;
         // Set if an earlier attempt has an unknown outcome. Later errors must then not claim that
         // nothing was applied.
         let mut unknown_cause: Option<String> = None;
@@ -106,7 +106,7 @@ impl Client {
             }
             last_rejection = Some(error).filter(|e| matches!(e, ClientError::Api { .. }));
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(BACKOFF_MAX);
+            pause = BACKOFF.after(pause);
         }
     }
 

@@ -3,16 +3,16 @@
 
 use std::cell::Cell;
 use std::convert::Infallible;
-use std::time::Duration;
 
 use super::exec_target::ExecTarget;
 use crate::output::CliOutput;
 use crate::server::Server;
+use prism_types::Backoff;
 
 /// With less free than this, output may wait.
 const FULL: u64 = 1 << 20;
-/// After how much silence is looked, at first and at most.
-const LOOK: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+/// Delays between disk checks while a command prints nothing.
+const POLL_BACKOFF: Backoff = Backoff::from_millis(2_000, 60_000);
 
 /// Says so once the disk is full while nothing is `heard`.
 pub(super) async fn tell(
@@ -21,10 +21,10 @@ pub(super) async fn tell(
     heard: &Cell<bool>,
     out: &CliOutput,
 ) -> Infallible {
-    let (mut pause, mut told) = (LOOK.0, false);
+    let (mut pause, mut told) = (POLL_BACKOFF.first, false);
     loop {
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LOOK.1);
+        pause = POLL_BACKOFF.after(pause);
         if heard.replace(false) {
             told = false;
         } else if !told && let Some(node) = full_node(server, target).await {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, Response, StatusCode};
-use prism_api::HealthView;
+use prism_api::{HealthView, Route};
 use prism_control::LeaderState;
 use prism_types::NodeState;
 
@@ -13,6 +13,7 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::config::{DiskGauge, DiskSpace};
 use crate::leader_router::LeaderRouter;
+use crate::query::Query;
 use crate::response;
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -56,6 +57,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
 /// The health of a follower, which is ready when it knows the leader.
 pub(crate) fn follower_health(
     router: &LeaderRouter,
+    route: &Route,
     request: &Request<Body>,
 ) -> ApiResult<Response<Body>> {
     let ready = matches!(router.deps.leader_watch.current(), LeaderState::Remote(_));
@@ -74,7 +76,10 @@ pub(crate) fn follower_health(
         reasons,
         version: router.common.config.version.clone(),
     })?;
-    let always = request.uri().query().is_some_and(|q| q.contains("always"));
+    // Each parameter is parsed alone, because a follower ignores those it does not know.
+    let mut pairs = request.uri().query().unwrap_or_default().split('&');
+    let always =
+        pairs.any(|pair| Query::parse(route, Some(pair)).is_ok_and(|query| query.flag("always")));
     if !ready && !always {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }

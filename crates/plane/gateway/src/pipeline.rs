@@ -203,8 +203,8 @@ async fn serve_or_forward(
     let router = &entry.router;
     let is_local_route = route.is_some_and(|route| route.policy.local);
     if !router.is_leader() && route.is_some() {
-        if route.is_some_and(|r| r.op == Op::Health) {
-            return health::follower_health(router, &request);
+        if let Some(route) = route.filter(|r| r.op == Op::Health) {
+            return health::follower_health(router, route, &request);
         }
         if is_local_route {
             return serve(&router.stale_app().await?, route, params, request, origin).await;

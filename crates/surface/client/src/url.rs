@@ -35,11 +35,12 @@ impl Target {
     pub fn push(mut self, segment: impl std::fmt::Display) -> Self {
         self.text.push('/');
         let segment = segment.to_string();
-        // URL normalization would remove a segment that consists of dots.
-        if segment.is_empty() || segment.bytes().all(|b| b == b'.') {
-            self.text.push_str("%2E");
+        match segment.as_str() {
+            // An empty name must not address the collection, and bare dots would be a relative path.
+            "" | "." => self.text.push_str("%2E"),
+            ".." => self.text.push_str("%2E%2E"),
+            name => encode(&mut self.text, name),
         }
-        encode(&mut self.text, &segment);
         self
     }
 

@@ -29,6 +29,13 @@ fn segments_and_query_values_are_percent_encoded() {
         .query("path", "a b&c=d/ä");
     assert_eq!(
         target.as_str(),
-        "/api/v1/jobs/..%2Ftokens%3Fx%3D1/%2E..?path=a%20b%26c%3Dd%2F%C3%A4"
+        "/api/v1/jobs/..%2Ftokens%3Fx%3D1/%2E%2E?path=a%20b%26c%3Dd%2F%C3%A4"
     );
+}
+
+#[test]
+fn a_name_of_dots_keeps_its_length() {
+    for (name, path) in [(".", "/a/%2E"), ("..", "/a/%2E%2E"), ("...", "/a/...")] {
+        assert_eq!(Target::new("/a").push(name).as_str(), path);
+    }
 }

@@ -33,9 +33,7 @@ fn context_of(api: &str, credentials: &Credentials) -> Context {
     Context {
         api: api.to_owned(),
         token: Some(credentials.token.clone()),
-        pin: credentials
-            .pin
-            .map(|pin| pin.0.iter().map(|b| format!("{b:02x}")).collect()),
+        pin: credentials.pin.map(|pin| hex::encode(pin.0)),
         ..Context::default()
     }
 }

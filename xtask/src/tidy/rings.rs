@@ -243,6 +243,7 @@ const PURE: &[&str] = &[
     "base64",
     "croner",
     "granit-parser",
+    "hex",
     "jiff",
     "postcard",
     "proptest",

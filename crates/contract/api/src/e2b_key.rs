@@ -24,13 +24,7 @@ impl E2bKey {
             .namespace
             .as_ref()
             .map_or_else(String::new, |name| format!("@{name}"));
-        let digits: String = self
-            .token
-            .bytes()
-            .chain(suffix.bytes())
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        format!("e2b_{digits}")
+        format!("e2b_{}", hex::encode(format!("{}{suffix}", self.token)))
     }
 
     /// Reads an encoded key or a plain token. The token itself is not validated.
@@ -41,10 +35,7 @@ impl E2bKey {
                 namespace: None,
             });
         };
-        let bytes = (0..digits.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok());
-        let text = String::from_utf8(bytes.collect::<Option<_>>()?).ok()?;
+        let text = String::from_utf8(hex::decode(digits).ok()?).ok()?;
         let mut parts = text.splitn(2, '@');
         Some(Self {
             token: parts.next()?.to_owned(),

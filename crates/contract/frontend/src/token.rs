@@ -26,7 +26,7 @@ impl std::fmt::Debug for NewToken {
 
 /// Creates a token from an ID and 256 random bits.
 pub fn new_token(id: TokenId, secret: [u8; 32]) -> NewToken {
-    let digits: String = secret.iter().map(|b| format!("{b:02x}")).collect();
+    let digits = hex::encode(secret);
     let hash = Sha256::digest(digits.as_bytes()).into();
     NewToken {
         text: format!("pt_{id}_{digits}{}", checksum(&id.to_string(), &digits)),
@@ -37,7 +37,7 @@ pub fn new_token(id: TokenId, secret: [u8; 32]) -> NewToken {
 fn checksum(id: &str, digits: &str) -> String {
     let digest: [u8; 32] = Sha256::digest(format!("pt_{id}_{digits}")).into();
     let prefix = &digest[..CHECKSUM_DIGITS / 2];
-    prefix.iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(prefix)
 }
 
 /// Parses a token into its ID and the hash of its secret. Returns `None` if it is malformed.

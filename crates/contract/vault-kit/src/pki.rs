@@ -72,7 +72,7 @@ impl Ca {
 
     pub(crate) fn pin(&self) -> String {
         let digest = Sha256::digest(self.key.subject_public_key_info());
-        digest.iter().map(|b| format!("{b:02x}")).collect()
+        hex::encode(digest)
     }
 }
 

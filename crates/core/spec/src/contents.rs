@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sha2::{Digest, Sha256};
-
 use crate::draft::{FileDraft, Program};
 use crate::error::{SpecCause, SpecError, quoted};
 use crate::job::FileSpec;
@@ -156,12 +154,7 @@ impl BlobCollector {
 
 /// SHA-256 in hexadecimal.
 pub(crate) fn digest(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    let mut text = String::with_capacity(64);
-    for byte in Sha256::digest(bytes) {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-    }
-    text
+    prism_types::Digest::of(bytes).to_string()
 }
 
 /// Parses the lines of a map file. A trailing newline does not add an empty line.

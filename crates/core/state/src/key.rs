@@ -103,7 +103,7 @@ pub(crate) fn denied(target: DenyTarget) -> String {
     match target {
         DenyTarget::Node(id) => format!("denied/node-{id}"),
         DenyTarget::Certificate(sha) => {
-            let hex: String = sha.iter().map(|byte| format!("{byte:02x}")).collect();
+            let hex = hex::encode(sha);
             format!("denied/certificate-{hex}")
         }
     }

@@ -111,7 +111,7 @@ impl fmt::Display for DenyTarget {
             Self::Node(id) => write!(f, "node {id}"),
             Self::Certificate(sha) => {
                 f.write_str("certificate ")?;
-                sha.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+                f.write_str(&hex::encode(sha))
             }
         }
     }

@@ -131,11 +131,7 @@ pub(crate) fn create_with(
     sync(path)
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// A file name that stands for a path.
 pub(crate) fn name_for(path: &Path) -> String {
-    hex(&Sha256::digest(path.as_os_str().as_bytes())[..16])
+    hex::encode(&Sha256::digest(path.as_os_str().as_bytes())[..16])
 }

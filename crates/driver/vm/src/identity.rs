@@ -36,7 +36,7 @@ impl VmIdentity {
         // Version 4, variant 1.
         (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
         let uuid = [0..4, 4..6, 6..8, 8..10, 10..16]
-            .map(|group| files::hex(&bytes[group]))
+            .map(|group| hex::encode(&bytes[group]))
             .join("-");
         let identity = Self {
             uuid,

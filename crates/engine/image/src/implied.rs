@@ -16,7 +16,6 @@ use super::error::ImageError;
 use super::layer;
 use super::metadata::{self, is_opaque};
 use super::path::split;
-use super::stream::hex;
 
 /// Part of the correction layer's cache key. Change it when the same layers must produce a different result.
 const VERSION: &str = "directories 1";
@@ -80,7 +79,7 @@ pub(super) fn correction_layer(
     if to_correct.is_empty() {
         return Ok(None);
     }
-    let name = hex(&Sha256::digest(
+    let name = hex::encode(Sha256::digest(
         [&[VERSION.to_owned()], layers].concat().join("\n"),
     ));
     let templates: Vec<_> = to_correct

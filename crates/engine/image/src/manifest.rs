@@ -9,7 +9,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::error::ImageError;
 use super::source::{DOCUMENT_MAX, Source};
-use super::stream::hex;
 
 /// Maximum number of layers per image, in line with other container runtimes.
 const LAYERS_MAX: usize = 127;
@@ -342,7 +341,7 @@ fn find_docker(
     let Some(bytes) = source.document(&entry.config)? else {
         return Err(source.layout_error(&entry.config, "missing"));
     };
-    let hex = hex(&Sha256::digest(&bytes));
+    let hex = hex::encode(Sha256::digest(&bytes));
     let expected = entry.config.rsplit('/').next().unwrap_or_default();
     if expected.strip_suffix(".json").unwrap_or(expected) != hex {
         return Err(mismatch(source, &entry.config, "digest", &hex, expected));
@@ -473,7 +472,7 @@ fn document(source: &Source, descriptor: &Descriptor) -> Result<(String, Vec<u8>
     slice
         .read_to_end(&mut bytes)
         .map_err(|error| source.layout_error(&name, format!("cannot read it: {error}")))?;
-    let found = super::stream::hex(&Sha256::digest(&bytes));
+    let found = hex::encode(Sha256::digest(&bytes));
     if found != hex {
         return Err(mismatch(source, &name, "digest", &found, &hex));
     }

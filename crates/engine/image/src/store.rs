@@ -31,7 +31,6 @@ use super::limits::Limits;
 use super::manifest::{self, StartConfig};
 use super::name::ImageName;
 use super::source::{DOCUMENT_MAX, Source};
-use super::stream::hex;
 
 /// A loaded image, ready to be a sandbox's lower layers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -292,11 +291,13 @@ impl ImageStore {
     fn record_path(&self, name: &ImageName) -> PathBuf {
         self.dir
             .join("images")
-            .join(hex(&Sha256::digest(name.as_str())))
+            .join(hex::encode(Sha256::digest(name.as_str())))
     }
 
     fn replaced_path(&self, digest: &str) -> PathBuf {
-        self.dir.join("replaced").join(hex(&Sha256::digest(digest)))
+        self.dir
+            .join("replaced")
+            .join(hex::encode(Sha256::digest(digest)))
     }
 
     /// Preserves the record at `path` for existing sandboxes and snapshots, unless it already has `digest`.

@@ -122,19 +122,8 @@ impl Meter {
 
     /// The hex digest of the bytes read so far.
     pub(crate) fn hex(&self) -> String {
-        hex(&self.hasher.borrow().clone().finalize())
+        hex::encode(self.hasher.borrow().clone().finalize())
     }
-}
-
-/// Lower-case hex.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    let mut text = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
 }
 
 /// A reader that feeds a [`Meter`].

@@ -218,13 +218,7 @@ async fn a_new_cluster_adopts_vaults_issuer_as_root_only_if_valid() {
     let mut me = Membership::create_cluster_with_vault(&vault, cluster(), node(1))
         .await
         .unwrap();
-    let hex: String = me
-        .root_pin()
-        .unwrap()
-        .0
-        .iter()
-        .map(|b| format!("{b:02x}"))
-        .collect();
+    let hex = hex::encode(me.root_pin().unwrap().0);
     assert_eq!(hex, mock.pin(0));
     assert!(me.authority.is_none(), "no key of an authority is here");
     assert_eq!(me.sealing_secrets().len(), 1);

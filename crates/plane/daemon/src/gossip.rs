@@ -77,12 +77,7 @@ fn tags(labels: &Labels) -> Tags {
         digest.update(value.as_bytes());
         digest.update([0]);
     }
-    let sum: String = digest
-        .finalize()
-        .iter()
-        .take(8)
-        .map(|b| format!("{b:02x}"))
-        .collect();
+    let sum = hex::encode(&digest.finalize()[..8]);
     let tags = [
         ("version", env!("CARGO_PKG_VERSION").to_owned()),
         ("labels", sum),

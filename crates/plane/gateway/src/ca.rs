@@ -16,10 +16,6 @@ use crate::{certificates, join_tokens, response};
 /// Maximum number of denylist entries in one response.
 const DENIED_LISTED_MAX: usize = 1_000;
 
-pub(crate) fn hex(bytes: &[u8; 32]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
-}
-
 /// Resolves a request's target: a node by name or ID, or a certificate by fingerprint.
 async fn resolve_target(
     app: &App,
@@ -55,14 +51,7 @@ async fn resolve_target(
 }
 
 fn fingerprint(digits: &str) -> Option<[u8; 32]> {
-    if digits.len() != 64 || !digits.is_ascii() {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(digits.get(2 * at..2 * at + 2)?, 16).ok()?;
-    }
-    Some(bytes)
+    hex::FromHex::from_hex(digits).ok()
 }
 
 pub(crate) async fn get(app: &Arc<App>) -> ApiResult<Response<Body>> {
@@ -73,9 +62,9 @@ pub(crate) async fn get(app: &Arc<App>) -> ApiResult<Response<Body>> {
         .control
         .read(|s| CaView {
             cluster: s.cluster().map(|id| id.to_string()).unwrap_or_default(),
-            root: app.config.pin().map(|pin| hex(&pin.0)),
+            root: app.config.pin().map(|pin| hex::encode(pin.0)),
             issuer: issuer.clone(),
-            api: api.map(|pin| hex(&pin.0)),
+            api: api.map(|pin| hex::encode(pin.0)),
             address: app
                 .config
                 .joining
@@ -101,7 +90,7 @@ pub(crate) async fn get(app: &Arc<App>) -> ApiResult<Response<Body>> {
                     },
                     certificate: match d.whom {
                         DenyTarget::Node(_) => None,
-                        DenyTarget::Certificate(sha) => Some(hex(&sha)),
+                        DenyTarget::Certificate(sha) => Some(hex::encode(sha)),
                     },
                     why: d.why.clone(),
                     since: d.since,

@@ -15,7 +15,6 @@ use prism_types::{Millis, Reason, Rejection, Scope, TokenId, parse_duration};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::ca::hex;
 use crate::submit::unexpected;
 use crate::tokens::{check_name, check_storable, scope_entries};
 use crate::{auth, ca, response};
@@ -142,8 +141,8 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
 /// Builds the progress view of a CA rotation.
 pub(crate) fn rotation(state: &State, rotation: &RotationRecord) -> RotationView {
     RotationView {
-        root: hex(&rotation.new.pin),
-        old_root: hex(&rotation.old.pin),
+        root: hex::encode(rotation.new.pin),
+        old_root: hex::encode(rotation.old.pin),
         started: rotation.started,
         latest: rotation.deadline(),
         ended: rotation.ended,

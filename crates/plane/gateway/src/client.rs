@@ -71,28 +71,18 @@ impl Client {
     }
 }
 
-fn hex(bytes: &[u8; 32]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Option<[u8; 32]> {
-    let mut bytes = [0; 32];
-    if text.len() != 64 || !text.is_ascii() {
-        return None;
-    }
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
-    }
-    Some(bytes)
-}
-
 /// The format for forwarding between servers: `ID KEY CERTIFICATE,… NODE,…`.
 impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let certificates: Vec<String> = self.certificates.iter().map(hex).collect();
+        let certificates: Vec<String> = self.certificates.iter().map(hex::encode).collect();
         let nodes: Vec<String> = self.nodes.iter().map(ToString::to_string).collect();
         let (certificates, nodes) = (certificates.join(","), nodes.join(","));
-        write!(f, "{} {} {certificates} {nodes}", self.id, hex(&self.key))
+        write!(
+            f,
+            "{} {} {certificates} {nodes}",
+            self.id,
+            hex::encode(self.key)
+        )
     }
 }
 
@@ -104,14 +94,17 @@ impl FromStr for Client {
         let [id, key, certificates, nodes] = parts[..] else {
             return Err(());
         };
-        let certificates: Vec<_> = certificates.split(',').map(unhex).collect();
+        let certificates: Vec<_> = certificates
+            .split(',')
+            .map(|text| hex::FromHex::from_hex(text).ok())
+            .collect();
         let nodes: Vec<_> = nodes.split(',').map(|id| id.parse().ok()).collect();
         if certificates.len().max(nodes.len()) > CHAIN_MAX {
             return Err(());
         }
         Ok(Self {
             id: id.parse().map_err(drop)?,
-            key: unhex(key).ok_or(())?,
+            key: hex::FromHex::from_hex(key).map_err(drop)?,
             certificates: certificates.into_iter().collect::<Option<_>>().ok_or(())?,
             nodes: nodes.into_iter().collect::<Option<_>>().ok_or(())?,
         })

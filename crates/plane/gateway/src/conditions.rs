@@ -108,7 +108,7 @@ impl Resource {
                 )
             }
         };
-        Ok(digest.map(|digest| format!("\"{:.32}\"", crate::ca::hex(&digest.into()))))
+        Ok(digest.map(|digest| format!("\"{:.32}\"", hex::encode(digest))))
     }
 }
 

@@ -105,7 +105,7 @@ pub trait Gossip: Send + Sync + fmt::Debug {
 
 /// Formats a key ID as hexadecimal digits.
 pub(crate) fn key_text(name: &KeyName) -> String {
-    name.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(name)
 }
 
 /// Parses a key's name of eight hexadecimal digits.

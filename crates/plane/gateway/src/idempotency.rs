@@ -219,7 +219,7 @@ pub(crate) async fn for_namespace(
     let Some(digest) = digest.await else {
         return own;
     };
-    let scope = crate::ca::hex(&digest.finalize().into());
+    let scope = hex::encode(digest.finalize());
     let text = own.key.split_once(':').map_or("", |(_token, text)| text);
     IdempotencyKey {
         key: format!("{}:{text}", &scope[..32]).into(),

@@ -374,7 +374,7 @@ async fn client_certificates_are_checked_by_issuer_and_bound_token() {
 }
 
 fn hex(pin: Pin) -> String {
-    pin.0.iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(pin.0)
 }
 
 #[tokio::test]

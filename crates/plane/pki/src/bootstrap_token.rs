@@ -69,7 +69,7 @@ impl BootstrapToken {
     /// A non-secret identifier for logs.
     pub fn label(&self) -> String {
         let digest = self.derive_secret("prism common token label 1");
-        digest.iter().take(4).map(|b| format!("{b:02x}")).collect()
+        hex::encode(&digest[..4])
     }
 
     /// Derives the join token for the other servers, once the root's pin is known.

@@ -36,14 +36,9 @@ impl Pin {
         let text = text.trim();
         let text = text.strip_prefix("sha256:").unwrap_or(text);
         let digits: String = text.chars().filter(|c| *c != ':').collect();
-        let hex = || -> Option<Vec<u8>> {
-            let pairs = digits.as_bytes().chunks(2);
-            pairs
-                .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
-                .collect()
-        };
+
         let bytes = match digits.len() {
-            64 if digits.bytes().all(|b| b.is_ascii_hexdigit()) => hex(),
+            64 => hex::decode(digits).ok(),
             43 => BASE64.decode(text).ok(),
             44 => base64::engine::general_purpose::STANDARD.decode(text).ok(),
             _ => None,
@@ -144,11 +139,7 @@ impl JoinToken {
 /// Computes the checksum that distinguishes a truncated or mistyped token from an invalid one.
 pub(crate) fn checksum(body: &str) -> String {
     let digest = Sha256::digest(body.as_bytes());
-    digest
-        .iter()
-        .take(CHECKSUM_DIGITS / 2)
-        .map(|b| format!("{b:02x}"))
-        .collect()
+    hex::encode(&digest[..CHECKSUM_DIGITS / 2])
 }
 
 fn bytes(text: &str) -> Option<[u8; 32]> {

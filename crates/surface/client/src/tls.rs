@@ -299,7 +299,7 @@ fn certificate(why: &rustls::CertificateError) -> String {
     match why {
         rustls::CertificateError::Other(why) => match why.0.downcast_ref::<WrongKey>() {
             Some(wrong) => {
-                let hex = |pin: KeyPin| pin.0.iter().map(|b| format!("{b:02x}")).collect();
+                let hex = |pin: KeyPin| hex::encode(pin.0);
                 let (got, want): (String, String) = (hex(wrong.got), hex(wrong.want));
                 format!("its key does not match the pin (got {got}, want {want})")
             }

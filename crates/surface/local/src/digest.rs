@@ -19,5 +19,5 @@ pub fn digest(submission: &Submission) -> String {
 
 pub(crate) fn hex_digest(text: &str) -> String {
     let hash = Sha256::digest(text);
-    hash.iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(hash)
 }

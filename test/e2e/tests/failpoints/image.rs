@@ -42,10 +42,7 @@ pub fn write(place: &TestEnv) -> String {
 }
 
 fn sha256_hex(bytes: &[u8]) -> String {
-    Sha256::digest(bytes)
-        .iter()
-        .map(|b| format!("{b:02x}"))
-        .collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 fn blob(place: &TestEnv, media_type: &str, bytes: &[u8]) -> Value {

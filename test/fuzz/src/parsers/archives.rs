@@ -21,10 +21,7 @@ const LIMITS: Limits = Limits {
 };
 
 fn sha256_hex(bytes: &[u8]) -> String {
-    Sha256::digest(bytes)
-        .iter()
-        .map(|b| format!("{b:02x}"))
-        .collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 /// A tar with one of each kind of entry.

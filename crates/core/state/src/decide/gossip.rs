@@ -46,7 +46,7 @@ pub(super) fn set_keys(d: &mut ChangeBuilder<'_>, new: &GossipRecord) -> Result<
 }
 
 fn key_text(id: &[u8; 4]) -> String {
-    id.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(id)
 }
 
 /// Emits an event for a server's gossip state.

@@ -109,7 +109,7 @@ fn differences(first: &FirstRun, second: &FirstRun) -> Vec<String> {
 
 fn sha256(text: &str) -> String {
     let digest = Sha256::digest(text);
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest)
 }
 
 fn excerpt(result: Option<&str>) -> String {

@@ -12,7 +12,7 @@ use prism_types::Bytes;
 use sha2::digest::DynDigest;
 use url::Url;
 
-use crate::files::{PathContext, hex, open_regular};
+use crate::files::{PathContext, open_regular};
 
 const MAX_REDIRECTS: usize = 10;
 const BLOCK_BYTES: usize = 64 << 10;
@@ -57,7 +57,11 @@ impl ImageDownload<'_> {
         target.set_len(0)?;
         while (self.is_wanted)() {
             let count = match source.read(&mut buffer) {
-                Ok(0) => return target.set_len(offset).map(|()| hex(&hash.finalize())),
+                Ok(0) => {
+                    return target
+                        .set_len(offset)
+                        .map(|()| hex::encode(hash.finalize()));
+                }
                 Err(e) if e.kind() == ErrorKind::Interrupted => continue,
                 read => read?,
             };

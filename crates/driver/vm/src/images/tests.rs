@@ -30,7 +30,7 @@ fn setup(content: &[u8]) -> (TempDir, ImageCache, VmImage) {
     fs::write(dir.path().join("source"), content).unwrap();
     let image = VmImage {
         url: format!("file://{}/source", dir.path().display()),
-        digest: ImageDigest::Sha512(files::hex(&Sha512::digest(content))),
+        digest: ImageDigest::Sha512(hex::encode(Sha512::digest(content))),
         format: None,
     };
     let cache = cache_in(dir.path());

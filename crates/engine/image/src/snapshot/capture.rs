@@ -24,7 +24,7 @@ use super::{ID_OVERFLOW, ID_RANGE};
 use crate::sparse::{Extent, encode_map};
 use crate::{
     ArchiveViolation, Budget, DEPTH_MAX, DIRECTORY_MODE_MASK, LITERAL_KEY, Limits, NAME_MAX,
-    PATH_MAX, hex, printable,
+    PATH_MAX, printable,
 };
 
 /// zstd's default level. Higher levels cost more time than the saved space is worth.
@@ -129,7 +129,7 @@ fn capture(
         .and_then(|()| metered.inner.sync_all())
         .map_err(to_error)?;
     Ok(Snapshot {
-        digest: format!("sha256:{}", hex(&metered.hasher.finalize())),
+        digest: format!("sha256:{}", hex::encode(metered.hasher.finalize())),
         bytes: metered.bytes,
         files: capture.files,
         changed: capture.changed,

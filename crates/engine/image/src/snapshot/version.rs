@@ -26,7 +26,7 @@ pub fn layer_version(layer: &Path) -> io::Result<(String, SystemTime)> {
     scan.add(&rustix::fs::fstat(&stack.roots[0].fd)?);
     scan.directory(&stack, &stack.roots[0], 0)?;
     Ok((
-        crate::hex(&scan.hasher.finalize()),
+        hex::encode(scan.hasher.finalize()),
         SystemTime::UNIX_EPOCH + scan.settled,
     ))
 }

@@ -119,10 +119,7 @@ pub fn pax_records(records: &[(&str, &[u8])]) -> Vec<u8> {
 }
 
 pub fn sha(bytes: &[u8]) -> String {
-    Sha256::digest(bytes)
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 pub fn gzip(bytes: &[u8]) -> Vec<u8> {

@@ -20,12 +20,8 @@ pub(super) struct UnsignedRequest<'a> {
     pub time: TimeMs,
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 pub(super) fn sha256_hex(text: &str) -> String {
-    hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
+    hex::encode(digest::digest(&digest::SHA256, text.as_bytes()))
 }
 
 fn mac(key: &[u8], text: &str) -> Vec<u8> {
@@ -60,7 +56,7 @@ impl AwsCredentials {
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={}",
             self.access_key,
-            hex(&mac(&key, &text))
+            hex::encode(mac(&key, &text))
         );
         headers.push(("authorization", authorization));
         headers

@@ -75,10 +75,7 @@ impl MemberNetwork {
             .chain_update(self.ticket_key)
             .chain_update(key)
             .finalize();
-        digest[..16]
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect()
+        hex::encode(&digest[..16])
     }
 
     fn registry(&self) -> MutexGuard<'_, MemberRegistry> {

@@ -13,7 +13,7 @@ use crate::kit::{cluster, cluster_with, joining, node};
 
 fn checksum(body: &str) -> String {
     let digest = Sha256::digest(body.as_bytes());
-    digest.iter().take(4).map(|b| format!("{b:02x}")).collect()
+    hex::encode(&digest[..4])
 }
 
 /// Malformed variants of a token. The structural ones carry a valid checksum.

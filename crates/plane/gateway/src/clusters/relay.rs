@@ -53,12 +53,7 @@ pub(super) fn request_for(request: &ApiRequest, path: &str, skip: &[&str]) -> Re
     // All callers share one token there. The stored key includes the caller's, so they stay apart.
     let digest = request.key.as_ref().map(|key| Sha256::digest(&*key.key));
     match digest {
-        Some(digest) => remote.with_key(
-            &digest
-                .iter()
-                .map(|b| format!("{b:02x}"))
-                .collect::<String>(),
-        ),
+        Some(digest) => remote.with_key(&hex::encode(digest)),
         None => remote,
     }
 }

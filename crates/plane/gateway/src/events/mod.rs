@@ -56,12 +56,8 @@ fn audit_view(audit: Audit) -> AuditView {
         from: origin.from.to_string(),
         request_id: origin.request_id.to_string(),
         outcome: audit.outcome,
-        prev: hex(&audit.prev),
+        prev: hex::encode(audit.prev),
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
 fn view(record: EventRecord) -> EventView {
@@ -370,7 +366,7 @@ pub(crate) async fn verify(app: &Arc<App>) -> ApiResult<Response<Body>> {
         removed: Some(found.removed),
         first: found.range.map(|(first, _)| first),
         last: found.range.map(|(_, last)| last),
-        head: hex(&found.head),
+        head: hex::encode(found.head),
         broken_at,
         why,
     })

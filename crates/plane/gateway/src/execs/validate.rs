@@ -97,7 +97,7 @@ pub(super) fn id_of_key(key: &str, request: [u8; 32]) -> String {
     let digest = Sha256::new_with_prefix(key)
         .chain_update(request)
         .finalize();
-    format!("{:.26}", crate::ca::hex(&digest.into()))
+    format!("{:.26}", hex::encode(digest))
 }
 
 /// Generates an exec ID. An idempotency key determines it, so that a retry finds the first exec.
@@ -112,5 +112,5 @@ fn fresh_id(api_request: &ApiRequest) -> ApiResult<String> {
             )
         })?,
     }
-    Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
+    Ok(hex::encode(bytes))
 }

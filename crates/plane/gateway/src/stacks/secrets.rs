@@ -167,7 +167,7 @@ impl SecretWrites {
         {
             let mut random = [0; 32];
             getrandom::fill(&mut random).map_err(internal)?;
-            secret = Some(crate::ca::hex(&random));
+            secret = Some(hex::encode(random));
         }
         if let Some(secret) = secret {
             self.add(app, namespace, &source.webhook_secret, secret.into_bytes())

@@ -128,7 +128,7 @@ impl TreeContents {
     }
 
     fn add_bytes(&mut self, content: Bytes) -> String {
-        let digest = crate::ca::hex(&Sha256::digest(&content).into());
+        let digest = hex::encode(Sha256::digest(&content));
         self.by_digest.insert(
             digest.clone(),
             (content.len() as u64, ContentPlace::Memory(content)),

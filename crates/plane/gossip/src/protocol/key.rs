@@ -109,11 +109,7 @@ impl fmt::Debug for GossipKey {
 /// Computes the checksum that distinguishes a truncated or mistyped key from a wrong one.
 fn checksum(body: &str) -> String {
     let digest = Sha256::digest(body.as_bytes());
-    digest
-        .iter()
-        .take(CHECKSUM_DIGITS / 2)
-        .map(|b| format!("{b:02x}"))
-        .collect()
+    hex::encode(&digest[..CHECKSUM_DIGITS / 2])
 }
 
 impl FromStr for GossipKey {

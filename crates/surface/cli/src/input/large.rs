@@ -89,7 +89,7 @@ fn copy(
         file.write_all(&piece)?;
         piece.clear();
     }
-    Ok(hash.finalize().iter().map(|b| format!("{b:02x}")).collect())
+    Ok(hex::encode(hash.finalize()))
 }
 
 /// Removes the copy of this process, and those of processes that were killed.

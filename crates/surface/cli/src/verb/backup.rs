@@ -107,7 +107,7 @@ fn verify_file(path: &Path, passphrase: Option<&str>) -> Result<Summary, Failure
 }
 
 fn summary_json(path: &Path, encrypted: bool, s: &Summary) -> Value {
-    let digest: String = s.digest.iter().map(|b| format!("{b:02x}")).collect();
+    let digest = hex::encode(s.digest);
     json!({
         "file": path, "cluster": s.head.cluster, "revision": s.head.revision, "made": s.head.made_ms,
         "prism": s.head.prism, "items": s.items, "bytes": s.bytes, "sealed": encrypted, "sha256": digest,

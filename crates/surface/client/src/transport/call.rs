@@ -100,5 +100,5 @@ pub(crate) fn fresh_key() -> String {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         bytes = now.as_nanos().to_be_bytes();
     }
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(bytes)
 }

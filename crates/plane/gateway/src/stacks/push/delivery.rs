@@ -22,7 +22,7 @@ pub fn is_authentic(headers: &HeaderMap, body: &[u8], secret: &[u8]) -> bool {
     if let Some(signature) = github.or(header("x-gitea-signature")) {
         let expected = <[u8; 32]>::try_from(hmac::sign(&key, body).as_ref());
         return expected.is_ok_and(|tag| {
-            verify_slices_are_equal(crate::ca::hex(&tag).as_bytes(), signature).is_ok()
+            verify_slices_are_equal(hex::encode(tag).as_bytes(), signature).is_ok()
         });
     }
     // GitLab sends the secret itself. Comparing MACs also hides its length.

@@ -108,6 +108,8 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
         &["prism-jail", "prism-vm-protocol", "prism-vmm"],
     ),
     ("prism-vmm", &["prism-driver-microvm", "prism-vm-protocol"]),
+    ("prism-etcd", &["prism-http"]),
+    ("prism-vault", &["prism-http"]),
     ("prism-telemetry", &["prism-http"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-agent-service", &["prism-control"]),

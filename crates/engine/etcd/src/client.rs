@@ -10,6 +10,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
+use prism_http::RequestSender;
 use prism_types::Backoff;
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
@@ -17,7 +18,7 @@ use tokio::sync::Semaphore;
 
 use crate::config::{Config, Login};
 use crate::error::{CallError, OpenError, RejectionKind};
-use crate::http::{self, Address, Connection};
+use crate::http::{self, Address};
 use crate::json;
 
 /// Maximum number of concurrent reads.
@@ -33,7 +34,7 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 #[derive(Debug)]
 struct Member {
     address: Address,
-    idle: Mutex<Vec<Connection>>,
+    idle: Mutex<Vec<RequestSender>>,
 }
 
 /// A client for one etcd cluster.
@@ -267,7 +268,7 @@ impl Client {
         path: &str,
         body: Bytes,
         deadline: Instant,
-    ) -> Result<(Response<Incoming>, Connection, usize), CallError> {
+    ) -> Result<(Response<Incoming>, RequestSender, usize), CallError> {
         let token = self.token(deadline).await?;
         self.send_with_token(path, body, token.as_ref(), deadline)
             .await
@@ -279,7 +280,7 @@ impl Client {
         body: Bytes,
         token: Option<&HeaderValue>,
         deadline: Instant,
-    ) -> Result<(Response<Incoming>, Connection, usize), CallError> {
+    ) -> Result<(Response<Incoming>, RequestSender, usize), CallError> {
         let mut failures = Vec::new();
         let mut stale = 0;
         while failures.len() < self.members.len() {
@@ -318,7 +319,7 @@ impl Client {
         ))
     }
 
-    async fn connection(&self, index: usize, deadline: Instant) -> Result<Connection, String> {
+    async fn connection(&self, index: usize, deadline: Instant) -> Result<RequestSender, String> {
         let member = &self.members[index];
         loop {
             let Some(mut pooled) = lock(&member.idle).pop() else {
@@ -332,10 +333,12 @@ impl Client {
         let remaining = deadline.saturating_duration_since(Instant::now());
         // Leave time to try other members if this one is down.
         let timeout = remaining / 2;
-        http::connect(&member.address, self.tls.as_ref(), timeout).await
+        http::connect(&member.address, self.tls.as_ref(), timeout)
+            .await
+            .map_err(|e| e.to_string())
     }
 
-    fn return_to_pool(&self, index: usize, connection: Connection) {
+    fn return_to_pool(&self, index: usize, connection: RequestSender) {
         let mut idle = lock(&self.members[index].idle);
         if idle.len() < IDLE_CONNECTIONS_MAX && !connection.is_closed() {
             idle.push(connection);
@@ -447,7 +450,7 @@ pub(crate) struct Lines {
     buffer: Vec<u8>,
     /// Length of the buffer prefix that is known to contain no newline.
     searched: usize,
-    _connection: Connection,
+    _connection: RequestSender,
 }
 
 impl Lines {

@@ -1,14 +1,16 @@
-//! HTTP client for registries, buckets and webhooks, with system CA certificates, proxy variables
-//! and timeouts.
+//! Outgoing HTTP: TLS settings, an asynchronous connector, and a blocking client for registries,
+//! buckets and webhooks that follows the proxy variables.
 
 #![forbid(unsafe_code)]
 
+mod connector;
 mod no_proxy;
 mod post;
 mod proxy;
 mod retry;
 mod status;
 mod tls;
+mod tls_settings;
 mod verifier;
 
 use std::io::{self, Read};
@@ -21,11 +23,13 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::{Agent, Body};
 
+pub use connector::{Connector, RequestSender, Socket, Stream, TlsRequired, authority, is_local};
 pub use no_proxy::NoProxy;
 pub use post::{Destination, PostResponse};
 pub use proxy::{ProxyEndpoint, ProxyVariables};
 pub use retry::{Retry, retrying};
 pub use status::error_status;
+pub use tls_settings::{TlsSettings, parse_certificates};
 
 /// An answer whose body is yet to be read.
 pub type Response = ureq::http::Response<Body>;
@@ -52,20 +56,6 @@ pub fn roots_pem() -> String {
         )
     };
     ROOTS.iter().map(pem).collect()
-}
-
-/// TLS settings for a protocol other than HTTP. They trust only `roots`, or by default the system's roots.
-pub fn tls_config(
-    roots: Option<&[rustls::pki_types::CertificateDer<'_>]>,
-) -> Result<rustls::ClientConfig, rustls::Error> {
-    let roots: Vec<Certificate<'static>> = match roots {
-        Some(roots) => roots
-            .iter()
-            .map(|root| Certificate::from_der(root).to_owned())
-            .collect(),
-        None => ROOTS.to_vec(),
-    };
-    verifier::RootVerifier::new(roots.into()).into_config()
 }
 
 /// The address of a URL that needs no lookup.

@@ -15,7 +15,7 @@ use ureq::unversioned::transport::{
 };
 use ureq::{Agent, Error};
 
-use crate::verifier::RootVerifier;
+use crate::TlsSettings;
 
 pub(crate) fn agent(config: Config, resolver: impl Resolver) -> Agent {
     let connector =
@@ -58,8 +58,8 @@ fn handshake(
         .unwrap_or_default()
         .trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let mut session = RootVerifier::new(roots)
-        .into_config()
+    let mut session = TlsSettings::default()
+        .build(roots)
         .and_then(|config| ClientConnection::new(Arc::new(config), name))
         .map_err(io::Error::other)?;
     let mut socket = TransportAdapter::new(plain, Arc::clone(&details.current_time));

@@ -8,15 +8,13 @@ use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_na
 use rustls::crypto::{self, CryptoProvider};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use ureq::tls::Certificate;
 
 #[derive(Debug)]
 pub(crate) struct RootVerifier {
     roots: Arc<Vec<Certificate<'static>>>,
-    provider: Arc<CryptoProvider>,
+    pub(crate) provider: Arc<CryptoProvider>,
 }
 
 impl RootVerifier {
@@ -25,16 +23,6 @@ impl RootVerifier {
             roots,
             provider: Arc::new(crypto::aws_lc_rs::default_provider()),
         }
-    }
-
-    pub(crate) fn into_config(self) -> Result<ClientConfig, Error> {
-        Ok(
-            ClientConfig::builder_with_provider(Arc::clone(&self.provider))
-                .with_safe_default_protocol_versions()?
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(self))
-                .with_no_client_auth(),
-        )
     }
 }
 

@@ -9,10 +9,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
+use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::settings::{KEY, ROOTS};
@@ -43,14 +43,10 @@ pub(crate) fn generate() -> Result<(String, String), rcgen::Error> {
 
 impl Authority {
     pub(crate) fn read(dir: &Path) -> BoxedResult<Self> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(
-            CertificateDer::pem_file_iter(dir.join(ROOTS))?.map_while(Result::ok),
-        );
-        let client = ClientConfig::builder_with_provider(default_provider().into())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let roots: Vec<_> = CertificateDer::pem_file_iter(dir.join(ROOTS))?
+            .map_while(Result::ok)
+            .collect();
+        let client = prism_http::TlsSettings::default().trusting(Some(&roots))?;
         let key = KeyPair::from_pem(&std::fs::read_to_string(dir.join(KEY))?)?;
         Ok(Self {
             issuer: Issuer::new(root(), key),

@@ -1,7 +1,6 @@
 //! Sends one HTTP/1.1 request per connection. TLS is required except on loopback.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,13 +8,9 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1;
 use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
 use hyper::{Method, Request, Uri};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use prism_http::{Connector, Stream, TlsSettings, authority, parse_certificates};
+use rustls::ClientConfig;
 use serde_json::Value;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 use crate::config::{Config, Token};
 use crate::error::{CallFailure, VaultError, sanitize};
@@ -95,14 +90,6 @@ impl VaultTransport {
         self.host == "localhost" || address.is_some_and(|a| a.is_loopback())
     }
 
-    fn authority(&self) -> String {
-        let Self { host, port, .. } = self;
-        match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        }
-    }
-
     /// Builds the TLS configuration. The CA file is reread for each connection because it may be rotated.
     fn tls(&self) -> Result<Option<Arc<ClientConfig>>, VaultError> {
         let Some(pem) = self.config.ca_pem()? else {
@@ -112,42 +99,15 @@ impl VaultTransport {
             path: self.config.ca.clone().unwrap_or_default(),
             why,
         };
-        let mut roots = RootCertStore::empty();
-        for root in CertificateDer::pem_slice_iter(&pem) {
-            let root = root.map_err(|e| file_error(format!("it is not PEM: {e}")))?;
-            roots.add(root).map_err(|e| file_error(e.to_string()))?;
-        }
-        if roots.is_empty() {
-            return Err(file_error("the file contains no certificate".to_owned()));
-        }
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])
+        let roots = parse_certificates(&pem).map_err(|e| file_error(e.to_string()))?;
+        let settings = TlsSettings {
+            tls13_only: true,
+            ..TlsSettings::default()
+        };
+        let config = settings
+            .trusting(Some(&roots))
             .map_err(|e| file_error(e.to_string()))?;
-        let config = config.with_root_certificates(roots).with_no_client_auth();
         Ok(Some(Arc::new(config)))
-    }
-
-    async fn connect(&self) -> io::Result<TcpStream> {
-        let addresses = tokio::net::lookup_host((self.host.as_str(), self.port)).await?;
-        let mut last_error = io::Error::other("the host name did not resolve to any address");
-        for address in addresses {
-            match self.connect_to(address).await {
-                Ok(stream) => return Ok(stream),
-                Err(why) => last_error = why,
-            }
-        }
-        Err(last_error)
-    }
-
-    async fn connect_to(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        if !self.secure && !address.ip().is_loopback() {
-            let why = format!("{address} is not a loopback address, so TLS is required");
-            return Err(io::Error::other(why));
-        }
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        Ok(stream)
     }
 
     fn request(
@@ -168,7 +128,7 @@ impl VaultTransport {
         let mut request = Request::builder()
             .method(method)
             .uri(path)
-            .header(HOST, self.authority())
+            .header(HOST, authority(&self.host, self.port))
             .header(ACCEPT, "application/json")
             .header(CONNECTION, "close")
             .header(HeaderName::from_static("x-vault-request"), "true")
@@ -199,27 +159,17 @@ impl VaultTransport {
         let to_unreachable = |e: io::Error| CallFailure::Unreachable(e.to_string());
         let request = self.request(method, path, token, body)?;
         let tls = self.tls().map_err(CallFailure::File)?;
-        let stream = self.connect().await.map_err(to_unreachable)?;
-        match tls.filter(|_| self.secure) {
-            Some(tls) => {
-                let name = ServerName::try_from(self.host.clone());
-                let name = name.map_err(|e| CallFailure::Unreachable(e.to_string()))?;
-                let connector = TlsConnector::from(tls);
-                let stream = connector
-                    .connect(name, stream)
-                    .await
-                    .map_err(to_unreachable)?;
-                exchange(TokioIo::new(stream), request).await
-            }
-            None => exchange(TokioIo::new(stream), request).await,
-        }
+        let connector = Connector {
+            tls,
+            loopback_only: true,
+            timeout: None,
+        };
+        let stream = connector.connect(&self.host, self.port).await;
+        exchange(stream.map_err(to_unreachable)?, request).await
     }
 }
 
-async fn exchange<I>(io: I, request: Request<Full<Bytes>>) -> Result<Vec<u8>, CallFailure>
-where
-    I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
-{
+async fn exchange(io: Stream, request: Request<Full<Bytes>>) -> Result<Vec<u8>, CallFailure> {
     let to_failure = |e: hyper::Error| match e.is_parse() {
         true => CallFailure::InvalidResponse(e.to_string()),
         false => CallFailure::Unreachable(e.to_string()),

@@ -3,4 +3,5 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod kv;
+mod self_signed;
 mod speaks;

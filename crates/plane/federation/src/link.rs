@@ -6,18 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Method, Request, Response};
-use hyper_util::rt::TokioIo;
 use prism_api::{ErrorBody, PREFIX};
+use prism_http::{Connector, RequestSender};
 use prism_pki::{Anchor, Pin, connect_api};
-use rustls::pki_types::ServerName;
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 use url::Url;
 
 use crate::error::bounded;
@@ -31,14 +26,12 @@ const KEPT_MAX: usize = 16;
 /// Largest answer that [`ClusterLink::call`] reads, in bytes.
 const ANSWER_MAX: usize = 32 << 20;
 
-type Connection = SendRequest<Full<Bytes>>;
-
 /// The address and credentials of another cluster, with its open connections.
 pub struct ClusterLink {
     url: Url,
-    tls: Option<TlsConnector>,
+    connector: Connector,
     authorization: HeaderValue,
-    kept: Mutex<Vec<Connection>>,
+    kept: Mutex<Vec<RequestSender>>,
 }
 
 impl std::fmt::Debug for ClusterLink {
@@ -62,7 +55,7 @@ impl ClusterLink {
             ("https", Some(pin)) => {
                 let pin = Pin::parse(pin).map_err(|why| format!("pin: {why}"))?;
                 let config = connect_api(Anchor::Pin(pin), None);
-                Some(Arc::new(config.map_err(|why| format!("pin: {why}"))?).into())
+                Some(Arc::new(config.map_err(|why| format!("pin: {why}"))?))
             }
             ("https", None) => {
                 return Err(
@@ -81,7 +74,11 @@ impl ClusterLink {
         authorization.set_sensitive(true);
         Ok(Self {
             url,
-            tls,
+            connector: Connector {
+                tls,
+                loopback_only: true,
+                timeout: None,
+            },
             authorization,
             kept: Mutex::default(),
         })
@@ -152,7 +149,7 @@ impl ClusterLink {
 
     async fn exchange(
         &self,
-        mut connection: Connection,
+        mut connection: RequestSender,
         request: &RemoteRequest,
     ) -> Result<Response<Incoming>, LinkError> {
         let mut http = Request::builder()
@@ -173,14 +170,14 @@ impl ClusterLink {
         Ok(response)
     }
 
-    fn kept(&self) -> MutexGuard<'_, Vec<Connection>> {
+    fn kept(&self) -> MutexGuard<'_, Vec<RequestSender>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take_connection(&self) -> Option<Connection> {
+    fn take_connection(&self) -> Option<RequestSender> {
         let mut kept = self.kept();
         kept.retain(|connection| !connection.is_closed());
-        let position = kept.iter().rposition(Connection::is_ready)?;
+        let position = kept.iter().rposition(RequestSender::is_ready)?;
         Some(kept.remove(position))
     }
 
@@ -189,8 +186,10 @@ impl ClusterLink {
         self.kept().clear();
     }
 
-    async fn connect(&self) -> Result<Connection, LinkError> {
-        let connected = timeout(CONNECT_TIMEOUT, self.open()).await;
+    async fn connect(&self) -> Result<RequestSender, LinkError> {
+        let host = self.url.host_str().unwrap_or_default();
+        let port = self.url.port_or_known_default().unwrap_or_default();
+        let connected = timeout(CONNECT_TIMEOUT, self.connector.http1(host, port)).await;
         let connected = connected.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
         connected.map_err(|why| {
             let why = match why.get_ref().and_then(|inner| inner.downcast_ref()) {
@@ -202,28 +201,6 @@ impl ClusterLink {
             LinkError::Connect(format!("cannot connect to {}: {why}", self.url()))
         })
     }
-
-    async fn open(&self) -> std::io::Result<Connection> {
-        let host = self.url.host_str().unwrap_or_default();
-        let host = host.trim_matches(['[', ']']).to_owned();
-        let port = self.url.port_or_known_default().unwrap_or_default();
-        let stream = TcpStream::connect((host.as_str(), port)).await?;
-        stream.set_nodelay(true)?;
-        let Some(tls) = &self.tls else {
-            return start_http(stream).await;
-        };
-        let name = ServerName::try_from(host).map_err(std::io::Error::other)?;
-        start_http(tls.connect(name, stream).await?).await
-    }
-}
-
-async fn start_http(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-) -> std::io::Result<Connection> {
-    let started = handshake(TokioIo::new(stream)).await;
-    let (connection, driver) = started.map_err(std::io::Error::other)?;
-    prism_spawn::task(driver);
-    Ok(connection)
 }
 
 /// Reads a whole answer of at most `limit` bytes.

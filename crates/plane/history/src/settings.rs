@@ -48,7 +48,9 @@ impl HistorySettings {
         }
         let roots = self.ca_file.as_deref().map(read_certificates).transpose();
         let roots = roots.map_err(|why| format!("--history-url: sslrootcert: {why}"))?;
-        let tls = prism_http::tls_config(roots.as_deref()).map_err(|why| why.to_string())?;
+        let tls = prism_http::TlsSettings::default()
+            .trusting(roots.as_deref())
+            .map_err(|why| why.to_string())?;
         Ok((config, MakeRustlsConnect::new(tls)))
     }
 }

@@ -4,22 +4,16 @@
 use std::fmt;
 use std::future::Future;
 use std::io;
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use hyper::Uri;
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
-use hyper_util::rt::TokioIo;
+use prism_http::{Stream, TlsRequired};
 use prism_pki::{
     Anchor, NotTrusted, Pin as KeyPin, WrongKey, connect_api, parse_pem_certificates, parse_pem_key,
 };
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
 /// How to verify a TLS server, and which client certificate to present.
@@ -83,7 +77,6 @@ impl TlsOptions {
 /// Opens plain or TLS connections for the pool.
 #[derive(Clone)]
 pub(crate) struct Connector {
-    tcp: HttpConnector,
     tls: Option<Arc<(ClientConfig, TlsOptions)>>,
     /// Whether plain connections are restricted to loopback.
     loopback_only: bool,
@@ -96,17 +89,8 @@ impl fmt::Debug for Connector {
 }
 
 impl Connector {
-    pub(crate) fn new(
-        mut tcp: HttpConnector,
-        tls: Option<Arc<(ClientConfig, TlsOptions)>>,
-        loopback_only: bool,
-    ) -> Self {
-        tcp.enforce_http(false);
-        Self {
-            tcp,
-            tls,
-            loopback_only,
-        }
+    pub(crate) fn new(tls: Option<Arc<(ClientConfig, TlsOptions)>>, loopback_only: bool) -> Self {
+        Self { tls, loopback_only }
     }
 }
 
@@ -117,42 +101,26 @@ impl Connector {
 )]
 pub(crate) struct ClearText;
 
-/// Whether traffic to `ip` stays on this machine.
-pub(crate) fn is_local(ip: IpAddr) -> bool {
-    let ip = ip.to_canonical();
-    ip.is_loopback() || ip.is_unspecified()
-}
-
-trait AsyncStream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> AsyncStream for T {}
-
-/// A connection, encrypted or not.
-pub(crate) struct MaybeTls(TokioIo<Box<dyn AsyncStream>>);
-
-type ConnectFuture = Pin<Box<dyn Future<Output = io::Result<MaybeTls>> + Send>>;
+type ConnectFuture = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send>>;
 
 impl Service<Uri> for Connector {
-    type Response = MaybeTls;
+    type Response = Stream;
     type Error = io::Error;
     type Future = ConnectFuture;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.tcp.poll_ready(context).map_err(io::Error::other)
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, uri: Uri) -> ConnectFuture {
-        let Self {
-            tcp,
-            tls,
-            loopback_only,
-        } = self.clone();
+        let Self { tls, loopback_only } = self.clone();
         Box::pin(async move {
             let Some((config, options)) = tls.as_deref() else {
-                return connect_plain(tcp, uri, loopback_only).await;
+                return connect(&uri, None, loopback_only).await;
             };
             let mut config = config.clone();
             for _ in 0..CERT_RETRIES {
-                let error = match connect(tcp.clone(), uri.clone(), config.clone()).await {
+                let error = match connect(&uri, Some(config.clone()), loopback_only).await {
                     Ok(stream) => return Ok(stream),
                     Err(error) => error,
                 };
@@ -179,7 +147,7 @@ impl Service<Uri> for Connector {
                 .map_err(io::Error::other)?;
                 break;
             }
-            connect(tcp, uri, config).await
+            connect(&uri, Some(config), loopback_only).await
         })
     }
 }
@@ -188,78 +156,18 @@ impl Service<Uri> for Connector {
 const CERT_RETRIES: usize = 4;
 const CERT_RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(400);
 
-async fn connect_plain(
-    mut tcp: HttpConnector,
-    uri: Uri,
-    loopback_only: bool,
-) -> io::Result<MaybeTls> {
-    let stream = tcp.call(uri).await.map_err(io::Error::other)?.into_inner();
-    // A host name can only be checked after it has been resolved.
-    if loopback_only && !is_local(stream.peer_addr()?.ip()) {
-        return Err(io::Error::other(ClearText));
-    }
-    Ok(MaybeTls(TokioIo::new(Box::new(stream))))
-}
-
-async fn connect(mut tcp: HttpConnector, uri: Uri, config: ClientConfig) -> io::Result<MaybeTls> {
-    let host = uri
-        .host()
-        .unwrap_or_default()
-        .trim_matches(['[', ']'])
-        .to_owned();
-    let stream = tcp.call(uri).await.map_err(io::Error::other)?.into_inner();
-    let name = ServerName::try_from(host).map_err(io::Error::other)?;
-    let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
-    let handshake = tokio::time::timeout(crate::transport::CONNECT_TIMEOUT, handshake);
-    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out");
-    let stream = handshake.await.map_err(timed_out)??;
-    Ok(MaybeTls(TokioIo::new(Box::new(stream))))
-}
-
-impl Connection for MaybeTls {
-    fn connected(&self) -> Connected {
-        Connected::new()
-    }
-}
-
-impl Read for MaybeTls {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        into: ReadBufCursor<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(context, into)
-    }
-}
-
-impl Write for MaybeTls {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        from: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(context, from)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(context)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        from: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(context, from)
-    }
+async fn connect(uri: &Uri, tls: Option<ClientConfig>, loopback_only: bool) -> io::Result<Stream> {
+    let port = uri
+        .port_u16()
+        .unwrap_or(if tls.is_some() { 443 } else { 80 });
+    let connector = prism_http::Connector {
+        tls: tls.map(Arc::new),
+        loopback_only,
+        timeout: Some(crate::transport::CONNECT_TIMEOUT),
+    };
+    connector
+        .connect(uri.host().unwrap_or_default(), port)
+        .await
 }
 
 /// A connection failure caused by TLS verification or policy.
@@ -277,7 +185,7 @@ pub(crate) fn find_tls_failure(error: &(dyn std::error::Error + 'static)) -> Opt
     let mut cause = Some(error);
     while let Some(e) = cause {
         let inner = e.downcast_ref::<io::Error>().and_then(|e| e.get_ref());
-        if inner.is_some_and(|e| e.is::<ClearText>()) {
+        if inner.is_some_and(|e| e.is::<TlsRequired>()) {
             return Some(TlsFailure::ClearText);
         }
         let found = inner.and_then(|e| e.downcast_ref::<rustls::Error>());

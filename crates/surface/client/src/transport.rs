@@ -13,7 +13,6 @@ pub(crate) use call::{Call, fresh_key};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Uri;
 use hyper::header::HeaderValue;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use serde::de::DeserializeOwned;
 
@@ -96,7 +95,7 @@ impl Client {
         let ip = uri
             .host()
             .and_then(|host| host.trim_matches(['[', ']']).parse().ok());
-        if loopback_only && ip.is_some_and(|ip| !crate::tls::is_local(ip)) {
+        if loopback_only && ip.is_some_and(|ip| !prism_http::is_local(ip)) {
             return Err(clear_text_error(base));
         }
         let authorization = token
@@ -108,18 +107,11 @@ impl Client {
                 Ok(value)
             })
             .transpose()?;
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        // Keepalives detect a server that lost power: it closes no connections, and a streaming client sends nothing.
-        connector.set_keepalive(Some(Duration::from_secs(10)));
-        connector.set_keepalive_interval(Some(Duration::from_secs(5)));
-        connector.set_keepalive_retries(Some(6));
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let pool = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(Duration::from_secs(20))
             .pool_max_idle_per_host(8)
-            .build(Connector::new(connector, tls, loopback_only));
+            .build(Connector::new(tls, loopback_only));
         Ok(Self {
             namespace: None,
             outage: None,

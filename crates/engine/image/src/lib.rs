@@ -40,5 +40,5 @@ pub(crate) use limits::Budget;
 pub(crate) use metadata::OwnerMapping;
 pub(crate) use path::{DEPTH_MAX, NAME_MAX, PATH_MAX};
 pub(crate) use pax::{LITERAL_KEY, XATTR_PREFIX};
-pub(crate) use stream::{decompress, hex};
+pub(crate) use stream::decompress;
 pub(crate) use unpack::{DIRECTORY_MODE_MASK, UnpackRules, Unpacker};

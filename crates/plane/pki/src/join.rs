@@ -36,7 +36,6 @@ impl Pin {
         let text = text.trim();
         let text = text.strip_prefix("sha256:").unwrap_or(text);
         let digits: String = text.chars().filter(|c| *c != ':').collect();
-
         let bytes = match digits.len() {
             64 => hex::decode(digits).ok(),
             43 => BASE64.decode(text).ok(),

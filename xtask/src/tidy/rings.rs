@@ -52,7 +52,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-router", &["prism-sys"]),
     (
         "prism-proxy",
-        &["prism-sys", "prism-router", "prism-tunnel"],
+        &["prism-dns", "prism-sys", "prism-router", "prism-tunnel"],
     ),
     ("prism-history", &["prism-control"]),
     ("prism-acme", &["prism-control"]),
@@ -78,7 +78,7 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-content", &["prism-http", "prism-image"]),
     (
         "prism-network",
-        &["prism-http", "prism-sys", "prism-router"],
+        &["prism-dns", "prism-http", "prism-sys", "prism-router"],
     ),
     ("prism-guest", &["prism-vm-protocol"]),
     (

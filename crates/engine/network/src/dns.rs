@@ -4,13 +4,13 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use prism_dns::{Transport, edns_record, fit_datagram, forward, read_message, write_message};
 use prism_types::{Destination, EgressRule, HOST_NAMES};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::dns_transport::{edns_record, fit_datagram, read_message, write_message};
 use crate::name_servers;
 use crate::namespace::{Addresses, V4};
 use crate::relay::Relay;
@@ -28,9 +28,9 @@ pub(crate) async fn answer_udp(relay: &Relay, query: &[u8]) -> Option<Vec<u8>> {
 
 /// Answers queries until the client closes the connection or falls silent.
 pub(crate) async fn serve_tcp(relay: &Relay, mut client: TcpStream) {
-    while let Ok(Some(query)) = timeout(TCP_IDLE, read_message(&mut client)).await
+    while let Ok(Ok(query)) = timeout(TCP_IDLE, read_message(&mut client)).await
         && let Some(reply) = answer(relay, &query).await
-        && let Ok(Some(())) = timeout(TCP_IDLE, write_message(&mut client, &reply)).await
+        && let Ok(Ok(())) = timeout(TCP_IDLE, write_message(&mut client, &reply)).await
     {}
 }
 
@@ -73,9 +73,9 @@ async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
     } else if matches!(question.qtype, QTYPE::TYPE(TYPE::A | TYPE::AAAA)) {
         look_up(relay, &name, &alone).await
     } else if relay.name_servers.is_empty() {
-        return name_servers::ask(&[name_servers::of_host()?], &alone).await;
+        return forward(&prism_dns::host_servers(), &alone, Transport::UdpThenTcp).await;
     } else {
-        return name_servers::ask(&relay.name_servers, &alone).await;
+        return forward(&relay.name_servers, &alone, Transport::UdpThenTcp).await;
     };
     *reply.rcode_mut() = found.as_ref().err().copied().unwrap_or(RCODE::NoError);
     for address in found.unwrap_or_default() {
@@ -113,8 +113,8 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
     // A server that the spec chose must not decide where a credential goes.
     let credentials = &relay.policy.settings.credentials;
     if !relay.name_servers.is_empty() && !credentials.iter().any(|it| it.host.has_name(name)) {
-        let reply = name_servers::ask(&relay.name_servers, query).await;
-        let found = name_servers::addresses(&reply.ok_or(RCODE::ServerFailure)?)?;
+        let reply = forward(&relay.name_servers, query, Transport::UdpThenTcp).await;
+        let found = prism_dns::addresses(&reply.ok_or(RCODE::ServerFailure)?)?;
         return Ok(found
             .iter()
             .map(|found| for_run(found.to_canonical()))

@@ -5,7 +5,6 @@
 
 mod authority;
 mod dns;
-mod dns_transport;
 mod egress_proxy;
 mod http;
 mod inspect;

@@ -7,23 +7,24 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_dns::{
+    PORT, SERVERS_MAX, Transport, datagram_size, edns_record, read_message, write_message,
+};
 use prism_services::{MemberIdentity, ServiceTable, is_internal_name};
 use prism_types::{PortProtocol, service_net};
-use simple_dns::rdata::{OPT, RData};
+use simple_dns::rdata::RData;
 use simple_dns::{CLASS, OPCODE, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use tokio::io::unix::AsyncFd;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-use super::{dns_forward, shortcuts};
+use super::shortcuts;
 use crate::process::ProxyState;
 use crate::{sockets, udp};
 
-const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(service_net::GATEWAY), 53);
+const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(service_net::GATEWAY), PORT);
 /// Short, because instance addresses change with each update.
 const TTL_SECONDS: u32 = 5;
-const PLAIN_SIZE: u16 = 512;
-const EDNS_SIZE: u16 = 1232;
 const MAX_QUERY: usize = 4096;
 /// The size of an A record whose name is compressed.
 const RECORD_SIZE: usize = 16;
@@ -56,12 +57,12 @@ pub(super) async fn serve_tcp(proxy: Arc<ProxyState>, listener: AsyncFd<OwnedFd>
         tokio::spawn(async move {
             let (_permit, mut socket) = (permit, TcpStream::from_std(socket)?);
             loop {
-                let query = timeout(TCP_IDLE, udp::read_message(&mut socket)).await??;
+                let query = timeout(TCP_IDLE, read_message(&mut socket)).await??;
                 let Some(reply) = respond(&proxy, peer.ip(), &query, PortProtocol::Tcp).await
                 else {
                     return io::Result::Ok(());
                 };
-                timeout(TCP_IDLE, udp::write_message(&mut socket, &reply)).await??;
+                timeout(TCP_IDLE, write_message(&mut socket, &reply)).await??;
             }
         });
     }
@@ -88,12 +89,29 @@ async fn respond(
         && reply.rcode() == RCODE::NameError
         && !reply.has_flags(PacketFlag::AUTHORITATIVE_ANSWER)
     {
-        match dns_forward::forward(&member.dns, query, protocol).await {
+        match forward(&member.dns, query, protocol).await {
             Some(forwarded) => return Some(forwarded),
             None => *reply.rcode_mut() = RCODE::ServerFailure,
         }
     }
     reply.build_bytes_vec_compressed().ok()
+}
+
+/// Forwards a query for a member that has no relay, by default to the host's servers.
+async fn forward(servers: &[IpAddr], query: &[u8], protocol: PortProtocol) -> Option<Vec<u8>> {
+    let servers = match servers {
+        [] => prism_dns::host_servers(),
+        _ => servers
+            .iter()
+            .take(SERVERS_MAX)
+            .map(|ip| SocketAddr::new(*ip, PORT))
+            .collect(),
+    };
+    let transport = match protocol {
+        PortProtocol::Tcp => Transport::Tcp,
+        PortProtocol::Udp => Transport::Udp,
+    };
+    prism_dns::forward(&servers, query, transport).await
 }
 
 /// Answers from the table. Returns `None` for bytes that are not a query.
@@ -114,11 +132,7 @@ pub(crate) fn answer<'a>(
     if query.has_flags(PacketFlag::RECURSION_DESIRED) {
         reply.set_flags(PacketFlag::RECURSION_DESIRED);
     }
-    *reply.opt_mut() = query.opt().map(|_| OPT {
-        opt_codes: Vec::new(),
-        udp_packet_size: EDNS_SIZE,
-        version: 0,
-    });
+    *reply.opt_mut() = query.opt().map(|_| edns_record());
     let ([question], OPCODE::StandardQuery) = (&query.questions[..], query.opcode()) else {
         *reply.rcode_mut() = RCODE::NotImplemented;
         return Some(reply);
@@ -141,10 +155,7 @@ pub(crate) fn answer<'a>(
     if matches!(question.qtype, QTYPE::TYPE(TYPE::A) | QTYPE::ANY) {
         let size = match protocol {
             PortProtocol::Tcp => u16::MAX,
-            PortProtocol::Udp => query
-                .opt()
-                .map_or(0, |opt| opt.udp_packet_size)
-                .clamp(PLAIN_SIZE, EDNS_SIZE),
+            PortProtocol::Udp => datagram_size(&query),
         };
         let room =
             usize::from(size).saturating_sub(reply.build_bytes_vec().ok()?.len()) / RECORD_SIZE;

@@ -1,7 +1,6 @@
 //! The members of the service network on this node, and the router that links them.
 
 pub(crate) mod dns;
-mod dns_forward;
 mod links;
 pub(crate) mod registry;
 mod saved;

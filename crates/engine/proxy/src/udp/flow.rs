@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use prism_dns::{read_message, write_message};
 use prism_router::TransportProtocol;
 use prism_tunnel::TunnelStream;
 use prism_types::PortProtocol;
@@ -10,7 +11,7 @@ use rustix::net::RecvFlags;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
-use super::queue::{self, DatagramReceiver, read_message, write_message};
+use super::queue::{self, DatagramReceiver};
 use crate::buffer::with_buffer;
 use crate::upstream::{EndpointHandle, ServiceTarget, Upstreams};
 

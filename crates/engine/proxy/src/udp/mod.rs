@@ -22,7 +22,6 @@ use crate::sockets;
 use crate::upstream::{ServiceTarget, Upstreams};
 pub(crate) use flow::serve_remote;
 use queue::DatagramSender;
-pub(crate) use queue::{read_message, write_message};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// The bytes that all flows of one listener may queue.

@@ -1,9 +1,7 @@
-//! Bounded datagram queues, and datagrams on byte streams.
+//! Bounded datagram queues.
 
-use std::io;
 use std::sync::Arc;
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 const FLOW_DATAGRAMS: usize = 256;
@@ -53,19 +51,4 @@ impl DatagramSender {
     pub(super) fn is_closed(&self) -> bool {
         self.queue.is_closed()
     }
-}
-
-/// Reads a message with a two-byte length, as tunnels and DNS over TCP frame them.
-pub(crate) async fn read_message(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; from.read_u16().await?.into()];
-    from.read_exact(&mut bytes).await?;
-    Ok(bytes)
-}
-
-pub(crate) async fn write_message(
-    to: &mut (impl AsyncWrite + Unpin),
-    bytes: &[u8],
-) -> io::Result<()> {
-    let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
-    to.write_all(&[&length.to_be_bytes(), bytes].concat()).await
 }

@@ -1,17 +1,18 @@
 //! Frames DNS messages for TCP, and fits them into the size that a UDP client accepts.
 
+use std::io;
+
 use simple_dns::rdata::OPT;
 use simple_dns::{Packet, PacketFlag};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const PLAIN_SIZE: u16 = 512;
 const EDNS_SIZE: u16 = 1232;
 /// A record with a compressed name and no data.
 const MIN_RECORD_SIZE: usize = 12;
 
-/// The relay's own EDNS record. A client's options are never passed on.
-pub(crate) fn edns_record<'a>() -> OPT<'a> {
+/// Prism's own EDNS record. A client's options are never passed on.
+pub fn edns_record<'a>() -> OPT<'a> {
     OPT {
         opt_codes: Vec::new(),
         udp_packet_size: EDNS_SIZE,
@@ -19,28 +20,30 @@ pub(crate) fn edns_record<'a>() -> OPT<'a> {
     }
 }
 
-pub(crate) async fn read_message(stream: &mut TcpStream) -> Option<Vec<u8>> {
-    let length = stream.read_u16().await.ok()?;
-    let mut message = vec![0; usize::from(length)];
-    stream.read_exact(&mut message).await.ok()?;
-    Some(message)
+/// Reads a message with a two-byte length, as tunnels and DNS over TCP frame them.
+pub async fn read_message(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; from.read_u16().await?.into()];
+    from.read_exact(&mut bytes).await?;
+    Ok(bytes)
 }
 
-pub(crate) async fn write_message(stream: &mut TcpStream, message: &[u8]) -> Option<()> {
-    let length = u16::try_from(message.len()).ok()?.to_be_bytes();
-    stream
-        .write_all(&[&length[..], message].concat())
-        .await
-        .ok()
+/// Writes a message for [`read_message`].
+pub async fn write_message(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
+    to.write_all(&[&length.to_be_bytes(), bytes].concat()).await
+}
+
+/// The largest UDP reply to send for a query, in bytes.
+pub fn datagram_size(query: &Packet<'_>) -> u16 {
+    query
+        .opt()
+        .map_or(0, |opt| opt.udp_packet_size)
+        .clamp(PLAIN_SIZE, EDNS_SIZE)
 }
 
 /// Marks a long reply as truncated. The answers that fit stay, for clients that cannot use TCP.
-pub(crate) fn fit_datagram(query: &[u8], reply: Vec<u8>) -> Option<Vec<u8>> {
-    let offered = Packet::parse(query)
-        .ok()?
-        .opt()
-        .map_or(0, |opt| opt.udp_packet_size);
-    let size = usize::from(offered.clamp(PLAIN_SIZE, EDNS_SIZE));
+pub fn fit_datagram(query: &[u8], reply: Vec<u8>) -> Option<Vec<u8>> {
+    let size = usize::from(datagram_size(&Packet::parse(query).ok()?));
     if reply.len() <= size {
         return Some(reply);
     }

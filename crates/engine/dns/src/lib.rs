@@ -1,0 +1,11 @@
+//! DNS forwarding and framing, for the egress relay and the service proxy.
+
+#![forbid(unsafe_code)]
+
+mod forward;
+mod message;
+
+pub use forward::{
+    FAILOVER, PORT, SERVERS_MAX, Transport, addresses, complete, exchange, forward, host_servers,
+};
+pub use message::{datagram_size, edns_record, fit_datagram, read_message, write_message};

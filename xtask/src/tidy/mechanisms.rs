@@ -13,16 +13,59 @@ struct Mechanism {
     allowed: &'static [&'static str],
 }
 
-const MECHANISMS: &[Mechanism] = &[Mechanism {
-    patterns: &["\"{b:02x}\"", "\"{byte:02x}\"", "\"{:02x}\""],
-    replacement: "hex::encode",
-    allowed: &[
-        // Formats without allocating.
-        "crates/core/types/src/digest.rs",
-        // A MAC address has separators.
-        "crates/driver/vm-protocol/src/machine.rs",
-    ],
-}];
+const MECHANISMS: &[Mechanism] = &[
+    Mechanism {
+        patterns: &[
+            "* 2).min(",
+            "* 2).clamp(",
+            "saturating_mul(2)).min(",
+            "2_u32.saturating_pow(",
+            "2_u64.saturating_pow(",
+            "delay *= 2",
+            "pause *= 2",
+            "backoff *= 2",
+        ],
+        replacement: "prism_types::Backoff",
+        allowed: &[],
+    },
+    Mechanism {
+        patterns: &["ClientConfig::builder"],
+        replacement: "prism_http::TlsSettings",
+        allowed: &[
+            "crates/engine/http/src/tls_settings.rs",
+            // These verify Prism's own pins and node identities.
+            "crates/plane/pki/",
+            "crates/engine/tunnel/",
+        ],
+    },
+    Mechanism {
+        patterns: &["TlsConnector", "HttpConnector"],
+        replacement: "prism_http::Connector",
+        allowed: &[
+            "crates/engine/http/",
+            // Mutual TLS between nodes.
+            "crates/plane/cluster/src/dial.rs",
+            "crates/engine/tunnel/",
+            // Encrypts a socket that the egress policy has already opened.
+            "crates/engine/network/src/authority.rs",
+        ],
+    },
+    Mechanism {
+        patterns: &["\"nameserver\"", "udp_packet_size"],
+        replacement: "prism_dns",
+        allowed: &["crates/engine/dns/"],
+    },
+    Mechanism {
+        patterns: &["\"{b:02x}\"", "\"{byte:02x}\"", "\"{:02x}\""],
+        replacement: "hex::encode",
+        allowed: &[
+            // Formats without allocating.
+            "crates/core/types/src/digest.rs",
+            // A MAC address has separators.
+            "crates/driver/vm-protocol/src/machine.rs",
+        ],
+    },
+];
 
 /// Checks the product's sources. Tests may build their fixtures in any way.
 pub fn check(repo: &Repo) -> Result<Vec<String>> {

@@ -146,3 +146,19 @@ async fn input_is_not_sent_to_the_next_leader_too() {
     .await;
     answer.error_with(504, "unknown");
 }
+
+#[tokio::test]
+async fn health_without_a_leader_succeeds_only_if_always_is_true() {
+    let server = without_node(config()).await;
+    let (_sender, leader) = LeaderWatch::new();
+    let address = follower(&server, leader, None).await;
+    for (query, status) in [
+        ("always=false", 503),
+        ("x=always", 503),
+        ("always", 200),
+        ("x=1&always=true", 200),
+    ] {
+        let response = http::send(address, Request::get(&format!("/health?{query}"))).await;
+        assert_eq!(response.status, status, "{query}");
+    }
+}

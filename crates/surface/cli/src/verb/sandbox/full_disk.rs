@@ -5,9 +5,10 @@ use std::cell::Cell;
 use std::convert::Infallible;
 
 use super::exec_target::ExecTarget;
+use prism_types::Backoff;
+
 use crate::output::CliOutput;
 use crate::server::Server;
-use prism_types::Backoff;
 
 /// With less free than this, output may wait.
 const FULL: u64 = 1 << 20;

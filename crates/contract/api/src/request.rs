@@ -116,6 +116,11 @@ impl<B, R> ApiRequest<B, R> {
         }
     }
 
+    /// Adds `name=true` if `on` is set.
+    pub fn flag(self, name: &'static str, on: bool) -> Self {
+        self.maybe(name, on.then_some(true))
+    }
+
     /// Adds a header.
     pub fn header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
@@ -172,6 +177,13 @@ impl<B, R> ApiRequest<B, R> {
             extra_timeout: self.extra_timeout,
             types: PhantomData,
         }
+    }
+}
+
+impl<R> ApiRequest<Untyped, R> {
+    /// Sets a spec as the body, without its top-level `null` fields.
+    pub fn spec(self, spec: &impl Serialize) -> Self {
+        self.bytes(without_nulls(encode(spec)))
     }
 }
 

@@ -19,7 +19,7 @@ fn checksum(bytes: &[u8]) -> u64 {
 pub fn append_checksum(mut text: Vec<u8>) -> Vec<u8> {
     let sum = checksum(&text);
     text.extend(SEPARATOR);
-    text.extend(format!("{sum:0DIGITS$x}\n").into_bytes());
+    text.extend(format!("{sum:0CHECKSUM_DIGITS$x}\n").into_bytes());
     text
 }
 
@@ -33,7 +33,7 @@ pub fn verify_checksum<'b>(path: &Path, bytes: &'b [u8]) -> io::Result<&'b [u8]>
         return Ok(bytes);
     };
     let (text, rest) = bytes.split_at(at);
-    let expected = format!("{:0DIGITS$x}\n", checksum(text)).into_bytes();
+    let expected = format!("{:0CHECKSUM_DIGITS$x}\n", checksum(text)).into_bytes();
     match rest.get(SEPARATOR.len()..) {
         Some(found) if found == expected => Ok(text),
         Some(found) if found.len() != expected.len() => {

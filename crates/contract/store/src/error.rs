@@ -29,7 +29,7 @@ pub enum StoreError {
     },
     /// The revision was compacted.
     #[error(
-        "revision {asked} was compacted and the oldest available is {oldest}; read the current state and resume from there"
+        "revision {requested} was compacted and the oldest available is {oldest}; read the current state and resume from there"
     )]
     Compacted {
         /// The requested revision.
@@ -38,7 +38,7 @@ pub enum StoreError {
         oldest: Revision,
     },
     /// The revision does not exist yet.
-    #[error("revision {asked} is ahead of the store, which is at {latest}")]
+    #[error("revision {requested} is ahead of the store, which is at {latest}")]
     Ahead {
         /// The requested revision.
         requested: Revision,

@@ -254,7 +254,7 @@ proptest! {
             if w.state.jobs().all(|j| j.record().state.is_final()) {
                 return Ok(());
             }
-            w.pass(30_000);
+            w.advance(30_000);
             round(&mut w, &v);
             let mut report = success();
             if let Some((kind, n)) = faults.next() {
@@ -266,7 +266,7 @@ proptest! {
                         w.ok(Command::SetNodeState { id, state: NodeState::Suspect });
                     }
                     2 => report = exit(1),
-                    3 => report = ended_by(StopCause::Lost),
+                    3 => report = killed_by(StopCause::Lost),
                     _ => {}
                 }
             } else {
@@ -305,7 +305,7 @@ fn explain_names_capacity_holders_only_within_the_namespace() {
         }),
     });
     round(&mut w, &views);
-    let other = w.submit(1, within("team", array(1)));
+    let other = w.submit(1, in_namespace("team", array(1)));
     round(&mut w, &views);
     let job = w.submit(2, array(5));
     round(&mut w, &views);
@@ -315,7 +315,7 @@ fn explain_names_capacity_holders_only_within_the_namespace() {
         explanation.contains(&format!("n0 has 0 cpu free: {held}")),
         "{explanation}"
     );
-    let next = w.submit(3, within("team", array(1)));
+    let next = w.submit(3, in_namespace("team", array(1)));
     let explanation = sentence(&w, &views, next);
     let held = format!(
         "job {} holds 500m cpu and others 1500m cpu",
@@ -333,8 +333,8 @@ fn a_quota_bounds_a_namespace_and_leaves_the_rest_to_others() {
     let mut w = World::new(2, 2);
     let views = views(2, 4);
     w.ok(namespace("team", quota(Some(1500), None)));
-    let limited = w.submit(1, within("team", array(100)));
-    let second = w.submit(2, within("team", array(100)));
+    let limited = w.submit(1, in_namespace("team", array(100)));
+    let second = w.submit(2, in_namespace("team", array(100)));
     let free = w.submit(3, array(100));
     round(&mut w, &views);
     assert_eq!(
@@ -376,7 +376,7 @@ fn thousands_of_quota_blocked_jobs_do_not_delay_others() {
     let mut w = World::new(1, 8);
     w.ok(namespace("team", quota(Some(500), None)));
     for n in 1..=5_000 {
-        w.ok(submission(n, within("team", array(2))));
+        w.ok(submission(n, in_namespace("team", array(2))));
     }
     let free = w.submit(6_000, array(4));
     let plan = plan(&w.state, &views(1, 0), &Config::default());
@@ -396,7 +396,7 @@ fn a_lowered_quota_is_reached_as_tasks_end_and_stops_nothing() {
     let mut w = World::new(1, 4);
     let views = views(1, 8);
     w.ok(namespace("team", Quota::default()));
-    let job = w.submit(1, within("team", array(200)));
+    let job = w.submit(1, in_namespace("team", array(200)));
     round(&mut w, &views);
     assert_eq!(slot_count(&w, job), 8);
     w.ok(namespace("team", quota(Some(1000), None)));
@@ -414,9 +414,9 @@ fn released_quota_goes_to_the_higher_priority() {
     let mut w = World::new(1, 8);
     let views = views(1, 4);
     w.ok(namespace("team", quota(Some(1000), None)));
-    let low = w.submit(1, within("team", array(50)));
+    let low = w.submit(1, in_namespace("team", array(50)));
     round(&mut w, &views);
-    let mut s = within("team", array(4));
+    let mut s = in_namespace("team", array(4));
     s.priority = 5;
     let high = w.submit(2, s);
     for _ in 0..6 {
@@ -477,7 +477,7 @@ proptest! {
         }
         let mut all = Vec::new();
         for (n, (space, tasks, priority, halves)) in (1u64..).zip(jobs) {
-            let mut s = within(spaces[space], array(tasks));
+            let mut s = in_namespace(spaces[space], array(tasks));
             s.priority = priority;
             s.resources = cores(halves * 500, 64);
             all.push(w.submit(n, s));

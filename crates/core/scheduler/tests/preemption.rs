@@ -39,7 +39,7 @@ fn stop_victims(w: &mut World, v: &Views) {
         };
         for task in tasks {
             assert_eq!(victims(w, v), []);
-            w.finish(task.job, 0, task.index, ended_by(StopCause::Requested));
+            w.finish(task.job, 0, task.index, killed_by(StopCause::Requested));
         }
     }
     assert_eq!(victims(w, v), []);

@@ -154,7 +154,7 @@ fn a_node_that_fails_what_others_complete_is_left_out() {
         failed += w.job(job).lanes_on(bad);
         finish_one_per_slot_on(&mut w, 0, &exit(1));
         finish_one_per_slot_on(&mut w, 1, &success());
-        w.pass(60_000);
+        w.advance(60_000);
         w.ok(Command::Tick);
     }
     assert_eq!(w.job(job).record().state, JobState::Completed);
@@ -187,7 +187,7 @@ fn the_last_open_node_is_not_left_out() {
 fn crowded(w: &mut World, jobs: u64, tasks: u32, each: Resources) {
     w.ok(namespace("many", Quota::default()));
     for n in 1..=jobs {
-        let mut spec = within("many", array(tasks));
+        let mut spec = in_namespace("many", array(tasks));
         spec.resources = each;
         w.ok(submission(n, spec));
     }
@@ -303,7 +303,7 @@ fn a_priority_takes_nothing_from_another_namespace_and_a_low_one_gives_way() {
         w.ok(namespace("loud", Quota::default()));
         let job = |team, priority| prism_spec::JobSpec {
             priority,
-            ..within(team, array(10_000))
+            ..in_namespace(team, array(10_000))
         };
         let urgent = w.submit(1, job("loud", loud));
         let behind = w.submit(2, job("loud", loud - 1));
@@ -329,9 +329,9 @@ fn within_a_quota_who_has_nothing_gets_its_turn_and_who_never_fits_holds_up_nobo
             ..Quota::default()
         };
         w.ok(namespace("team", quota));
-        let bulk = w.submit(1, within("team", array(10_000)));
+        let bulk = w.submit(1, in_namespace("team", array(10_000)));
         round(&mut w, &v);
-        let mut spec = within("team", array(1));
+        let mut spec = in_namespace("team", array(1));
         (spec.priority, spec.resources) = (priority, cores(cpu, 256));
         if w.run(submission(2, spec)).is_err() {
             assert_eq!(gets, 0);
@@ -355,7 +355,7 @@ fn within_a_quota_a_wide_job_gets_its_turn_and_those_behind_it_are_told() {
     };
     w.ok(namespace("team", quota));
     let of = |count, cpu| {
-        let mut spec = within("team", array(count));
+        let mut spec = in_namespace("team", array(count));
         (spec.name, spec.resources) = (name(&format!("cpu{cpu}")), cores(cpu, 64));
         spec
     };
@@ -396,7 +396,7 @@ proptest! {
         let v = views(2, 2);
         w.ok(namespace("team", Quota { cpu: Some(MilliCpu(halves * 500)), ..Quota::default() }));
         for (n, (count, halves, priority, concurrency, _)) in (1u64..).zip(&wishes) {
-            let mut spec = within("team", array(*count));
+            let mut spec = in_namespace("team", array(*count));
             (spec.resources, spec.priority, spec.concurrency) = (cores(halves * 500, 128), *priority, *concurrency);
             w.submit(n, spec);
             round(&mut w, &v);
@@ -431,7 +431,7 @@ fn a_claim_moves_to_the_node_whose_tasks_are_short() {
     let (mut w, v) = long_and_short();
     for _ in 0..6 {
         round(&mut w, &v);
-        w.pass(1_000);
+        w.advance(1_000);
         finish_one_per_slot_on(&mut w, 1, &success());
     }
     assert_eq!(w.job_state(job_id(3)), JobState::Completed);
@@ -519,11 +519,11 @@ fn a_priority_counts_within_a_quota() {
             ..Quota::default()
         },
     ));
-    let mut urgent = within("team", array(10_000));
+    let mut urgent = in_namespace("team", array(10_000));
     urgent.priority = 9;
     let urgent = w.submit(1, urgent);
     w.place(urgent, 0, [0]);
-    let bulk = w.submit(2, within("team", array(10_000)));
+    let bulk = w.submit(2, in_namespace("team", array(10_000)));
     w.place(bulk, 1, 0..3);
     settle(&mut w, &v);
     assert_eq!((slot_count(&w, urgent), slot_count(&w, bulk)), (4, 0));
@@ -533,11 +533,11 @@ fn a_priority_counts_within_a_quota() {
 fn a_throttled_urgent_job_leaves_the_rest_of_the_share_to_its_team() {
     let (mut w, v) = (World::new(2, 2), views(2, 16));
     w.ok(namespace("team", Quota::default()));
-    let mut urgent = within("team", array(10_000));
+    let mut urgent = in_namespace("team", array(10_000));
     (urgent.priority, urgent.concurrency) = (1, Some(1));
     let urgent = w.submit(1, urgent);
     round(&mut w, &v);
-    let bulk = w.submit(2, within("team", array(10_000)));
+    let bulk = w.submit(2, in_namespace("team", array(10_000)));
     let other = w.submit(3, array(10_000));
     settle(&mut w, &v);
     assert_eq!(
@@ -606,7 +606,7 @@ fn the_retry_of_a_slow_failure_goes_to_an_idle_node() {
         let node = round(&mut w, &v).1.placements[0].node;
         assert_ne!(last.replace(node), Some(node));
         finish_one_per_slot(&mut w, 2, &slow);
-        w.pass(120_000);
+        w.advance(120_000);
         w.ok(Command::Tick);
     }
 }

@@ -47,7 +47,7 @@ pub fn recall(w: &mut World, job: JobId, node: NodeId) {
     let jobs = w.state.desired_for(node).jobs.into_iter();
     let assigned = jobs.filter(|assigned| assigned.job == job);
     let tasks = assigned.flat_map(|assigned| {
-        let waiting = assigned.tasks.into_iter().skip(assigned.lanes as usize);
+        let waiting = assigned.tasks.into_iter().skip(assigned.slots as usize);
         waiting.map(move |t| TaskRef {
             job,
             index: t.index,
@@ -68,7 +68,7 @@ pub fn finish_one_per_slot(w: &mut World, nodes: u32, report: &RunReport) {
 pub fn finish_one_per_slot_on(w: &mut World, n: u32, report: &RunReport) {
     let mut results = Vec::new();
     for job in w.state.desired_for(node_id(n)).jobs {
-        for t in job.tasks.iter().take(job.lanes as usize) {
+        for t in job.tasks.iter().take(job.slots as usize) {
             let task = TaskRef {
                 job: job.job,
                 index: t.index,

@@ -8,7 +8,8 @@ use prism_state::*;
 use prism_types::*;
 
 use crate::common::{
-    World, array, cores, name, namespace, node_id, process_spec, registration, within, workload_id,
+    World, array, cores, in_namespace, name, namespace, node_id, process_spec, registration,
+    workload_id,
 };
 use crate::rounds::{Views, views};
 

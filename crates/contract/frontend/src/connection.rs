@@ -4,8 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::request::Builder;
-use axum::http::{Method, Request, Response};
+use axum::http::{Request, Response};
 use futures::future::BoxFuture;
 
 use crate::SandboxCredential;
@@ -63,19 +62,8 @@ impl ApiConnection {
         }
     }
 
-    /// Starts a request for a path below the API's prefix. Empty parameters are omitted.
-    pub fn request(method: Method, path: &str, query: &[(&str, &str)]) -> Builder {
-        let query = url::form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(query.iter().filter(|(_, value)| !value.is_empty()))
-            .finish();
-        let separator = if query.is_empty() { "" } else { "?" };
-        Request::builder()
-            .method(method)
-            .uri(format!("{}{path}{separator}{query}", prism_api::PREFIX))
-    }
-
     /// Handles a request as if the client had sent it to the HTTP API.
-    pub fn send(&self, mut request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
+    pub(crate) fn send(&self, mut request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
         if let Some(credential) = &self.sandbox {
             request.extensions_mut().insert(credential.clone());
         }

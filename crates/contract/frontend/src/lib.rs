@@ -3,11 +3,13 @@
 
 #![forbid(unsafe_code)]
 
+mod client;
 mod connection;
 mod frontend;
 mod sandbox_credential;
 mod token;
 
+pub use client::{ApiClient, ApiError, check_status, read_body};
 pub use connection::{ApiConnection, ApiHandler};
 pub use frontend::Frontend;
 pub use sandbox_credential::{

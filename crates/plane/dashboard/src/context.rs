@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use prism_api::{CallerView, NamespaceView, Op, Page};
+use prism_api::{CallerView, Op, routes};
 use prism_frontend::ApiConnection;
 use prism_types::{Name, TimeMs};
 
@@ -74,11 +74,9 @@ impl PageContext {
 
     /// A token that cannot list namespaces is offered those of its scope.
     async fn list_namespaces(&self) -> Vec<Name> {
-        let call = self
-            .api(Op::NamespaceList, &[])
-            .query("limit", MENU_NAMESPACES);
+        let call = routes::NamespaceList.query("limit", MENU_NAMESPACES);
         if self.can(Op::NamespaceList)
-            && let Ok(page) = call.fetch::<Page<NamespaceView>>().await
+            && let Ok(page) = call.call(self).await
         {
             return page.items.into_iter().map(|view| view.name).collect();
         }

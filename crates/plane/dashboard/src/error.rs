@@ -5,6 +5,7 @@ use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use prism_api::ErrorBody;
+use prism_frontend::ApiError;
 use prism_types::Outcome;
 
 use crate::ui::{Facts, Layout};
@@ -50,17 +51,6 @@ impl PageError {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message.to_string())
     }
 
-    pub(crate) fn from_api(status: StatusCode, body: &[u8]) -> Self {
-        match serde_json::from_slice::<ErrorBody>(body) {
-            Ok(error) => Self {
-                status,
-                message: error.message.clone(),
-                api: Some(Box::new(error)),
-            },
-            Err(_) => Self::new(status, format!("the API returned {status}")),
-        }
-    }
-
     pub(crate) fn page(&self, cx: &PageContext) -> PageResult {
         let title = match self.status.as_u16() {
             401 => "Logged out",
@@ -87,6 +77,16 @@ impl PageError {
             events_url: is_missing.then(|| cx.url_with("/ui/events", &[("subject", subject)])),
         };
         Layout::new(title).status(self.status).render(cx, &page)
+    }
+}
+
+impl From<ApiError> for PageError {
+    fn from(error: ApiError) -> Self {
+        Self {
+            status: error.status,
+            message: error.message,
+            api: error.body,
+        }
     }
 }
 

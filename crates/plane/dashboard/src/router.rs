@@ -5,8 +5,9 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use prism_api::Op;
+use prism_api::routes;
 
+use crate::api::PageRequest;
 use crate::{PageContext, PageError, PageResult, assets, pages};
 
 pub(crate) fn router() -> Router {
@@ -35,8 +36,8 @@ async fn with_context(request: Request, next: Next) -> Response {
 }
 
 async fn changes(cx: PageContext) -> PageResult {
-    let feed = cx.api(Op::ChangeFeed, &[]).query("follow", true);
-    feed.events().await
+    let feed = routes::ChangeFeed.query("follow", true);
+    feed.events(&cx).await
 }
 
 async fn home(cx: PageContext) -> PageResult {

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody, to_bytes};
+use axum::body::{Body, to_bytes};
 use axum::extract::FromRequestParts;
-use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
-use axum::http::request::{Builder, Parts};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use prism_frontend::ApiConnection;
+use prism_api::{ApiRequest, routes};
+use prism_frontend::{ApiClient, ApiConnection};
 use prism_types::TimeMs;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -54,121 +54,8 @@ impl<S: Sync> FromRequestParts<S> for Context {
     }
 }
 
-/// Sends native API requests with one client's credential. Paths omit `/api/v1`.
-#[derive(Clone, Debug)]
-pub(crate) struct Api {
-    pub(crate) connection: ApiConnection,
-    pub(crate) authorization: Option<HeaderValue>,
-}
-
-impl Api {
-    /// Returns the streamed response, or an error unless its status is 2xx.
-    pub(crate) async fn send(&self, mut head: Builder, body: Body) -> Result<Response> {
-        if let Some(value) = &self.authorization {
-            head = head.header(AUTHORIZATION, value);
-        }
-        // A follower decides by these headers whether to buffer a body before forwarding it.
-        if head.headers_ref().is_some_and(|headers| {
-            !headers.contains_key(CONTENT_LENGTH) && !headers.contains_key(TRANSFER_ENCODING)
-        }) {
-            head = match body.size_hint().exact() {
-                Some(length) => head.header(CONTENT_LENGTH, length),
-                None => head.header(TRANSFER_ENCODING, "chunked"),
-            };
-        }
-        let request = head
-            .body(body)
-            .map_err(|error| Error::invalid(format!("invalid request: {error}")))?;
-        let response = self.connection.send(request).await;
-        match response.status() {
-            status if status.is_success() => Ok(response),
-            status => Err(Error::from_native(status, decode(response).await?)),
-        }
-    }
-
-    /// Sends `body` as JSON. `()` sends no body, and also decodes an empty response.
-    pub(crate) async fn call<T: DeserializeOwned>(
-        &self,
-        head: Builder,
-        body: &(impl Serialize + Sync),
-    ) -> Result<T> {
-        decode(self.send_json(head, body).await?).await
-    }
-
-    pub(crate) async fn send_json(
-        &self,
-        head: Builder,
-        body: &(impl Serialize + Sync),
-    ) -> Result<Response> {
-        let json = serde_json::to_vec(body).map_err(Error::internal)?;
-        if json == b"null" {
-            return self.send(head, Body::empty()).await;
-        }
-        let head = head.header(CONTENT_TYPE, "application/json");
-        self.send(head, json.into()).await
-    }
-
-    pub(crate) async fn get<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        query: &[(&str, &str)],
-    ) -> Result<T> {
-        self.call(request(Method::GET, path, query), &()).await
-    }
-
-    pub(crate) async fn post<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        query: &[(&str, &str)],
-        body: &(impl Serialize + Sync),
-    ) -> Result<T> {
-        self.call(request(Method::POST, path, query), body).await
-    }
-
-    /// Writes all of `data` to the channel at `path`.
-    pub(crate) async fn write_channel(
-        &self,
-        path: &str,
-        mut data: bytes::Bytes,
-        query: &[(&str, &str)],
-    ) -> Result<()> {
-        loop {
-            let head =
-                request(Method::POST, path, query).header(CONTENT_TYPE, "application/octet-stream");
-            let taken: prism_api::ChannelTaken =
-                decode(self.send(head, data.clone().into()).await?).await?;
-            match usize::try_from(taken.bytes) {
-                Ok(taken) if taken < data.len() => data = data.slice(taken..),
-                _ => return Ok(()),
-            }
-        }
-    }
-
-    pub(crate) async fn delete(&self, path: &str, query: &[(&str, &str)]) -> Result<()> {
-        self.send(request(Method::DELETE, path, query), Body::empty())
-            .await
-            .map(drop)
-    }
-}
-
-/// Starts a native request. Parameters with empty values are omitted.
-pub(crate) fn request(method: Method, path: &str, query: &[(&str, &str)]) -> Builder {
-    ApiConnection::request(method, path, query)
-}
-
-/// Escapes a client's text for use as one segment of a native path.
-pub(crate) fn segment(text: &str) -> String {
-    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
-}
-
-/// Decodes a native JSON response. An empty body is `null`.
-pub(crate) async fn decode<T: DeserializeOwned>(response: Response) -> Result<T> {
-    let body = to_bytes(response.into_body(), prism_api::BODY_MAX_LARGE)
-        .await
-        .map_err(Error::internal)?;
-    let json: &[u8] = if body.is_empty() { b"null" } else { &body };
-    serde_json::from_slice(json).map_err(Error::internal)
-}
+/// Sends native API requests with one client's credential.
+pub(crate) type Api = ApiClient<Error>;
 
 /// Reads a client's JSON body, bounded in size and time. An empty body is `{}`.
 pub(crate) async fn read_json<T: DeserializeOwned>(body: Body) -> Result<T> {
@@ -227,9 +114,26 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
         .filter(|value| !value.is_empty())
 }
 
-pub(crate) fn with_idempotency_key(head: Builder, key: Option<&str>) -> Builder {
-    match key {
-        Some(key) => head.header("idempotency-key", key),
-        None => head,
+pub(crate) fn with_idempotency_key<B, R>(
+    mut request: ApiRequest<B, R>,
+    key: Option<&str>,
+) -> ApiRequest<B, R> {
+    request.key = key.map(str::to_owned);
+    request
+}
+
+/// Writes all of `data` to a channel.
+pub(crate) async fn write_channel(
+    api: &Api,
+    sandbox: &str,
+    channel: &str,
+    mut data: &[u8],
+) -> Result<()> {
+    loop {
+        let request = routes::ChannelWrite.at(sandbox).at(channel);
+        match usize::try_from(request.bytes(data.to_vec()).call(api).await?.bytes) {
+            Ok(taken) if taken < data.len() => data = &data[taken..],
+            _ => return Ok(()),
+        }
     }
 }

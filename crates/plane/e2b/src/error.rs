@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use prism_api::ErrorBody;
+use prism_frontend::ApiError;
 use prism_types::{Outcome, Reason};
 use serde_json::json;
 
@@ -79,6 +80,15 @@ impl Error {
 
     pub(crate) fn reason(&self) -> Option<Reason> {
         self.native.as_ref().map(|native| native.reason)
+    }
+}
+
+impl From<ApiError> for Error {
+    fn from(error: ApiError) -> Self {
+        Self {
+            native: error.body,
+            ..Self::new(error.status, error.message)
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reads the native API's paginated lists, and the pagination parameters of E2B requests.
 
 use axum::http::Uri;
-use prism_api::Page;
+use prism_api::{ApiRequest, Page};
 use serde::de::DeserializeOwned;
 
 use crate::context::{Api, parse_param, query_param};
@@ -22,31 +22,28 @@ pub(crate) fn token(uri: &Uri) -> Option<String> {
 }
 
 /// Fetches a native list one page at a time.
-pub(crate) struct PageReader<'a> {
+pub(crate) struct PageReader<'a, T> {
     api: &'a Api,
-    path: &'a str,
-    query: Vec<(&'a str, &'a str)>,
+    request: ApiRequest<(), Page<T>>,
     /// `None` after the last page.
     cursor: Option<String>,
 }
 
-impl<'a> PageReader<'a> {
-    pub(crate) fn new(api: &'a Api, path: &'a str, query: &[(&'a str, &'a str)]) -> Self {
+impl<'a, T: Clone + DeserializeOwned> PageReader<'a, T> {
+    pub(crate) fn new(api: &'a Api, request: ApiRequest<(), Page<T>>) -> Self {
         Self {
             api,
-            path,
-            query: query.to_vec(),
+            request,
             cursor: Some(String::new()),
         }
     }
 
-    pub(crate) async fn next_page<T: DeserializeOwned>(&mut self) -> Result<Option<Vec<T>>> {
+    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<T>>> {
         let Some(cursor) = self.cursor.take() else {
             return Ok(None);
         };
-        let mut query: Vec<(&str, &str)> = self.query.clone();
-        query.push(("cursor", cursor.as_str()));
-        let page: Page<T> = self.api.get(self.path, &query).await?;
+        let request = self.request.clone().query("cursor", cursor);
+        let page = request.call(self.api).await?;
         self.cursor = page.next;
         Ok(Some(page.items))
     }

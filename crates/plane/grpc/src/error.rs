@@ -1,6 +1,7 @@
 //! Converts API errors to gRPC statuses.
 
 use prism_api::ErrorBody;
+use prism_frontend::ApiError;
 use prism_types::FailureCause;
 use tonic::{Code, Status};
 
@@ -27,11 +28,17 @@ impl CallError {
             cause: body.cause,
         }
     }
+}
 
-    pub(crate) fn internal(error: impl std::fmt::Display) -> Self {
-        Self {
-            status: Status::internal(format!("the API request failed: {error}")),
-            cause: None,
+impl From<ApiError> for CallError {
+    fn from(error: ApiError) -> Self {
+        let status = error.status.as_u16();
+        match error.body {
+            Some(body) => Self::new(status, *body),
+            None => Self {
+                status: Status::new(code(status, None), error.message),
+                cause: None,
+            },
         }
     }
 }

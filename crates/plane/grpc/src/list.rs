@@ -1,6 +1,6 @@
 //! Lists a node's containers and VMs and then its stacks, under one page token.
 
-use prism_api::{Page, StackView, WorkloadView};
+use prism_api::routes;
 use prism_types::NodeId;
 use tonic::Status;
 
@@ -23,17 +23,17 @@ impl ApiCaller {
         let wanted = workload_type(request.r#type)?;
         let includes = |kind: WorkloadType| wanted == WorkloadType::Unspecified || wanted == kind;
         let label = format!("{NODE_LABEL}={node}");
-        let (label, namespace) = (
-            ("label", label.as_str()),
-            ("namespace", request.namespace.as_str()),
-        );
+
         let stack_cursor = request.page_token.strip_prefix(STACKS_TOKEN);
         let (mut workloads, mut next) = (Vec::new(), None::<String>);
         if wanted != WorkloadType::Compose && stack_cursor.is_none() {
-            let limit = prism_api::LIMIT_MAX.to_string();
-            let cursor = ("cursor", request.page_token.as_str());
-            let query = [label, namespace, cursor, ("limit", limit.as_str())];
-            let page: Page<WorkloadView> = self.get("/workloads", &query).await?;
+            let page = routes::WorkloadList
+                .query("label", &label)
+                .query("namespace", &request.namespace)
+                .query("cursor", &request.page_token)
+                .query("limit", prism_api::LIMIT_MAX)
+                .call(&self.client)
+                .await?;
             let standalone = page.items.into_iter().filter(|view| view.stack.is_none());
             workloads.extend(
                 standalone
@@ -43,9 +43,13 @@ impl ApiCaller {
             next = page.next;
         }
         if includes(WorkloadType::Compose) && next.is_none() {
-            let cursor = ("cursor", stack_cursor.unwrap_or_default());
-            let query = [label, namespace, cursor, ("limit", STACKS_PER_PAGE)];
-            let page: Page<StackView> = self.get("/stacks", &query).await?;
+            let page = routes::StackList
+                .query("label", &label)
+                .query("namespace", &request.namespace)
+                .maybe("cursor", stack_cursor)
+                .query("limit", STACKS_PER_PAGE)
+                .call(&self.client)
+                .await?;
             workloads.extend(page.items.into_iter().map(|stack| WorkloadStatus {
                 services: Vec::new(),
                 ..views::stack_status(stack)

@@ -1,6 +1,6 @@
 //! The methods of `NodeService`.
 
-use prism_api::NodeView;
+use prism_api::routes;
 use tonic::{Request, Response, Status};
 
 use crate::api::ApiCaller;
@@ -97,8 +97,14 @@ impl NodeService for LocalNode {
         call: Request<proto::HealthCheckRequest>,
     ) -> CallResult<proto::HealthCheckResponse> {
         let (api, _) = ApiCaller::split(call)?;
-        let node: NodeView = api.get(&format!("/nodes/{}", self.id), &[]).await?;
-        let health = api.get(&format!("/nodes/{}/health", self.id), &[]).await?;
+        let node = routes::NodeGet
+            .at(self.id.to_string())
+            .call(&api.client)
+            .await?;
+        let health = routes::NodeHealth
+            .at(self.id.to_string())
+            .call(&api.client)
+            .await?;
         Ok(Response::new(views::health(
             *self,
             health,
@@ -111,8 +117,9 @@ impl NodeService for LocalNode {
         call: Request<proto::GetResourcesRequest>,
     ) -> CallResult<proto::GetResourcesResponse> {
         let (api, _) = ApiCaller::split(call)?;
-        let resources = api
-            .get(&format!("/nodes/{}/resources", self.id), &[])
+        let resources = routes::NodeResources
+            .at(self.id.to_string())
+            .call(&api.client)
             .await?;
         Ok(Response::new(views::resources(resources)))
     }

@@ -1,16 +1,13 @@
 //! Finds and applies stacks through the API.
 
-use axum::http::Method;
-use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use prism_api::{
-    Page, ServiceAction, ServiceView, StackApplied, StackPlan, StackView, WorkloadApplied,
-    WorkloadState, WorkloadView,
+    ApiRequest, ServiceAction, ServiceView, StackApplied, StackBody, StackView, WorkloadState,
+    WorkloadView, routes,
 };
 use prism_types::{Name, ServiceRelations, StopOrder};
-use serde_json::json;
 use tonic::Status;
 
-use crate::api::{ApiCaller, request};
+use crate::api::ApiCaller;
 use crate::error::{CallError, optional};
 use crate::key::{STACK_LABEL, WorkloadKey};
 use crate::proto::ApplyWorkloadResponse;
@@ -19,12 +16,11 @@ use crate::views;
 use crate::workloads::{PolledView, deleted_meanwhile, is_settled, type_conflict};
 
 impl PolledView for StackView {
-    fn path(&self) -> String {
-        format!("/stacks/{}", self.name)
-    }
+    const GET: ApiRequest<(), Self> = routes::StackGet;
+    const DELETE: ApiRequest<(), Self> = routes::StackDelete;
 
-    fn namespace(&self) -> &str {
-        &self.namespace
+    fn select(&self, route: ApiRequest<(), Self>) -> ApiRequest<(), Self> {
+        route.at(&self.name).query("namespace", &self.namespace)
     }
 
     fn change_token(&self) -> &str {
@@ -52,6 +48,18 @@ fn is_stack_settled(stack: &StackView) -> bool {
     }
 }
 
+fn stack_request<R>(
+    route: ApiRequest<StackBody, R>,
+    wanted: &TranslatedStack,
+    namespace: &str,
+) -> ApiRequest<StackBody, R> {
+    route
+        .at(&wanted.name)
+        .query("namespace", namespace)
+        .query("fit", !wanted.stopped)
+        .exact_json(&wanted.body)
+}
+
 fn unchanged(stack: StackView) -> StackApplied {
     StackApplied {
         created: false,
@@ -66,10 +74,8 @@ fn unchanged(stack: StackView) -> StackApplied {
 
 impl ApiCaller {
     async fn get_stack(&self, name: &str, namespace: &str) -> Result<Option<StackView>, Status> {
-        optional(
-            self.get(&format!("/stacks/{name}"), &[("namespace", namespace)])
-                .await,
-        )
+        let request = routes::StackGet.at(name).query("namespace", namespace);
+        optional(request.call(&self.client).await)
     }
 
     pub(crate) async fn find_stack(
@@ -77,13 +83,12 @@ impl ApiCaller {
         key: &WorkloadKey<'_>,
     ) -> Result<Option<StackView>, Status> {
         let label = format!("{STACK_LABEL}={}", key.stack_label());
-        let limit = prism_api::LIMIT_MAX.to_string();
-        let query = [
-            ("label", label.as_str()),
-            ("limit", limit.as_str()),
-            ("namespace", key.namespace),
-        ];
-        let page: Page<StackView> = self.get("/stacks", &query).await?;
+        let page = routes::StackList
+            .query("label", label)
+            .query("limit", prism_api::LIMIT_MAX)
+            .query("namespace", key.namespace)
+            .call(&self.client)
+            .await?;
         // Without a namespace, the list covers all of them, but a lookup by name only the default.
         for listed in page.items {
             if let Some(stack) = self.get_stack(&listed.name, key.namespace).await?
@@ -167,36 +172,28 @@ impl ApiCaller {
         wanted: &TranslatedStack,
         namespace: &str,
     ) -> Result<StackApplied, CallError> {
-        let (path, body) = (
-            format!("/stacks/{}", wanted.name),
-            json!(wanted.body).to_string(),
-        );
-        let query = [
-            ("namespace", namespace),
-            ("fit", if wanted.stopped { "false" } else { "true" }),
-        ];
         let (condition, tag) = match current {
-            None => (IF_NONE_MATCH, "*".to_owned()),
+            None => ("if-none-match", "*".to_owned()),
             Some(stack) if wanted.repeats_revision(&stack) => return Ok(unchanged(stack)),
             Some(stack) => {
                 // An apply starts stopped services, even if their specs are the same.
                 if wanted.stopped && wanted.body.revision_id.is_none() {
-                    let head = request(Method::POST, &format!("{path}/plan"), &query);
-                    let plan: StackPlan = self.send(head, body.clone()).await?;
+                    let plan = stack_request(routes::StackPlan, wanted, namespace)
+                        .call(&self.client)
+                        .await?;
                     if plan.services.iter().all(|s| {
                         matches!(s.action, ServiceAction::Unchanged | ServiceAction::Restart)
                     }) {
                         return Ok(unchanged(stack));
                     }
                 }
-                (IF_MATCH, format!("\"{}\"", stack.version))
+                ("if-match", format!("\"{}\"", stack.version))
             }
         };
-        self.send(
-            request(Method::PUT, &path, &query).header(condition, tag),
-            body,
-        )
-        .await
+        stack_request(routes::StackApply, wanted, namespace)
+            .header(condition, tag)
+            .call(&self.client)
+            .await
     }
 
     /// Sorts the services for stop requests. A service waits only for dependents that were stopped before it.
@@ -206,8 +203,8 @@ impl ApiCaller {
     ) -> Result<Vec<&'s ServiceView>, Status> {
         let mut services = Vec::new();
         for service in &stack.services {
-            let head = request(Method::GET, &service.workload.path(), &[]);
-            let view = optional(self.send::<WorkloadView>(head, String::new()).await)?;
+            let request = routes::WorkloadGet.at(service.workload.id.to_string());
+            let view = optional(request.call(&self.client).await)?;
             services.push((service, view.as_ref().and_then(relations)));
         }
         let order = StopOrder::of(
@@ -231,7 +228,11 @@ impl ApiCaller {
 
     /// Stops or starts the services, and returns whether any changed.
     async fn set_stopped(&self, stack: &StackView, stopped: bool) -> Result<bool, Status> {
-        let action = if stopped { "stop" } else { "start" };
+        let action = if stopped {
+            routes::WorkloadStop
+        } else {
+            routes::WorkloadStart
+        };
         let mut changed = false;
         let services = match stopped && stack.services.iter().any(|s| !s.workload.stopped) {
             true => self.dependents_first(stack).await?,
@@ -239,15 +240,8 @@ impl ApiCaller {
         };
         for service in services {
             if service.workload.stopped != stopped && service.status != WorkloadState::Deleting {
-                let head = request(
-                    Method::POST,
-                    &format!("{}/{action}", service.workload.path()),
-                    &[],
-                );
-                changed |= self
-                    .send::<WorkloadApplied>(head, String::new())
-                    .await?
-                    .changed;
+                let request = action.clone().at(service.workload.id.to_string());
+                changed |= request.call(&self.client).await?.changed;
             }
         }
         Ok(changed)

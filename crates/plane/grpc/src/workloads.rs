@@ -2,14 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use axum::http::Method;
-use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
-use prism_api::{WorkloadApplied, WorkloadState, WorkloadView};
+use prism_api::{ApiRequest, WorkloadApplied, WorkloadState, WorkloadView, routes};
 use prism_types::FailureCause;
 use serde::de::DeserializeOwned;
 use tonic::{Code, Status};
 
-use crate::api::{ApiCaller, request};
+use crate::api::ApiCaller;
 use crate::error::{CallError, optional};
 use crate::key::WorkloadKey;
 use crate::translate::TranslatedApply;
@@ -22,18 +20,22 @@ const CONFLICT_RETRIES: u32 = 8;
 
 /// A view whose changes can be awaited with a long poll.
 pub(crate) trait PolledView: DeserializeOwned + Send + Sync {
-    fn path(&self) -> String;
-    fn namespace(&self) -> &str;
+    const GET: ApiRequest<(), Self>;
+    const DELETE: ApiRequest<(), Self>;
+
+    /// Addresses a request to this resource.
+    fn select(&self, route: ApiRequest<(), Self>) -> ApiRequest<(), Self>;
     fn change_token(&self) -> &str;
 }
 
 impl PolledView for WorkloadView {
-    fn path(&self) -> String {
-        format!("/workloads/{}", self.id)
-    }
+    const GET: ApiRequest<(), Self> = routes::WorkloadGet;
+    const DELETE: ApiRequest<(), Self> = routes::WorkloadDelete;
 
-    fn namespace(&self) -> &str {
-        &self.namespace
+    fn select(&self, route: ApiRequest<(), Self>) -> ApiRequest<(), Self> {
+        route
+            .at(self.id.to_string())
+            .query("namespace", &self.namespace)
     }
 
     fn change_token(&self) -> &str {
@@ -51,8 +53,10 @@ impl ApiCaller {
     pub(crate) async fn find(&self, key: &WorkloadKey<'_>) -> Result<NameLookup, Status> {
         let mut lookup = NameLookup::default();
         for name in key.names() {
-            let (path, query) = (format!("/workloads/{name}"), [("namespace", key.namespace)]);
-            match optional(self.get::<WorkloadView>(&path, &query).await)? {
+            let request = routes::WorkloadGet
+                .at(&name)
+                .query("namespace", key.namespace);
+            match optional(request.call(&self.client).await)? {
                 Some(view) if view.stack.is_none() && key.matches(&view.labels) => {
                     lookup.workload = Some(view);
                     break;
@@ -75,13 +79,13 @@ impl ApiCaller {
         } else {
             ("running", "true")
         };
-        let query = [("namespace", key.namespace), ("state", state), ("fit", fit)];
+
         let mut conflicts = 0;
         loop {
             let lookup = self.find(key).await?;
             let (name, condition, tag) = match (lookup.workload, lookup.free_name) {
-                (Some(view), _) => (view.name.clone(), IF_MATCH, view.tag().to_string()),
-                (None, Some(name)) => (name, IF_NONE_MATCH, "*".to_owned()),
+                (Some(view), _) => (view.name.clone(), "if-match", view.tag().to_string()),
+                (None, Some(name)) => (name, "if-none-match", "*".to_owned()),
                 (None, None) => {
                     let names = key.names().join(" and ");
                     return Err(Status::already_exists(format!(
@@ -89,9 +93,14 @@ impl ApiCaller {
                     )));
                 }
             };
-            let head =
-                request(Method::PUT, &format!("/workloads/{name}"), &query).header(condition, tag);
-            match self.send(head, apply.body(&name)).await {
+            let request = routes::WorkloadApply
+                .at(&name)
+                .query("namespace", key.namespace)
+                .query("state", state)
+                .query("fit", fit)
+                .header(condition, tag)
+                .bytes(apply.body(&name).into_bytes());
+            match request.call(&self.client).await {
                 Ok(applied) => return Ok(applied),
                 Err(error) => self.prepare_retry(error, &mut conflicts).await?,
             }
@@ -116,12 +125,7 @@ impl ApiCaller {
 
     /// Returns the workload or stack if it is still stopping.
     pub(crate) async fn delete<V: PolledView>(&self, view: &V) -> Result<Option<V>, Status> {
-        let head = request(
-            Method::DELETE,
-            &view.path(),
-            &[("namespace", view.namespace())],
-        );
-        match optional(self.send::<V>(head, String::new()).await)? {
+        match optional(view.select(V::DELETE).call(&self.client).await)? {
             Some(view) => Ok(self.wait(view, |_| false).await),
             None => Ok(None),
         }
@@ -135,16 +139,13 @@ impl ApiCaller {
         is_done: fn(&V) -> bool,
     ) -> Option<V> {
         let deadline = Instant::now() + SETTLE_TIMEOUT.min(self.time_left());
-        let (path, namespace) = (view.path(), view.namespace().to_owned());
-        let seconds = SETTLE_TIMEOUT.as_secs().to_string();
+
         while !is_done(&view) && Instant::now() < deadline {
-            let token = view.change_token().to_owned();
-            let query = [
-                ("namespace", namespace.as_str()),
-                ("wait", seconds.as_str()),
-                ("changed_since", token.as_str()),
-            ];
-            let next = tokio::time::timeout_at(deadline.into(), self.get::<V>(&path, &query)).await;
+            let request = view
+                .select(V::GET)
+                .query("wait", SETTLE_TIMEOUT.as_secs())
+                .query("changed_since", view.change_token());
+            let next = tokio::time::timeout_at(deadline.into(), request.call(&self.client)).await;
             match next.map(optional) {
                 Ok(Ok(next)) => view = next?,
                 _ => break,

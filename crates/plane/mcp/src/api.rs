@@ -6,8 +6,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use prism_api::Op;
-use serde_json::Value;
+use prism_api::ApiRequest;
 
 use crate::error::{ToolError, ToolResult};
 use crate::excerpt::Excerpt;
@@ -20,49 +19,7 @@ pub trait NativeApi: Send + Sync {
     }
 
     /// Returns a successful response. Any other status is an error.
-    fn send(&self, call: ApiCall) -> BoxFuture<'_, Result<ApiResponse, ToolError>>;
-}
-
-/// An API request. Its strings are not percent-encoded.
-#[derive(Clone, Debug)]
-pub struct ApiCall {
-    /// The route.
-    pub op: Op,
-    /// Values of the route's path parameters, in order.
-    pub path: Vec<String>,
-    /// Query parameters.
-    pub query: Vec<(&'static str, String)>,
-    /// The body, in the route's format.
-    pub body: Vec<u8>,
-    /// The idempotency key.
-    pub key: Option<String>,
-}
-
-impl ApiCall {
-    pub(crate) fn new(op: Op, path: &[&str]) -> Self {
-        Self {
-            op,
-            path: path.iter().map(ToString::to_string).collect(),
-            query: Vec::new(),
-            body: Vec::new(),
-            key: None,
-        }
-    }
-
-    pub(crate) fn query(self, name: &'static str, value: impl ToString) -> Self {
-        self.maybe(name, Some(value))
-    }
-
-    pub(crate) fn maybe(mut self, name: &'static str, value: Option<impl ToString>) -> Self {
-        self.query
-            .extend(value.map(|value| (name, value.to_string())));
-        self
-    }
-
-    pub(crate) fn json(mut self, body: &Value) -> Self {
-        self.body = body.to_string().into_bytes();
-        self
-    }
+    fn send(&self, call: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ToolError>>;
 }
 
 /// A successful response whose body has not been read.

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_api::{Op, Route};
+use prism_api::{ApiRequest, ApiTransport, ResponseFuture, routes};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
-use crate::api::{ApiCall, NativeApi};
+use crate::api::NativeApi;
 use crate::error::{ToolError, ToolResult};
 use crate::excerpt::Excerpt;
 use crate::parameter::ValueType::{Count, Name};
@@ -72,9 +72,9 @@ impl ToolCall {
         if self.namespace().is_some() {
             return Ok(None);
         }
-        let caller = self.json(ApiCall::new(Op::CallerGet, &[])).await?;
-        Ok(match caller["namespaces"].as_array().map(Vec::as_slice) {
-            Some([Value::String(only)]) => Some(only.clone()),
+        let caller = routes::CallerGet.call(self).await?;
+        Ok(match caller.namespaces.as_deref() {
+            Some([only]) => Some(only.to_string()),
             _ => None,
         })
     }
@@ -87,37 +87,24 @@ impl ToolCall {
         (left > 0).then(|| format!("{left}ms"))
     }
 
-    /// Sends a request and parses the response. An empty response is `null`.
-    pub(crate) async fn json(&self, request: ApiCall) -> ToolResult {
-        let body = self.read(request, None, RESPONSE_MAX).await?;
-        if body.more {
-            return Err(ToolError::new(
-                "the request succeeded, but its response exceeds 8 MiB; use a lower `limit`, or prismctl",
-            ));
-        }
-        if body.bytes.is_empty() {
-            return Ok(Value::Null);
-        }
-        serde_json::from_slice(&body.bytes)
-            .map_err(|error| ToolError::new(format!("cannot parse the API response: {error}")))
+    /// Returns a response for the model, including fields that this release does not know.
+    pub(crate) async fn json<B, R>(&self, request: ApiRequest<B, R>) -> ToolResult {
+        request.returning().call(self).await
     }
 
     /// Sends a request with the call's namespace and key, and reads up to `limit` bytes.
     pub(crate) async fn read(
         &self,
-        request: ApiCall,
+        request: ApiRequest,
         offset: Option<u64>,
         limit: usize,
     ) -> ToolResult<Excerpt> {
-        let is_scoped = Route::of(request.op)
-            .query
-            .iter()
-            .any(|param| param.name == "namespace");
+        let is_scoped = request.route().has_param("namespace");
         let namespace = self.namespace().filter(|_| is_scoped);
         let mut request = request
             .maybe("namespace", namespace)
             .maybe("offset", offset);
-        if Route::of(request.op).is_mutating() {
+        if request.route().is_mutating() {
             request.key = self.optional("idempotency_key").map(str::to_owned);
         }
         let exchange = async {
@@ -127,6 +114,26 @@ impl ToolCall {
         timeout_at(self.started + DEADLINE, exchange).await.map_err(|_| {
             ToolError::new("the cluster did not respond within 55 s; a change may still be applied, so check before repeating it")
         })?
+    }
+}
+
+impl ApiTransport for ToolCall {
+    type Error = ToolError;
+
+    fn exchange(&self, request: ApiRequest) -> ResponseFuture<'_, ToolError> {
+        Box::pin(async move {
+            let body = self.read(request, None, RESPONSE_MAX).await?;
+            if body.more {
+                return Err(ToolError::new(
+                    "the request succeeded, but its response exceeds 8 MiB; use a lower `limit`, or prismctl",
+                ));
+            }
+            Ok(body.bytes)
+        })
+    }
+
+    fn invalid_response(&self, error: serde_json::Error) -> ToolError {
+        ToolError::new(format!("cannot parse the API response: {error}"))
     }
 }
 
@@ -141,7 +148,7 @@ mod tests {
     struct SilentApi;
 
     impl NativeApi for SilentApi {
-        fn send(&self, _: ApiCall) -> BoxFuture<'_, ToolResult<ApiResponse>> {
+        fn send(&self, _: ApiRequest) -> BoxFuture<'_, ToolResult<ApiResponse>> {
             Box::pin(std::future::pending())
         }
     }
@@ -161,7 +168,7 @@ mod tests {
     #[tokio::test]
     async fn a_call_fails_within_a_minute_if_the_cluster_is_silent() {
         let call = started_ago(59);
-        let request = call.json(ApiCall::new(Op::JobList, &[]));
+        let request = call.json(routes::JobList);
         let result = tokio::time::timeout(Duration::from_secs(1), request).await;
         assert!(result.unwrap().is_err());
     }

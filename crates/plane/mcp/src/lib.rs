@@ -13,7 +13,7 @@ mod parameter;
 mod server;
 mod tools;
 
-pub use api::{ApiCall, ApiResponse, NativeApi};
+pub use api::{ApiResponse, NativeApi};
 pub use error::ToolError;
 pub use http::frontend;
 pub use server::serve_stdio;

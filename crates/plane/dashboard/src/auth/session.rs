@@ -1,12 +1,12 @@
 //! Starts, finds and ends sessions through the API.
 
-use axum::body::{Body, Bytes, to_bytes};
-use axum::http::header::AUTHORIZATION;
-use axum::http::{Request, StatusCode};
-use prism_api::{BODY_MAX, CallerView, ErrorBody, Op, Route, SessionCreated};
-use prism_frontend::ApiConnection;
+use axum::http::StatusCode;
+use prism_api::{CallerView, SessionCreated, routes};
+use prism_frontend::{ApiClient, ApiConnection, ApiError};
 
 use super::{Refusal, Visit, cookie};
+
+type Client = ApiClient<Refusal>;
 
 /// Request extension with the logged-in caller.
 #[derive(Clone, Debug)]
@@ -29,8 +29,7 @@ impl Session {
     }
 
     pub(super) async fn load(api: ApiConnection) -> Result<Self, Refusal> {
-        let body = call(&api, Op::CallerGet, None).await?;
-        let caller = serde_json::from_slice(&body).map_err(failed)?;
+        let caller = routes::CallerGet.call(&Client::new(api.clone())).await?;
         Ok(Self { api, caller })
     }
 }
@@ -44,18 +43,21 @@ pub(super) async fn start_with_token(
         let message = "This token is incomplete or mistyped. Paste all of it, starting with pt_.";
         return Err(Refusal::new(StatusCode::UNAUTHORIZED, message));
     }
-    let body = call(&visit.api, Op::SessionCreate, Some(token)).await?;
-    serde_json::from_slice(&body).map_err(failed)
+    let request = routes::SessionCreate.header("authorization", format!("Bearer {token}"));
+    request.call(&Client::new(visit.api.clone())).await
 }
 
 pub(super) async fn start_with_link(visit: &Visit, code: &str) -> Result<SessionCreated, Refusal> {
-    let body = call(&visit.api.with_login(code), Op::SessionCreate, None).await?;
-    serde_json::from_slice(&body).map_err(failed)
+    routes::SessionCreate
+        .call(&Client::new(visit.api.with_login(code)))
+        .await
 }
 
 pub(super) async fn end(visit: &Visit) -> Result<(), Refusal> {
     for secret in cookie::read(&visit.address, &visit.head.headers) {
-        if let Err(refusal) = call(&visit.api.with_login(&secret), Op::SessionDelete, None).await
+        if let Err(refusal) = Client::new(visit.api.with_login(&secret))
+            .open(routes::SessionDelete)
+            .await
             && refusal.status != StatusCode::UNAUTHORIZED
         {
             return Err(refusal);
@@ -64,33 +66,18 @@ pub(super) async fn end(visit: &Visit) -> Result<(), Refusal> {
     Ok(())
 }
 
-async fn call(api: &ApiConnection, op: Op, token: Option<&str>) -> Result<Bytes, Refusal> {
-    let route = Route::of(op);
-    let mut request = Request::builder()
-        .method(route.method.as_str())
-        .uri(route.path);
-    if let Some(token) = token {
-        request = request.header(AUTHORIZATION, format!("Bearer {token}"));
-    }
-    let request = request.body(Body::empty()).map_err(failed)?;
-    let (head, body) = api.send(request).await.into_parts();
-    let body = to_bytes(body, BODY_MAX).await.map_err(failed)?;
-    match head.status {
-        status if status.is_success() => Ok(body),
-        StatusCode::NOT_FOUND => {
-            let message = "The leader is too old for the dashboard. Upgrade all servers first.";
-            Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message))
-        }
-        status => {
-            let error: ErrorBody = serde_json::from_slice(&body).map_err(failed)?;
-            Err(Refusal::new(status, error.message))
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        match error.status {
+            StatusCode::NOT_FOUND => {
+                let message = "The leader is too old for the dashboard. Upgrade all servers first.";
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
+            }
+            status if error.body.is_some() => Self::new(status, error.message),
+            _ => Self::new(
+                StatusCode::BAD_GATEWAY,
+                format!("The API request failed: {}", error.message),
+            ),
         }
     }
-}
-
-fn failed(error: impl std::fmt::Display) -> Refusal {
-    Refusal::new(
-        StatusCode::BAD_GATEWAY,
-        format!("The API request failed: {error}"),
-    )
 }

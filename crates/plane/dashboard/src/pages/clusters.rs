@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::Router;
 use axum::routing::get;
-use prism_api::{ClusterCapacity, Op, RemoteClusterList, RemoteClusterView};
+use prism_api::{ClusterCapacity, RemoteClusterList, RemoteClusterView, routes};
 
 use super::nodes::facts::{byte_meter, unit_meter};
 use super::workloads::cells;
@@ -23,7 +23,7 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let list: RemoteClusterList = cx.api(Op::RemoteClusterList, &[]).fetch().await?;
+    let list: RemoteClusterList = routes::RemoteClusterList.call(&cx).await?;
     let [nodes, cpus, memory] = capacity_cells(Some(&list.total));
     let mut total = Facts::new()
         .cell("Nodes in total", nodes)

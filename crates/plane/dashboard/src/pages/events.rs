@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use askama::Template;
 use axum::Router;
 use axum::routing::get;
-use prism_api::{EventPage, EventView, Op};
+use prism_api::{ApiRequest, EventPage, EventView, routes};
 use prism_types::{EVENT_KINDS, Id};
 
-use crate::api::ApiCall;
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table, Tone};
 use crate::{PageContext, PageResult, format};
 
@@ -27,7 +27,7 @@ pub(super) struct EventLog {
 impl EventLog {
     pub(super) async fn fetch(
         cx: &PageContext,
-        call: ApiCall,
+        call: ApiRequest<(), EventPage>,
         filters: Filters,
         build: fn(&PageContext, &[EventView]) -> Table,
     ) -> PageResult<Self> {
@@ -37,8 +37,11 @@ impl EventLog {
         } else {
             call
         };
-        let call = call.query("order", "desc").forward(&["subject"]).paged();
-        let page: EventPage = match call.fetch().await {
+        let call = call
+            .query("order", "desc")
+            .forward(cx, &["subject"])
+            .paged(cx);
+        let page: EventPage = match call.call(cx).await {
             // The filter names an unknown subject.
             Err(error) if error.status.as_u16() == 404 => EventPage {
                 items: Vec::new(),
@@ -60,9 +63,7 @@ async fn list(cx: PageContext) -> PageResult {
     let families: BTreeSet<&str> = EVENT_KINDS.iter().copied().map(family).collect();
     // Naming every family leaves out audit events, which have their own page.
     let all = Vec::from_iter(families.iter().copied()).join(",");
-    let call = cx
-        .api(Op::EventList, &[])
-        .query("kind", cx.query("kind").unwrap_or(&all));
+    let call = routes::EventList.query("kind", cx.query("kind").unwrap_or(&all));
     let filters = Filters::new(&cx).select("kind", "Kind", families);
     let log = EventLog::fetch(&cx, call, filters, table).await?;
     Layout::new("Events").live("events").render(&cx, &log)

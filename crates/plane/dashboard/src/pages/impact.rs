@@ -4,8 +4,9 @@ use askama::Template;
 use axum::Router;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use prism_api::{DataImpactPreview, DataImpactView, Op};
+use prism_api::{DataImpactPreview, DataImpactView, routes};
 
+use crate::api::PageRequest;
 use crate::ui::Layout;
 use crate::{FormData, PageContext, PageError, PageResult};
 
@@ -18,10 +19,8 @@ pub(crate) fn routes() -> Router {
 
 /// Responds with plain text, which a confirmation loads when it opens.
 async fn preview(cx: PageContext) -> PageResult {
-    let call = cx
-        .api(Op::DataImpactGet, &[])
-        .forward(&["operation", "name"]);
-    let preview: DataImpactPreview = call.fetch().await?;
+    let call = routes::DataImpactGet.forward(&cx, &["operation", "name"]);
+    let preview: DataImpactPreview = call.call(&cx).await?;
     Ok(DataImpactView::lines(&preview.data_impact)
         .join("\n")
         .into_response())

@@ -3,8 +3,9 @@
 use askama::Template;
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{NamespaceView, Op, Page, Quota};
+use prism_api::{NamespaceView, Op, Page, Quota, routes};
 
+use crate::api::PageRequest;
 use crate::ui::{Action, Cell, Column, Layout, Table};
 use crate::{FormData, PageContext, PageResult, format};
 
@@ -26,7 +27,7 @@ struct QuotaForm {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let page: Page<NamespaceView> = cx.api(Op::NamespaceList, &[]).paged().fetch().await?;
+    let page: Page<NamespaceView> = routes::NamespaceList.paged(&cx).call(&cx).await?;
     let columns = vec![
         Column::text("Name"),
         Column::number("CPUs"),
@@ -121,8 +122,8 @@ async fn blank_form(cx: PageContext) -> PageResult {
 }
 
 async fn edit(cx: PageContext) -> PageResult {
-    let call = cx.api(Op::NamespaceGet, &[cx.param("name")]);
-    let quota = call.fetch::<NamespaceView>().await?.quota;
+    let call = routes::NamespaceGet.at(cx.param("name"));
+    let quota = call.call(&cx).await?.quota;
     let form = FormData::default()
         .with("cpu", quota.cpu)
         .with("memory", quota.memory)
@@ -168,13 +169,13 @@ async fn put(cx: &PageContext, form: &FormData, is_new: bool) -> PageResult<Name
         instances: form.optional("tasks")?,
         sandboxes: form.optional("sandboxes")?,
     };
-    let call = cx.api(Op::NamespacePut, &[name]).query("new", is_new);
-    call.json(&quota).fetch().await
+    let call = routes::NamespacePut.at(name).query("new", is_new);
+    call.exact_json(&quota).call(cx).await
 }
 
 async fn delete(cx: PageContext) -> PageResult {
     let name = cx.param("name");
-    cx.api(Op::NamespaceRemove, &[name]).send().await?;
+    routes::NamespaceRemove.at(name).open(&cx).await?;
     let selected = cx.namespace().filter(|selected| *selected != name);
     cx.redirect(&cx.url_in("/ui/namespaces", selected.unwrap_or_default()))
 }

@@ -3,9 +3,10 @@
 use askama::Template;
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{Op, Page, Role, TokenCreated, TokenView};
+use prism_api::{Op, Page, Role, TokenCreated, TokenView, routes};
 use serde_json::{Value, json};
 
+use crate::api::PageRequest;
 use crate::ui::{Action, Cell, Column, Facts, Layout, Table, Tone};
 use crate::{FormData, PageContext, PageResult, format};
 
@@ -37,7 +38,7 @@ struct CreatedPage {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let page: Page<TokenView> = cx.api(Op::TokenList, &[]).paged().fetch().await?;
+    let page: Page<TokenView> = routes::TokenList.paged(&cx).call(&cx).await?;
     let columns = vec![
         Column::text("Name"),
         Column::text("Role"),
@@ -95,8 +96,8 @@ async fn blank_form(cx: PageContext) -> PageResult {
 }
 
 async fn create(cx: PageContext, form: FormData) -> PageResult {
-    let call = cx.api(Op::TokenCreate, &[]).json(&request_body(&form));
-    let token: TokenCreated = match call.fetch().await {
+    let call = routes::TokenCreate.any_json(&request_body(&form));
+    let token: TokenCreated = match call.call(&cx).await {
         Ok(token) => token,
         Err(error) => {
             let page = TokenForm {
@@ -139,7 +140,7 @@ fn request_body(form: &FormData) -> Value {
 }
 
 async fn revoke(cx: PageContext) -> PageResult {
-    cx.api(Op::TokenRevoke, &[cx.param("id")]).send().await?;
+    routes::TokenRevoke.at(cx.param("id")).open(&cx).await?;
     cx.redirect(&cx.url("/ui/tokens"))
 }
 

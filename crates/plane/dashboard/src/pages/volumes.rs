@@ -2,8 +2,9 @@
 
 use axum::Router;
 use axum::routing::get;
-use prism_api::{Op, Page, VolumeView};
+use prism_api::{Page, VolumeView, routes};
 
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Layout, Table};
 use crate::{PageContext, PageResult, format};
 
@@ -12,7 +13,7 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let page: Page<VolumeView> = cx.api(Op::VolumeList, &[]).paged().fetch().await?;
+    let page: Page<VolumeView> = routes::VolumeList.paged(&cx).call(&cx).await?;
     let columns = vec![
         Column::text("Name"),
         Column::text("State"),

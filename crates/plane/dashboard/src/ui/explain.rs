@@ -2,9 +2,10 @@
 
 use askama::Template;
 use askama::filters::HtmlSafe;
-use prism_api::{CandidateView, ExplainView, Op, PoolCandidateView};
+use prism_api::{CandidateView, ExplainView, PoolCandidateView, routes};
 
 use super::Tone;
+use crate::api::PageRequest;
 use crate::{PageContext, PageResult};
 
 /// Most nodes whose scheduling verdict is listed.
@@ -44,7 +45,7 @@ impl Explain {
     }
 
     pub(crate) async fn fetch(cx: &PageContext, subject: &str) -> PageResult<Self> {
-        let view: Option<ExplainView> = cx.api(Op::Explain, &[subject]).optional().await?;
+        let view: Option<ExplainView> = routes::Explain.at(subject).optional(cx).await?;
         Ok(view.as_ref().map(Self::new).unwrap_or_default())
     }
 }

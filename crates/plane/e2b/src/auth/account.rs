@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
-use prism_api::{CallerView, E2bKey};
+use prism_api::{E2bKey, routes};
 use prism_frontend::SandboxTokenIssuer;
 
 use crate::context::{Api, Context, header};
@@ -46,13 +46,10 @@ impl<S: Sync> FromRequestParts<S> for Account {
         let mut bearer =
             HeaderValue::try_from(format!("Bearer {}", key.token)).map_err(|_| invalid())?;
         bearer.set_sensitive(true);
-        let api = Api {
-            connection,
-            authorization: Some(bearer),
-        };
+        let api = Api::new(connection).with_header("authorization", Some(bearer));
         let (caller, sandbox_key) = futures::future::try_join(
-            api.get::<CallerView>("/caller", &[]),
-            api.get("/caller/sandbox-key", &[]),
+            routes::CallerGet.call(&api),
+            routes::SandboxKeyGet.call(&api),
         )
         .await?;
         let others = caller

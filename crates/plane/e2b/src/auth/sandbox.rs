@@ -3,7 +3,7 @@
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
-use prism_api::SandboxView;
+use prism_api::{SandboxView, routes};
 use prism_frontend::{SandboxCredential, SandboxProof, TokenPurpose};
 use prism_types::{InstanceId, Reason, TokenId};
 
@@ -107,14 +107,9 @@ impl Sandbox {
         }
     }
 
-    /// The native path of the sandbox, followed by `rest`.
-    pub(crate) fn path(&self, rest: &str) -> String {
-        format!("/sandboxes/{}{rest}", self.id)
-    }
-
     /// Replaces `error` with the 502 if the sandbox has ended or paused since it was opened.
     pub(crate) async fn explain(&self, error: Error) -> Error {
-        match self.api.get(&self.path(""), &[]).await {
+        match routes::SandboxGet.at(&self.id).call(&self.api).await {
             Ok(view) => unavailable(&view).unwrap_or(error),
             Err(other) if other.reason() == Some(Reason::NotFound) => {
                 Error::gone(&self.id, UNKNOWN)
@@ -124,16 +119,15 @@ impl Sandbox {
     }
 
     async fn open(context: &Context, id: Option<InstanceId>, proof: SandboxProof) -> Result<Self> {
-        let api = |sandbox| Api {
-            connection: context.connection.with_sandbox(SandboxCredential {
+        let api = |sandbox| {
+            Api::new(context.connection.with_sandbox(SandboxCredential {
                 sandbox,
                 proof: proof.clone(),
-            }),
-            authorization: None,
+            }))
         };
         // The credential selects the sandbox, so a placeholder will do for an unknown ID.
         let name = id.unwrap_or_default().to_string();
-        let view: SandboxView = match api(id).get(&format!("/sandboxes/{name}"), &[]).await {
+        let view = match routes::SandboxGet.at(&name).call(&api(id)).await {
             Err(error) if error.reason() == Some(Reason::NotFound) => {
                 return Err(Error::gone(&name, UNKNOWN));
             }

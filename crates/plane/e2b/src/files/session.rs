@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use axum::body::{Body, BodyDataStream};
-use axum::http::{Method, StatusCode};
+use axum::body::BodyDataStream;
+use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{Fuse, StreamExt};
-use prism_api::ChannelView;
+use prism_api::{ChannelView, routes};
 use prism_types::LOGIN_USER;
 use prism_types::file_session::{
     FRAME_MAX, FileAction, FileCall, FileFailure, FileFailureKind, FileReply, PathInfo,
@@ -15,7 +15,7 @@ use prism_types::file_session::{
 use serde_json::json;
 
 use crate::auth::Sandbox;
-use crate::context::{request, segment};
+use crate::context::write_channel;
 use crate::error::{Error, Result};
 
 const PATH_MAX: usize = 4096;
@@ -38,19 +38,13 @@ impl FileChannel {
     }
 
     pub(super) async fn open(sandbox: Sandbox, kind: SessionKind) -> Result<Self> {
-        let opened = sandbox
-            .api
-            .post(&sandbox.path("/channels"), &[], &json!({"files": kind}))
-            .await;
-        match opened {
+        let request = routes::ChannelOpen
+            .at(&sandbox.id)
+            .any_json(&json!({"files": kind}));
+        match request.call(&sandbox.api).await {
             Ok(ChannelView { id }) => Ok(Self::attach(sandbox, id.ok_or_else(unexpected)?)),
             Err(error) => Err(sandbox.explain(error).await),
         }
-    }
-
-    fn path(&self) -> String {
-        self.sandbox
-            .path(&format!("/channels/{}", segment(&self.id)))
     }
 
     pub(super) async fn call(
@@ -74,11 +68,13 @@ impl FileChannel {
 
     /// Sends one frame.
     pub(super) async fn send(&self, payload: &[u8]) -> Result<()> {
-        match self
-            .sandbox
-            .api
-            .write_channel(&self.path(), frame(payload).into(), &[])
-            .await
+        match write_channel(
+            &self.sandbox.api,
+            &self.sandbox.id,
+            &self.id,
+            &frame(payload),
+        )
+        .await
         {
             Ok(()) => Ok(()),
             Err(error) => Err(self.interrupted(error).await),
@@ -88,7 +84,7 @@ impl FileChannel {
     /// Dropping the reader closes the channel.
     pub(super) async fn reader(&self) -> Result<ReplyReader> {
         Ok(ReplyReader {
-            stream: Some(self.read(&[]).await?),
+            stream: Some(self.read(false).await?),
             ..self.polling_reader()
         })
     }
@@ -103,20 +99,18 @@ impl FileChannel {
         }
     }
 
-    async fn read(&self, query: &[(&str, &str)]) -> Result<Fuse<BodyDataStream>> {
-        match self
-            .sandbox
-            .api
-            .send(request(Method::GET, &self.path(), query), Body::empty())
-            .await
-        {
+    async fn read(&self, once: bool) -> Result<Fuse<BodyDataStream>> {
+        let request = routes::ChannelRead.at(&self.sandbox.id).at(&self.id);
+        let request = request.maybe("once", once.then_some(true));
+        match self.sandbox.api.open(request).await {
             Ok(response) => Ok(response.into_body().into_data_stream().fuse()),
             Err(error) => Err(self.interrupted(error).await),
         }
     }
 
     pub(super) async fn close(&self) -> Result<()> {
-        self.sandbox.api.delete(&self.path(), &[]).await
+        let request = routes::ChannelClose.at(&self.sandbox.id).at(&self.id);
+        request.call(&self.sandbox.api).await
     }
 
     /// The SDKs would take a channel's 404 or 409 for a missing or existing file.
@@ -164,7 +158,7 @@ impl ReplyReader {
             if let Some(stream) = &mut self.stream {
                 self.buffer.extend(stream.next().await.and_then(Result::ok));
             } else {
-                let mut stream = self.channel.read(&[("once", "true")]).await?;
+                let mut stream = self.channel.read(true).await?;
                 while let Some(Ok(bytes)) = stream.next().await {
                     self.buffer.extend_from_slice(&bytes);
                 }

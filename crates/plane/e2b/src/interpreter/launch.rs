@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::header::CONTENT_TYPE;
-use axum::http::{Method, StatusCode};
-use prism_api::ExecBody;
+use axum::http::StatusCode;
+use prism_api::{ExecBody, routes};
 
 use super::{PORT, TAG};
 use crate::auth::Sandbox;
-use crate::context::request;
 use crate::error::{Error, Result};
 use crate::process::ExecEvents;
 
@@ -60,8 +57,11 @@ async fn run(sandbox: &Sandbox) -> Result<()> {
         tag: Some(TAG.to_owned()),
         ..ExecBody::new(argv.into())
     };
-    let head = request(Method::POST, &sandbox.path("/exec"), &[("stream", "true")]);
-    let mut events = ExecEvents::new(sandbox.api.send_json(head, &exec).await?);
+    let request = routes::ExecStart
+        .at(&sandbox.id)
+        .query("stream", true)
+        .json(&exec);
+    let mut events = ExecEvents::new(sandbox.api.open(request).await?);
     let mut cause = String::new();
     while cause.len() < OUTPUT_BYTES_MAX {
         let event = events.next().await?;
@@ -88,8 +88,9 @@ async fn run(sandbox: &Sandbox) -> Result<()> {
 
 async fn send_source(sandbox: &Sandbox, exec: &str) -> Result<()> {
     let source = serde_json::to_vec(SOURCES).map_err(Error::internal)?;
-    let path = sandbox.path(&format!("/execs/{exec}/input"));
-    let head = request(Method::POST, &path, &[("eof", "true")])
-        .header(CONTENT_TYPE, "application/octet-stream");
-    sandbox.api.send(head, Body::from(source)).await.map(drop)
+    let request = routes::ExecInput
+        .at(&sandbox.id)
+        .at(exec)
+        .query("eof", true);
+    request.bytes(source).call(&sandbox.api).await
 }

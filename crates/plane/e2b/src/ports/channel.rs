@@ -3,11 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::Method;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use prism_api::ChannelView;
+use prism_api::routes;
 use prism_types::Reason;
 use serde_json::json;
 use tokio::io::{DuplexStream, Join};
@@ -15,7 +13,7 @@ use tokio_util::io::{ReaderStream, StreamReader};
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::Sandbox;
-use crate::context::{Api, request};
+use crate::context::{Api, write_channel};
 use crate::error::{Error, Result};
 
 const BUFFER_BYTES: usize = 64 << 10;
@@ -30,24 +28,30 @@ pub(super) async fn connect(
     port: u16,
     permit: impl Send + 'static,
 ) -> Result<Option<Join<Reader, DuplexStream>>> {
-    let (api, channels) = (sandbox.api.clone(), sandbox.path("/channels"));
-    let opened: ChannelView = match api.post(&channels, &[], &json!({"connect": port})).await {
+    let request = routes::ChannelOpen
+        .at(&sandbox.id)
+        .any_json(&json!({"connect": port}));
+    let opened = match request.call(&sandbox.api).await {
         Err(error) if error.reason() == Some(Reason::Invalid) => return Ok(None),
         opened => opened?,
     };
     let id = opened
         .id
         .ok_or_else(|| Error::internal("the channel has no ID"))?;
-    let path = format!("{channels}/{id}");
-    let read = request(Method::GET, &path, &[]);
+    let read = routes::ChannelRead.at(&sandbox.id).at(&id);
+    let channel = Channel {
+        api: sandbox.api.clone(),
+        sandbox: sandbox.id.clone(),
+        id,
+    };
     let (writer, outgoing) = tokio::io::duplex(BUFFER_BYTES);
     let dropped = CancellationToken::new();
     let guard = dropped.clone().drop_guard();
     prism_spawn::task(async move {
-        Channel { api, path }.run(outgoing, dropped).await;
+        channel.run(outgoing, dropped).await;
         drop(permit);
     });
-    let incoming = sandbox.api.send(read, Body::empty()).await?.into_body();
+    let incoming = sandbox.api.open(read).await?.into_body();
     let incoming = incoming.into_data_stream().map_err(move |error| {
         let _dropped_with_the_reader = &guard;
         io::Error::other(error)
@@ -60,7 +64,8 @@ pub(super) async fn connect(
 
 struct Channel {
     api: Api,
-    path: String,
+    sandbox: String,
+    id: String,
 }
 
 impl Channel {
@@ -71,10 +76,8 @@ impl Channel {
             }
             // The reader stays open even after a failed write, as a server may respond early.
             if !dropped.is_cancelled() {
-                let _reported_by_the_reader = self
-                    .api
-                    .write_channel(&self.path, Bytes::new(), &[("eof", "true")])
-                    .await;
+                let write = routes::ChannelWrite.at(&self.sandbox).at(&self.id);
+                let _reported_by_the_reader = write.query("eof", true).send(&self.api).await;
             }
             dropped.cancelled().await;
         };
@@ -86,13 +89,14 @@ impl Channel {
             () = send => {}
             () = linger => {}
         }
-        let _already_closed = self.api.delete(&self.path, &[]).await;
+        let close = routes::ChannelClose.at(&self.sandbox).at(&self.id);
+        let _already_closed = close.send(&self.api).await;
     }
 
     async fn send(&self, outgoing: DuplexStream) -> Result<()> {
         let mut chunks = ReaderStream::with_capacity(outgoing, BUFFER_BYTES);
         while let Some(chunk) = chunks.try_next().await.map_err(Error::internal)? {
-            self.api.write_channel(&self.path, chunk, &[]).await?;
+            write_channel(&self.api, &self.sandbox, &self.id, &chunk).await?;
         }
         Ok(())
     }

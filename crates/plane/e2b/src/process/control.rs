@@ -1,10 +1,10 @@
 //! Signals commands and resizes their terminals.
 
-use prism_api::{ExecView, TtySize};
+use prism_api::{SignalBody, TtySize, routes};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::lookup::{Selector, exec_path};
+use super::lookup::Selector;
 use crate::auth::Sandbox;
 use crate::connect::{ConnectError, ConnectResult, Unary};
 
@@ -40,10 +40,8 @@ pub(super) async fn resize(
 ) -> ConnectResult<Unary<Value>> {
     let exec = request.process.find_running(&sandbox).await?;
     if let Some(size) = request.pty.map(TtySize::from) {
-        let () = sandbox
-            .api
-            .post(&exec_path(&sandbox, &exec, "/resize"), &[], &size)
-            .await?;
+        let resize = routes::ExecResize.at(&sandbox.id).at(&exec.id);
+        resize.json(&size).call(&sandbox.api).await?;
     }
     Ok(Unary(json!({})))
 }
@@ -69,14 +67,15 @@ pub(super) async fn signal(
         }
     };
     let exec = request.process.find_running(&sandbox).await?;
-    let path = exec_path(&sandbox, &exec, "");
-    let () = sandbox
-        .api
-        .post(&format!("{path}/signal"), &[], &json!({"signal": signal}))
-        .await?;
+    let body = SignalBody {
+        signal: signal.to_owned(),
+    };
+    let send = routes::ExecSignal.at(&sandbox.id).at(&exec.id);
+    send.json(&body).call(&sandbox.api).await?;
     if signal == "KILL" {
         // A list that follows should not show the command. The signal was sent even if this fails.
-        let _ = sandbox.api.get::<ExecView>(&path, &[("wait", "2s")]).await;
+        let get = routes::ExecGet.at(&sandbox.id).at(&exec.id);
+        let _ = get.query("wait", "2s").call(&sandbox.api).await;
     }
     Ok(Unary(json!({})))
 }

@@ -3,20 +3,19 @@
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Method};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::{Buf, Bytes};
-use prism_api::ExecView;
+use bytes::Bytes;
+use prism_api::{ExecView, routes};
 use prism_types::{Outcome, Reason};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::lookup::{Selection, Selector, exec_path};
+use super::lookup::{Selection, Selector};
 use crate::auth::Sandbox;
 use crate::connect::{self, BodyReader, ConnectError, ConnectResult, Unary, parse};
-use crate::context::request;
 use crate::error::Error;
 
 /// Base64 characters in one native request; a multiple of 4.
@@ -57,15 +56,14 @@ fn is_busy(error: &Error) -> bool {
 }
 
 async fn write(sandbox: &Sandbox, exec: &ExecView, base64: &[u8]) -> ConnectResult<()> {
-    let path = exec_path(sandbox, exec, "/input");
     for chunk in base64.chunks(CHUNK_BYTES) {
         let data = STANDARD.decode(chunk).map_err(|error| {
             ConnectError::invalid(format!("the input is not valid Base64: {error}"))
         })?;
         let (data, since) = (Bytes::from(data), Instant::now());
         loop {
-            let head = request(Method::POST, &path, &[]);
-            match sandbox.api.send(head, data.clone().into()).await {
+            let request = routes::ExecInput.at(&sandbox.id).at(&exec.id);
+            match sandbox.api.open(request.bytes(data.to_vec())).await {
                 Ok(_) => break,
                 Err(error) if is_busy(&error) && since.elapsed() < STALL_TIMEOUT => {
                     tokio::time::sleep(RETRY_DELAY).await
@@ -153,14 +151,8 @@ pub(super) async fn close(
             "cannot close the input of a terminal; send Ctrl+D (0x04) instead",
         ));
     }
-    let () = sandbox
-        .api
-        .post(
-            &exec_path(&sandbox, &exec, "/input"),
-            &[("eof", "true")],
-            &(),
-        )
-        .await?;
+    let input = routes::ExecInput.at(&sandbox.id).at(&exec.id);
+    input.query("eof", true).call(&sandbox.api).await?;
     Ok(Unary(json!({})))
 }
 

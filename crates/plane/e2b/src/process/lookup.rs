@@ -1,6 +1,6 @@
 //! Lists commands, and finds one by its PID or tag.
 
-use prism_api::ExecView;
+use prism_api::{ExecView, routes};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -60,16 +60,11 @@ impl Selector {
     }
 }
 
-/// The native path of an exec, followed by `suffix`.
-pub(super) fn exec_path(sandbox: &Sandbox, exec: &ExecView, suffix: &str) -> String {
-    sandbox.path(&format!("/execs/{}{suffix}", exec.id))
-}
-
-async fn commands(sandbox: &Sandbox, filter: (&str, &str)) -> ConnectResult<Vec<ExecView>> {
-    let path = sandbox.path("/execs");
-    let mut pages = PageReader::new(&sandbox.api, &path, &[filter]);
+async fn commands(sandbox: &Sandbox, filter: (&'static str, &str)) -> ConnectResult<Vec<ExecView>> {
+    let request = routes::ExecList.at(&sandbox.id).query(filter.0, filter.1);
+    let mut pages = PageReader::new(&sandbox.api, request);
     let mut all: Vec<ExecView> = Vec::new();
-    while let Some(execs) = pages.next_page::<ExecView>().await? {
+    while let Some(execs) = pages.next_page().await? {
         all.extend(execs);
     }
     all.retain(|exec| exec.pid.is_some() && exec.tag.as_deref() != Some(crate::interpreter::TAG));

@@ -1,20 +1,17 @@
 //! Streams the start, output and end of a command to a client.
 
-use axum::body::Body;
-use axum::http::header::ACCEPT;
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::{StreamExt, stream};
-use prism_api::{BULK_LINES, ExecEvent, ExitView, Stream};
+use prism_api::{BULK_LINES, ExecEvent, ExitView, Stream, routes};
 use serde_json::{Value, json};
 
-use super::lookup::{Selection, exec_path};
+use super::lookup::Selection;
 use super::{ExecEvents, exit};
 use crate::auth::Sandbox;
 use crate::connect::{self, Code, ConnectError, ConnectResult, StreamRequest};
-use crate::context::request;
 use crate::error::Error;
 
 /// One client's view of a command. Dropping it leaves the command running.
@@ -142,15 +139,12 @@ pub(super) async fn reconnect(
 ) -> Response {
     let output = async {
         let exec = selection.process.find(&sandbox).await?;
-        let head = request(
-            Method::GET,
-            &exec_path(&sandbox, &exec, "/events"),
-            &[("tail_bytes", "0")],
-        );
-        let response = sandbox
-            .api
-            .send(head.header(ACCEPT, BULK_LINES), Body::empty())
-            .await?;
+        let request = routes::ExecEvents
+            .at(&sandbox.id)
+            .at(&exec.id)
+            .query("tail_bytes", 0)
+            .header("accept", BULK_LINES);
+        let response = sandbox.api.open(request).await?;
         CommandOutput::open(sandbox, response, exec.terminal.is_some(), None).await
     };
     respond(&headers, output.await)

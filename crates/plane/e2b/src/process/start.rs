@@ -1,9 +1,8 @@
 //! Starts a command.
 
-use axum::http::header::ACCEPT;
-use axum::http::{HeaderMap, Method};
+use axum::http::HeaderMap;
 use axum::response::Response;
-use prism_api::{BULK_LINES, ExecBody};
+use prism_api::{BULK_LINES, ExecBody, routes};
 use prism_types::{Labels, RunNote};
 use serde::Deserialize;
 
@@ -11,7 +10,6 @@ use super::control::Terminal;
 use super::output::{CommandOutput, respond};
 use crate::auth::Sandbox;
 use crate::connect::{self, ConnectResult, StreamRequest};
-use crate::context::request;
 
 /// The SDKs start every command with this shell, which small images lack.
 const SDK_SHELL: &str = "/bin/bash";
@@ -80,12 +78,12 @@ async fn run(
 }
 
 async fn exec(sandbox: &Sandbox, body: &ExecBody) -> ConnectResult<CommandOutput> {
-    let head = request(Method::POST, &sandbox.path("/exec"), &[("stream", "true")]);
-    match sandbox
-        .api
-        .send_json(head.header(ACCEPT, BULK_LINES), body)
-        .await
-    {
+    let request = routes::ExecStart
+        .at(&sandbox.id)
+        .query("stream", true)
+        .header("accept", BULK_LINES)
+        .json(body);
+    match sandbox.api.open(request).await {
         Ok(response) => {
             CommandOutput::open(sandbox.clone(), response, body.tty.is_some(), Some(0)).await
         }

@@ -1,10 +1,10 @@
 //! Snapshots and forks.
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use futures::future::join_all;
-use prism_api::{SandboxForks, SandboxView, SnapshotView};
+use prism_api::{SandboxForks, SandboxView, SnapshotView, routes};
 use prism_types::Reason;
 use serde::Deserialize;
 use serde_json::json;
@@ -13,7 +13,7 @@ use super::create::await_running;
 use super::lookup::ActiveSandbox;
 use super::seconds::Seconds;
 use super::{Settings, view};
-use crate::context::{header, json_response, read_json, request, with_idempotency_key};
+use crate::context::{header, json_response, read_json, with_idempotency_key};
 use crate::error::Result;
 use crate::templates::{self, Template};
 
@@ -39,14 +39,12 @@ pub(super) async fn fork(
         timeout.unwrap_or_default().native(),
         count.unwrap_or(1).to_string(),
     );
-    let head = request(
-        Method::POST,
-        &source.path("/fork"),
-        &[("count", &count), ("timeout", &timeout)],
-    );
-    let head = with_idempotency_key(head, header(&headers, "idempotency-key"));
+    let native = routes::SandboxFork
+        .query("count", count)
+        .query("timeout", timeout);
+    let native = with_idempotency_key(native, header(&headers, "idempotency-key"));
     let account = &source.account;
-    let forks: SandboxForks = account.api.call(head, &()).await?;
+    let forks: SandboxForks = source.call(native).await?;
     let copies = join_all(
         forks
             .items
@@ -90,20 +88,16 @@ pub(super) async fn snapshot(
 
 async fn save(source: &ActiveSandbox, headers: &HeaderMap, memory: bool) -> Result<SnapshotView> {
     let memory = memory.to_string();
-    let head = request(
-        Method::POST,
-        &source.path("/snapshots"),
-        &[("memory", &memory)],
-    );
-    let head = with_idempotency_key(head, header(headers, "idempotency-key"));
-    source.account.api.call(head, &()).await
+    let native = routes::SnapshotCreate.query("memory", memory);
+    let native = with_idempotency_key(native, header(headers, "idempotency-key"));
+    source.call(native).await
 }
 
 /// The settings for sandboxes that start from a snapshot of `source`.
 async fn source_template(source: &ActiveSandbox) -> Result<Template> {
     let settings = Settings::of(&source.view).unwrap_or_default();
-    let path = source.path("");
-    let detailed: SandboxView = source.account.api.get(&path, &[("env", "true")]).await?;
+
+    let detailed: SandboxView = source.call(routes::SandboxGet.query("env", true)).await?;
     let (cpus, memory) = view::size(&source.view);
     Ok(Template {
         cpu_count: u32::try_from(cpus).ok(),

@@ -1,9 +1,9 @@
 //! Creates sandboxes.
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use prism_api::SandboxView;
+use prism_api::{SandboxView, routes};
 use prism_types::{InstanceState, Labels};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use super::network::{NetworkConfig, refuse_set};
 use super::seconds::Seconds;
 use super::{Settings, end_cause, view};
 use crate::auth::Account;
-use crate::context::{header, json_response, read_json, request, with_idempotency_key};
+use crate::context::{header, json_response, read_json, with_idempotency_key};
 use crate::error::{Error, Result};
 use crate::templates::{self, Template};
 
@@ -124,8 +124,8 @@ pub(crate) async fn launch(
     spec: &Value,
     key: Option<&str>,
 ) -> Result<SandboxView> {
-    let head = with_idempotency_key(request(Method::POST, "/sandboxes", &[("fit", "true")]), key);
-    await_running(account, account.api.call(head, spec).await?).await
+    let request = with_idempotency_key(routes::SandboxCreate.query("fit", true), key);
+    await_running(account, request.any_json(spec).call(&account.api).await?).await
 }
 
 /// Removes a sandbox that does not start, because the client never learns its ID.
@@ -137,12 +137,10 @@ pub(crate) async fn await_running(
         sandbox.status,
         InstanceState::Pending | InstanceState::Starting
     ) {
-        sandbox = account
-            .api
-            .get(
-                &format!("/sandboxes/{}", sandbox.id),
-                &[("wait", START_WAIT)],
-            )
+        sandbox = routes::SandboxGet
+            .at(sandbox.id.to_string())
+            .query("wait", START_WAIT)
+            .call(&account.api)
             .await?;
     }
     if sandbox.status == InstanceState::Running || sandbox.paused_at.is_some() {
@@ -168,11 +166,8 @@ pub(crate) async fn await_running(
 }
 
 async fn discard(account: &Account, sandbox: &SandboxView) {
-    if let Err(error) = account
-        .api
-        .delete(&format!("/sandboxes/{}", sandbox.id), &[])
-        .await
-    {
+    let request = routes::SandboxDelete.at(sandbox.id.to_string());
+    if let Err(error) = request.call(&account.api).await {
         tracing::debug!(sandbox = %sandbox.id, %error, "cannot remove a sandbox that did not start");
     }
 }

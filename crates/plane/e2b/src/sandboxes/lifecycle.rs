@@ -3,10 +3,10 @@
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use prism_api::SandboxView;
+use prism_api::{ApiRequest, SandboxView, TimeoutBody, routes};
 use prism_types::TimeMs;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::lookup::ActiveSandbox;
 use super::seconds::Seconds;
@@ -55,7 +55,7 @@ pub(super) async fn connect(mut sandbox: ActiveSandbox, body: Body) -> Result<Re
     // Extending first means that the old lifetime cannot run out during the other requests.
     sandbox.view = extend_lifetime(&sandbox, lifetime, true).await?;
     let status = if sandbox.view.paused {
-        sandbox.view = sandbox.post("/resume", Value::Null).await?;
+        sandbox.view = sandbox.call(routes::SandboxResume).await?;
         StatusCode::CREATED
     } else if sandbox.view.paused_at.is_some() {
         sandbox.view = restart(&sandbox.account.api, &sandbox.view).await?;
@@ -89,7 +89,7 @@ pub(super) async fn pause(sandbox: ActiveSandbox, body: Body) -> Result<StatusCo
             sandbox.view.id
         )));
     }
-    match sandbox.post("/pause", Value::Null).await {
+    match sandbox.call(routes::SandboxPause).await {
         // The SDKs take every 409 to mean "already paused".
         Err(error) if error.status == StatusCode::CONFLICT => Err(Error::invalid(error.message)),
         other => other.map(|_| StatusCode::NO_CONTENT),
@@ -97,7 +97,7 @@ pub(super) async fn pause(sandbox: ActiveSandbox, body: Body) -> Result<StatusCo
 }
 
 pub(super) async fn kill(sandbox: ActiveSandbox) -> Result<StatusCode> {
-    sandbox.account.api.delete(&sandbox.path(""), &[]).await?;
+    sandbox.call(routes::SandboxDelete).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -106,9 +106,7 @@ pub(super) async fn timeout(sandbox: ActiveSandbox, body: Body) -> Result<Status
     let lifetime = request
         .timeout
         .ok_or_else(|| Error::invalid("the field `timeout` is missing"))?;
-    sandbox
-        .post("/timeout", json!({"timeout": lifetime.native()}))
-        .await?;
+    sandbox.call(set_lifetime(lifetime.native())).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -124,9 +122,14 @@ pub(super) async fn retention(sandbox: ActiveSandbox, body: Body) -> Result<Stat
         .paused_retention_seconds
         .map_or_else(|| "0".to_owned(), Seconds::native);
     sandbox
-        .post("/settings", json!({"pause_retention": retention}))
+        .call(routes::SandboxUpdate.any_json(&json!({"pause_retention": retention})))
         .await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) fn set_lifetime(lifetime: impl Into<String>) -> ApiRequest<TimeoutBody, SandboxView> {
+    let timeout = Some(lifetime.into());
+    routes::SandboxTimeout.json(&TimeoutBody { timeout })
 }
 
 /// With `renew`, the lifetime replaces the one from before a pause.
@@ -135,13 +138,9 @@ async fn extend_lifetime(
     lifetime: Seconds,
     renew: bool,
 ) -> Result<SandboxView> {
-    let (path, view) = (sandbox.path("/timeout"), &sandbox.view);
-    let body = json!({"timeout": lifetime.native()});
-    let query = [
-        ("at_least", "true"),
-        ("renew", if renew { "true" } else { "false" }),
-    ];
-    match sandbox.account.api.post(&path, &query, &body).await {
+    let (request, view) = (set_lifetime(lifetime.native()), &sandbox.view);
+    let extend = request.clone().query("at_least", true);
+    match sandbox.call(extend.query("renew", renew)).await {
         // A leader of an older release refuses the parameters. A key that cannot change sandboxes
         // may still connect to one that needs no extension.
         Err(error) if [StatusCode::BAD_REQUEST, StatusCode::FORBIDDEN].contains(&error.status) => {}
@@ -149,7 +148,7 @@ async fn extend_lifetime(
     }
     let now = TimeMs(jiff::Timestamp::now().as_millisecond().unsigned_abs());
     if (renew && view.paused) || view.expires.is_some_and(|end| end < now.after(lifetime.0)) {
-        return sandbox.post("/timeout", body).await;
+        return sandbox.call(request).await;
     }
     Ok(view.clone())
 }

@@ -3,7 +3,7 @@
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
-use prism_api::{Page, SandboxView};
+use prism_api::{SandboxView, routes};
 use prism_types::{InstanceId, Labels};
 use serde_json::Value;
 
@@ -95,14 +95,14 @@ impl Filter {
             })
         };
         loop {
-            let query = [
-                ("namespace", account.namespace.as_str()),
-                ("state", "RUNNING,FAILED"),
-                ("order", &self.order),
-                ("cursor", &cursor),
-                ("limit", "200"),
-            ];
-            let page: Page<SandboxView> = account.api.get("/sandboxes", &query).await?;
+            let page = routes::SandboxList
+                .query("namespace", account.namespace.as_str())
+                .query("state", "RUNNING,FAILED")
+                .query("order", &self.order)
+                .query("cursor", &cursor)
+                .query("limit", 200)
+                .call(&account.api)
+                .await?;
             for sandbox in page.items.iter().filter(|sandbox| is_due(sandbox.id)) {
                 match Settings::of(sandbox).filter(|settings| self.matches(sandbox, settings)) {
                     Some(_) if items.len() == limit => {

@@ -2,9 +2,9 @@
 
 use axum::extract::{FromRequestParts, Path};
 use axum::http::request::Parts;
-use prism_api::SandboxView;
+use prism_api::{ApiRequest, SandboxView, routes};
 use prism_types::{InstanceId, InstanceState};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
 use crate::auth::Account;
 use crate::context::rfc3339;
@@ -19,12 +19,15 @@ pub(super) struct ActiveSandbox {
 }
 
 impl ActiveSandbox {
-    pub(super) fn path(&self, rest: &str) -> String {
-        format!("/sandboxes/{}{rest}", self.view.id)
-    }
-
-    pub(super) async fn post(&self, action: &str, body: Value) -> Result<SandboxView> {
-        self.account.api.post(&self.path(action), &[], &body).await
+    /// Sends a request about this sandbox.
+    pub(super) async fn call<B, R: DeserializeOwned>(
+        &self,
+        request: ApiRequest<B, R>,
+    ) -> Result<R> {
+        request
+            .at(self.view.id.to_string())
+            .call(&self.account.api)
+            .await
     }
 }
 
@@ -40,7 +43,10 @@ impl<S: Send + Sync> FromRequestParts<S> for ActiveSandbox {
         let id: InstanceId = text
             .parse()
             .map_err(|_| Error::not_found(format!("sandbox {text:.80} was not found")))?;
-        let view = account.api.get(&format!("/sandboxes/{id}"), &[]).await?;
+        let view = routes::SandboxGet
+            .at(id.to_string())
+            .call(&account.api)
+            .await?;
         match end_cause(&view).filter(|_| view.paused_at.is_none()) {
             Some(cause) => Err(Error::not_found(format!(
                 "sandbox {id} was not found: {cause}"

@@ -15,6 +15,7 @@ use axum::Router;
 use axum::routing::{get, post, put};
 
 pub(crate) use create::{DEFAULT_CPUS, DEFAULT_MEMORY_MIB, await_running, launch, native_spec};
+pub(crate) use lifecycle::set_lifetime;
 pub(crate) use lookup::end_cause;
 pub(crate) use recovery::{restart, restarts_on_request};
 pub(crate) use settings::Settings;

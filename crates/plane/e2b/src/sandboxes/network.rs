@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use prism_api::SandboxView;
+use prism_api::{SandboxView, routes};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -86,7 +86,9 @@ pub(super) fn egress(view: &SandboxView) -> (bool, Vec<&str>) {
 pub(super) async fn update(sandbox: ActiveSandbox, body: Body) -> Result<StatusCode> {
     let config: NetworkConfig = read_json(body).await?;
     let rules = config.egress_rules(config.allow_internet_access)?;
-    sandbox.post("/settings", json!({"network": rules})).await?;
+    sandbox
+        .call(routes::SandboxUpdate.any_json(&json!({"network": rules})))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -1,6 +1,6 @@
 //! Restarts a sandbox that stopped during a pause, with its files but without its processes.
 
-use prism_api::SandboxView;
+use prism_api::{SandboxView, routes};
 use prism_types::InstanceState;
 
 use super::{Settings, end_cause};
@@ -27,8 +27,11 @@ async fn run(api: Api, view: SandboxView) -> Result<SandboxView> {
         Some(build) => templates::find_build(&api, &view.namespace, &build).await?,
         None => None,
     };
-    let path = format!("/sandboxes/{}", view.id);
-    let started: SandboxView = api.post(&format!("{path}/start"), &[], &()).await?;
+
+    let started = routes::SandboxStart
+        .at(view.id.to_string())
+        .call(&api)
+        .await?;
     if let Some(cause) = end_cause(&started) {
         return Err(Error::internal(format!(
             "the sandbox did not restart: {cause}"

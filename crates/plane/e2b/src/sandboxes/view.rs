@@ -2,7 +2,7 @@
 
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use prism_api::{SandboxUsage, SandboxView};
+use prism_api::{SandboxView, routes};
 use prism_frontend::TokenPurpose;
 use prism_types::TimeMs;
 use serde_json::{Value, json};
@@ -102,11 +102,7 @@ pub(super) async fn metrics(sandbox: ActiveSandbox, uri: Uri) -> Result<Response
     let end = parse_param(&uri, "end")?
         .unwrap_or(u64::MAX)
         .saturating_add(METRICS_SLACK_SECONDS);
-    let usage: SandboxUsage = sandbox
-        .account
-        .api
-        .get(&sandbox.path("/usage"), &[])
-        .await?;
+    let usage = sandbox.call(routes::SandboxUsage).await?;
     let (seconds, cpus) = (usage.at.0 / 1000, size(&sandbox.view).0);
     let per_mille = u32::try_from(usage.cpu_millis / cpus.max(1)).unwrap_or(u32::MAX);
     let reading = json!({

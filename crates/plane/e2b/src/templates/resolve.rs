@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_api::TemplateView;
+use prism_api::routes;
 use prism_types::Id;
 use serde::{Deserialize, Serialize};
 
@@ -85,8 +85,8 @@ pub(crate) async fn find_build(
     build: &str,
 ) -> Result<Option<Template>> {
     let reference = Reference::parse(build, namespace)?;
-    let path = format!("/templates/{}", reference.id());
-    let view: Option<TemplateView> = optional(api.get(&path, &[("namespace", namespace)]).await)?;
+    let request = routes::TemplateGet.at(reference.id());
+    let view = optional(request.query("namespace", namespace).call(api).await)?;
     let Some(view) = view else { return Ok(None) };
     let document = parse(&view)?;
     let found = optional(document.ready(reference.tag()))?;

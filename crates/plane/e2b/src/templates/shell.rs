@@ -1,11 +1,9 @@
 //! Runs a template's commands in a sandbox.
 
-use axum::body::Body;
-use axum::http::Method;
 use futures::StreamExt;
-use prism_api::{ExecBody, ExecView};
+use prism_api::{ExecBody, routes};
 
-use crate::context::{Api, request};
+use crate::context::Api;
 use crate::error::{Error, Result};
 
 /// E2B runs commands in a Bash login shell. Images without Bash get `sh`.
@@ -37,33 +35,27 @@ pub(super) fn command(line: &str) -> ExecBody {
 #[derive(Debug)]
 pub(super) struct ShellCommand<'a> {
     api: &'a Api,
-    path: String,
+    sandbox: String,
+    exec: String,
 }
 
 impl<'a> ShellCommand<'a> {
     pub(super) async fn spawn(api: &'a Api, sandbox: &str, body: &ExecBody) -> Result<Self> {
-        let exec: ExecView = api
-            .post(&format!("/sandboxes/{sandbox}/exec"), &[], body)
-            .await?;
+        let exec = routes::ExecStart.at(sandbox).json(body).call(api).await?.id;
         Ok(Self {
             api,
-            path: format!("/sandboxes/{sandbox}/execs/{}", exec.id),
+            sandbox: sandbox.to_owned(),
+            exec,
         })
     }
 
     /// Returns the end of the output, or an error that quotes it if the command fails.
     pub(super) async fn wait(&self, on_output: &(dyn Fn(&[u8]) + Sync)) -> Result<String> {
-        let head = request(
-            Method::GET,
-            &format!("{}/output", self.path),
-            &[("follow", "true")],
-        );
-        let mut chunks = self
-            .api
-            .send(head, Body::empty())
-            .await?
-            .into_body()
-            .into_data_stream();
+        let request = routes::ExecOutput
+            .at(&self.sandbox)
+            .at(&self.exec)
+            .query("follow", true);
+        let mut chunks = self.api.open(request).await?.into_body().into_data_stream();
         let mut output = Vec::new();
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(Error::internal)?;
@@ -71,7 +63,12 @@ impl<'a> ShellCommand<'a> {
             output.extend_from_slice(&chunk);
             output.drain(..output.len().saturating_sub(OUTPUT_MAX));
         }
-        let exec: ExecView = self.api.get(&self.path, &[("wait", "30s")]).await?;
+        let exec = routes::ExecGet
+            .at(&self.sandbox)
+            .at(&self.exec)
+            .query("wait", "30s")
+            .call(self.api)
+            .await?;
         let exit = exec
             .exit
             .ok_or_else(|| Error::internal("the command's output was interrupted"))?;

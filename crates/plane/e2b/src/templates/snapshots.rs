@@ -2,6 +2,7 @@
 
 use axum::http::Uri;
 use axum::response::Response;
+use prism_api::routes;
 use serde_json::{Value, json};
 
 use super::document::{Build, Document};
@@ -28,10 +29,7 @@ pub(crate) async fn register_snapshot(
     if let (Err(error), Some(snapshot)) = (&registered, &template.snapshot)
         && error.status.is_client_error()
     {
-        let _expires_otherwise = account
-            .api
-            .delete(&format!("/snapshots/{snapshot}"), &[])
-            .await;
+        let _expires_otherwise = routes::SnapshotDelete.at(snapshot).call(&account.api).await;
     }
     registered
 }

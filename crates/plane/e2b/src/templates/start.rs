@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prism_api::SandboxView;
+use prism_api::routes;
 use prism_types::InstanceId;
 
 use super::Template;
@@ -24,7 +24,7 @@ pub(crate) async fn start(api: &Api, template: &Template, sandbox: InstanceId) -
     };
     let mut body = shell::command(line);
     // With this ID, the command runs again after a restart, but not for a repeated request.
-    let view: SandboxView = api.get(&format!("/sandboxes/{sandbox}"), &[]).await?;
+    let view = routes::SandboxGet.at(&sandbox).call(api).await?;
     body.id = Some(format!("start-{}", view.started.map_or(0, |time| time.0)));
     let started = ShellCommand::spawn(api, &sandbox, &body).await?;
     tokio::select! {

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use axum::http::{Method, StatusCode};
-use prism_api::{SnapshotView, TemplateBody, TemplateView};
+use axum::http::StatusCode;
+use prism_api::{ApiRequest, TemplateBody, TemplateView, routes};
 use prism_types::{Reason, TimeMs};
+use serde::de::DeserializeOwned;
 
 use super::document::Document;
 use super::reference::Reference;
 use super::resolve::builtin;
 use crate::auth::Account;
-use crate::context::{request, segment};
 use crate::error::{Error, Result};
 use crate::paging::PageReader;
 
@@ -43,13 +43,10 @@ pub(super) fn parse(view: &TemplateView) -> Result<Document> {
 
 /// Returns the namespace's templates without their logs, skipping the records of other builders.
 pub(super) async fn all(account: &Account) -> Result<Vec<Document>> {
-    let query = [
-        ("namespace", account.namespace.as_str()),
-        ("limit", PAGE_SIZE),
-    ];
-    let mut pages = PageReader::new(&account.api, "/templates", &query);
+    let request = routes::TemplateList.query("namespace", &account.namespace);
+    let mut pages = PageReader::new(&account.api, request.query("limit", PAGE_SIZE));
     let mut documents = Vec::new();
-    while let Some(views) = pages.next_page::<TemplateView>().await? {
+    while let Some(views) = pages.next_page().await? {
         for mut document in views.iter().flat_map(parse) {
             document
                 .builds
@@ -76,13 +73,13 @@ impl TemplateStore {
         })
     }
 
-    /// The query that selects the client's namespace.
-    pub(super) fn scope(&self) -> [(&str, &str); 1] {
-        [("namespace", &self.account.namespace)]
-    }
-
-    fn path(&self) -> String {
-        format!("/templates/{}", self.reference.id())
+    /// Sends a request in the client's namespace.
+    pub(super) async fn call<B, R: DeserializeOwned>(
+        &self,
+        request: ApiRequest<B, R>,
+    ) -> Result<R> {
+        let request = request.query("namespace", &self.account.namespace);
+        request.call(&self.account.api).await
     }
 
     pub(super) fn not_found(&self) -> Error {
@@ -93,7 +90,7 @@ impl TemplateStore {
     }
 
     async fn view(&self) -> Result<Option<TemplateView>> {
-        optional(self.account.api.get(&self.path(), &self.scope()).await)
+        optional(self.call(routes::TemplateGet.at(self.reference.id())).await)
     }
 
     pub(super) async fn load(&self) -> Result<Document> {
@@ -141,16 +138,11 @@ impl TemplateStore {
                 snapshots: Vec::from_iter(document.snapshots()),
                 document: serde_json::to_string(&document).map_err(Error::internal)?,
             };
-            match self
-                .account
-                .api
-                .send_json(request(Method::PUT, &self.path(), &self.scope()), &body)
-                .await
-                .map(drop)
-            {
+            let request = routes::TemplatePut.at(self.reference.id()).json(&body);
+            match self.call(request).await {
                 Ok(()) => {
                     for unused in &before - &document.snapshots() {
-                        self.discard("snapshots", &unused).await;
+                        self.discard(routes::SnapshotDelete, &unused).await;
                     }
                     return Ok(result);
                 }
@@ -168,20 +160,21 @@ impl TemplateStore {
     /// Deletes the template and its snapshots. Active builds stop at their next heartbeat.
     pub(super) async fn delete(&self) -> Result<()> {
         let document = self.load().await?;
-        self.account.api.delete(&self.path(), &self.scope()).await?;
+        self.call(routes::TemplateDelete.at(self.reference.id()))
+            .await?;
         for snapshot in document.snapshots() {
-            self.discard("snapshots", &snapshot).await;
+            self.discard(routes::SnapshotDelete, &snapshot).await;
         }
         if let Some(staging) = &document.staging {
-            self.discard("sandboxes", staging).await;
+            self.discard(routes::SandboxDelete, staging).await;
         }
         Ok(())
     }
 
     pub(super) async fn has_snapshot(&self, id: &str) -> Result<bool> {
-        let query = [self.scope()[0], ("limit", "1000")];
-        let mut pages = PageReader::new(&self.account.api, "/snapshots", &query);
-        while let Some(snapshots) = pages.next_page::<SnapshotView>().await? {
+        let request = routes::SnapshotListAll.query("namespace", &self.account.namespace);
+        let mut pages = PageReader::new(&self.account.api, request.query("limit", 1000));
+        while let Some(snapshots) = pages.next_page().await? {
             if snapshots.iter().any(|snapshot| snapshot.id == id) {
                 return Ok(true);
             }
@@ -190,10 +183,9 @@ impl TemplateStore {
     }
 
     /// Deletes a sandbox or snapshot. Both expire by themselves, so a failure is only logged.
-    pub(super) async fn discard(&self, collection: &str, id: &str) {
-        let path = format!("/{collection}/{}", segment(id));
-        if let Err(error) = optional(self.account.api.delete(&path, &self.scope()).await) {
-            tracing::warn!(path, %error, "could not clean up after a template");
+    pub(super) async fn discard<R: DeserializeOwned>(&self, route: ApiRequest<(), R>, id: &str) {
+        if let Err(error) = optional(self.call(route.at(id)).await) {
+            tracing::warn!(id, %error, "could not clean up after a template");
         }
     }
 }

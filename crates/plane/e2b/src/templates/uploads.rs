@@ -5,10 +5,10 @@
 
 use axum::body::Body;
 use axum::extract::Path;
-use axum::http::header::CONTENT_LENGTH;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::Response;
-use prism_api::{ChannelView, SandboxView};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use prism_api::{SandboxView, routes};
 use prism_frontend::TokenPurpose;
 use prism_types::InstanceState;
 use serde_json::json;
@@ -19,10 +19,10 @@ use super::reference::{is_hex, random_uuid};
 use super::store::{TemplateStore, optional};
 use crate::address::ENVD_PORT;
 use crate::auth::{Account, Sandbox};
-use crate::context::{Api, Context, Target, json_response, query_param, request, segment};
+use crate::context::{Api, Context, Target, json_response, query_param, write_channel};
 use crate::error::{Error, Result};
 use crate::files::UploadBody;
-use crate::sandboxes::{launch, native_spec};
+use crate::sandboxes::{launch, native_spec, set_lifetime};
 
 /// An hour for the uploads, and one for the build.
 const STAGING_LIFETIME: &str = "2h";
@@ -51,7 +51,7 @@ pub(super) async fn link(
         "{}/template-uploads/{}/{hash}?token={}",
         context.base_url,
         sandbox.id,
-        segment(&token)
+        utf8_percent_encode(&token, NON_ALPHANUMERIC)
     );
     Ok(json_response(
         StatusCode::CREATED,
@@ -69,8 +69,7 @@ async fn staging(store: &TemplateStore) -> Result<SandboxView> {
     }
     let known = document.staging;
     if let Some(id) = &known
-        && let Some(view) =
-            optional::<SandboxView>(account.api.get(&sandbox_path(id, ""), &[]).await)?
+        && let Some(view) = optional(routes::SandboxGet.at(id).call(&account.api).await)?
         && view.status == InstanceState::Running
     {
         return renew(&account.api, id).await;
@@ -93,30 +92,19 @@ async fn staging(store: &TemplateStore) -> Result<SandboxView> {
     };
     let registered = store.update(register).await;
     if registered.as_ref().ok() != Some(&own) {
-        store.discard("sandboxes", &own).await;
+        store.discard(routes::SandboxDelete, &own).await;
     }
     renew(&account.api, &registered?).await
 }
 
 async fn renew(api: &Api, sandbox: &str) -> Result<SandboxView> {
-    api.post(
-        &sandbox_path(sandbox, "/timeout"),
-        &[],
-        &json!({"timeout": STAGING_LIFETIME}),
-    )
-    .await
-}
-
-fn sandbox_path(sandbox: &str, rest: &str) -> String {
-    format!("/sandboxes/{}{rest}", segment(sandbox))
+    set_lifetime(STAGING_LIFETIME).at(sandbox).call(api).await
 }
 
 /// Each upload gets its own directory. Once it is complete, a file named after its hash points there.
 async fn locate(api: &Api, staging: &str, hash: &str) -> Result<Option<String>> {
-    optional(
-        api.get(&sandbox_path(staging, "/files"), &[("path", hash)])
-            .await,
-    )
+    let request = routes::FileGet.at(staging).query("path", hash);
+    optional(request.returning().call(api).await)
 }
 
 pub(super) async fn receive(
@@ -139,10 +127,8 @@ pub(super) async fn receive(
     let staging = Sandbox::from_token(&context, &headers).await?;
     let directory = random_uuid()?;
     unpack(&staging.api, &staging.id, &directory, body).await?;
-    let pointer = json!(directory).to_string();
-    let head = request(Method::PUT, &staging.path("/files"), &[("path", &hash)])
-        .header(CONTENT_LENGTH, pointer.len());
-    staging.api.send(head, pointer.into()).await?;
+    let pointer = routes::FilePut.at(&staging.id).query("path", &hash);
+    pointer.any_json(&directory).send(&staging.api).await?;
     Ok(StatusCode::OK)
 }
 
@@ -157,41 +143,34 @@ pub(super) async fn deliver(
     let missing = || Error::invalid("its files were not uploaded");
     let staging = store.load().await?.staging.ok_or_else(missing)?;
     let source = locate(api, &staging, hash).await?.ok_or_else(missing)?;
-    let head = request(
-        Method::GET,
-        &sandbox_path(&staging, "/archive"),
-        &[("path", &format!("{source}/."))],
-    );
-    let archive = api.send(head, Body::empty()).await?.into_body();
+    let request = routes::ArchiveGet
+        .at(staging)
+        .query("path", format!("{source}/."));
+    let archive = api.open(request).await?.into_body();
     unpack(api, sandbox, directory, archive).await
 }
 
 /// Streams a tar archive, which may be compressed, into a new directory.
 async fn unpack(api: &Api, sandbox: &str, directory: &str, archive: Body) -> Result<()> {
-    let mkdir = request(
-        Method::PUT,
-        &sandbox_path(sandbox, "/files"),
-        &[("path", directory), ("mkdir", "true")],
-    );
-    api.send(mkdir, Body::empty()).await?;
+    let mkdir = routes::FilePut.at(sandbox).query("path", directory);
+    mkdir.query("mkdir", true).send(api).await?;
     let mut archive = UploadBody::detect_gzip(archive).await?;
-    let channels = sandbox_path(sandbox, "/channels");
-    let opened: ChannelView = api
-        .post(&channels, &[], &json!({"unpack": directory}))
-        .await?;
-    let channel = format!("{channels}/{}", opened.id.unwrap_or_default());
+    let open = routes::ChannelOpen
+        .at(sandbox)
+        .any_json(&json!({"unpack": directory}));
+    let channel = open.call(api).await?.id.unwrap_or_default();
     let read = loop {
         match next_batch(&mut archive).await {
             // A write also fails after the archive's end marker. Closing reports real failures.
             Ok(Some(chunk)) => {
-                if api.write_channel(&channel, chunk, &[]).await.is_err() {
+                if write_channel(api, sandbox, &channel, &chunk).await.is_err() {
                     break Ok(());
                 }
             }
             end => break end.map(drop),
         }
     };
-    let closed = api.delete(&channel, &[]).await;
+    let closed = routes::ChannelClose.at(sandbox).at(channel).call(api).await;
     archive.discard().await;
     read.and(closed)
 }

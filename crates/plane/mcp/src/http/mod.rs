@@ -12,15 +12,13 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
-use prism_api::Op;
-use prism_frontend::{ApiConnection, Frontend};
+use prism_api::routes;
+use prism_frontend::{ApiClient, ApiConnection, Frontend};
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
 use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService};
 use serde_json::json;
 
 use self::guard::HostGuard;
-use self::in_process::InProcessApi;
-use crate::ApiCall;
 use crate::server::ToolServer;
 
 const REQUEST_MAX: usize = 4 << 20;
@@ -63,15 +61,12 @@ impl Frontend for McpFrontend {
 
 async fn respond(request: Request<Body>, connection: ApiConnection) -> Response {
     let authorization = request.headers().get(AUTHORIZATION).cloned();
-    let api = InProcessApi {
-        connection,
-        authorization,
-    };
+    let api: ApiClient = ApiClient::new(connection).with_header("authorization", authorization);
     // Authenticating first gives clients a 401, and keeps anonymous bodies out of memory.
-    match api.exchange(ApiCall::new(Op::CallerGet, &[])).await {
+    match api.respond(routes::CallerGet.untyped()).await {
         Ok(caller) if caller.status().is_success() => {}
         Ok(refused) => return refused,
-        Err(error) => return refusal(StatusCode::BAD_REQUEST, &error.to_string()),
+        Err(error) => return refusal(StatusCode::BAD_REQUEST, &error.message),
     }
     // `HostGuard` replaces the library's list of hosts, which cannot allow every IP address.
     let config = StreamableHttpServerConfig::default()

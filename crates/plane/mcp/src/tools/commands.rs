@@ -1,6 +1,6 @@
 //! Tools that run commands and code in a sandbox.
 
-use prism_api::Op;
+use prism_api::routes;
 use rmcp::model::CallToolResult;
 use serde_json::json;
 
@@ -9,7 +9,6 @@ use crate::call::{KEY, NAMESPACE, ToolCall, WAIT};
 use crate::excerpt::EXCERPT_MAX;
 use crate::parameter::ValueType::{Choice, Count, Name, Object, Text};
 use crate::parameter::{Parameter, optional, required};
-use crate::{ApiCall, ToolError};
 
 const COMMAND_ID: Parameter = required("command_id", Name, "From run_command or run_code");
 const CWD: Parameter = optional("cwd", Name, "Working directory");
@@ -118,28 +117,33 @@ async fn start(call: &ToolCall, program: &'static [&'static str], source: &'stat
         "env": call.arguments["env"],
         "timeout": call.arguments["timeout_seconds"],
     });
-    let request = ApiCall::new(Op::ExecStart, &[call.text("sandbox")]).json(&body);
-    let exec = call.json(request).await?;
-    let id = exec["id"]
-        .as_str()
-        .ok_or_else(|| ToolError::new("the API response has no ID"))?;
+    let request = routes::ExecStart.at(call.text("sandbox")).any_json(&body);
+    let id = &request.call(call).await?.id;
     let result = report(call, id).await;
     result.map_err(|error| error.with("command_id", id).with("outcome", "applied"))
 }
 
 /// Reads the status before the output, so that the output of a finished command is complete.
 async fn report(call: &ToolCall, id: &str) -> Reply {
-    let path = [call.text("sandbox"), id];
-    let request = ApiCall::new(Op::ExecGet, &path).maybe("wait", call.remaining_wait());
-    let exec = call.json(request).await?;
-    let running = exec["exit"].is_null();
-    let mut result = json!({"command_id": id, "running": running, "exit": exec["exit"]});
+    let sandbox = call.text("sandbox");
+    let request = routes::ExecGet
+        .at(sandbox)
+        .at(id)
+        .maybe("wait", call.remaining_wait());
+    let exec = request.call(call).await?;
+    let running = exec.exit.is_none();
+    let mut result = json!({"command_id": id, "running": running, "exit": exec.exit});
     for (stream, offset) in [("stdout", "stdout_offset"), ("stderr", "stderr_offset")] {
-        let request = ApiCall::new(Op::ExecOutput, &path).query("stream", stream);
-        let excerpt = call.read(request, call.count(offset), EXCERPT_MAX).await?;
+        let request = routes::ExecOutput
+            .at(sandbox)
+            .at(id)
+            .query("stream", stream);
+        let excerpt = call
+            .read(request.untyped(), call.count(offset), EXCERPT_MAX)
+            .await?;
         result[stream] = excerpt.output(running);
     }
-    Ok(match exec["exit"]["reason"].is_null() {
+    Ok(match exec.exit.is_none_or(|exit| exit.reason.is_none()) {
         true => CallToolResult::structured(result),
         false => CallToolResult::structured_error(result),
     })
@@ -147,8 +151,9 @@ async fn report(call: &ToolCall, id: &str) -> Reply {
 
 async fn kill(call: &ToolCall) -> Reply {
     let body = json!({"signal": call.optional("signal").unwrap_or("KILL")});
-    let path = [call.text("sandbox"), call.text("command_id")];
-    call.json(ApiCall::new(Op::ExecSignal, &path).json(&body))
-        .await?;
+    let request = routes::ExecSignal
+        .at(call.text("sandbox"))
+        .at(call.text("command_id"));
+    request.any_json(&body).send(call).await?;
     Ok(CallToolResult::structured(body))
 }

@@ -2,15 +2,15 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use prism_api::Op;
+use prism_api::{ApiRequest, Op};
 use rmcp::model::{CallToolResult, ContentBlock};
 
 use super::{CURSOR, Effect, LIMIT, Reply, SANDBOX, ToolSpec, reply};
+use crate::ToolError;
 use crate::call::{NAMESPACE, ToolCall};
 use crate::excerpt::EXCERPT_MAX;
 use crate::parameter::ValueType::{Choice, Count, Name, Text};
 use crate::parameter::{Parameter, optional, required};
-use crate::{ApiCall, ToolError};
 
 const IMAGE_MAX: usize = 2 << 20;
 const PATH: Parameter = required(
@@ -66,8 +66,10 @@ pub(super) const TOOLS: &[ToolSpec] = &[
     },
 ];
 
-fn request(call: &ToolCall, op: Op) -> ApiCall {
-    ApiCall::new(op, &[call.text("sandbox")]).query("path", call.text("path"))
+fn request(call: &ToolCall, op: Op) -> ApiRequest {
+    ApiRequest::new(op)
+        .at(call.text("sandbox"))
+        .query("path", call.text("path"))
 }
 
 async fn read(call: &ToolCall) -> Reply {

@@ -1,11 +1,10 @@
 //! Tools that report the state, results and logs of work.
 
-use prism_api::Op;
+use prism_api::{ApiRequest, Op, routes};
 use rmcp::model::CallToolResult;
 
 use super::kind::{ANY_KIND, BATCH_KIND, WorkKind};
 use super::{CURSOR, Effect, ID, LIMIT, Reply, ToolSpec, reply};
-use crate::ApiCall;
 use crate::call::{NAMESPACE, ToolCall, WAIT};
 use crate::excerpt::EXCERPT_MAX;
 use crate::parameter::ValueType::{Choice, Count, Name};
@@ -82,7 +81,7 @@ pub(super) const TOOLS: &[ToolSpec] = &[
 ];
 
 async fn list(call: &ToolCall) -> Reply {
-    let request = ApiCall::new(WorkKind::of(call)?.routes().list, &[])
+    let request = ApiRequest::new(WorkKind::of(call)?.routes().list)
         .maybe("state", call.optional("state"))
         .maybe("label", call.optional("label"));
     reply::page(call, request).await
@@ -98,7 +97,9 @@ async fn results(call: &ToolCall) -> Reply {
         WorkKind::Sweep => Op::SweepBeams,
         _ => Op::JobTasks,
     };
-    let request = ApiCall::new(op, &[call.text("id")]).maybe("state", call.optional("state"));
+    let request = ApiRequest::new(op)
+        .at(call.text("id"))
+        .maybe("state", call.optional("state"));
     reply::page(call, request).await
 }
 
@@ -108,7 +109,8 @@ async fn logs(call: &ToolCall) -> Reply {
         _ => Op::JobLogs,
     };
     let offset = call.count("offset");
-    let request = ApiCall::new(op, &[call.text("id")])
+    let request = ApiRequest::new(op)
+        .at(call.text("id"))
         .maybe("task", call.count("task"))
         .maybe("instance", call.optional("instance"))
         .maybe("stream", call.optional("stream"))
@@ -118,7 +120,7 @@ async fn logs(call: &ToolCall) -> Reply {
 }
 
 async fn explain(call: &ToolCall) -> Reply {
-    call.json(ApiCall::new(Op::Explain, &[call.text("id")]))
+    call.json(routes::Explain.at(call.text("id")))
         .await
         .map(reply::view)
 }

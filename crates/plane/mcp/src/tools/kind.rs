@@ -1,12 +1,12 @@
 //! The kinds of work and their routes.
 
-use prism_api::Op;
+use prism_api::{ApiRequest, Op};
 
+use crate::ToolError;
 use crate::call::ToolCall;
 use crate::error::ToolResult;
 use crate::parameter::ValueType::Choice;
 use crate::parameter::{Parameter, required};
-use crate::{ApiCall, ToolError};
 
 pub(super) const ANY_KIND: Parameter = required(
     "kind",
@@ -73,13 +73,15 @@ impl WorkKind {
     }
 
     /// Omits a sweep's beams, which `get_results` returns in pages.
-    pub(super) fn summarized(self, request: ApiCall) -> ApiCall {
+    pub(super) fn summarized(self, request: ApiRequest) -> ApiRequest {
         request.maybe("summary", (self == Self::Sweep).then_some(true))
     }
 
     /// Returns the state once it has settled or `wait_seconds` has passed.
     pub(super) async fn wait(self, call: &ToolCall, id: &str) -> ToolResult {
-        let request = ApiCall::new(self.routes().get, &[id]).maybe("wait", call.remaining_wait());
+        let request = ApiRequest::new(self.routes().get)
+            .at(id)
+            .maybe("wait", call.remaining_wait());
         call.json(self.summarized(request)).await
     }
 }

@@ -1,14 +1,14 @@
 //! Tools that create, cancel and delete work.
 
-use prism_api::Op;
+use prism_api::{ApiRequest, Op};
 use serde_json::json;
 
 use super::kind::{ANY_KIND, BATCH_KIND, WorkKind};
 use super::{Effect, ID, Reply, ToolSpec, reply};
+use crate::ToolError;
 use crate::call::{KEY, NAMESPACE, ToolCall, WAIT};
 use crate::parameter::ValueType::Object;
 use crate::parameter::{Parameter, optional, required};
-use crate::{ApiCall, ToolError};
 
 const SPEC: &str = "The spec; get_spec_schema describes every field";
 const SUBMISSION: &[Parameter] = &[required("spec", Object, SPEC), WAIT, KEY];
@@ -72,6 +72,14 @@ pub(super) const TOOLS: &[ToolSpec] = &[
     },
 ];
 
+/// The fields that identify new work of any kind.
+#[derive(serde::Deserialize)]
+struct Created {
+    id: Option<String>,
+    workload: Option<Box<Self>>,
+    warnings: Option<serde_json::Value>,
+}
+
 async fn create(call: &ToolCall, kind: WorkKind) -> Reply {
     let spec = json!(
         call.arguments["spec"]
@@ -80,11 +88,11 @@ async fn create(call: &ToolCall, kind: WorkKind) -> Reply {
             .unwrap_or_default()
     );
     // `fit` turns work that no node could ever run into an error that the model can correct.
-    let mut request = ApiCall::new(kind.routes().create, &[])
+    let mut request = ApiRequest::new(kind.routes().create)
         .query("fit", true)
         .maybe("namespace", call.implied_namespace().await?)
         .maybe("wait", (kind == WorkKind::Sandbox).then_some(false))
-        .json(&spec);
+        .any_json(&spec);
     if kind == WorkKind::Workload {
         let name = spec["workload"]
             .as_str()
@@ -93,15 +101,13 @@ async fn create(call: &ToolCall, kind: WorkKind) -> Reply {
         let name = name.ok_or_else(|| ToolError::new("the spec needs a name in `workload`"))?;
         request.path.push(name.to_owned());
     }
-    let created = call.json(kind.summarized(request)).await?;
-    let id = created["id"]
-        .as_str()
-        .or(created["workload"]["id"].as_str());
-    let id = id.ok_or_else(|| ToolError::new("the API response has no ID"))?;
+    let created: Created = kind.summarized(request).returning().call(call).await?;
+    let id = created.id.or_else(|| created.workload?.id);
+    let id = &id.ok_or_else(|| ToolError::new("the API response has no ID"))?;
     let state = kind.wait(call, id).await;
     let mut state = state.map_err(|error| error.with("id", id).with("outcome", "applied"))?;
-    if let (Some(fields), Some(warnings)) = (state.as_object_mut(), created.get("warnings")) {
-        fields.insert("warnings".to_owned(), warnings.clone());
+    if let (Some(fields), Some(warnings)) = (state.as_object_mut(), created.warnings) {
+        fields.insert("warnings".to_owned(), warnings);
     }
     Ok(reply::view(state))
 }
@@ -111,14 +117,14 @@ async fn cancel(call: &ToolCall) -> Reply {
         WorkKind::Sweep => Op::SweepCancel,
         _ => Op::JobCancel,
     };
-    call.json(ApiCall::new(op, &[call.text("id")]))
+    call.json(ApiRequest::new(op).at(call.text("id")))
         .await
         .map(reply::view)
 }
 
 async fn delete(call: &ToolCall) -> Reply {
     let op = WorkKind::of(call)?.routes().delete;
-    call.json(ApiCall::new(op, &[call.text("id")]))
+    call.json(ApiRequest::new(op).at(call.text("id")))
         .await
         .map(reply::view)
 }

@@ -1,11 +1,12 @@
 //! Turns API responses into results of a bounded size.
 
+use prism_api::ApiRequest;
 use rmcp::model::CallToolResult;
 use serde_json::{Value, json};
 
 use super::Reply;
+use crate::ToolError;
 use crate::call::ToolCall;
-use crate::{ApiCall, ToolError};
 
 const FIELD_MAX: usize = 32 << 10;
 const PAGE_MAX: usize = 128 << 10;
@@ -18,7 +19,7 @@ pub(super) fn view(mut view: Value) -> CallToolResult {
 }
 
 /// Fetches the page of a list that the `limit` and `cursor` arguments select.
-pub(super) async fn page(call: &ToolCall, request: ApiCall) -> Reply {
+pub(super) async fn page(call: &ToolCall, request: ApiRequest) -> Reply {
     let limit = call.count("limit").unwrap_or(LIMIT_DEFAULT);
     let request = request
         .query("limit", limit)

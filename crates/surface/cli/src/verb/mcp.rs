@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use prism_api::Route;
+use prism_api::{ApiRequest, Route};
 use prism_client::{ByteStream, Client, ClientError, RawRequest};
-use prism_mcp::{ApiCall, ApiResponse, NativeApi, ToolError};
+use prism_mcp::{ApiResponse, NativeApi, ToolError};
 use prism_types::{Fault, Name};
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -38,7 +38,7 @@ struct RemoteApi {
     namespace: Option<Name>,
 }
 
-fn raw_request(call: ApiCall) -> RawRequest {
+fn raw_request(call: ApiRequest) -> RawRequest {
     let mut request = RawRequest::new(call.op).bytes(call.body);
     for part in call.path {
         request = request.at(part);
@@ -60,7 +60,7 @@ impl NativeApi for RemoteApi {
         self.namespace.as_ref().map(Name::as_str)
     }
 
-    fn send(&self, call: ApiCall) -> BoxFuture<'_, Result<ApiResponse, ToolError>> {
+    fn send(&self, call: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ToolError>> {
         let request = raw_request(call);
         Box::pin(async move {
             let body = self.client.download(request, 0).await.map_err(tool_error)?;

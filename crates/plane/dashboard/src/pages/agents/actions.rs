@@ -1,9 +1,10 @@
 //! Pauses, cancels and removes agents.
 
-use prism_api::Op;
 use prism_api::agent::{AgentState, AgentView};
+use prism_api::{ApiRequest, Op, routes};
 
 use super::{agent_url, selected, usage};
+use crate::api::PageRequest;
 use crate::ui::{Action, Layout};
 use crate::{PageContext, PageResult};
 
@@ -47,13 +48,15 @@ pub(super) async fn cancel(cx: PageContext) -> PageResult {
 }
 
 async fn change(cx: &PageContext, op: Op) -> PageResult {
-    let agent: AgentView = cx.api(op, &[selected(cx).as_str()]).fetch().await?;
+    let agent: AgentView = ApiRequest::new(op)
+        .at(selected(cx))
+        .returning()
+        .call(cx)
+        .await?;
     cx.redirect(&agent_url(cx, &agent, "", &[]))
 }
 
 pub(super) async fn remove(cx: PageContext) -> PageResult {
-    cx.api(Op::AgentDelete, &[selected(&cx).as_str()])
-        .send()
-        .await?;
+    routes::AgentDelete.at(selected(&cx)).open(&cx).await?;
     cx.redirect(&cx.url("/ui/agents"))
 }

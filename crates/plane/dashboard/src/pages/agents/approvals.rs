@@ -3,10 +3,11 @@
 use askama::Template;
 use askama::filters::HtmlSafe;
 use prism_api::agent::{AgentView, ApprovalAnswer, ApprovalView};
-use prism_api::{Op, Page};
+use prism_api::{Op, Page, routes};
 
 use super::json::JsonBlock;
 use super::{agent_path, selected};
+use crate::api::PageRequest;
 use crate::ui::Cell;
 use crate::urls::segment;
 use crate::{FormData, PageContext, PageResult};
@@ -45,8 +46,7 @@ struct ApprovalCard {
 impl Approvals {
     /// Fetches those of an agent and its descendants, or else those of the selected namespace.
     pub(super) async fn fetch(cx: &PageContext, agent: Option<&AgentView>) -> PageResult<Self> {
-        let mut call = cx
-            .api(Op::ApprovalList, &[])
+        let mut call = routes::ApprovalList
             .query("limit", PAGE_SIZE)
             .query("cursor", cx.query(CURSOR).unwrap_or_default());
         if let Some(agent) = agent {
@@ -54,7 +54,7 @@ impl Approvals {
                 .query("agent", &agent.name)
                 .query("namespace", &agent.namespace);
         }
-        Ok(Self::new(cx, call.fetch().await?))
+        Ok(Self::new(cx, call.call(cx).await?))
     }
 
     pub(super) fn new(cx: &PageContext, page: Page<ApprovalView>) -> Self {
@@ -97,13 +97,12 @@ pub(super) async fn answer(cx: PageContext, form: FormData) -> PageResult {
         // Browsers send line breaks as CRLF.
         comment: comment.map(|text| text.replace("\r\n", "\n")),
     };
-    cx.api(
-        Op::AgentApprove,
-        &[selected(&cx).as_str(), cx.param("approval")],
-    )
-    .json(&answer)
-    .send()
-    .await?;
+    routes::AgentApprove
+        .at(selected(&cx))
+        .at(cx.param("approval"))
+        .exact_json(&answer)
+        .open(&cx)
+        .await?;
     let path = match form.get("from_agent") {
         "" => "/ui/agents".to_owned(),
         name => agent_path(name),

@@ -2,11 +2,12 @@
 
 use askama::Template;
 use prism_api::agent::{AgentState, AgentView};
-use prism_api::{Op, Page};
+use prism_api::{Page, routes};
 
 use super::approvals::Approvals;
 use super::json::shorten;
 use super::{STYLE, agent_url};
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table};
 use crate::{PageContext, PageResult};
 
@@ -20,11 +21,10 @@ struct ListPage {
 }
 
 pub(super) async fn list(cx: PageContext) -> PageResult {
-    let call = cx
-        .api(Op::AgentList, &[])
+    let call = routes::AgentList
         .query("search", cx.query("search").unwrap_or_default().trim())
-        .forward(&["state", "label", "parent"]);
-    let agents: Page<AgentView> = call.paged().fetch().await?;
+        .forward(&cx, &["state", "label", "parent"]);
+    let agents: Page<AgentView> = call.paged(&cx).call(&cx).await?;
     let approvals = Approvals::fetch(&cx, None).await?;
     let filters = Filters::new(&cx)
         .search("search", "Name or ID")

@@ -15,8 +15,8 @@ mod usage;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::Op;
 use prism_api::agent::AgentView;
+use prism_api::routes;
 
 use crate::ui::Layout;
 use crate::urls::segment;
@@ -66,7 +66,7 @@ fn selected(cx: &PageContext) -> String {
 }
 
 async fn fetch_agent(cx: &PageContext) -> PageResult<AgentView> {
-    cx.api(Op::AgentGet, &[selected(cx).as_str()]).fetch().await
+    routes::AgentGet.at(selected(cx)).call(cx).await
 }
 
 fn subpage(cx: &PageContext, agent: &AgentView, title: &str) -> Layout {

@@ -2,8 +2,8 @@
 
 use askama::Template;
 use axum::http::StatusCode;
-use prism_api::Op;
 use prism_api::agent::{AgentView, BudgetBody, DivergenceView, Json, ResumeBody, Span};
+use prism_api::routes;
 use prism_types::parse_duration;
 
 use super::{agent_url, fetch_agent, selected, subpage, usage};
@@ -45,9 +45,10 @@ pub(super) async fn submit(cx: PageContext, form: FormData) -> PageResult {
 
 async fn resume(cx: &PageContext, form: &FormData) -> PageResult<AgentView> {
     let body = request(form)?;
-    cx.api(Op::AgentResume, &[selected(cx).as_str()])
-        .json(&body)
-        .fetch()
+    routes::AgentResume
+        .at(selected(cx))
+        .exact_json(&body)
+        .call(cx)
         .await
 }
 

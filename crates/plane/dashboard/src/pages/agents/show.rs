@@ -2,7 +2,7 @@
 
 use askama::Template;
 use prism_api::agent::{AgentState, AgentView, Json};
-use prism_api::{Op, Page};
+use prism_api::{Op, Page, routes};
 
 use super::approvals::Approvals;
 use super::json::JsonBlock;
@@ -84,12 +84,11 @@ async fn fetch_children(cx: &PageContext, agent: &AgentView) -> PageResult<Optio
     if agent.children == 0 {
         return Ok(None);
     }
-    let call = cx
-        .api(Op::AgentList, &[])
+    let call = routes::AgentList
         .query("namespace", &agent.namespace)
         .query("parent", &agent.name)
         .query("limit", CHILDREN_SHOWN);
-    let page: Page<AgentView> = call.fetch().await?;
+    let page: Page<AgentView> = call.call(cx).await?;
     let table = list::table(cx, "Sub-agents", &page.items);
     Ok(Some(match page.next {
         Some(_) => table.total(agent.children),

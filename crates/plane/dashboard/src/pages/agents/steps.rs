@@ -3,12 +3,12 @@
 use askama::Template;
 use askama::filters::HtmlSafe;
 use prism_api::agent::{AgentView, StepState, StepView};
-use prism_api::{Op, Page};
+use prism_api::{ApiRequest, Page, routes};
 use prism_types::TimeMs;
 
 use super::json::{JsonBlock, shorten};
 use super::{agent_url, fetch_agent, subpage};
-use crate::api::ApiCall;
+use crate::api::PageRequest;
 use crate::ui::{Badge, Cell, Column, Facts, Table, Tabs, Tone};
 use crate::{PageContext, PageError, PageResult, format};
 
@@ -35,8 +35,8 @@ struct StepPage {
 
 impl Timeline {
     pub(super) async fn fetch(cx: &PageContext, agent: &AgentView) -> PageResult<Self> {
-        let call = list_steps(cx, agent).forward(&["order"]).paged();
-        Ok(Self::new(cx, agent, call.fetch().await?))
+        let call = list_steps(agent).forward(cx, &["order"]).paged(cx);
+        Ok(Self::new(cx, agent, call.call(cx).await?))
     }
 
     pub(super) fn new(cx: &PageContext, agent: &AgentView, page: Page<StepView>) -> Self {
@@ -88,8 +88,9 @@ impl Timeline {
     }
 }
 
-fn list_steps(cx: &PageContext, agent: &AgentView) -> ApiCall {
-    cx.api(Op::AgentSteps, &[agent.id.to_string().as_str()])
+fn list_steps(agent: &AgentView) -> ApiRequest<(), Page<StepView>> {
+    routes::AgentSteps
+        .at(agent.id.to_string())
         .query("namespace", &agent.namespace)
 }
 
@@ -143,7 +144,7 @@ pub(super) async fn fetch_step(cx: &PageContext, agent: &AgentView) -> PageResul
     let name = cx
         .query("step")
         .ok_or_else(|| PageError::invalid("the address must name a step"))?;
-    let mut page: Page<StepView> = list_steps(cx, agent).query("step", name).fetch().await?;
+    let mut page: Page<StepView> = list_steps(agent).query("step", name).call(cx).await?;
     page.items.pop().ok_or_else(|| {
         PageError::not_found(format!(
             "the journal of {} has no step {name:?}",

@@ -1,12 +1,14 @@
 //! The page of the text that a step has streamed.
 
 use askama::Template;
-use prism_api::Op;
 use prism_api::agent::{STREAM_STATE_HEADER, StreamState};
+use prism_api::routes;
+use prism_frontend::read_body;
 
 use super::json::shorten;
 use super::{fetch_agent, subpage};
-use crate::api::read_body;
+use crate::api::PageRequest;
+
 use crate::ui::Tone;
 use crate::{PageContext, PageResult};
 
@@ -54,12 +56,12 @@ impl StreamPage {
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
     let agent = fetch_agent(&cx).await?;
-    let call = cx
-        .api(Op::AgentStreamGet, &[agent.id.to_string().as_str()])
+    let call = routes::AgentStreamGet
+        .at(agent.id.to_string())
         .query("namespace", &agent.namespace)
         .query("partial", true)
-        .forward(&["step"]);
-    let response = call.send().await?;
+        .forward(&cx, &["step"]);
+    let response = call.open(&cx).await?;
     let header = response.headers().get(STREAM_STATE_HEADER);
     let state = header
         .and_then(|value| StreamState::from_header(value.as_bytes()))

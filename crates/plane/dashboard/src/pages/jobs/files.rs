@@ -1,8 +1,9 @@
 //! Lists and downloads a job's output files and results.
 
-use prism_api::{JobView, Op, Page, TaskFiles};
+use prism_api::{JobView, Page, TaskFiles, routes};
 
 use super::{job_url, task_url};
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Layout, Table, Tone};
 use crate::{PageContext, PageError, PageResult, format};
 
@@ -18,12 +19,12 @@ pub(super) fn has_outputs(job: &JobView) -> bool {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let job: JobView = cx.api(Op::JobGet, &[cx.param("id")]).fetch().await?;
-    let page: Page<TaskFiles> = cx
-        .api(Op::JobFiles, &[&job.id.to_string()])
+    let job: JobView = routes::JobGet.at(cx.param("id")).call(&cx).await?;
+    let page: Page<TaskFiles> = routes::JobFiles
+        .at(job.id.to_string())
         .query("limit", TASKS_PER_PAGE)
-        .forward(&["cursor"])
-        .fetch()
+        .forward(&cx, &["cursor"])
+        .call(&cx)
         .await?;
     let mut table = empty_table(&cx)
         .empty("The tasks on this page have saved no files.")
@@ -52,10 +53,10 @@ pub(super) async fn of_task(
     job: &JobView,
     index: u32,
 ) -> Result<Table, PageError> {
-    let page: Page<TaskFiles> = cx
-        .api(Op::JobFiles, &[&job.id.to_string()])
+    let page: Page<TaskFiles> = routes::JobFiles
+        .at(job.id.to_string())
         .query("task", index)
-        .fetch()
+        .call(cx)
         .await?;
     let mut table = empty_table(cx).empty("This task saved no files.");
     let Some(task) = page.items.first() else {
@@ -128,17 +129,19 @@ fn add_rows(
 pub(super) async fn download(cx: PageContext) -> PageResult {
     let path = cx.query("path").unwrap_or_default();
     let name = path.rsplit('/').next().unwrap_or(path);
-    cx.api(Op::JobFile, &[cx.param("id")])
-        .forward(&["task", "path"])
-        .download(name)
+    routes::JobFile
+        .at(cx.param("id"))
+        .forward(&cx, &["task", "path"])
+        .download(&cx, name)
         .await
 }
 
 pub(super) async fn download_results(cx: PageContext) -> PageResult {
-    let job: JobView = cx.api(Op::JobGet, &[cx.param("id")]).fetch().await?;
+    let job: JobView = routes::JobGet.at(cx.param("id")).call(&cx).await?;
     let name = format!("{}-results.jsonl", job.name);
-    cx.api(Op::JobResults, &[&job.id.to_string()])
+    routes::JobResults
+        .at(job.id.to_string())
         .query("format", "ndjson")
-        .download(&name)
+        .download(&cx, &name)
         .await
 }

@@ -2,10 +2,11 @@
 
 use askama::Template;
 use axum::http::StatusCode;
-use prism_api::{JobKind, JobProgress, JobView, Op};
+use prism_api::{JobKind, JobProgress, JobView, Op, routes};
 
 use super::progress::ProgressSection;
 use super::{files, job_url, progress_cell, run_time, shorten, state_badge, task, task_table};
+use crate::api::PageRequest;
 use crate::ui::{Action, Cell, Explain, Facts, Layout, Table};
 use crate::{PageContext, PageError, PageResult, format};
 
@@ -42,7 +43,7 @@ struct MissingJob {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let job: JobView = match cx.api(Op::JobGet, &[cx.param("id")]).fetch().await {
+    let job: JobView = match routes::JobGet.at(cx.param("id")).call(&cx).await {
         Ok(job) => job,
         Err(error) => return missing(&cx, error),
     };
@@ -72,15 +73,15 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
 async fn with_tasks(cx: &PageContext, job: &JobView) -> PageResult {
     let id = job.id.to_string();
     let explain = Explain::fetch(cx, &id).await?;
-    let call = cx
-        .api(Op::JobTasks, &[&id])
-        .forward(&["state", "node", "from"])
-        .paged();
-    let tasks = task_table::fetch(call).await?;
+    let call = routes::JobTasks
+        .at(&id)
+        .forward(cx, &["state", "node", "from"])
+        .paged(cx);
+    let tasks = task_table::fetch(cx, call).await?;
     let (progress, log) = match (job.counts.total, tasks.items.first()) {
         (1, Some(only)) => (String::new(), task::log(cx, &id, &only.view, None)?),
         _ => {
-            let progress: JobProgress = cx.api(Op::JobProgress, &[&id]).fetch().await?;
+            let progress: JobProgress = routes::JobProgress.at(&id).call(cx).await?;
             (
                 ProgressSection::new(cx, job, &progress).render()?,
                 String::new(),

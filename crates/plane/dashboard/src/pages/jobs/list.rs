@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use prism_api::{CountedPage, JobKind, JobView, Op};
+use prism_api::{CountedPage, JobKind, JobView, routes};
 
 use super::{count_tone, failures_cell, job_url, progress_cell, run_time, state_badge, tasks_url};
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table, Tabs, Tone};
 use crate::{PageContext, PageResult};
 
@@ -39,14 +40,13 @@ struct JobList {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let page: CountedPage<JobView> = cx
-        .api(Op::JobList, &[])
-        .forward(&["state", "failures", "sort", "order"])
-        .forward(&LINK_FILTERS)
+    let page: CountedPage<JobView> = routes::JobList
+        .forward(&cx, &["state", "failures", "sort", "order"])
+        .forward(&cx, &LINK_FILTERS)
         .query("search", cx.query("search").unwrap_or_default().trim())
         .query("counts", true)
-        .paged()
-        .fetch()
+        .paged(&cx)
+        .call(&cx)
         .await?;
     let failures = Tabs::new("Failures")
         .choice(&cx, "All jobs", "failures", "")

@@ -10,7 +10,7 @@ mod task_table;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{JobView, Op, TaskCounts};
+use prism_api::{ApiRequest, JobView, Op, TaskCounts};
 
 use crate::ui::{Badge, Cell, Tone};
 use crate::{PageContext, PageError, PageResult, format};
@@ -41,7 +41,11 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn change_job(cx: PageContext, op: Op) -> PageResult {
-    let job: JobView = cx.api(op, &[cx.param("id")]).fetch().await?;
+    let job: JobView = ApiRequest::new(op)
+        .at(cx.param("id"))
+        .returning()
+        .call(&cx)
+        .await?;
     cx.redirect(&match op {
         Op::JobRemove => cx.url("/ui/jobs"),
         _ => job_url(&cx, &job, ""),
@@ -50,10 +54,11 @@ async fn change_job(cx: PageContext, op: Op) -> PageResult {
 
 async fn change_task(cx: PageContext, op: Op) -> PageResult {
     let index = task_index(&cx)?;
-    let job: JobView = cx
-        .api(op, &[cx.param("id")])
+    let job: JobView = ApiRequest::new(op)
+        .at(cx.param("id"))
         .query("indexes", index)
-        .fetch()
+        .returning()
+        .call(&cx)
         .await?;
     cx.redirect(&task_url(&cx, &job, index))
 }

@@ -1,10 +1,11 @@
 //! The page of one task: its log, result, files and earlier attempts.
 
 use askama::Template;
-use prism_api::{AttemptView, JobView, NodeView, Op, TaskView};
+use prism_api::{AttemptView, JobView, NodeView, Op, TaskView, routes};
 use prism_types::{NodeState, RunNote, RunNotes, TaskState, signal_text};
 
 use super::{files, job_url, shorten, task_index, task_table};
+use crate::api::PageRequest;
 use crate::pages::logs::{self, LogSource};
 use crate::ui::{Action, Badge, Cell, Column, Explain, Facts, Layout, Table};
 use crate::{PageContext, PageError, PageResult, format};
@@ -34,16 +35,16 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .map(str::parse::<u32>)
         .transpose()
         .map_err(|_| PageError::invalid("the attempt must be a number"))?;
-    let job: JobView = match cx.api(Op::JobGet, &[cx.param("id")]).fetch().await {
+    let job: JobView = match routes::JobGet.at(cx.param("id")).call(&cx).await {
         Ok(job) => job,
         Err(error) => return super::job::missing(&cx, error),
     };
     let id = job.id.to_string();
-    let call = cx
-        .api(Op::JobTasks, &[&id])
+    let call = routes::JobTasks
+        .at(&id)
         .query("from", index)
         .query("limit", 1);
-    let Some(listed) = task_table::fetch(call).await?.items.pop() else {
+    let Some(listed) = task_table::fetch(&cx, call).await?.items.pop() else {
         return Err(PageError::not_found(format!(
             "job {} has no task {index}",
             job.name
@@ -57,7 +58,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     let explain = Explain::fetch(&cx, &subject).await?;
     let node: Option<NodeView> = match (&task.node, task.status) {
         (Some(name), TaskState::Assigned | TaskState::Running) => {
-            cx.api(Op::NodeGet, &[name]).optional().await?
+            routes::NodeGet.at(name).optional(&cx).await?
         }
         _ => None,
     };

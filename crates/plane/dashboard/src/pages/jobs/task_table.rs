@@ -1,13 +1,12 @@
 //! Fetches a page of tasks and shows it as a table.
 
-use prism_api::{JobView, Page, TaskView};
+use prism_api::{ApiRequest, JobView, Page, TaskView};
 use prism_diagnostics::error_summary::summarize_failure;
 use prism_types::TaskState;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{count_tone, shorten, task_url};
-use crate::api::ApiCall;
 use crate::ui::{Cell, Column, Filters, Table, Tabs};
 use crate::{PageContext, PageError, format};
 
@@ -65,8 +64,11 @@ impl ListedTask {
     }
 }
 
-pub(super) async fn fetch(call: ApiCall) -> Result<Page<ListedTask>, PageError> {
-    let page: Page<Box<RawValue>> = call.fetch().await?;
+pub(super) async fn fetch(
+    cx: &PageContext,
+    call: ApiRequest<(), Page<TaskView>>,
+) -> Result<Page<ListedTask>, PageError> {
+    let page: Page<Box<RawValue>> = call.returning().call(cx).await?;
     let items: serde_json::Result<Vec<ListedTask>> = page
         .items
         .iter()

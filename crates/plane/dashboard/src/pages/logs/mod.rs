@@ -6,10 +6,10 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use prism_api::Op;
+use prism_api::{ApiRequest, routes};
 use serde_json::json;
 
-use crate::api::ApiCall;
+use crate::api::PageRequest;
 use crate::ui::Tabs;
 use crate::{PageContext, PageError, PageResult};
 
@@ -105,16 +105,16 @@ pub(crate) fn viewer(
     Ok(viewer.render()?)
 }
 
-fn output(cx: &PageContext) -> Result<ApiCall, PageError> {
+fn output(cx: &PageContext) -> Result<ApiRequest<()>, PageError> {
     match (cx.query("job"), cx.query("workload"), cx.query("agent")) {
-        (Some(job), None, None) => Ok(cx
-            .api(Op::JobLogs, &[job])
-            .forward(&["task", "attempt", "stream"])),
-        (None, Some(workload), None) => Ok(cx
-            .api(Op::WorkloadLogs, &[workload])
-            .forward(&["instance", "stream"])),
+        (Some(job), None, None) => Ok(routes::JobLogs
+            .at(job)
+            .forward(cx, &["task", "attempt", "stream"])),
+        (None, Some(workload), None) => Ok(routes::WorkloadLogs
+            .at(workload)
+            .forward(cx, &["instance", "stream"])),
         (None, None, Some(agent)) => {
-            Ok(cx.api(Op::AgentLogs, &[agent]).forward(&["node", "stream"]))
+            Ok(routes::AgentLogs.at(agent).forward(cx, &["node", "stream"]))
         }
         _ => Err(PageError::invalid(
             "the address must name one job, workload or agent",
@@ -126,9 +126,9 @@ async fn events(cx: PageContext) -> PageResult {
     let call = output(&cx)?
         .query("follow", true)
         .query("tail_bytes", TAIL_BYTES)
-        .forward(&["last_event_id"]);
+        .forward(&cx, &["last_event_id"]);
     // An `EventSource` cannot read a status or an error body, so both become events.
-    let (name, data) = match call.events().await {
+    let (name, data) = match call.events(&cx).await {
         Ok(response) if response.status() == StatusCode::NO_CONTENT => ("end", json!({})),
         Ok(response) => return Ok(response),
         Err(error) => {
@@ -149,7 +149,10 @@ async fn download(cx: PageContext) -> PageResult {
         .filter_map(|name| cx.query(name))
         .collect();
     let name = format!("{}.log", parts.join("-"));
-    output(&cx)?.query("format", "raw").download(&name).await
+    output(&cx)?
+        .query("format", "raw")
+        .download(&cx, &name)
+        .await
 }
 
 #[cfg(test)]

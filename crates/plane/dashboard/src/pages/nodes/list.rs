@@ -1,18 +1,18 @@
 //! The node list.
 
-use prism_api::{CountedPage, NodeView, Op};
+use prism_api::{CountedPage, NodeView, routes};
 
 use super::facts;
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table, Tabs, Tone};
 use crate::{PageContext, PageResult, format};
 
 pub(super) async fn page(cx: PageContext) -> PageResult {
-    let nodes: CountedPage<NodeView> = cx
-        .api(Op::NodeList, &[])
-        .forward(&["search", "label", "state", "sort", "order"])
+    let nodes: CountedPage<NodeView> = routes::NodeList
+        .forward(&cx, &["search", "label", "state", "sort", "order"])
         .query("counts", true)
-        .paged()
-        .fetch()
+        .paged(&cx)
+        .call(&cx)
         .await?;
     let counts = nodes.counts.unwrap_or_default();
     let mut states = Tabs::new("Node state")

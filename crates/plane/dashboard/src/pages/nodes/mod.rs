@@ -6,8 +6,9 @@ mod show;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{DrainBody, Op};
+use prism_api::{DrainBody, routes};
 
+use crate::api::PageRequest;
 use crate::{FormData, PageContext, PageResult, urls};
 
 /// Allocations change with the work, not with the node's record.
@@ -23,12 +24,12 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn cordon(cx: PageContext) -> PageResult {
-    cx.api(Op::NodeCordon, &[cx.param("id")]).send().await?;
+    routes::NodeCordon.at(cx.param("id")).open(&cx).await?;
     back_to_node(&cx)
 }
 
 async fn uncordon(cx: PageContext) -> PageResult {
-    cx.api(Op::NodeUncordon, &[cx.param("id")]).send().await?;
+    routes::NodeUncordon.at(cx.param("id")).open(&cx).await?;
     back_to_node(&cx)
 }
 
@@ -37,9 +38,10 @@ async fn drain(cx: PageContext, form: FormData) -> PageResult {
         "" => None,
         _ => Some(format!("{}m", form.parse::<u32>("minutes")?)),
     };
-    cx.api(Op::NodeDrain, &[cx.param("id")])
-        .json(&DrainBody { deadline })
-        .send()
+    routes::NodeDrain
+        .at(cx.param("id"))
+        .exact_json(&DrainBody { deadline })
+        .open(&cx)
         .await?;
     back_to_node(&cx)
 }

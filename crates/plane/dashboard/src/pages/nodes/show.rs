@@ -1,10 +1,11 @@
 //! The page of one node: its state, resources and work.
 
 use askama::Template;
-use prism_api::{NodeView, NodeWork, Op, Page, WorkKind};
+use prism_api::{NodeView, NodeWork, Op, Page, WorkKind, routes};
 use prism_types::NodeState;
 
 use super::facts;
+use crate::api::PageRequest;
 use crate::ui::{Action, Badge, Cell, Column, Explain, Facts, Layout, Table, Tone};
 use crate::{PageContext, PageResult, format};
 
@@ -22,12 +23,12 @@ struct NodePage {
 }
 
 pub(super) async fn page(cx: PageContext) -> PageResult {
-    let node: NodeView = cx.api(Op::NodeGet, &[cx.param("id")]).fetch().await?;
+    let node: NodeView = routes::NodeGet.at(cx.param("id")).call(&cx).await?;
     let id = node.id.to_string();
-    let work: Page<NodeWork> = cx
-        .api(Op::NodeWorkList, &[id.as_str()])
-        .paged()
-        .fetch()
+    let work: Page<NodeWork> = routes::NodeWorkList
+        .at(id.as_str())
+        .paged(&cx)
+        .call(&cx)
         .await?;
     let explain = Explain::fetch(&cx, &id).await?;
     let body = NodePage {

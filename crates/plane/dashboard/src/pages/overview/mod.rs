@@ -8,9 +8,10 @@ use askama::Template;
 use axum::Router;
 use axum::routing::get;
 use prism_api::{
-    EventPage, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Op, Overview, OverviewJob, OverviewJobs,
+    EventPage, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, OverviewJob, OverviewJobs, routes,
 };
 
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Layout, Table, Tabs, Tone, first_allowed_page};
 use crate::{PageContext, PageResult, format};
 
@@ -45,17 +46,15 @@ async fn show(cx: PageContext) -> PageResult {
     if let Some(path) = first_allowed_page(&cx).filter(|path| *path != "/") {
         return cx.redirect(&cx.url(path));
     }
-    let overview: Overview = cx
-        .api(Op::OverviewGet, &[])
-        .forward(&["window"])
-        .fetch()
+    let overview: Overview = routes::OverviewGet
+        .forward(&cx, &["window"])
+        .call(&cx)
         .await?;
-    let events: Option<EventPage> = cx
-        .api(Op::EventList, &[])
+    let events: Option<EventPage> = routes::EventList
         .query("kind", OVERVIEW_EVENT_KINDS)
         .query("order", "desc")
         .query("limit", RECENT_EVENTS)
-        .optional()
+        .optional(&cx)
         .await?;
     Layout::new("Overview")
         .live("jobs nodes workloads sandboxes agents events")

@@ -4,9 +4,10 @@ mod show;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{Op, Page, PoolState, PoolView};
+use prism_api::{ApiRequest, Op, Page, PoolState, PoolView, routes};
 
 use super::workloads::cells;
+use crate::api::PageRequest;
 use crate::ui::{Badge, Cell, Column, Layout, Table, Tone};
 use crate::urls::segment;
 use crate::{PageContext, PageError, PageResult, format};
@@ -54,7 +55,7 @@ fn shape(pool: &PoolView) -> String {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let page: Page<PoolView> = cx.api(Op::PoolList, &[]).paged().fetch().await?;
+    let page: Page<PoolView> = routes::PoolList.paged(&cx).call(&cx).await?;
     let columns = vec![
         Column::text("Name"),
         Column::text("State"),
@@ -87,6 +88,6 @@ async fn change(cx: PageContext) -> PageResult {
         "resume" => Op::PoolResume,
         _ => return Err(PageError::not_found("Pools have no such action.")),
     };
-    cx.api(op, &[name]).send().await?;
+    ApiRequest::new(op).at(name).open(&cx).await?;
     cx.redirect(&cx.url(&format!("/ui/pools/{}", segment(name))))
 }

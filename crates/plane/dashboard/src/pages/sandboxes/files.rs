@@ -1,8 +1,9 @@
 //! Browses the directories of a sandbox.
 
 use askama::Template;
-use prism_api::{BODY_MAX_LARGE, FileEntryView, FileList, FileType, Op, SandboxView};
+use prism_api::{BODY_MAX_LARGE, FileEntryView, FileList, FileType, Op, SandboxView, routes};
 
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Table};
 use crate::urls::segment;
 use crate::{PageContext, PageResult, format};
@@ -41,12 +42,12 @@ pub(super) fn child_path(directory: &str, name: &str) -> String {
 }
 
 pub(super) async fn browse(cx: PageContext) -> PageResult {
-    let id = [cx.param("id")];
-    let sandbox: SandboxView = cx.api(Op::SandboxGet, &id).fetch().await?;
-    let call = cx
-        .api(Op::FileEntries, &id)
+    let id = cx.param("id");
+    let sandbox: SandboxView = routes::SandboxGet.at(id).call(&cx).await?;
+    let call = routes::FileEntries
+        .at(id)
         .query("path", requested_path(&cx));
-    let listing: FileList = call.paged().fetch().await?;
+    let listing: FileList = call.paged(&cx).call(&cx).await?;
     let link = |name: &str, path: &str| DirectoryLink {
         name: name.to_owned(),
         url: files_url(&cx, "", path),

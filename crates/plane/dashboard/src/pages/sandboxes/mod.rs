@@ -6,10 +6,11 @@ mod transfer;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{Op, Page, SandboxForks, SandboxView};
+use prism_api::{ApiRequest, Op, Page, SandboxForks, SandboxView, routes};
 use prism_types::InstanceState;
 
 use super::workloads::cells;
+use crate::api::PageRequest;
 use crate::ui::{Action, Cell, Column, Filters, Layout, Table, Tabs};
 use crate::{PageContext, PageError, PageResult};
 
@@ -55,10 +56,8 @@ pub(super) fn layout(cx: &PageContext, sandbox: &SandboxView, current: &str) -> 
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let call = cx
-        .api(Op::SandboxList, &[])
-        .forward(&["name", "label", "state"]);
-    let page: Page<SandboxView> = call.query("kept", true).paged().fetch().await?;
+    let call = routes::SandboxList.forward(&cx, &["name", "label", "state"]);
+    let page: Page<SandboxView> = call.query("kept", true).paged(&cx).call(&cx).await?;
     let columns = vec![
         Column::text("Name"),
         Column::text("State"),
@@ -102,12 +101,12 @@ async fn list(cx: PageContext) -> PageResult {
 }
 
 async fn create(cx: PageContext) -> PageResult {
-    let sandbox: SandboxView = cx.api(Op::SandboxCreate, &[]).fetch().await?;
+    let sandbox: SandboxView = routes::SandboxCreate.call(&cx).await?;
     cx.redirect(&sandbox_url(&cx, &sandbox, ""))
 }
 
 async fn fork(cx: &PageContext) -> PageResult {
-    let forks: SandboxForks = cx.api(Op::SandboxFork, &[cx.param("id")]).fetch().await?;
+    let forks: SandboxForks = routes::SandboxFork.at(cx.param("id")).call(cx).await?;
     let copy = forks
         .items
         .first()
@@ -125,7 +124,11 @@ async fn change(cx: PageContext) -> PageResult {
         "delete" => Op::SandboxDelete,
         _ => return Err(PageError::not_found("Sandboxes have no such action.")),
     };
-    let sandbox: SandboxView = cx.api(op, &[cx.param("id")]).fetch().await?;
+    let sandbox: SandboxView = ApiRequest::new(op)
+        .at(cx.param("id"))
+        .returning()
+        .call(&cx)
+        .await?;
     match op {
         Op::SandboxDelete => cx.redirect(&cx.url("/ui/sandboxes")),
         _ => cx.redirect(&sandbox_url(&cx, &sandbox, "")),

@@ -1,7 +1,7 @@
 //! A sandbox's details page.
 
 use askama::Template;
-use prism_api::{Op, SandboxView};
+use prism_api::{Op, SandboxView, routes};
 use prism_types::InstanceState;
 
 use super::{layout, sandbox_url, title};
@@ -17,7 +17,7 @@ struct SandboxPage {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let sandbox: SandboxView = cx.api(Op::SandboxGet, &[cx.param("id")]).fetch().await?;
+    let sandbox: SandboxView = routes::SandboxGet.at(cx.param("id")).call(&cx).await?;
     let page = SandboxPage {
         explain: Explain::fetch(&cx, &sandbox.id.to_string()).await?,
         facts: facts(&cx, &sandbox),

@@ -5,9 +5,10 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
 use multer::{Constraints, Multipart, SizeLimit};
-use prism_api::{BODY_MAX_LARGE, Op};
+use prism_api::{BODY_MAX_LARGE, Op, routes};
 
 use super::files::{child_path, components, files_url, requested_path};
+use crate::api::PageRequest;
 use crate::{PageContext, PageError, PageResult, format};
 
 /// Allowance for the boundaries and headers of a multipart body, in bytes.
@@ -19,26 +20,22 @@ fn base_name(path: &str) -> &str {
 
 pub(super) async fn download(cx: PageContext) -> PageResult {
     let path = requested_path(&cx);
-    let call = cx.api(Op::FileGet, &[cx.param("id")]).query("path", path);
-    call.download(base_name(path)).await
+    let call = routes::FileGet.at(cx.param("id")).query("path", path);
+    call.download(&cx, base_name(path)).await
 }
 
 pub(super) async fn archive(cx: PageContext) -> PageResult {
     let path = requested_path(&cx);
-    let call = cx
-        .api(Op::ArchiveGet, &[cx.param("id")])
-        .query("path", path);
+    let call = routes::ArchiveGet.at(cx.param("id")).query("path", path);
     let name = format!("{}.tar", base_name(path));
-    call.download(&name).await
+    call.download(&cx, &name).await
 }
 
 /// Opens a symbolic link. A listing does not report whether the link's target is a directory.
 pub(super) async fn follow_link(cx: PageContext) -> PageResult {
     let path = requested_path(&cx);
-    let call = cx
-        .api(Op::FileEntries, &[cx.param("id")])
-        .query("path", path);
-    let is_directory = call.query("limit", 1).send().await.is_ok();
+    let call = routes::FileEntries.at(cx.param("id")).query("path", path);
+    let is_directory = call.query("limit", 1).open(&cx).await.is_ok();
     cx.redirect(&files_url(
         &cx,
         if is_directory { "" } else { "/download" },
@@ -56,12 +53,10 @@ pub(super) async fn upload(cx: PageContext, request: Request) -> PageResult {
     let _slot = crate::body::reserve_upload()?;
     let (name, content) = crate::body::with_timeout(read_file(request)).await?;
     let directory = requested_path(&cx);
-    let call = cx
-        .api(Op::FilePut, &[cx.param("id")])
+    let call = routes::FilePut
+        .at(cx.param("id"))
         .query("path", child_path(directory, &name));
-    call.bytes("application/octet-stream", content)
-        .send()
-        .await?;
+    call.bytes(content.into()).open(&cx).await?;
     cx.redirect(&files_url(&cx, "", directory))
 }
 

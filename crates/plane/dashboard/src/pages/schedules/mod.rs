@@ -4,10 +4,11 @@ mod show;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{Op, Page, ScheduleRunView, ScheduleView};
+use prism_api::{ApiRequest, Op, Page, ScheduleRunView, ScheduleView, routes};
 use prism_types::ScheduleOutcome;
 
 use super::workloads::cells;
+use crate::api::PageRequest;
 use crate::ui::{Badge, Cell, Column, Filters, Layout, Table, Tone};
 use crate::urls::segment;
 use crate::{PageContext, PageError, PageResult};
@@ -47,11 +48,10 @@ fn run_result(cx: &PageContext, run: &ScheduleRunView) -> Cell {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let page: Page<ScheduleView> = cx
-        .api(Op::ScheduleList, &[])
-        .forward(&["label"])
-        .paged()
-        .fetch()
+    let page: Page<ScheduleView> = routes::ScheduleList
+        .forward(&cx, &["label"])
+        .paged(&cx)
+        .call(&cx)
         .await?;
     let columns = vec![
         Column::text("Name"),
@@ -96,6 +96,6 @@ async fn change(cx: PageContext) -> PageResult {
         "delete" => (Op::ScheduleRemove, "/ui/schedules"),
         _ => return Err(PageError::not_found("Schedules have no such action.")),
     };
-    cx.api(op, &[name]).send().await?;
+    ApiRequest::new(op).at(name).open(&cx).await?;
     cx.redirect(&cx.url(next))
 }

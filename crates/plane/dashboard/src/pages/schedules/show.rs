@@ -1,7 +1,7 @@
 //! A schedule's page: its rules and recent runs.
 
 use askama::Template;
-use prism_api::{Op, ScheduleRunView, ScheduleView};
+use prism_api::{Op, ScheduleRunView, ScheduleView, routes};
 
 use super::{run_result, schedule_url, state};
 use crate::pages::workloads::cells;
@@ -17,7 +17,7 @@ struct SchedulePage {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let schedule: ScheduleView = cx.api(Op::ScheduleGet, &[cx.param("name")]).fetch().await?;
+    let schedule: ScheduleView = routes::ScheduleGet.at(cx.param("name")).call(&cx).await?;
     let page = SchedulePage {
         warning: schedule.warning.clone(),
         facts: Facts::new()

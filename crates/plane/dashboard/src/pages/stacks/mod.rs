@@ -4,10 +4,11 @@ mod show;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{Op, Page, StackApplied, StackView};
+use prism_api::{Page, StackApplied, StackView, routes};
 
 use super::impact::{ACCEPT, ask_consent};
 use super::workloads::{cells, finish_change};
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table, Tone};
 use crate::{FormData, PageContext, PageResult};
 
@@ -32,11 +33,10 @@ fn readiness(stack: &StackView) -> Cell {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let page: Page<StackView> = cx
-        .api(Op::StackList, &[])
-        .forward(&["label"])
-        .paged()
-        .fetch()
+    let page: Page<StackView> = routes::StackList
+        .forward(&cx, &["label"])
+        .paged(&cx)
+        .call(&cx)
         .await?;
     let columns = vec![
         Column::text("Name"),
@@ -69,8 +69,8 @@ async fn list(cx: PageContext) -> PageResult {
 }
 
 async fn redeploy(cx: PageContext, form: FormData) -> PageResult {
-    let call = cx.api(Op::StackRedeploy, &[cx.param("name")]);
-    let applied: StackApplied = match call.query(ACCEPT, form.get(ACCEPT)).fetch().await {
+    let call = routes::StackRedeploy.at(cx.param("name"));
+    let applied: StackApplied = match call.query(ACCEPT, form.get(ACCEPT)).call(&cx).await {
         Ok(applied) => applied,
         Err(error) => return ask_consent(&cx, &form, "/ui/stacks", error),
     };
@@ -78,6 +78,6 @@ async fn redeploy(cx: PageContext, form: FormData) -> PageResult {
 }
 
 async fn delete(cx: PageContext) -> PageResult {
-    cx.api(Op::StackDelete, &[cx.param("name")]).send().await?;
+    routes::StackDelete.at(cx.param("name")).open(&cx).await?;
     cx.redirect(&cx.url("/ui/stacks"))
 }

@@ -1,7 +1,7 @@
 //! A stack's page: its source, services and endpoints.
 
 use askama::Template;
-use prism_api::{Op, StackView, WorkloadState, WorkloadView};
+use prism_api::{Op, StackView, WorkloadState, WorkloadView, routes};
 
 use super::{readiness, stack_url};
 use crate::pages::workloads::{cells, instance_url, network, workload_url};
@@ -20,7 +20,7 @@ struct StackPage {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let stack: StackView = cx.api(Op::StackGet, &[cx.param("name")]).fetch().await?;
+    let stack: StackView = routes::StackGet.at(cx.param("name")).call(&cx).await?;
     let workloads: Vec<&WorkloadView> = stack
         .services
         .iter()

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use prism_api::Op;
+use prism_api::{ApiRequest, Op, routes};
 use prism_spec::ContentRange;
 use prism_types::{FailureCause, Name};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::api::PageRequest;
 use crate::{PageContext, PageError};
 
 /// Shorter than the usual timeout of a reverse proxy.
@@ -73,29 +74,24 @@ impl SpecRequest {
             .or(cx.namespace())
             .unwrap_or("default");
         for body in self.uploads() {
-            cx.api(Op::ContentWrite, &[])
+            routes::ContentWrite
                 .query("namespace", namespace)
-                .bytes("application/octet-stream", body)
-                .send()
+                .bytes(body)
+                .open(cx)
                 .await?;
         }
         let name = self.name.as_ref().map(Name::as_str);
         let deadline = Instant::now() + PULL_WAIT;
         let receipt: Receipt = loop {
-            let mut call = cx
-                .api(self.op, name.as_slice())
-                .query("namespace", namespace);
+            let mut call = ApiRequest::new(self.op).query("namespace", namespace);
+            call.path.extend(name.map(str::to_owned));
             if self.op == Op::SweepSubmit {
                 call = call.query("summary", true);
             }
             if accepts_data_loss && matches!(self.op, Op::WorkloadApply | Op::StackApply) {
                 call = call.query(crate::pages::impact::ACCEPT, true);
             }
-            match call
-                .bytes("application/json", self.body.clone())
-                .fetch()
-                .await
-            {
+            match call.bytes(self.body.to_vec()).returning().call(cx).await {
                 Err(error) if is_pulling(&error) && Instant::now() < deadline => {}
                 result => break result?,
             }

@@ -1,17 +1,16 @@
 //! The list of sweeps.
 
-use prism_api::{CountedPage, Op, SweepSummary};
+use prism_api::{CountedPage, SweepSummary, routes};
 use prism_types::JobState;
 
 use super::{best_value, progress};
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table, Tone};
 use crate::{PageContext, PageResult};
 
 pub(super) async fn page(cx: PageContext) -> PageResult {
-    let call = cx
-        .api(Op::SweepList, &[])
-        .forward(&["search", "state", "sort", "order"]);
-    let sweeps: CountedPage<SweepSummary> = call.query("counts", true).paged().fetch().await?;
+    let call = routes::SweepList.forward(&cx, &["search", "state", "sort", "order"]);
+    let sweeps: CountedPage<SweepSummary> = call.query("counts", true).paged(&cx).call(&cx).await?;
     let counts = sweeps.counts.unwrap_or_default();
     let total: u64 = match cx.query("state") {
         Some(states) => states

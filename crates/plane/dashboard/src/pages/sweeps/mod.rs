@@ -6,8 +6,9 @@ mod show;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{BestBeam, ObjectiveView, Op, TaskCounts};
+use prism_api::{ApiRequest, BestBeam, ObjectiveView, Op, TaskCounts, routes};
 
+use crate::api::PageRequest;
 use crate::ui::{Cell, Tone};
 use crate::urls::segment;
 use crate::{PageContext, PageError, PageResult, format};
@@ -22,8 +23,8 @@ pub(crate) fn routes() -> Router {
 
 async fn download(cx: PageContext) -> PageResult {
     let id = cx.param("id");
-    let results = cx.api(Op::SweepResults, &[id]).query("format", "csv");
-    results.download(&format!("sweep-{id}.csv")).await
+    let results = routes::SweepResults.at(id).query("format", "csv");
+    results.download(&cx, &format!("sweep-{id}.csv")).await
 }
 
 async fn act(cx: PageContext) -> PageResult {
@@ -41,7 +42,7 @@ async fn act(cx: PageContext) -> PageResult {
         }
     };
     let id = cx.param("id");
-    cx.api(op, &[id]).send().await?;
+    ApiRequest::new(op).at(id).open(&cx).await?;
     let path = match op {
         Op::SweepRemove => "/ui/sweeps".to_owned(),
         _ => format!("/ui/sweeps/{}", segment(id)),

@@ -1,11 +1,12 @@
 //! The page of one sweep.
 
 use askama::Template;
-use prism_api::{BeamSummary, Op, Page, SweepAnalysis, SweepView};
+use prism_api::{BeamSummary, Op, Page, SweepAnalysis, SweepView, routes};
 use prism_charts::SweepCharts;
 use prism_types::JobState;
 
 use super::{beams, best_value, progress};
+use crate::api::PageRequest;
 use crate::ui::{Action, Badge, Cell, Explain, Facts, Layout, Table, Tabs};
 use crate::{PageContext, PageResult};
 
@@ -25,8 +26,8 @@ struct SweepPage {
 }
 
 pub(super) async fn page(cx: PageContext) -> PageResult {
-    let call = cx.api(Op::SweepGet, &[cx.param("id")]);
-    let sweep: SweepView = call.query("summary", true).fetch().await?;
+    let call = routes::SweepGet.at(cx.param("id"));
+    let sweep: SweepView = call.query("summary", true).call(&cx).await?;
     let id = sweep.id.to_string();
     // The beams are on the silent cluster. The job page shows what is known here.
     if sweep
@@ -36,10 +37,16 @@ pub(super) async fn page(cx: PageContext) -> PageResult {
     {
         return cx.redirect(&cx.url(&format!("/ui/jobs/{id}")));
     }
-    let call = cx.api(Op::SweepAnalysis, &[&id]);
-    let analysis: SweepAnalysis = call.forward(&["best_percent", "beam"]).fetch().await?;
-    let call = cx.api(Op::SweepBeams, &[&id]).paged();
-    let rows: Page<BeamSummary> = call.forward(&["sort", "order", "state"]).fetch().await?;
+    let call = routes::SweepAnalysis.at(&id);
+    let analysis: SweepAnalysis = call
+        .forward(&cx, &["best_percent", "beam"])
+        .call(&cx)
+        .await?;
+    let call = routes::SweepBeams.at(&id).paged(&cx);
+    let rows: Page<BeamSummary> = call
+        .forward(&cx, &["sort", "order", "state"])
+        .call(&cx)
+        .await?;
     let explain = match sweep.status {
         JobState::Completed => Explain::default(),
         _ => Explain::fetch(&cx, &id).await?,

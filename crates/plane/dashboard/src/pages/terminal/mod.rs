@@ -5,7 +5,7 @@ mod relay;
 use askama::Template;
 use axum::Router;
 use axum::routing::get;
-use prism_api::{Op, ReplicaState, SandboxView, WorkloadView};
+use prism_api::{ReplicaState, SandboxView, WorkloadView, routes};
 
 use super::{sandboxes, workloads};
 use crate::auth::AllowInlineStyles;
@@ -29,7 +29,7 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn in_sandbox(cx: PageContext) -> PageResult {
-    let sandbox: SandboxView = cx.api(Op::SandboxGet, &[cx.param("id")]).fetch().await?;
+    let sandbox: SandboxView = routes::SandboxGet.at(cx.param("id")).call(&cx).await?;
     let url = cx.url_in(
         &format!("/ui/sandboxes/{}/terminal", sandbox.id),
         &sandbox.namespace,
@@ -38,7 +38,7 @@ async fn in_sandbox(cx: PageContext) -> PageResult {
 }
 
 async fn in_workload(cx: PageContext) -> PageResult {
-    let workload: WorkloadView = cx.api(Op::WorkloadGet, &[cx.param("name")]).fetch().await?;
+    let workload: WorkloadView = routes::WorkloadGet.at(cx.param("name")).call(&cx).await?;
     let instance = workloads::selected_instance(&cx, &workload, |instance| {
         instance.status == ReplicaState::Running
     })?;

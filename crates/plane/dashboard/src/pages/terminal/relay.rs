@@ -5,10 +5,10 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use prism_api::{ExecBody, Op, SignalBody, TtySize};
+use prism_api::{ApiRequest, ExecBody, Op, SignalBody, TtySize};
 use prism_types::Labels;
 
-use crate::api::ApiCall;
+use crate::api::PageRequest;
 use crate::{FormData, PageContext, PageError, PageResult};
 
 /// A shell survives its tab so that the user can reconnect. This limit removes abandoned ones.
@@ -49,9 +49,11 @@ pub(super) const WORKLOAD: ExecRoutes = ExecRoutes {
 };
 
 impl ExecRoutes {
-    fn call(self, cx: &PageContext, op: Op) -> ApiCall {
-        cx.api(op, &[cx.param(self.param), cx.param("exec")])
-            .forward(&["instance"])
+    fn call(self, cx: &PageContext, op: Op) -> ApiRequest {
+        ApiRequest::new(op)
+            .at(cx.param(self.param))
+            .at(cx.param("exec"))
+            .forward(cx, &["instance"])
     }
 }
 
@@ -66,8 +68,8 @@ pub(super) fn routes(exec: ExecRoutes) -> Router {
         .route_layer(Extension(exec))
 }
 
-async fn acknowledge(call: ApiCall) -> PageResult {
-    call.send().await?;
+async fn acknowledge(cx: &PageContext, call: ApiRequest) -> PageResult {
+    call.open(cx).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -95,18 +97,20 @@ async fn start(
         timeout: Some(format!("{LIFETIME_HOURS}h")),
         ..ExecBody::new(["/bin/sh", "-c", START_SHELL].map(String::from).to_vec())
     };
-    let call = cx
-        .api(exec.start, &[cx.param(exec.param)])
-        .forward(&["instance"]);
-    acknowledge(call.json(&body)).await
+    let call = ApiRequest::new(exec.start)
+        .at(cx.param(exec.param))
+        .forward(&cx, &["instance"]);
+    acknowledge(&cx, call.any_json(&body)).await
 }
 
 /// The API's stream includes its keepalives, and the header that stops proxies from buffering.
 async fn events(cx: PageContext, Extension(exec): Extension<ExecRoutes>) -> PageResult {
     let call = exec
         .call(&cx, exec.events)
-        .forward(&["stdout_offset", "stderr_offset"]);
-    call.header("accept", "application/x-ndjson").send().await
+        .forward(&cx, &["stdout_offset", "stderr_offset"]);
+    call.header("accept", "application/x-ndjson")
+        .open(&cx)
+        .await
 }
 
 async fn input(cx: PageContext, Extension(exec): Extension<ExecRoutes>, body: Body) -> PageResult {
@@ -114,8 +118,8 @@ async fn input(cx: PageContext, Extension(exec): Extension<ExecRoutes>, body: Bo
         .query("key")
         .ok_or_else(|| PageError::invalid("Terminal input needs an idempotency key."))?;
     let body = crate::body::read(body).await?;
-    let call = exec.call(&cx, exec.input).header("idempotency-key", key);
-    acknowledge(call.bytes("application/octet-stream", body)).await
+    let call = exec.call(&cx, exec.input).key(key);
+    acknowledge(&cx, call.bytes(body.into())).await
 }
 
 async fn resize(
@@ -123,12 +127,12 @@ async fn resize(
     Extension(exec): Extension<ExecRoutes>,
     form: FormData,
 ) -> PageResult {
-    acknowledge(exec.call(&cx, exec.resize).json(&size(&form)?)).await
+    acknowledge(&cx, exec.call(&cx, exec.resize).any_json(&size(&form)?)).await
 }
 
 async fn close(cx: PageContext, Extension(exec): Extension<ExecRoutes>) -> PageResult {
     let hangup = SignalBody {
         signal: "HUP".to_owned(),
     };
-    acknowledge(exec.call(&cx, exec.signal).json(&hangup)).await
+    acknowledge(&cx, exec.call(&cx, exec.signal).any_json(&hangup)).await
 }

@@ -1,9 +1,10 @@
 //! Scales, stops, starts, restarts, rolls back and deletes workloads.
 
 use askama::Template;
-use prism_api::{Op, RollbackBody, ScaleBody, WorkloadApplied};
+use prism_api::{RollbackBody, ScaleBody, WorkloadApplied, routes};
 
 use super::workload_url;
+use crate::api::PageRequest;
 use crate::pages::impact::{ACCEPT, ask_consent};
 use crate::ui::Layout;
 use crate::{FormData, PageContext, PageError, PageResult};
@@ -16,20 +17,31 @@ struct WarningsPage {
 }
 
 pub(super) async fn change(cx: PageContext, form: FormData) -> PageResult {
-    let name = [cx.param("name")];
+    let name = cx.param("name");
     let call = match cx.param("action") {
-        "start" => cx.api(Op::WorkloadStart, &name),
-        "stop" => cx.api(Op::WorkloadStop, &name),
-        "restart" => cx.api(Op::WorkloadRestart, &name),
-        "scale" => cx.api(Op::WorkloadScale, &name).json(&ScaleBody {
-            replicas: form.parse("replicas")?,
-        }),
-        "rollback" => cx.api(Op::WorkloadRollback, &name).json(&RollbackBody {
-            revision: Some(form.parse("revision")?),
-        }),
+        "start" => routes::WorkloadStart.at(name).untyped(),
+        "stop" => routes::WorkloadStop.at(name).untyped(),
+        "restart" => routes::WorkloadRestart.at(name).untyped(),
+        "scale" => routes::WorkloadScale
+            .at(name)
+            .exact_json(&ScaleBody {
+                replicas: form.parse("replicas")?,
+            })
+            .untyped(),
+        "rollback" => routes::WorkloadRollback
+            .at(name)
+            .exact_json(&RollbackBody {
+                revision: Some(form.parse("revision")?),
+            })
+            .untyped(),
         _ => return Err(PageError::not_found("Workloads have no such action.")),
     };
-    let applied: WorkloadApplied = match call.query(ACCEPT, form.get(ACCEPT)).fetch().await {
+    let applied: WorkloadApplied = match call
+        .query(ACCEPT, form.get(ACCEPT))
+        .returning()
+        .call(&cx)
+        .await
+    {
         Ok(applied) => applied,
         Err(error) => return ask_consent(&cx, &form, "/ui/workloads", error),
     };
@@ -49,8 +61,9 @@ pub(crate) fn finish_change(cx: &PageContext, warnings: Vec<String>, next: Strin
 }
 
 pub(super) async fn delete(cx: PageContext) -> PageResult {
-    cx.api(Op::WorkloadDelete, &[cx.param("name")])
-        .send()
+    routes::WorkloadDelete
+        .at(cx.param("name"))
+        .open(&cx)
         .await?;
     cx.redirect(&cx.url("/ui/workloads"))
 }

@@ -1,9 +1,10 @@
 //! The table of a workload's instances, and the log page of one instance.
 
-use prism_api::{InstanceView, Op, Page, ReplicaState, WorkloadView};
+use prism_api::{InstanceView, Op, Page, ReplicaState, WorkloadView, routes};
 use prism_types::{Health, InstanceId, InstanceRole};
 
 use super::{cells, instance_url, workload_url};
+use crate::api::PageRequest;
 use crate::pages::logs::{LogSource, viewer};
 use crate::ui::{Cell, Column, Facts, Filters, Layout, Table, Tabs, Tone};
 use crate::{PageContext, PageError, PageResult};
@@ -15,10 +16,10 @@ pub(super) async fn fetch_table(
     workload: &WorkloadView,
 ) -> Result<Table, PageError> {
     let id = workload.id.to_string();
-    let call = cx
-        .api(Op::WorkloadInstances, &[id.as_str()])
-        .forward(&["state"]);
-    Ok(table(cx, workload, call.paged().fetch().await?))
+    let call = routes::WorkloadInstances
+        .at(id.as_str())
+        .forward(cx, &["state"]);
+    Ok(table(cx, workload, call.paged(cx).call(cx).await?))
 }
 
 pub(super) fn table(cx: &PageContext, workload: &WorkloadView, page: Page<InstanceView>) -> Table {
@@ -142,7 +143,7 @@ pub(crate) fn selected_instance(
 }
 
 pub(super) async fn logs(cx: PageContext) -> PageResult {
-    let workload: WorkloadView = cx.api(Op::WorkloadGet, &[cx.param("name")]).fetch().await?;
+    let workload: WorkloadView = routes::WorkloadGet.at(cx.param("name")).call(&cx).await?;
     let id = selected_instance(&cx, &workload, |instance| instance.node_id.is_some())?;
     let instance = workload.instances.iter().find(|instance| instance.id == id);
     let failure = workload.rollout.failure.as_ref();

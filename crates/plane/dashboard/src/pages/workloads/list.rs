@@ -1,16 +1,15 @@
 //! The list of workloads.
 
-use prism_api::{Op, Page, WorkloadState, WorkloadView};
+use prism_api::{Page, WorkloadState, WorkloadView, routes};
 
 use super::{cells, workload_url};
+use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Filters, Layout, Table};
 use crate::{PageContext, PageResult};
 
 pub(super) async fn list(cx: PageContext) -> PageResult {
-    let call = cx
-        .api(Op::WorkloadList, &[])
-        .forward(&["name", "state", "label"]);
-    let page: Page<WorkloadView> = call.paged().fetch().await?;
+    let call = routes::WorkloadList.forward(&cx, &["name", "state", "label"]);
+    let page: Page<WorkloadView> = call.paged(&cx).call(&cx).await?;
     Layout::new("Workloads")
         .live("workloads")
         .render(&cx, &table(&cx, page))

@@ -1,7 +1,7 @@
 //! A workload's page: state, rollout, instances, endpoints and history.
 
 use askama::Template;
-use prism_api::{ExplainView, Op, Page, RevisionView, WorkloadState, WorkloadView};
+use prism_api::{ExplainView, Op, Page, RevisionView, WorkloadState, WorkloadView, routes};
 
 use super::{cells, history, instance_url, instances, network, workload_url};
 use crate::ui::{Action, Cell, Explain, Facts, Layout, Table};
@@ -22,13 +22,10 @@ struct WorkloadPage {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let workload: WorkloadView = cx.api(Op::WorkloadGet, &[cx.param("name")]).fetch().await?;
+    let workload: WorkloadView = routes::WorkloadGet.at(cx.param("name")).call(&cx).await?;
     let id = workload.id.to_string();
-    let explanation: ExplainView = cx.api(Op::WorkloadExplain, &[id.as_str()]).fetch().await?;
-    let revisions: Page<RevisionView> = cx
-        .api(Op::WorkloadRevisions, &[id.as_str()])
-        .fetch()
-        .await?;
+    let explanation: ExplainView = routes::WorkloadExplain.at(id.as_str()).call(&cx).await?;
+    let revisions: Page<RevisionView> = routes::WorkloadRevisions.at(id.as_str()).call(&cx).await?;
     let instances = instances::fetch_table(&cx, &workload).await?;
     let failure = workload.rollout.failure.as_ref();
     let page = WorkloadPage {

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use prism_api::{SandboxView, SnapshotView};
+use prism_api::routes;
 use prism_types::InstanceId;
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::failure;
@@ -13,7 +12,7 @@ use super::log::BuildLog;
 use super::plan::BuildPlan;
 use super::steps::StepRunner;
 use crate::error::{Error, Result};
-use crate::sandboxes::{await_running, native_spec};
+use crate::sandboxes::{await_running, native_spec, set_lifetime};
 use crate::templates::document::{Build, Document, Failure, LogLine, Status};
 use crate::templates::shell::failed;
 use crate::templates::store::{TemplateStore, now};
@@ -56,7 +55,7 @@ impl BuildRunner {
             "The build failed"
         });
         for name in self.sandbox_names() {
-            self.store.discard("sandboxes", &name).await;
+            self.store.discard(routes::SandboxDelete, &name).await;
         }
         let mut is_ready = outcome.is_ok();
         if let Err(error) = self.finish(outcome).await {
@@ -67,7 +66,9 @@ impl BuildRunner {
             }
         }
         if !is_ready {
-            self.store.discard("snapshots", &self.snapshot_name()).await;
+            self.store
+                .discard(routes::SnapshotDelete, &self.snapshot_name())
+                .await;
         }
     }
 
@@ -142,7 +143,8 @@ impl BuildRunner {
         spec["name"] = name.into();
         spec["timeout"] = SANDBOX_LEASE.into();
         let api = &self.store.account.api;
-        let created: SandboxView = api.post("/sandboxes", &[("fit", "true")], &spec).await?;
+        let create = routes::SandboxCreate.query("fit", true).any_json(&spec);
+        let created = create.call(api).await?;
         if let Some(reason) = created
             .message
             .as_ref()
@@ -151,8 +153,10 @@ impl BuildRunner {
             self.log.note(reason);
         }
         // Unlike a client's create request, a build can wait for a slow image pull.
-        let settled = api
-            .get(&format!("/sandboxes/{}", created.id), &[("wait", "10m")])
+        let settled = routes::SandboxGet
+            .at(created.id.to_string())
+            .query("wait", "10m")
+            .call(api)
             .await?;
         Ok(await_running(&self.store.account, settled).await?.id)
     }
@@ -161,13 +165,14 @@ impl BuildRunner {
     async fn finalize(&self, sandbox: &str, mut template: Template) -> Result<Template> {
         let account = &self.store.account;
         self.log.note("Taking the snapshot");
-        let path = format!("/sandboxes/{sandbox}/snapshots");
-        let snapshot: SnapshotView = account
-            .api
-            .post(&path, &[("name", &self.snapshot_name())], &())
+
+        let snapshot = routes::SnapshotCreate
+            .at(sandbox)
+            .query("name", self.snapshot_name())
+            .call(&account.api)
             .await?;
         (template.image, template.snapshot) = (None, Some(snapshot.id));
-        self.store.discard("sandboxes", sandbox).await;
+        self.store.discard(routes::SandboxDelete, sandbox).await;
         self.log.note("Starting a sandbox from the snapshot");
         let [_, name] = self.sandbox_names();
         start(
@@ -215,17 +220,9 @@ impl BuildRunner {
 
     async fn renew_leases(&self) {
         for name in self.sandbox_names() {
-            let (path, body) = (
-                format!("/sandboxes/{name}/timeout"),
-                json!({"timeout": SANDBOX_LEASE}),
-            );
+            let renew = set_lifetime(SANDBOX_LEASE).at(name);
             // At most one of them exists, and an expired lease fails the current step.
-            let _: Result<SandboxView> = self
-                .store
-                .account
-                .api
-                .post(&path, &self.store.scope(), &body)
-                .await;
+            let _ = self.store.call(renew).await;
         }
     }
 
@@ -256,7 +253,7 @@ impl BuildRunner {
             Ok(document.staging.take_if(|_| is_idle))
         };
         if let Some(staging) = self.store.update(finish).await? {
-            self.store.discard("sandboxes", &staging).await;
+            self.store.discard(routes::SandboxDelete, &staging).await;
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ pub enum VaultError {
     },
     /// Vault is unreachable or not ready.
     #[error(
-        "Vault is unavailable: {place}: {why}; check that it is reachable and unsealed: vault status; Prism will retry"
+        "Vault is unavailable: {endpoint}: {why}; check that it is reachable and unsealed: vault status; Prism will retry"
     )]
     Unavailable {
         /// The HTTP status, if Vault responded.
@@ -40,7 +40,7 @@ pub enum VaultError {
         why: String,
     },
     /// Vault rejected the request.
-    #[error("Vault rejected the request: {place}: {said}; {advice}")]
+    #[error("Vault rejected the request: {endpoint}: {message}; {advice}")]
     Rejected {
         /// The endpoint that was requested.
         endpoint: String,
@@ -50,7 +50,7 @@ pub enum VaultError {
         advice: String,
     },
     /// Vault's response could not be understood.
-    #[error("unexpected response from {place}: {why}; check that this is the address of Vault")]
+    #[error("unexpected response from {endpoint}: {why}; check that this is the address of Vault")]
     InvalidResponse {
         /// The endpoint that was requested.
         endpoint: String,

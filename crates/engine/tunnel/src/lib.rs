@@ -5,6 +5,7 @@
 //! streams. A node behind NAT is therefore reachable from servers, which **forward** the streams
 //! of other nodes to it.
 
+mod bulk;
 mod credentials;
 mod dial;
 mod error;
@@ -22,6 +23,7 @@ mod tunnels;
 mod verify;
 mod wire;
 
+pub use bulk::{BulkLink, LinkSocket};
 pub use credentials::TunnelCredentials;
 pub use error::TunnelError;
 pub use incoming::IncomingStream;

@@ -26,24 +26,25 @@ use crate::wire::{self, HANDSHAKE_TIMEOUT};
 /// Unread bytes that one stream can hold.
 pub(crate) const STREAM_WINDOW: u32 = 256 << 10;
 /// The largest window of HTTP/2. Only 8,192 fully stalled streams exhaust it.
-const LINK_WINDOW: u32 = i32::MAX as u32;
-const MAX_STREAMS: u32 = 32_768;
+pub(crate) const LINK_WINDOW: u32 = i32::MAX as u32;
+pub(crate) const MAX_STREAMS: u32 = 32_768;
 
 /// Applies the same settings to h2's client and server builders, which share no trait.
 macro_rules! configured {
-    ($builder:expr) => {
+    ($builder:expr, $window:expr) => {
         $builder
-            .initial_window_size(STREAM_WINDOW)
+            .initial_window_size($window)
             .initial_connection_window_size(LINK_WINDOW)
             .max_concurrent_streams(MAX_STREAMS)
             .max_frame_size(64 << 10)
-            .max_send_buffer_size(128 << 10)
+            .max_send_buffer_size(($window as usize / 2).min(512 << 10))
             .max_header_list_size(16 << 10)
             // Resets originate from users' connections, and must not close the shared link.
             .max_pending_accept_reset_streams(MAX_STREAMS as usize)
             .max_local_error_reset_streams(None)
     };
 }
+pub(crate) use configured;
 
 pub(crate) struct SecureSocket {
     pub io: TlsStream<TcpStream>,
@@ -118,7 +119,7 @@ impl LinkTask {
     }
 
     async fn run_client(&self, io: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-        let handshake = configured!(h2::client::Builder::new())
+        let handshake = configured!(h2::client::Builder::new(), STREAM_WINDOW)
             .enable_push(false)
             .handshake(io);
         let (requests, mut connection) = timeout(HANDSHAKE_TIMEOUT, handshake)
@@ -138,7 +139,7 @@ impl LinkTask {
     }
 
     async fn run_server(&self, io: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-        let handshake = configured!(h2::server::Builder::new()).handshake(io);
+        let handshake = configured!(h2::server::Builder::new(), STREAM_WINDOW).handshake(io);
         let mut connection = timeout(HANDSHAKE_TIMEOUT, handshake)
             .await?
             .map_err(io::Error::other)?;

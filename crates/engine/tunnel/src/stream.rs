@@ -25,7 +25,6 @@ const RESET: io::ErrorKind = io::ErrorKind::ConnectionReset;
 /// `shutdown` resets it, so the other end never mistakes truncated data for complete data.
 pub struct TunnelStream {
     state: Arc<Mutex<StreamState>>,
-    flow: FlowControl,
     shut_down: bool,
     _dropped: oneshot::Sender<()>,
 }
@@ -33,6 +32,8 @@ pub struct TunnelStream {
 struct StreamState {
     send: SendStream<Bytes>,
     inbox: StreamInbox,
+    /// Set before the first byte arrives.
+    flow: Option<FlowControl>,
 }
 
 impl StreamState {
@@ -50,17 +51,26 @@ impl TunnelStream {
     /// `peer_removed` resets the stream, which matters when it runs on a server's link.
     pub(crate) fn new(
         send: SendStream<Bytes>,
-        mut body: RecvStream,
+        body: RecvStream,
+        peer_removed: CancellationToken,
+    ) -> Self {
+        Self::pending(send, std::future::ready(Some(body)), peer_removed)
+    }
+
+    /// A stream that can be written before the other end has accepted it.
+    pub(crate) fn pending(
+        send: SendStream<Bytes>,
+        body: impl Future<Output = Option<RecvStream>> + Send + 'static,
         peer_removed: CancellationToken,
     ) -> Self {
         let state = Arc::new(Mutex::new(StreamState {
             send,
             inbox: StreamInbox::default(),
+            flow: None,
         }));
         let (sender, dropped) = oneshot::channel();
         let stream = Self {
             state: state.clone(),
-            flow: body.flow_control().clone(),
             shut_down: false,
             _dropped: sender,
         };
@@ -83,10 +93,14 @@ impl TunnelStream {
 /// Fills the inbox, and returns once the stream is dropped and has lingered.
 async fn receive(
     state: &Mutex<StreamState>,
-    mut body: RecvStream,
+    body: impl Future<Output = Option<RecvStream>>,
     mut dropped: oneshot::Receiver<()>,
 ) {
     let mut fill = std::pin::pin!(async {
+        let Some(mut body) = body.await else {
+            return lock(state).inbox.finish(Err(RESET));
+        };
+        lock(state).flow = Some(body.flow_control().clone());
         let end = loop {
             match body.data().await {
                 Some(Ok(data)) => lock(state).inbox.push(&data),
@@ -113,20 +127,23 @@ impl Drop for TunnelStream {
 impl fmt::Debug for TunnelStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TunnelStream")
-            .field("id", &self.flow.stream_id())
+            .field("id", &lock(&self.state).send.stream_id())
             .finish_non_exhaustive()
     }
 }
 
 impl AsyncRead for TunnelStream {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let length = ready!(lock(&self.state).inbox.poll_read(cx, buf))?;
-        // This fails only on a closed stream, whose window no longer matters.
-        let _ = self.flow.release_capacity(length);
+        let mut state = lock(&self.state);
+        let length = ready!(state.inbox.poll_read(cx, buf))?;
+        if let Some(flow) = &mut state.flow {
+            // This fails only on a closed stream, whose window no longer matters.
+            let _ = flow.release_capacity(length);
+        }
         Poll::Ready(Ok(()))
     }
 }

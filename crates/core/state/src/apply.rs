@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use prism_types::{JobId, Name, NodeId, NodeNo, TaskState, TimeMs, TokenId};
 
+use crate::cluster::history::checksum;
+use crate::cluster::node_failures;
 use crate::codec::encode_event;
-use crate::history::checksum;
-use crate::node_failures;
 use crate::state::{Index, TaskShape};
 use crate::{
     BLOCK, Block, Cell, Change, DrainStage, Job, JobRecord, KeyRecord, MemberRecord, Node,

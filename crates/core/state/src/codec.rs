@@ -3,10 +3,7 @@
 //! postcard layouts. Corrupt data returns an error naming the key and never panics.
 
 pub(crate) mod binary;
-mod format;
-pub(crate) mod instance;
-mod legacy_sandbox;
-pub(crate) mod notes;
+pub(crate) mod format;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,6 +14,7 @@ use prism_types::MilliGpu;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::jobs::notes;
 use crate::legacy_records::LegacyRecord;
 use crate::{
     Change, EarlyFinish, EventRecord, HistoryRecord, MetaRecord, NamespaceRecord, NodeRecord,
@@ -32,9 +30,9 @@ pub type KeyValue = (Vec<u8>, Option<Vec<u8>>);
 /// Version byte of a record in its original layout.
 pub const VERSION: u8 = 1;
 /// Version byte of a record in its second layout.
-const VERSION_2: u8 = 2;
+pub(crate) const VERSION_2: u8 = 2;
 /// Version byte of a token that may run unsandboxed tasks.
-const VERSION_3: u8 = 3;
+pub(crate) const VERSION_3: u8 = 3;
 
 /// A stored value that cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,18 +63,18 @@ pub(crate) fn corrupt(key: &[u8], why: impl fmt::Display) -> CorruptRecord {
     }
 }
 
-fn pack<T: Serialize>(value: &T) -> Vec<u8> {
+pub(crate) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     pack_as(VERSION, value)
 }
 
 /// Encodes a record in its second layout.
-fn pack_v2<T: LegacyRecord>(value: &T) -> Vec<u8> {
+pub(crate) fn pack_v2<T: LegacyRecord>(value: &T) -> Vec<u8> {
     pack_as(VERSION_2, value)
 }
 
 /// Encodes a record in its first layout, which older servers can read, unless `uses_new_fields` is
 /// set. At their defaults, the new fields take `extra_bytes` trailing bytes.
-fn pack_compatible<T: LegacyRecord>(
+pub(crate) fn pack_compatible<T: LegacyRecord>(
     value: &T,
     extra_bytes: usize,
     uses_new_fields: bool,
@@ -89,7 +87,7 @@ fn pack_compatible<T: LegacyRecord>(
     bytes
 }
 
-fn pack_token(token: &TokenRecord) -> Vec<u8> {
+pub(crate) fn pack_token(token: &TokenRecord) -> Vec<u8> {
     let mut bytes = pack_as(if token.plain { VERSION_3 } else { VERSION_2 }, token);
     bytes.truncate(bytes.len() - usize::from(!token.plain));
     bytes
@@ -106,7 +104,7 @@ pub(crate) fn unpack_token(key: &[u8], value: &[u8]) -> Result<TokenRecord, Corr
 }
 
 /// Released servers expect the offers, including the GPU capacity, in the labels.
-fn pack_node(node: &NodeRecord) -> Vec<u8> {
+pub(crate) fn pack_node(node: &NodeRecord) -> Vec<u8> {
     let mut node = node.clone();
     node.capacity.gpu = MilliGpu::NONE;
     node.labels = node.offers.all_labels(&node.labels);
@@ -120,14 +118,14 @@ pub(crate) fn unpack_node(key: &[u8], value: &[u8]) -> Result<NodeRecord, Corrup
     Ok(node)
 }
 
-fn pack_namespace(r: &NamespaceRecord) -> Vec<u8> {
+pub(crate) fn pack_namespace(r: &NamespaceRecord) -> Vec<u8> {
     let uses_new_fields =
         r.retention != Retention::default() || r.events_from > 0 || r.snapshots > 0;
     // One byte for each of the retention policy's fields, and one for each of the two counters.
     pack_compatible(r, 5, uses_new_fields)
 }
 
-fn job_keys(job: &StoredJob) -> Vec<KeyValue> {
+pub(crate) fn job_keys(job: &StoredJob) -> Vec<KeyValue> {
     let id = job.id;
     let mut keys = vec![key::job(id), key::spec(id)];
     for (block, results) in &job.blocks {
@@ -143,7 +141,7 @@ fn job_keys(job: &StoredJob) -> Vec<KeyValue> {
 }
 
 /// Encodes a spec, with its layout number as the version byte.
-fn pack_spec(spec: &JobSpec) -> Vec<u8> {
+pub(crate) fn pack_spec(spec: &JobSpec) -> Vec<u8> {
     let mut bytes = pack_as(VERSION, spec);
     bytes[0] = spec.form();
     JobSpec::cut(bytes[0], &mut bytes);
@@ -159,7 +157,7 @@ pub(crate) fn unpack_spec(key: &[u8], value: &[u8]) -> Result<JobSpec, CorruptRe
     }
 }
 
-fn pack_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
+pub(crate) fn pack_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
     let start = Vec::from([version]);
     postcard::to_extend(value, start)
         .expect("records have no type that postcard refuses, and a vector grows")
@@ -182,13 +180,13 @@ pub(crate) fn unpack_v1_or_v2<T: LegacyRecord>(
     }
 }
 
-fn read<T: DeserializeOwned>(key: &[u8], body: &[u8]) -> Result<T, CorruptRecord> {
+pub(crate) fn read<T: DeserializeOwned>(key: &[u8], body: &[u8]) -> Result<T, CorruptRecord> {
     read_with(key, body, |deserializer| T::deserialize(deserializer))
 }
 
-type Postcard<'de> = postcard::Deserializer<'de, postcard::de_flavors::Slice<'de>>;
+pub(crate) type Postcard<'de> = postcard::Deserializer<'de, postcard::de_flavors::Slice<'de>>;
 
-fn read_with<T>(
+pub(crate) fn read_with<T>(
     key: &[u8],
     body: &[u8],
     record: impl for<'a, 'de> FnOnce(&'a mut Postcard<'de>) -> Result<T, postcard::Error>,
@@ -205,7 +203,7 @@ fn read_with<T>(
     }
 }
 
-fn body_of<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], CorruptRecord> {
+pub(crate) fn body_of<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], CorruptRecord> {
     match value.split_first() {
         Some((&VERSION, body)) => Ok(body),
         Some((other, _)) => Err(corrupt(key, format!("unsupported record version {other}"))),
@@ -264,7 +262,7 @@ pub fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryRecord, Corrupt
 /// Fails if the value is corrupt or has an unsupported version.
 pub fn decode_event(key: &[u8], value: &[u8]) -> Result<EventRecord, CorruptRecord> {
     decode(key, value, |key, value| {
-        unpack_v1_or_v2(key, value).map(crate::failed_attempt::legacy::with_attempt)
+        unpack_v1_or_v2(key, value).map(crate::jobs::failed_attempt::legacy::with_attempt)
     })
 }
 
@@ -350,7 +348,10 @@ impl Change {
                     pack_compatible(r, 2, r.resumed || r.chosen.is_some())
                 }),
             ),
-            Self::Instance(r) => put(key::instance(r.id), instance::encode(r, format)),
+            Self::Instance(r) => put(
+                key::instance(r.id),
+                crate::instances::codec::encode(r, format),
+            ),
             Self::InstanceRemoved(id) => delete(key::instance(*id)),
             Self::Workload(r) => put(key::workload(r.id), encode_named(r)),
             Self::WorkloadRemoved(id) => delete(key::workload(*id)),

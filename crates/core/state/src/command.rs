@@ -1,12 +1,6 @@
 //! Commands for the state machine. The proposer supplies ids, seeds and times, and only the control loop passes
 //! commands to `decide`.
 
-mod cluster;
-mod job;
-mod plan;
-mod proposal;
-mod workload;
-
 use std::sync::Arc;
 
 use prism_agents::{AgentCommand, AgentId, NewAgent, Upgrade};
@@ -17,18 +11,11 @@ use prism_types::{
 };
 
 use crate::{
-    DenyTarget, GossipRecord, JoinTokenRecord, MemberRecord, Quota, RemovedRecord, Retention, Role,
-    RootRecord, Subject,
+    DenyTarget, ExpectedVersion, Expiry, GossipRecord, IncompleteBeams, JobStep, Join,
+    JoinTokenRecord, MemberRecord, Metric, NewInstance, Plan, Quota, Registration, RemovedRecord,
+    Retention, Role, RolloutStep, RootRecord, ServerLiveness, Subject, Submission, TaskResult,
+    WorkloadChange,
 };
-
-pub use cluster::{Join, Registration, ServerLiveness};
-pub use job::{
-    Expiry, IncompleteBeams, JobStep, METRIC_LINE_MAX, Metric, RESULT_MAX, STDERR_TAIL_MAX,
-    Submission, TaskResult,
-};
-pub use plan::{Placement, Plan, Preemption};
-pub use proposal::{IdempotencyKey, Proposal};
-pub use workload::{ExpectedVersion, NewInstance, RolloutStep, WorkloadChange};
 
 /// A request to change the cluster state.
 #[derive(Clone, Debug)]

@@ -1,9 +1,5 @@
 //! State invariants, checked by tests and the simulation.
 
-mod agents;
-mod services;
-mod workloads;
-
 use std::collections::BTreeMap;
 
 use prism_spec::JobSpec;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use prism_agents::{AgentChange, Record};
 use prism_types::{JobId, NodeNo};
 
-use crate::block::StoredBlock;
-use crate::codec::instance::{self, StoredInstance};
-use crate::codec::notes::unpack_job;
 use crate::codec::{
     CorruptRecord, corrupt, decode, decode_named, unpack, unpack_node, unpack_spec, unpack_token,
     unpack_v1_or_v2,
 };
+use crate::instances::codec::StoredInstance;
+use crate::jobs::block::StoredBlock;
+use crate::jobs::notes::unpack_job;
 use crate::{Block, Change, JobRecord, NamespaceRecord, State, encode_batch};
 
 /// Decoded records, grouped by the order in which they must be applied.
@@ -87,7 +87,7 @@ impl State {
                 self.index.footprints.add_value(job, value.len() as u64);
             }
         } else if let Ok(event) = crate::decode_event(key, value) {
-            let checksum = || crate::history::checksum(value);
+            let checksum = || crate::cluster::history::checksum(value);
             self.index.events.add(&event, checksum);
         }
     }
@@ -175,7 +175,7 @@ impl State {
             return Err(corrupt(key.as_bytes(), "its current revision is missing"));
         }
         for stored in instances {
-            let record = instance::resolve(stored, self)?;
+            let record = crate::instances::codec::resolve(stored, self)?;
             self.put_instance(&record);
         }
         if let Some((id, revision)) = self.orphaned_revision() {
@@ -347,7 +347,9 @@ impl LoadedChanges {
                 unpack_v1_or_v2,
             )?))),
             "gossip" => self.last.push(Change::Gossip(decode(key, value, unpack)?)),
-            "sandboxes" => self.instances.push(instance::decode(key, value)?),
+            "sandboxes" => self
+                .instances
+                .push(crate::instances::codec::decode(key, value)?),
             "workloads" => self.first.push(Change::Workload(decode_named(key, value)?)),
             "revisions" => self.first.push(decode_revision(key, rest, value)?),
             "scheduled" => self.last.push(decode_scheduled_spec(key, rest, value)?),

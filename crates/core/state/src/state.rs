@@ -8,7 +8,7 @@ use prism_types::{
     Id, InstanceId, JobId, Name, NodeId, NodeNo, Resources, ScheduleId, TimeMs, TokenId, WorkloadId,
 };
 
-use crate::namespace::Namespaces;
+use crate::access::namespace::Namespaces;
 use crate::{
     DeniedRecord, DenyTarget, GossipRecord, InstanceRecord, Job, JoinTokenRecord, KeyRecord,
     MemberRecord, MetaRecord, Node, ServerRecord, TokenRecord, Usage,
@@ -22,14 +22,14 @@ pub struct State {
     pub(crate) jobs: BTreeMap<JobId, Job>,
     pub(crate) instances: BTreeMap<InstanceId, InstanceRecord>,
     pub(crate) workloads: BTreeMap<WorkloadId, crate::WorkloadRecord>,
-    pub(crate) revisions: BTreeMap<crate::workload::RevisionKey, crate::RevisionRecord>,
+    pub(crate) revisions: BTreeMap<crate::workloads::record::RevisionKey, crate::RevisionRecord>,
     pub(crate) stacks: BTreeMap<(Name, Name), crate::StackRecord>,
     pub(crate) removed_stacks: BTreeMap<(Name, Name), crate::StackRecord>,
     pub(crate) kept_mounts: BTreeMap<(Name, Name), crate::KeptMountsRecord>,
     pub(crate) schedules: BTreeMap<ScheduleId, crate::ScheduleRecord>,
     pub(crate) scheduled_specs: BTreeMap<ScheduleId, Arc<prism_spec::JobSpec>>,
     pub(crate) agents: prism_agents::AgentTable,
-    pub(crate) agent_programs: BTreeMap<prism_agents::Digest, crate::agent_index::StoredProgram>,
+    pub(crate) agent_programs: BTreeMap<prism_agents::Digest, crate::agents::index::StoredProgram>,
     pub(crate) agent_job_usage: BTreeMap<JobId, prism_agents::Usage>,
     pub(crate) tokens: BTreeMap<TokenId, TokenRecord>,
     pub(crate) namespaces: Namespaces,
@@ -47,8 +47,8 @@ pub struct State {
     pub(crate) secrets: BTreeMap<(Name, String), crate::SecretRecord>,
     pub(crate) webhooks: BTreeMap<(Name, Name), crate::WebhookRecord>,
     pub(crate) templates: BTreeMap<(Name, Name), crate::TemplateRecord>,
-    pub(crate) volumes: crate::volume::VolumeTable,
-    pub(crate) pools: crate::pool::PoolTable,
+    pub(crate) volumes: crate::volumes::VolumeTable,
+    pub(crate) pools: crate::pools::PoolTable,
     pub(crate) federation: crate::federation::FederationTable,
     pub(crate) index: Index,
 }
@@ -154,7 +154,7 @@ pub(crate) struct Index {
     pub retry_timers: BTreeSet<(TimeMs, JobId, u32)>,
     /// Sweeps by budget deadline.
     pub budgets: BTreeSet<(TimeMs, JobId)>,
-    pub instances: crate::instance_index::InstanceIndex,
+    pub instances: crate::instances::index::InstanceIndex,
     /// Agents that need a run and have no instance, in starting order.
     pub agent_backlog: BTreeMap<crate::StartQueue, BTreeSet<(TimeMs, prism_types::AgentId)>>,
     /// By name, then by namespace.
@@ -162,7 +162,7 @@ pub(crate) struct Index {
     /// The addresses of workloads and their instances.
     pub addresses: BTreeSet<core::net::Ipv4Addr>,
     /// The published ports of workloads that are not being deleted.
-    pub service_ports: crate::ports::PortTable,
+    pub service_ports: crate::cluster::ports::PortTable,
     /// The revisions whose `depends_on` lists a workload, by its namespace and name.
     pub dependent_revisions: BTreeMap<(Name, Name), BTreeSet<(WorkloadId, u64)>>,
     pub workloads_being_deleted: BTreeSet<WorkloadId>,
@@ -178,8 +178,8 @@ pub(crate) struct Index {
     pub clock: LeaderClock,
     /// The idempotency keys of `key_timer`, grouped by caller.
     pub keys_by_caller: BTreeMap<Arc<str>, BTreeSet<(TimeMs, Arc<str>)>>,
-    pub footprints: crate::retention::Footprints,
+    pub footprints: crate::cluster::retention::Footprints,
     /// Tombstones of removed objects, by namespace.
     pub removed: BTreeMap<Name, BTreeSet<(TimeMs, Id)>>,
-    pub events: crate::history::EventRings,
+    pub events: crate::cluster::history::EventRings,
 }

@@ -347,7 +347,7 @@ impl State {
         let keys = keys.map(|(at, _)| subtract(*at, crate::decide::IDEMPOTENCY_KEY_TTL));
         let due = self.index.retry_timers.iter().map(|(at, job, _)| {
             let spec = self.jobs.get(job).map(|j| j.spec.backoff);
-            let longest = spec.map_or(Millis(0), |b| crate::backoff::max_delay(&b));
+            let longest = spec.map_or(Millis(0), |b| crate::jobs::backoff::max_delay(&b));
             subtract(*at, longest)
         });
         let timestamps = jobs
@@ -389,7 +389,7 @@ impl State {
         let key = i.key_timer.first().map(|(at, _)| *at);
         let join = i.join_token_timer.first().map(|(at, _)| *at);
         let draining = i.draining.iter().filter_map(|id| self.nodes.get(id));
-        let drain = crate::decide::next_drain(self, draining);
+        let drain = crate::cluster::decide::drain::next_due(self, draining);
         let budget = i.budgets.first().map(|(at, _)| *at);
         let agent = self.agents.next_timer();
         [due, budget, instance, key, join, drain, agent]

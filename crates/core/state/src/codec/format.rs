@@ -36,7 +36,7 @@ impl DataFormat {
     }
 
     /// Encodes a record, including its version byte.
-    pub(super) fn encode<T: Serialize>(self, record: &T, legacy: fn(&T) -> Vec<u8>) -> Vec<u8> {
+    pub(crate) fn encode<T: Serialize>(self, record: &T, legacy: fn(&T) -> Vec<u8>) -> Vec<u8> {
         match self {
             Self::Legacy => legacy(record),
             Self::Named | Self::Volumes => encode_named(record),

@@ -89,16 +89,16 @@ fn move_workloads(d: &mut ChangeBuilder<'_>, adjust: impl Fn(&mut WorkloadRecord
         let mut new = old.clone();
         adjust(&mut new);
         if new != *old {
-            super::workload::store(d, new);
+            crate::workloads::decide::store(d, new);
         }
     }
 }
 
-pub(super) fn step(d: &mut ChangeBuilder<'_>, by: i64) -> Reply {
+pub(crate) fn step(d: &mut ChangeBuilder<'_>, by: i64) -> Reply {
     move_retries(d, |at, _| at.stepped(by));
     move_limits(d, |_| by);
-    super::pool::step_clock(d, by);
-    super::agent::notify(d, &prism_agents::AgentCommand::ClockStepped(by));
+    crate::pools::decide::step_clock(d, by);
+    crate::agents::decide::notify(d, &prism_agents::AgentCommand::ClockStepped(by));
     move_workloads(d, |workload| {
         workload.scaled = workload.scaled.stepped(by);
         let rollout = &mut workload.rollout;
@@ -147,7 +147,7 @@ fn shorten_tokens(d: &mut ChangeBuilder<'_>, by: i64) {
 }
 
 /// A new leader's clock may be behind that of the last, by how much nobody knows: nothing has more time for that than it had at first.
-pub(super) fn bound_waits(d: &mut ChangeBuilder<'_>) {
+pub(crate) fn bound_waits(d: &mut ChangeBuilder<'_>) {
     let now = d.now;
     move_retries(d, |at, longest| at.min(now.after(longest)));
     move_limits(d, |latest| -latest.since(now).0.cast_signed());
@@ -170,7 +170,7 @@ fn move_retries(d: &mut ChangeBuilder<'_>, to: impl Fn(TimeMs, Millis) -> TimeMs
         let Some(known) = state.jobs.get(id) else {
             continue;
         };
-        let due = to(*at, crate::backoff::max_delay(&known.spec.backoff));
+        let due = to(*at, crate::jobs::backoff::max_delay(&known.spec.backoff));
         if due != *at
             && let Some(job) = d.job(*id)
             && let Some(cell) = job.cell(*index)

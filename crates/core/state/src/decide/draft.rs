@@ -8,10 +8,10 @@ use prism_types::{
     Id, JobId, Name, NodeId, NodeNo, Outcome, PublishedPort, Reason, Rejection, Resources, TimeMs,
 };
 
-use super::job_draft::JobDraft;
-use super::settle;
+use crate::cluster::ports::PortTable;
 use crate::codec::encode_event;
-use crate::ports::PortTable;
+use crate::jobs::decide::job_draft::JobDraft;
+use crate::jobs::decide::settle;
 use crate::{
     AUDIT_PREFIX, Action, Audit, Change, Changes, Command, EventRecord, Job, Node, Origin, Reply,
     State, Subject, Usage, audit_digest,
@@ -128,7 +128,7 @@ impl<'a> ChangeBuilder<'a> {
 
     /// Prepares the command's audit event.
     pub fn audit(&mut self, origin: &Origin, command: &Command) {
-        let (subject, namespace) = crate::audit::subject_of(self.state, command);
+        let (subject, namespace) = crate::access::audit::subject_of(self.state, command);
         let outcome = match command {
             Command::RecordAudit { outcome, .. } => *outcome,
             _ => Outcome::Applied,
@@ -252,10 +252,18 @@ impl<'a> ChangeBuilder<'a> {
             job.into_changes(id, &mut changes);
         }
         changes.extend(self.state.owner_changes(self.actor.as_ref(), &changes));
-        changes.extend(super::remove::unused_files(self.state, &changes));
-        changes.extend(super::workload::unused_revisions(self.state, &changes));
-        changes.extend(super::agent::programs::unused(self.state, &changes));
-        changes.extend(super::volume::of_removed_owners(self.state, &changes));
+        changes.extend(crate::jobs::decide::remove::unused_files(
+            self.state, &changes,
+        ));
+        changes.extend(crate::workloads::decide::unused_revisions(
+            self.state, &changes,
+        ));
+        changes.extend(crate::agents::decide::programs::unused(
+            self.state, &changes,
+        ));
+        changes.extend(crate::volumes::decide::of_removed_owners(
+            self.state, &changes,
+        ));
         changes.extend(self.state.obsolete_mounts(&changes));
         self.append_events(&mut changes);
         if self.meta != self.state.meta {
@@ -342,7 +350,7 @@ fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<
                     _ => None,
                 })
             };
-            crate::audit::sole_namespace(&state.tokens.get(id).or_else(added)?.scope)
+            crate::access::audit::sole_namespace(&state.tokens.get(id).or_else(added)?.scope)
         }
         Subject::Cluster | Subject::Node(_) => None,
     }

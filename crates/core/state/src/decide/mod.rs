@@ -1,80 +1,35 @@
 //! Evaluates a command and returns changes, actions and a reply, or a rejection that changes nothing. Each submodule
 //! handles one family of commands. Only the control loop calls this.
 
-mod agent;
-mod assign;
-mod attempts;
-mod best_of;
 mod clock;
-mod data_format;
-mod disconnect;
-mod diverged;
-mod draft;
-mod drain;
-mod expire;
-mod extend;
-mod federation;
-mod finish;
-mod finish_sweep;
-mod forget;
-mod fork;
-mod gossip;
-mod group;
-mod instance;
-mod instance_report;
-mod isolation;
-mod job;
-mod job_draft;
-mod join;
-mod labels;
-mod login;
-mod namespace;
-mod node;
-mod objective;
-mod pause;
-mod pool;
-mod preempt;
-mod progress;
-mod recover;
-mod remove;
-mod replica;
-mod restore;
-mod rotation;
-mod sandbox;
-mod schedule;
-mod schedule_run;
-mod secret;
-mod settle;
-mod single;
-mod some_tasks;
-mod stack;
-mod submit;
-mod task;
-mod template;
+pub(crate) mod draft;
+pub(crate) mod restore;
 mod tick;
-mod token;
-mod verify;
-mod volume;
-mod webhook;
-mod workload;
 
 use std::sync::Arc;
 
 use prism_types::{Millis, Reason, Rejection, TimeMs};
 
+use crate::access::decide::{login, namespace, secret, token, webhook};
+use crate::cluster::decide::{
+    data_format, drain, expire, forget, gossip, join, labels, node, recover, rotation,
+};
+use crate::instances::decide::{fork, instance_report, sandbox};
+use crate::jobs::decide::{
+    assign, extend, finish, finish_sweep, job, progress, remove, single, some_tasks, submit, task,
+};
+use crate::schedules::decide::{schedule, schedule_run};
+use crate::workloads::decide::replica;
 use crate::{
     Change, Changes, Command, IdempotencyKey, KeyRecord, Origin, Proposal, Reply, State,
     TokenRecord,
 };
 use draft::ChangeBuilder;
+
 pub use restore::{
     BACKUP_PREFIXES, BackupSource, RESTORED_FIRST, RestoredRecords, check_empty as is_restorable,
     restore,
 };
-pub use stack::check_stack;
-pub use token::{instance_reaches_node, reaches_node, workload_reaches_node};
-
-pub(crate) use drain::next_due as next_drain;
 
 /// How long an idempotency key is retained.
 pub const IDEMPOTENCY_KEY_TTL: Millis = Millis(24 * 3_600_000);
@@ -118,16 +73,16 @@ fn decide_for(
 fn dispatch(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Rejection> {
     use task::UnassignReason::{Recalled, Returned};
     match command {
-        Command::Pool(command) => pool::decide(d, command),
-        Command::Federation(command) => federation::decide(d, command),
-        Command::Volume(command) => volume::decide(d, command),
+        Command::Pool(command) => crate::pools::decide::decide(d, command),
+        Command::Federation(command) => crate::federation::decide::decide(d, command),
+        Command::Volume(command) => crate::volumes::decide::decide(d, command),
         Command::Init { cluster } => node::init(d, *cluster),
         Command::RegisterNode(r) => node::register(d, r),
         Command::SetNodeState { id, state } => node::set_state(d, *id, *state),
         Command::TakeOver => {
             clock::bound_waits(d);
-            agent::runs::restart_lease_waits(d);
-            workload::assign_missing_addresses(d);
+            crate::agents::decide::runs::restart_lease_waits(d);
+            crate::workloads::decide::assign_missing_addresses(d);
             d.changes.extend(d.state.stray_owners());
             Ok(single::take_over(d))
         }
@@ -166,9 +121,9 @@ fn dispatch(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Rejec
         Command::Returned { node, tasks } => Ok(task::returned(d, *node, tasks, Returned)),
         Command::Recalled { node, tasks } => Ok(task::returned(d, *node, tasks, Recalled)),
         Command::Progress { node, metrics } => Ok(progress::progress(d, *node, metrics)),
-        Command::SetTemplate(new) => template::set(d, new),
+        Command::SetTemplate(new) => crate::templates::decide::set(d, new),
         Command::RemoveTemplate(namespace, name, version) => {
-            template::remove(d, namespace, name, *version)
+            crate::templates::decide::remove(d, namespace, name, *version)
         }
         Command::SetWebhook(new) => webhook::set(d, new),
         Command::AdvanceWebhook(id, progress) => Ok(webhook::advance(d, *id, progress)),
@@ -179,14 +134,18 @@ fn dispatch(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Rejec
         Command::ApplySchedule(new) => schedule::apply(d, new),
         Command::ChangeSchedule { id, change } => schedule::change(d, *id, *change),
         Command::AdvanceSchedule { id, due, step } => schedule_run::advance(d, *id, *due, *step),
-        Command::Agent(command) => agent::command(d, command),
-        Command::CreateAgent(new, program) => agent::programs::create(d, new, program),
-        Command::UpgradeAgent(id, to, program) => agent::programs::upgrade(d, *id, to, program),
-        Command::StartAgentRun(id) => agent::runs::start(d, *id),
-        Command::StopAgentRun(id) => agent::runs::stop(d, *id),
-        Command::EndAgentRun(id) => agent::runs::end(d, *id),
-        Command::BeginJobStep(step) => agent::jobs::begin(d, step),
-        Command::SyncAgentJob(id) => Ok(agent::jobs::sync(d, *id)),
+        Command::Agent(command) => crate::agents::decide::command(d, command),
+        Command::CreateAgent(new, program) => {
+            crate::agents::decide::programs::create(d, new, program)
+        }
+        Command::UpgradeAgent(id, to, program) => {
+            crate::agents::decide::programs::upgrade(d, *id, to, program)
+        }
+        Command::StartAgentRun(id) => crate::agents::decide::runs::start(d, *id),
+        Command::StopAgentRun(id) => crate::agents::decide::runs::stop(d, *id),
+        Command::EndAgentRun(id) => crate::agents::decide::runs::end(d, *id),
+        Command::BeginJobStep(step) => crate::agents::decide::jobs::begin(d, step),
+        Command::SyncAgentJob(id) => Ok(crate::agents::decide::jobs::sync(d, *id)),
         Command::Tick => Ok(tick::tick(d)),
         Command::CreateSandbox { id, spec } => sandbox::create(d, *id, spec, None),
         Command::CreateSandboxOn { id, spec, node } => sandbox::create(d, *id, spec, Some(*node)),
@@ -219,38 +178,40 @@ fn dispatch(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Rejec
             spec,
             expected,
             stopped,
-        } => workload::apply(d, *id, spec, *expected, *stopped),
+        } => crate::workloads::decide::apply(d, *id, spec, *expected, *stopped),
         Command::ChangeWorkload {
             id,
             expected,
             change,
-        } => workload::change(d, *id, *expected, change),
+        } => crate::workloads::decide::change(d, *id, *expected, change),
         Command::AutoscaleWorkload {
             id,
             replicas,
             message,
-        } => workload::autoscale(d, *id, *replicas, message),
+        } => crate::workloads::decide::autoscale(d, *id, *replicas, message),
         Command::AdvanceRollout {
             workload,
             revision,
             step,
-        } => workload::advance_rollout(d, *workload, *revision, step),
-        Command::DeleteWorkload { id, volumes } => workload::delete(d, *id, *volumes),
-        Command::RecordRemovalError { id, message } => {
-            workload::record_removal_error(d, *id, message)
+        } => crate::workloads::decide::advance_rollout(d, *workload, *revision, step),
+        Command::DeleteWorkload { id, volumes } => {
+            crate::workloads::decide::delete(d, *id, *volumes)
         }
-        Command::RemoveWorkload { id } => workload::remove(d, *id),
-        Command::ApplyStack(request) => stack::apply(d, request),
+        Command::RecordRemovalError { id, message } => {
+            crate::workloads::decide::record_removal_error(d, *id, message)
+        }
+        Command::RemoveWorkload { id } => crate::workloads::decide::remove(d, *id),
+        Command::ApplyStack(request) => crate::stacks::decide::apply(d, request),
         Command::DeleteStack {
             namespace,
             name,
             volumes,
-        } => stack::delete(d, namespace, name, *volumes),
+        } => crate::stacks::decide::delete(d, namespace, name, *volumes),
         Command::RecordStackError {
             namespace,
             name,
             message,
-        } => stack::record_error(d, namespace, name, message),
+        } => crate::stacks::decide::record_error(d, namespace, name, message),
         Command::CreateInstances {
             workload,
             instances,

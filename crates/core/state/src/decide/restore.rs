@@ -7,7 +7,7 @@ use prism_agents::AgentCommand;
 use prism_types::{AttemptCause, NodeNo, Outcome, Reason, Rejection, TimeMs};
 
 use super::draft::ChangeBuilder;
-use super::node::abandon_work;
+use crate::cluster::decide::node::abandon_work;
 use crate::{
     Change, Command, DataFormat, KeyValue, MetaRecord, Node, NodeRecord, Origin, Reply,
     RetentionRecord, State, Subject, event_key,
@@ -205,10 +205,13 @@ pub fn restore(
     builder.events(events, target);
     builder.apply(builder.state.skip_event_numbers());
     builder.remove_nodes(source);
-    builder.apply(super::pool::after_restore(&builder.state, now));
+    builder.apply(crate::pools::decide::after_restore(&builder.state, now));
     builder.end_agent_runs()?;
     builder.hold_agents()?;
-    builder.apply(super::agent::runs::skip_fences(&builder.state, target));
+    builder.apply(crate::agents::decide::runs::skip_fences(
+        &builder.state,
+        target,
+    ));
     builder.adopt_target(target)?;
     builder.emit_restored_event(source, origin);
     builder.state.check_invariants().map_err(inconsistent)?;
@@ -268,7 +271,7 @@ impl RestoreBuilder {
                     "it was running on node {} of cluster {} when the restored backup was taken",
                     node.record.name, source.cluster
                 );
-                super::instance::abandon(&mut draft, instance, why);
+                crate::instances::decide::instance::abandon(&mut draft, instance, why);
             }
             let without_instances = Node {
                 instances: std::collections::BTreeSet::new(),
@@ -278,7 +281,7 @@ impl RestoreBuilder {
             let changes = draft.finish(Reply::Ok).changes;
             self.apply(changes);
             let mut draft = ChangeBuilder::new(&self.state, self.now);
-            super::disconnect::node_removed(&mut draft, &without_instances);
+            crate::instances::decide::disconnect::node_removed(&mut draft, &without_instances);
             let changes = draft.finish(Reply::Ok).changes;
             self.apply(changes);
             self.apply(vec![Change::NodeRemoved(node.record.id)]);
@@ -294,7 +297,7 @@ impl RestoreBuilder {
         for (agent, mut run) in runs.collect::<Vec<_>>() {
             run.expires = None;
             self.apply(vec![Change::Instance(run)]);
-            self.apply(Vec::from_iter(super::agent::runs::stop_meter(
+            self.apply(Vec::from_iter(crate::agents::decide::runs::stop_meter(
                 &self.state,
                 agent,
             )));
@@ -403,7 +406,7 @@ impl RestoreBuilder {
             ..node.clone()
         };
         draft.meta.next_node = draft.meta.next_node.saturating_add(1);
-        super::volume::node_registered(&mut draft, &mut record);
+        crate::volumes::decide::node_registered(&mut draft, &mut record);
         draft.put_node(record);
         let changes = draft.finish(Reply::Ok).changes;
         self.apply(changes);

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use prism_types::TaskState;
 
 use super::draft::ChangeBuilder;
-use super::{drain, finish_sweep, instance};
+use crate::cluster::decide::drain;
+use crate::instances::decide::instance;
+use crate::jobs::decide::finish_sweep;
 use crate::{Change, RemovedKind, RemovedRecord, Reply};
 
 /// Maximum number of timers of each kind per tick.
 const TIMERS_PER_TICK: usize = 20_000;
 
-pub(super) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
+pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
     let index = &d.state.index;
     let now = d.now;
     for (_, job, task) in index
@@ -51,12 +53,12 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
                     }));
                 }
             }
-            Some(alive) => super::pause::expire(d, alive),
+            Some(alive) => crate::instances::decide::pause::expire(d, alive),
             None => {}
         }
     }
     if d.state.agents.next_timer().is_some_and(|at| at <= now) {
-        super::agent::notify(d, &prism_agents::AgentCommand::Tick);
+        crate::agents::decide::notify(d, &prism_agents::AgentCommand::Tick);
     }
     drain::tick(d);
     finish_sweep::tick(d);

@@ -4,6 +4,7 @@
 //! scheduled. A [`CopyRecord`] tracks what must eventually be deleted on the other cluster.
 
 mod command;
+pub(crate) mod decide;
 mod records;
 mod rules;
 mod steps;
@@ -12,15 +13,15 @@ use std::collections::BTreeMap;
 
 use prism_types::{Name, Rejection};
 
+use crate::codec::{decode_named, encode_named};
+use crate::{Change, CorruptRecord, State};
+
 pub use command::{FederationCommand, RemoteReport};
 pub use records::{
     ClusterRecord, CopyKey, CopyRecord, HOME_LABEL, MoveFailure, MoveHistory, RemoteRun,
 };
 pub(crate) use rules::{secret_obstacle, travel_obstacle};
 pub use steps::{CopyStep, Reachability};
-
-use crate::codec::{decode_named, encode_named};
-use crate::{Change, CorruptRecord, State};
 
 /// A write to a cluster or copy record.
 #[derive(Clone, Debug, PartialEq)]

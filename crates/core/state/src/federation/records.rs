@@ -31,7 +31,7 @@ impl ClusterRecord {
     /// Namespace and name of the secret that holds a cluster's token.
     pub fn token_secret(cluster: &Name) -> (Name, String) {
         (
-            crate::namespace::default_name(),
+            crate::access::namespace::default_name(),
             format!(".cluster.{cluster}"),
         )
     }

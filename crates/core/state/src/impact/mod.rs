@@ -14,6 +14,7 @@ use prism_spec::{StackSpec, WorkloadSpec};
 use prism_types::{AgentId, InstanceId, JobId, Name, NodeId, WorkloadId};
 
 use crate::{ServiceChange, StackRecord, State};
+
 pub use entry::{DataEffect, DataImpact, DataKind};
 pub(crate) use kept_mount::KeptMount;
 

@@ -2,7 +2,8 @@
 
 use prism_spec::InstanceSpec;
 
-use super::DataEffect::{self, Abandon, Keep};
+use super::DataEffect;
+use super::DataEffect::{Abandon, Keep};
 use super::mounts::{DataMount, MountSource, ROOT_DISK};
 
 /// An effect and its cause.

@@ -1,0 +1,334 @@
+//! The tamper-evident audit log. Each event is committed with its change and holds the SHA-256 of the previous stored
+//! audit event; `meta` holds the latest hash. Events contain operations, ids and names, never secrets.
+
+use std::sync::Arc;
+
+use prism_types::{Name, Outcome, TokenId};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::codec::{CorruptRecord, decode_event};
+use crate::{Command, DenyTarget, HistoryRecord, MetaRecord, State, Subject};
+
+/// The authenticated caller of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Actor {
+    /// The holder of an API token.
+    Token {
+        /// Token ID.
+        id: TokenId,
+        /// Token name.
+        name: Arc<str>,
+    },
+    /// The holder of the certificate with this name.
+    Certificate(Arc<str>),
+}
+
+/// The request that caused a change. Stored with the change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The caller.
+    pub actor: Actor,
+    /// The operation, such as `job_submit`.
+    pub op: Arc<str>,
+    /// Remote address.
+    pub from: Arc<str>,
+    /// Id of the request, as in the server's log.
+    pub request_id: Arc<str>,
+}
+
+impl Origin {
+    /// The display name of the caller's token or certificate.
+    pub(crate) fn actor_name(&self) -> String {
+        match &self.actor {
+            Actor::Token { name, .. } => name.to_string(),
+            Actor::Certificate(name) => name.to_string(),
+        }
+    }
+}
+
+/// The part of an event that makes it an audit event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Audit {
+    /// The caller, operation and remote address.
+    pub origin: Origin,
+    /// `applied` or `unknown`. Rejected requests are not recorded.
+    pub outcome: Outcome,
+    /// SHA-256 of the previous audit event's stored bytes; all zeros for the first event.
+    #[serde(with = "crate::codec::binary")]
+    pub prev: [u8; 32],
+}
+
+/// Prefix of every audit event's kind.
+pub const AUDIT_PREFIX: &str = "audit.";
+
+/// The digest of a stored audit event, which the next one records in `prev`.
+pub fn audit_digest(stored: &[u8]) -> [u8; 32] {
+    Sha256::digest(stored).into()
+}
+
+/// Result of verifying the hash chain.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ChainCheck {
+    /// Number of audit events checked.
+    pub events: u64,
+    /// Sequence numbers of the first and last audit event.
+    pub range: Option<(u64, u64)>,
+    /// Number of audit events deleted by the retention policy.
+    pub removed: u64,
+    /// Digest of the last audit event. Store it elsewhere to detect a replacement of the whole log.
+    pub head: [u8; 32],
+    /// The first verification failure, if any.
+    pub broken: Option<ChainBreak>,
+}
+
+/// The point at which verification failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChainBreak {
+    /// Sequence number of the event.
+    pub seq: u64,
+    /// Human-readable description of the failure.
+    pub why: String,
+}
+
+/// Verifies stored events incrementally, oldest first.
+#[derive(Clone, Debug)]
+pub struct AuditCheck {
+    meta: MetaRecord,
+    result: ChainCheck,
+    next: u64,
+    /// Expected sum of the checksums of the remaining audit events before `events_first`.
+    checksum: u64,
+    /// Whether the first event of the hash chain has been checked.
+    is_chained: bool,
+}
+
+impl AuditCheck {
+    /// Starts a verification against the log's `meta` and `history` records.
+    pub fn new(meta: MetaRecord, history: &HistoryRecord) -> Self {
+        Self {
+            next: meta.events_first,
+            result: ChainCheck {
+                removed: history.audit_removed,
+                head: meta.audit_head,
+                ..ChainCheck::default()
+            },
+            meta,
+            checksum: history.checksum,
+            is_chained: false,
+        }
+    }
+
+    /// Checks the next stored event.
+    ///
+    /// # Errors
+    /// Fails if the event cannot be decoded.
+    pub fn check_event(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
+        let event = decode_event(key, value)?;
+        let is_older = event.seq < self.meta.events_first;
+        if !is_older && event.seq != self.next || key != crate::event_key(event.seq).as_bytes() {
+            self.record_break(event.seq, "events before it are missing");
+        }
+        self.next = self.next.max(event.seq.saturating_add(1));
+        let Some(audit) = &event.audit else {
+            return Ok(());
+        };
+        let first = self.result.range.map_or(event.seq, |(first, _)| first);
+        self.result.range = Some((first, event.seq));
+        self.result.events += 1;
+        if is_older {
+            self.checksum = self
+                .checksum
+                .wrapping_sub(crate::cluster::history::checksum(value));
+            return Ok(());
+        }
+        if self.is_chained && audit.prev != self.result.head {
+            self.record_break(
+                event.seq,
+                "its hash does not match the previous audit event: one of them was altered",
+            );
+        }
+        self.is_chained = true;
+        self.result.head = audit_digest(value);
+        Ok(())
+    }
+
+    fn record_break(&mut self, seq: u64, why: &str) {
+        let why = why.to_owned();
+        self.result.broken.get_or_insert(ChainBreak { seq, why });
+    }
+
+    /// Checks the end of the log against `meta`, and returns the result.
+    pub fn finish(mut self) -> ChainCheck {
+        if self.next != self.meta.events_next {
+            self.record_break(self.next, "events at the end are missing");
+        }
+        if self.checksum != 0 {
+            let why = "an earlier audit event was altered or deleted";
+            self.record_break(self.meta.events_first, why);
+        }
+        if self.result.head != self.meta.audit_head {
+            let last = self.result.range.map_or(0, |(_, last)| last);
+            self.record_break(last, "it is not the last audit event that was written");
+        }
+        self.result
+    }
+}
+
+/// The namespace of a token that is limited to exactly one. The token's events belong to that namespace.
+pub(crate) fn sole_namespace(scope: &prism_types::Scope) -> Option<Name> {
+    let all = scope.namespaces.as_ref().filter(|all| all.len() == 1)?;
+    all.first().cloned()
+}
+
+fn with_namespace(state: &State, subject: Subject) -> (Subject, Option<Name>) {
+    let namespace = match &subject {
+        Subject::Job(id) => state.job(*id).map(|job| job.spec().namespace.clone()),
+        Subject::Sandbox(id) => state.sandbox(*id).map(|s| s.spec.namespace.clone()),
+        Subject::Schedule(id) => state.schedule(*id).map(|s| s.namespace.clone()),
+        Subject::Workload(id) => state.workload(*id).map(|w| w.namespace.clone()),
+        Subject::Agent(id) => state.agents.agent(*id).map(|a| a.namespace.clone()),
+        Subject::Namespace(name) => Some(name.clone()),
+        _ => None,
+    };
+    (subject, namespace)
+}
+
+/// The subject and namespace of a command's audit event.
+pub(crate) fn subject_of(state: &State, command: &Command) -> (Subject, Option<Name>) {
+    let job = |id| with_namespace(state, Subject::Job(id));
+    let sandbox = |id| with_namespace(state, Subject::Sandbox(id));
+    let namespace = |name: &Name| (Subject::Namespace(name.clone()), Some(name.clone()));
+    match command {
+        Command::SubmitJob(s) | Command::ExtendSweep { to: s, .. } => {
+            (Subject::Job(s.id), Some(s.spec.namespace.clone()))
+        }
+        Command::CancelJob { id }
+        | Command::CancelTasks { id, .. }
+        | Command::RemoveJob { id }
+        | Command::FinishSweep { id }
+        | Command::PauseJob { id }
+        | Command::ResumeJob { id }
+        | Command::RetryJob { id }
+        | Command::RetryWith { id, .. }
+        | Command::RetryTasks { id, .. } => job(*id),
+        Command::CreateSandbox { id, spec } | Command::CreateSandboxOn { id, spec, .. } => {
+            (Subject::Sandbox(*id), Some(spec.namespace.clone()))
+        }
+        Command::DeleteSandbox { id }
+        | Command::ForkSandbox { id, .. }
+        | Command::StopSandbox { id }
+        | Command::StartSandbox { id }
+        | Command::UpdateSandbox { id, .. }
+        | Command::ExtendSandbox { id, .. }
+        | Command::SetSandboxTimeout { id, .. } => sandbox(*id),
+        Command::ApplyWorkload { id, spec, .. } => {
+            let namespace = &spec.instance.namespace;
+            let existing = state.workload_named(namespace, &spec.name);
+            let id = existing.map_or(*id, |workload| workload.id);
+            (Subject::Workload(id), Some(namespace.clone()))
+        }
+        Command::DeleteWorkload { id, .. } | Command::ChangeWorkload { id, .. } => {
+            with_namespace(state, Subject::Workload(*id))
+        }
+        Command::ApplyStack(request) => namespace(&request.spec.namespace),
+        Command::DeleteStack { namespace: of, .. } => namespace(of),
+        Command::ApplySchedule(new) => schedule_subject(state, &new.job),
+        Command::ChangeSchedule { id, .. } => with_namespace(state, Subject::Schedule(*id)),
+        Command::PutNamespace { name, .. }
+        | Command::SetRetention { name, .. }
+        | Command::RemoveSecret(name, _)
+        | Command::RemoveTemplate(name, ..)
+        | Command::RemoveWebhook(name, _)
+        | Command::EmptyNamespace { name }
+        | Command::RemoveNamespace { name } => namespace(name),
+        Command::Volume(crate::VolumeCommand::Abandon(lost)) => lost_data_subject(state, lost),
+        Command::SetSecret(new) => namespace(&new.namespace),
+        Command::SetTemplate(new) => namespace(&new.namespace),
+        Command::SetWebhook(new) => namespace(&new.namespace),
+        Command::Deny { target, .. } | Command::Allow { target } => match target {
+            DenyTarget::Node(id) => (Subject::Node(*id), None),
+            DenyTarget::Certificate(_) => (Subject::Cluster, None),
+        },
+        Command::RecordAudit { subject, .. } => with_namespace(state, subject.clone()),
+        _ => node_or_token_subject(state, command),
+    }
+}
+
+fn node_or_token_subject(state: &State, command: &Command) -> (Subject, Option<Name>) {
+    match command {
+        Command::Cordon { id, .. }
+        | Command::Drain { id, .. }
+        | Command::LabelNode { id, .. }
+        | Command::RemoveNode { id }
+        | Command::RecordServerState { id, .. }
+        | Command::RetireServer { id, .. }
+        | Command::RemoveMember { id } => (Subject::Node(*id), None),
+        Command::CreateToken { id, scope, .. } => (Subject::Token(*id), sole_namespace(scope)),
+        Command::RevokeToken { id }
+        | Command::RevokeTokenTree { id }
+        | Command::CreateLogin { token: id, .. }
+        | Command::EndLogins { token: id, .. } => {
+            let scope = state.token(*id).map(|token| &token.scope);
+            (Subject::Token(*id), scope.and_then(sole_namespace))
+        }
+        Command::RevokeJoinToken { id } => (Subject::Token(*id), None),
+        Command::CreateJoinToken(new) => (Subject::Token(new.id), None),
+        _ => agent_subject(state, command),
+    }
+}
+
+fn agent_subject(state: &State, command: &Command) -> (Subject, Option<Name>) {
+    use prism_agents::AgentCommand::{
+        Answer, Call, Cancel, Delete, Pause, Program, Publish, ReleaseRestored, Resume, Send,
+        SetKey,
+    };
+    let named = |namespace, name| Some(state.agents.named(namespace, name)?.id);
+    let subject = match command {
+        Command::CreateAgent(new, _) => {
+            let id = named(&new.namespace, &new.name).unwrap_or(new.id);
+            return (Subject::Agent(id), Some(new.namespace.clone()));
+        }
+        Command::UpgradeAgent(id, ..)
+        | Command::Agent(
+            Pause(id)
+            | Resume(id, _)
+            | Cancel(id)
+            | ReleaseRestored(id)
+            | Delete(id)
+            | Answer(id, _)
+            | Call { agent: id, .. },
+        ) => Subject::Agent(*id),
+        Command::Agent(Program(caller, _)) => Subject::Agent(caller.agent),
+        Command::BeginJobStep(step) => Subject::Agent(step.caller.agent),
+        Command::Agent(Send(namespace, message)) => named(namespace, &message.to)
+            .map_or(Subject::Namespace(namespace.clone()), Subject::Agent),
+        Command::Agent(Publish { namespace, .. } | SetKey(namespace, _)) => {
+            Subject::Namespace(namespace.clone())
+        }
+        // The remaining commands do not come from the API.
+        _ => Subject::Cluster,
+    };
+    with_namespace(state, subject)
+}
+
+fn schedule_subject(state: &State, job: &crate::Submission) -> (Subject, Option<Name>) {
+    let existing = state.schedule_named(&job.spec.namespace, &job.spec.name);
+    let id = existing.map_or(prism_types::ScheduleId(job.id.0), |schedule| schedule.id);
+    (Subject::Schedule(id), Some(job.spec.namespace.clone()))
+}
+
+fn lost_data_subject(state: &State, lost: &[crate::LostData]) -> (Subject, Option<Name>) {
+    let namespace: Option<Name> = lost.first().and_then(|lost| match &lost.source {
+        crate::LostSource::Volume(key) => key.split('.').next()?.parse().ok(),
+        crate::LostSource::Replica { workload, .. } => {
+            Some(state.workload(*workload)?.namespace.clone())
+        }
+    });
+    (
+        namespace
+            .clone()
+            .map_or(Subject::Cluster, Subject::Namespace),
+        namespace,
+    )
+}

@@ -1,0 +1,8 @@
+//! Decides the commands on namespaces, tokens, secrets and webhooks.
+
+mod isolation;
+pub(crate) mod login;
+pub(crate) mod namespace;
+pub(crate) mod secret;
+pub(crate) mod token;
+pub(crate) mod webhook;

@@ -1,0 +1,260 @@
+//! Creates and revokes API tokens. Only a digest of each secret is stored.
+
+use std::collections::BTreeSet;
+
+use prism_spec::{
+    Attachments, InstanceSpec, IsolationSpec, JobSpec, VolumeSpec, WorkloadPolicy, WorkloadSpec,
+};
+use prism_types::{Millis, Reason, Rejection, TimeMs, TokenId};
+
+use crate::decide::draft::ChangeBuilder;
+use crate::{Change, Reply, Role, Subject, TokenRecord, Visibility};
+
+/// Maximum number of valid tokens.
+const TOKENS_MAX: usize = 10_000;
+
+pub(crate) fn create(
+    d: &mut ChangeBuilder<'_>,
+    new: TokenRecord,
+    by: Option<TokenId>,
+) -> Result<Reply, Rejection> {
+    if !(1..=100).contains(&new.name.chars().count()) {
+        return Err(Rejection::new(
+            Reason::Invalid,
+            "a token name must be 1 to 100 characters long",
+        ));
+    }
+    if let Some(by) = by {
+        check_creator(d, by, &new)?;
+    }
+    for name in new.scope.namespaces.iter().flatten() {
+        d.state
+            .find_namespace(name.as_str(), &Visibility::everything())?;
+    }
+    let taken = d.state.tokens.contains_key(&new.id);
+    if taken || d.state.index.token_by_hash.contains_key(&new.hash) {
+        return Err(Rejection::new(
+            Reason::Conflict,
+            "this token already exists",
+        ));
+    }
+    remove_expired(d);
+    let is_valid = |t: &&TokenRecord| t.expires.is_none_or(|at| at > d.now);
+    let valid_count = d.state.tokens.values().filter(is_valid).count();
+    if valid_count >= TOKENS_MAX {
+        return Err(Rejection::new(
+            Reason::Overloaded,
+            format!("the limit of {TOKENS_MAX} tokens has been reached; revoke some first"),
+        ));
+    }
+    let id = new.id;
+    let message = format!(
+        "token {:?} created: {}",
+        new.name,
+        describe_permissions(&new, d.now)
+    );
+    d.changes.push(Change::Token(new));
+    d.event("token.created", Subject::Token(id), None, message);
+    Ok(Reply::TokenCreated { id })
+}
+
+/// Removes tokens a day after they expire. Until then, their holders get a specific "expired" error.
+pub(crate) fn remove_expired(d: &mut ChangeBuilder<'_>) {
+    let now = d.now;
+    let expired = |t: &&TokenRecord| t.expires.is_some_and(|at| at.after(Millis::DAY) <= now);
+    let expired = d.state.tokens.values().filter(expired);
+    d.changes
+        .extend(expired.map(|t| Change::TokenRemoved(t.id)));
+}
+
+/// Rejects a job that needs host access unless the caller's token allows it.
+pub(crate) fn check_job_host_access(
+    d: &ChangeBuilder<'_>,
+    spec: &JobSpec,
+) -> Result<(), Rejection> {
+    require_host_access(
+        d,
+        reaches_node(spec.isolation, &spec.volumes, &spec.attached),
+    )
+}
+
+/// Rejects a sandbox or workload that needs host access unless the caller's token allows it.
+pub(crate) fn check_instance_host_access(
+    d: &ChangeBuilder<'_>,
+    spec: &InstanceSpec,
+) -> Result<(), Rejection> {
+    require_host_access(d, instance_reaches_node(spec))
+}
+
+/// Why starting an instance, or running a command in it, needs a token with `--allow-plain`.
+pub fn instance_reaches_node(spec: &InstanceSpec) -> Option<String> {
+    let by_kind = spec
+        .needs_host_access()
+        .map(|what| format!("{what} gives access to the node"));
+    by_kind.or_else(|| reaches_node(IsolationSpec::Sandbox, &[], &spec.attached))
+}
+
+/// Why applying a workload needs a token with `--allow-plain`.
+pub fn workload_reaches_node(spec: &WorkloadSpec) -> Option<String> {
+    instance_reaches_node(&spec.instance).or_else(|| policy_reaches_node(&spec.policy))
+}
+
+/// Rejects published ports and routes unless the caller's token allows host access.
+pub(crate) fn check_exposure_allowed(
+    d: &ChangeBuilder<'_>,
+    policy: &WorkloadPolicy,
+) -> Result<(), Rejection> {
+    require_host_access(d, policy_reaches_node(policy))
+}
+
+fn policy_reaches_node(policy: &WorkloadPolicy) -> Option<String> {
+    if policy.publish.is_empty() {
+        (!policy.routes.is_empty()).then(|| "`routes` opens a port on the node".to_owned())
+    } else {
+        Some("`publish` opens a port on the node".to_owned())
+    }
+}
+
+/// Describes why the work needs host access, if it does.
+pub fn reaches_node(
+    isolation: IsolationSpec,
+    paths: &[VolumeSpec],
+    attached: &Attachments,
+) -> Option<String> {
+    let as_account = |what: &str| {
+        Some(format!(
+            "{what} has the permissions of the node's user account"
+        ))
+    };
+    if isolation == IsolationSpec::None {
+        as_account("a job with `isolation: none`")
+    } else if !paths.is_empty() {
+        as_account("a job with `volumes`")
+    } else if !attached.paths.is_empty() {
+        as_account("a volume mounted by `path`")
+    } else if let Some(rule) = attached.network.iter().find(|rule| rule.opens_private()) {
+        Some(format!(
+            "network: {rule} gives access to the node's private network"
+        ))
+    } else {
+        (!attached.publish.is_empty()).then(|| "`publish` opens a port on the node".to_owned())
+    }
+}
+
+fn require_host_access(d: &ChangeBuilder<'_>, why: Option<String>) -> Result<(), Rejection> {
+    let Some(why) = why else { return Ok(()) };
+    let Some(actor) = &d.actor else { return Ok(()) };
+    if d.state
+        .token(actor.token)
+        .is_some_and(|t| d.state.may_run_plain(t))
+    {
+        return Ok(());
+    }
+    Err(Rejection::new(
+        Reason::Forbidden,
+        format!(
+            "{why}, which the token {:?} does not allow: use a token created with `prismctl token create --allow-plain`",
+            actor.name
+        ),
+    ))
+}
+
+/// Describes a token's permissions for events, which outlive the token's record.
+fn describe_permissions(token: &TokenRecord, now: TimeMs) -> String {
+    fn restriction<T: ToString>(what: &str, allowed: Option<&BTreeSet<T>>) -> String {
+        allowed.map_or_else(String::new, |allowed| {
+            let names: Vec<String> = allowed.iter().map(T::to_string).collect();
+            format!(", {what} {}", names.join(" "))
+        })
+    }
+    let role = match token.role {
+        Role::Viewer => "viewer",
+        Role::Submitter => "submitter",
+        Role::Operator => "operator",
+        Role::Admin => "admin",
+    };
+    let expiry = match token.expires {
+        // Round up to whole seconds, to hide the time that the request took.
+        Some(at) if at > now => format!(
+            "valid for {}",
+            Millis((at.0 - now.0).div_ceil(1_000).saturating_mul(1_000))
+        ),
+        Some(_) => "expired".to_owned(),
+        None => "never expires".to_owned(),
+    };
+    let scope = &token.scope;
+    format!(
+        "role {role}{}{}{}{}, {expiry}",
+        restriction("namespaces", scope.namespaces.as_ref()),
+        restriction("resources", scope.nouns.as_ref()),
+        restriction("verbs", scope.verbs.as_ref()),
+        if token.plain {
+            ", unsandboxed tasks"
+        } else {
+            ""
+        }
+    )
+}
+
+/// Checks that token `by` may create `new`. It must be an administrator's, and cannot grant more than it has.
+fn check_creator(d: &ChangeBuilder<'_>, by: TokenId, new: &TokenRecord) -> Result<(), Rejection> {
+    let creator = d.state.tokens.get(&by);
+    let creator =
+        creator.filter(|m| m.role == Role::Admin && m.expires.is_none_or(|at| at > d.now));
+    let Some(creator) = creator else {
+        return Err(Rejection::new(
+            Reason::Forbidden,
+            "only a valid administrator token can create tokens",
+        ));
+    };
+    if !creator.scope.covers(&new.scope) {
+        return Err(Rejection::new(
+            Reason::Forbidden,
+            "the new token would have a wider scope than yours; limit it to namespaces, resources and verbs that your token covers",
+        ));
+    }
+    if new.plain && !d.state.may_run_plain(creator) {
+        return Err(Rejection::new(
+            Reason::Forbidden,
+            "your token cannot run unsandboxed tasks, so it cannot grant that permission; use a server's own token",
+        ));
+    }
+    let outlives = creator
+        .expires
+        .is_some_and(|expiry| new.expires.is_none_or(|at| at > expiry));
+    if outlives {
+        return Err(Rejection::new(
+            Reason::Forbidden,
+            "the new token would outlive yours; give it an earlier expiry",
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn revoke(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Rejection> {
+    let Some(token) = d.state.tokens.get(&id) else {
+        let message = format!("there is no token {id}");
+        return Err(Rejection::new(Reason::NotFound, message));
+    };
+    let message = format!(
+        "token {:?} revoked: {}",
+        token.name,
+        describe_permissions(token, d.now)
+    );
+    d.event("token.revoked", Subject::Token(id), None, message);
+    d.changes.push(Change::TokenRemoved(id));
+    Ok(Reply::Ok)
+}
+
+pub(crate) fn revoke_tree(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Rejection> {
+    revoke(d, id)?;
+    // Spare the caller's token: a replacement is usually created with the token that it replaces.
+    let caller_token = d.actor.as_ref().map(|actor| actor.token);
+    for descendant in d.state.made_with(id, caller_token) {
+        match d.state.tokens.contains_key(&descendant) {
+            true => revoke(d, descendant)?,
+            false => crate::cluster::decide::join::revoke_token(d, descendant)?,
+        };
+    }
+    Ok(Reply::Ok)
+}

@@ -1,0 +1,167 @@
+//! Runs the commands of the agent table, and derives events and owners from its changes.
+
+pub(crate) mod jobs;
+pub(crate) mod programs;
+mod quota;
+pub(crate) mod removal;
+pub(crate) mod runs;
+
+use prism_agents::{
+    AgentChange, AgentCommand, AgentRecord, AgentState, CommandReply, Decision, Record, RecordKey,
+    StepRecord, StepWait,
+};
+use prism_types::{AgentId, Reason, Rejection};
+
+use crate::decide::draft::ChangeBuilder;
+use crate::{Action, Change, Reply, State, Subject, Visibility};
+
+pub(crate) fn command(
+    d: &mut ChangeBuilder<'_>,
+    command: &AgentCommand,
+) -> Result<Reply, Rejection> {
+    let state = d.state;
+    state.require_named_format("agents and shared keys")?;
+    let incomplete = || {
+        Rejection::new(
+            Reason::Internal,
+            "an agent command came without its program, job or instance",
+        )
+    };
+    match command {
+        AgentCommand::Create(_)
+        | AgentCommand::Upgrade(..)
+        | AgentCommand::StartRun(..)
+        | AgentCommand::EndRun(..) => return Err(incomplete()),
+        AgentCommand::SetKey(namespace, _) | AgentCommand::Publish { namespace, .. } => {
+            state.find_namespace(namespace.as_str(), &Visibility::everything())?;
+        }
+        AgentCommand::Resume(id, _) | AgentCommand::ReleaseRestored(id) => {
+            if let Some(program) = state.agent_program(known(state, *id)?) {
+                crate::access::decide::token::check_instance_host_access(d, &program.instance)?;
+            }
+        }
+        AgentCommand::JobFinished(job, ..) if state.agent_job_usage.contains_key(job) => {
+            d.changes.push(Change::AgentJobUsageRemoved(*job));
+        }
+        _ => {}
+    }
+    let parking = quota::park_instead(state, command);
+    let reply = run(d, parking.as_ref().unwrap_or(command))?;
+    // Only a rejection leaves the idempotency key unused.
+    if let (AgentCommand::SetKey(_, write), CommandReply::Key(key)) = (command, &reply)
+        && !key.ok
+    {
+        let message = format!(
+            "key {:?} has version {}, not {}; read it and try again",
+            write.key,
+            key.version,
+            write.if_version.unwrap_or(0)
+        );
+        return Err(Rejection::new(Reason::Conflict, message));
+    }
+    match jobs::requested(d) {
+        Some(_) => Err(incomplete()),
+        None => Ok(Reply::Agent(reply)),
+    }
+}
+
+/// The table does not see the builder's changes, so a decision may call this only once.
+fn run(d: &mut ChangeBuilder<'_>, command: &AgentCommand) -> Result<CommandReply, Rejection> {
+    let decision = prism_agents::decide(&d.state.agents, command, d.now)?;
+    Ok(accept(d, decision))
+}
+
+/// Runs a command as part of a decision that cannot fail. A refusal changes nothing.
+pub(crate) fn notify(d: &mut ChangeBuilder<'_>, command: &AgentCommand) {
+    let _refusal = run(d, command);
+}
+
+fn known(state: &State, id: AgentId) -> Result<&AgentRecord, Rejection> {
+    let agent = state.agents.agent(id).map(|agent| &**agent);
+    agent.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no agent {id}")))
+}
+
+fn accept(d: &mut ChangeBuilder<'_>, decision: Decision) -> CommandReply {
+    for change in decision.changes {
+        match &change {
+            AgentChange::Transition(None, agent) => created(d, agent),
+            AgentChange::Transition(Some(_), agent) => entered_state(d, agent),
+            AgentChange::Put(Record::Step(step)) => announce_approval(d, step),
+            AgentChange::Remove(RecordKey::Agent(id)) => removed(d, *id),
+            _ => {}
+        }
+        d.changes.push(Change::Agent(change));
+    }
+    decision.reply
+}
+
+fn emit(d: &mut ChangeBuilder<'_>, agent: &AgentRecord, kind: &str, what: &str) {
+    // Programs write parts of the text, and an event is one short line.
+    let what: String = what
+        .chars()
+        .take(400)
+        .map(|c| if c.is_control() { ' ' } else { c })
+        .collect();
+    d.event_in(
+        &agent.namespace,
+        kind,
+        Subject::Agent(agent.id),
+        format!("agent {} {what}", agent.name),
+    );
+}
+
+fn created(d: &mut ChangeBuilder<'_>, agent: &AgentRecord) {
+    let owner = match agent.parent {
+        Some(parent) => d.state.owner(parent.0).cloned(),
+        None => d.actor.clone(),
+    };
+    d.changes
+        .extend(owner.map(|owner| Change::Owner(agent.id.0, owner)));
+    emit(d, agent, "agent.created", "was created");
+}
+
+/// Starting, suspending and waking are too frequent for events.
+fn entered_state(d: &mut ChangeBuilder<'_>, agent: &AgentRecord) {
+    let (kind, what) = match agent.state() {
+        AgentState::Paused if agent.pause.is_some() => ("agent.paused", "is paused"),
+        AgentState::Parked => ("agent.parked", "is parked"),
+        AgentState::Completed => ("agent.completed", "completed"),
+        AgentState::Failed => ("agent.failed", "failed"),
+        AgentState::Cancelled => ("agent.cancelled", "was cancelled"),
+        _ => return,
+    };
+    match agent.cause() {
+        Some(cause) => emit(d, agent, kind, &format!("{what}: {}", cause.message)),
+        None => emit(d, agent, kind, what),
+    }
+}
+
+fn announce_approval(d: &mut ChangeBuilder<'_>, step: &StepRecord) {
+    let table = &d.state.agents;
+    if let Some(StepWait::Approval { prompt, .. }) = step.wait.as_deref()
+        && table
+            .step(step.agent, &step.name)
+            .is_none_or(|old| old.wait != step.wait)
+        && let Some(agent) = table.agent(step.agent)
+    {
+        emit(
+            d,
+            agent,
+            "agent.approval_requested",
+            &format!("requests approval {}: {prompt}", step.effect_key),
+        );
+    }
+}
+
+/// The nodes of earlier runs remove their logs when they find that the agent is gone.
+fn removed(d: &mut ChangeBuilder<'_>, id: AgentId) {
+    let state = d.state;
+    let node = state
+        .agents
+        .agent(id)
+        .and_then(|agent| state.node_id(agent.last_node?));
+    d.actions
+        .extend(node.map(|node| Action::RemoveLogs { node, id: id.0 }));
+    d.changes
+        .extend(state.owner(id.0).map(|_| Change::OwnerRemoved(id.0)));
+}

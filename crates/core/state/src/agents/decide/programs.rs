@@ -1,0 +1,118 @@
+//! Admits agents' programs, and stores each for as long as an agent uses it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prism_agents::{AgentCommand, Digest, NewAgent, Upgrade};
+use prism_spec::AgentProgram;
+use prism_types::{AgentId, Reason, Rejection};
+
+use crate::access::decide::{namespace, token};
+use crate::agents::index::changed_agent;
+use crate::decide::draft::ChangeBuilder;
+use crate::{Change, Reply, State, Visibility};
+
+/// Distinct programs in a cluster.
+const PROGRAMS_MAX: usize = 100_000;
+
+pub(crate) fn create(
+    d: &mut ChangeBuilder<'_>,
+    new: &NewAgent,
+    program: &Arc<AgentProgram>,
+) -> Result<Reply, Rejection> {
+    d.state.require_named_format("agents")?;
+    if d.state.agents.named(&new.namespace, &new.name).is_none() {
+        admit(d, new.program, program)?;
+    }
+    super::run(d, &AgentCommand::Create(Box::new(new.clone()))).map(Reply::Agent)
+}
+
+pub(crate) fn upgrade(
+    d: &mut ChangeBuilder<'_>,
+    id: AgentId,
+    to: &Upgrade,
+    program: &Arc<AgentProgram>,
+) -> Result<Reply, Rejection> {
+    let agent = super::known(d.state, id)?;
+    if agent.namespace != program.instance.namespace || agent.external != program.external {
+        let message = format!(
+            "an upgrade cannot change `namespace` or `external` of agent {}; create a new agent",
+            agent.name
+        );
+        return Err(Rejection::new(Reason::Invalid, message));
+    }
+    admit(d, to.program, program)?;
+    // A program submits jobs with its owner's rights, which another token must not inherit.
+    if d.actor.as_ref() != d.state.owner(id.0) {
+        d.changes
+            .extend(d.actor.clone().map(|owner| Change::Owner(id.0, owner)));
+    }
+    super::run(d, &AgentCommand::Upgrade(id, Box::new(to.clone()))).map(Reply::Agent)
+}
+
+fn admit(
+    d: &mut ChangeBuilder<'_>,
+    digest: Digest,
+    program: &Arc<AgentProgram>,
+) -> Result<(), Rejection> {
+    let (state, spec) = (d.state, &*program.instance);
+    state.find_namespace(spec.namespace.as_str(), &Visibility::everything())?;
+    if !program.ignore.is_empty() && state.data_format() < crate::DataFormat::Volumes {
+        let message = "`ignore` needs a newer data format than this cluster uses; upgrade all servers and try again";
+        return Err(Rejection::retryable(Reason::WrongState, message));
+    }
+    if !program.external {
+        state.check_shared_kernel(
+            &spec.namespace,
+            "agents cannot run in microVMs, so use another namespace",
+        )?;
+        token::check_instance_host_access(d, spec)?;
+        namespace::admit_instance(state, spec)?;
+    }
+    if state.agent_programs.contains_key(&digest) {
+        return Ok(());
+    }
+    if state.agent_programs.len() >= PROGRAMS_MAX {
+        let message = format!(
+            "the cluster has {PROGRAMS_MAX} different agent programs; pass per-agent values in `input`, not in `env` or `labels`"
+        );
+        return Err(Rejection::new(Reason::LimitReached, message));
+    }
+    d.changes
+        .push(Change::AgentProgram(digest, Arc::clone(program)));
+    Ok(())
+}
+
+/// Removes the programs that no agent uses after these changes.
+pub(crate) fn unused(state: &State, changes: &[Change]) -> Vec<Change> {
+    let (mut after, mut gained) = (BTreeMap::new(), BTreeMap::<Digest, isize>::new());
+    for change in changes {
+        match change {
+            Change::Agent(change) => after.extend(changed_agent(change)),
+            Change::AgentProgram(digest, _) => _ = gained.insert(*digest, 0),
+            _ => {}
+        }
+    }
+    for (id, new) in after {
+        let (old, new) = (
+            state.agents.agent(id).map(|agent| agent.program),
+            new.map(|agent| agent.program),
+        );
+        for (digest, count) in [(old, -1), (new, 1)] {
+            if let Some(digest) = digest.filter(|_| old != new) {
+                *gained.entry(digest).or_default() += count;
+            }
+        }
+    }
+    gained.retain(|digest, count| {
+        state
+            .agents
+            .program_users(digest)
+            .saturating_add_signed(*count)
+            == 0
+    });
+    gained
+        .into_keys()
+        .map(Change::AgentProgramRemoved)
+        .collect()
+}

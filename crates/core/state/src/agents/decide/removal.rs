@@ -1,0 +1,87 @@
+//! Removes finished agents by age, and with their namespace.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_agents::{AgentChange, AgentCommand, RecordKey};
+use prism_types::{AgentId, Millis, Name, Reason, Rejection};
+
+use crate::decide::draft::ChangeBuilder;
+use crate::{Change, State};
+
+/// Changes after which a decision leaves the remaining agents to the next.
+const CHANGES_MAX: usize = 5_000;
+
+/// Applies the retention policy's `age`. Sub-agents are removed with their top-level agent.
+pub(crate) fn expire(d: &mut ChangeBuilder<'_>, least: Millis) {
+    let (state, now) = (d.state, d.now);
+    let ages: BTreeMap<&Name, Millis> = (state.namespaces.0.keys())
+        .filter(|name| state.agents.namespace_bytes(name) > 0)
+        .filter_map(|name| Some((name, state.limits(Some(name), now).age?.max(least))))
+        .collect();
+    let Some(shortest) = ages.values().min() else {
+        return;
+    };
+    let old = state
+        .agents
+        .finished()
+        .take_while(|(at, _)| state.is_older(*at, *shortest, now));
+    let expired = old.filter_map(|(at, id)| {
+        let age = ages.get(&state.agents.agent(id)?.namespace)?;
+        state.is_older(at, *age, now).then_some(id)
+    });
+    delete(d, expired);
+}
+
+/// Checks that all agents of a namespace have finished and stopped.
+pub(crate) fn check_finished(state: &State, name: &Name) -> Result<(), Rejection> {
+    match state
+        .agents
+        .agents_in(name, None)
+        .find(|agent| !agent.is_finished() || agent.run.is_some())
+    {
+        Some(agent) => Err(Rejection::retryable(
+            Reason::WrongState,
+            format!(
+                "namespace {name} still has the active agent {}; cancel it or wait for it to finish",
+                agent.name
+            ),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Removes a bounded part of a namespace's agents and keys.
+pub(crate) fn empty_namespace(d: &mut ChangeBuilder<'_>, name: &Name) {
+    let table = &d.state.agents;
+    let roots = table
+        .agents_in(name, None)
+        .filter(|agent| agent.parent.is_none() && !agent.deleting);
+    delete(d, roots.map(|agent| agent.id));
+    for key in table.keys(name, "").take(CHANGES_MAX) {
+        let key = RecordKey::Key(name.clone(), key.key.clone());
+        d.changes.push(Change::Agent(AgentChange::Remove(key)));
+    }
+}
+
+/// Each deletion is decided on the same table, so one that overlaps an earlier one is left for later.
+fn delete(d: &mut ChangeBuilder<'_>, agents: impl Iterator<Item = AgentId>) {
+    let mut touched = BTreeSet::new();
+    for id in agents.take(CHANGES_MAX) {
+        if d.changes.len() >= CHANGES_MAX {
+            return;
+        }
+        let Ok(decision) = prism_agents::decide(&d.state.agents, &AgentCommand::Delete(id), d.now)
+        else {
+            continue;
+        };
+        let affected: BTreeSet<AgentId> = decision
+            .changes
+            .iter()
+            .filter_map(|change| change.key()?.agent())
+            .collect();
+        if touched.is_disjoint(&affected) {
+            touched.extend(affected);
+            super::accept(d, decision);
+        }
+    }
+}

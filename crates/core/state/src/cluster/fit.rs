@@ -1,0 +1,338 @@
+//! Checks whether a node can run a job or instance, ignoring free capacity. Used by both the scheduler and `decide`.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::fmt;
+
+use prism_spec::{
+    Attachments, Constraint, DockerSpec, ImageRef, InstanceSpec, IsolationSpec, JobSpec, KindSpec,
+    MicroVmSpec, VmSpec,
+};
+use prism_types::{FailureCause, VolumeAccess};
+
+use super::guest_fit::{guest_misfit, lacks_host_image, lacks_shared_volumes};
+use crate::NodeRecord;
+use crate::pools::borrowed_node_misfit;
+
+/// Why a node cannot run some work.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeMisfit {
+    /// The cause, if clients can act on it.
+    pub cause: Option<FailureCause>,
+    /// A phrase that follows the node's name.
+    pub message: String,
+}
+
+impl NodeMisfit {
+    /// A misfit with a cause.
+    pub fn new(cause: FailureCause, message: impl Into<String>) -> Self {
+        Self {
+            cause: Some(cause),
+            message: message.into(),
+        }
+    }
+
+    /// The node has a replaced copy of a volume that the work would create there.
+    pub fn old_copy(node: &NodeRecord, volume: &str) -> Self {
+        let message = format!(
+            "has an old copy of the volume {volume} (delete it with prismctl volume rm {volume} --node {})",
+            node.name
+        );
+        Self::new(FailureCause::VolumeMissing, message)
+    }
+
+    /// A misfit with only a message.
+    pub fn other(message: impl Into<String>) -> Self {
+        Self {
+            cause: None,
+            message: message.into(),
+        }
+    }
+}
+
+impl fmt::Display for NodeMisfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+/// Why `node` can never run a task of this job; `None` if it can.
+pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit> {
+    if let Some(misfit) = borrowed_node_misfit(node, &spec.namespace, &spec.attached) {
+        return Some(misfit);
+    }
+    if !spec.volumes.is_empty() && !node.allow_plain {
+        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_HOST_DIRS));
+    }
+    if spec.has_gpus()
+        && let Some(piece) = node.offers.gpu_piece
+        && spec.resources.gpu > piece
+    {
+        let message = format!(
+            "has at most {piece} gpu available to one task: the rest is held by sandboxes, or by another `prismctl run` or prismd of the same user"
+        );
+        return Some(NodeMisfit::other(message));
+    }
+    lacks_isolation_or_image(node, &spec.image, spec.isolation)
+        .or_else(|| lacks_attached(node, &spec.attached))
+        .or_else(|| {
+            let kind = spec.isolation.guest_kind()?;
+            lacks_shared_volumes(node, kind, &spec.volumes, &spec.attached)
+        })
+}
+
+/// Why `node` can never run an instance; `None` if it can.
+pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    if let Some(pool) = &node.pool {
+        let message = format!("belongs to pool {pool}, which runs only jobs");
+        return Some(NodeMisfit::other(message));
+    }
+    if spec.needs_isolation() && !node.facts.isolation {
+        return Some(NodeMisfit::new(
+            FailureCause::SandboxUnavailable,
+            NO_SANDBOXES,
+        ));
+    }
+    if let Some(setting) = spec.vm().and_then(|vm| vm.host_access_setting())
+        && !node.allow_plain
+    {
+        let message = format!("does not allow {setting}; start it with --allow-plain");
+        return Some(NodeMisfit::new(FailureCause::NodePolicy, message));
+    }
+    driver_misfit(node, spec)
+        .or_else(|| lacks_monitor(node, spec))
+        .or_else(|| guest_misfit(node, spec))
+        .or_else(|| lacks_pool(node, spec))
+        .or_else(|| has_old_image_volume(node, spec))
+        .or_else(|| lacks_image(node, spec.image()))
+        .or_else(|| lacks_attached(node, &spec.attached))
+}
+
+/// Checks that the node has a working driver for `kind`. `required` is the driver's name in the node's offers.
+fn lacks_driver(node: &NodeRecord, kind: &str, required: &str) -> Option<NodeMisfit> {
+    let driver = node.offers.drivers.get(required);
+    if let Some(error) = driver.and_then(|driver| driver.error.as_ref()) {
+        return Some(NodeMisfit::other(format!(
+            "cannot use its {kind} driver: {error}"
+        )));
+    }
+    if !node.offers.kinds.contains(required) {
+        let hint = match kind {
+            VmSpec::KIND | MicroVmSpec::KIND => NO_GUESTS,
+            _ => "",
+        };
+        return Some(NodeMisfit::other(format!(
+            "has no driver for the kind {kind}{hint}"
+        )));
+    }
+    None
+}
+
+fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    let (kind, required) = (spec.kind.name(), spec.required_kind());
+    let driver = node.offers.drivers.get(required);
+    if let Some(misfit) = lacks_driver(node, kind, required) {
+        return Some(misfit);
+    }
+    if let Some(setting) = spec.privileged_setting()
+        && driver.is_none_or(|driver| !driver.privileged)
+    {
+        return Some(NodeMisfit::new(
+            FailureCause::NodePolicy,
+            format!("does not allow privileged containers, which {setting} needs"),
+        ));
+    }
+    // Nodes copy pulled images from each other, but not loaded ones or those of a Docker engine.
+    if spec.resolved.local_image
+        && let ImageRef::Named(pinned) = spec.image()
+        && let Some((name, _)) = pinned.split_once('@')
+        && !has_image(&node.facts.images, name)
+        && !has_image(&node.facts.images, pinned)
+    {
+        let message =
+            format!("lacks the loaded image {name} (load it there, or push it to a registry)");
+        return Some(NodeMisfit::new(FailureCause::ImageMissing, message));
+    }
+    if kind == DockerSpec::KIND
+        && spec.resolved.local_image
+        && let Some(id) = spec.resolved.image.as_ref().and_then(ImageRef::digest)
+        && driver.is_none_or(|driver| !driver.local_images.contains(id))
+    {
+        let name = spec.written_image().unwrap_or(id);
+        let message = format!(
+            "lacks the local Docker image {name} (load it there, or push it to a registry)"
+        );
+        return Some(NodeMisfit::new(FailureCause::ImageMissing, message));
+    }
+    None
+}
+
+fn lacks_monitor(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    let KindSpec::MicroVm(microvm) = &spec.kind else {
+        return None;
+    };
+    let (monitor, driver) = (microvm.monitor?, node.offers.drivers.get(spec.kind.name()));
+    driver
+        .is_none_or(|driver| !driver.monitors.contains_key(monitor.as_str()))
+        .then(|| {
+            NodeMisfit::other(format!(
+                "cannot run {monitor} (run `prismctl doctor` on the node)"
+            ))
+        })
+}
+
+/// A worker finds image volumes by name, so it would mount the old copy.
+fn has_old_image_volume(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    let workload = spec.name.as_ref()?;
+    node.offers.replaced_volumes.iter().find_map(|key| {
+        let (namespace, name) = key.split_once('.')?;
+        let is_own =
+            namespace == spec.namespace.as_str() && prism_spec::is_image_volume_of(workload, name);
+        is_own.then(|| NodeMisfit::old_copy(node, name))
+    })
+}
+
+fn lacks_pool(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    let mut pools = spec.pool_disks().map(|disk| disk.pool);
+    let pool = pools.find(|pool| !node.offers.storage.pools.contains_key(*pool))?;
+    Some(NodeMisfit::other(format!(
+        "lacks the storage pool {pool} (add it with prismd --storage-pool {pool}=DIR)"
+    )))
+}
+
+/// The value of a constraint or spread key: `node.name`, `node.id`, `node.arch` or a label.
+pub fn node_value<'a>(node: &'a NodeRecord, key: &str) -> Option<Cow<'a, str>> {
+    Some(match key {
+        "node.name" => Cow::Borrowed(node.name.as_str()),
+        "node.id" => Cow::Owned(node.id.to_string()),
+        "node.arch" => Cow::Borrowed(node.facts.arch.as_str()),
+        label => Cow::Borrowed(node.labels.get(label)?.as_str()),
+    })
+}
+
+/// The first constraint that `node` does not meet.
+pub fn unmet_constraint<'a>(
+    node: &NodeRecord,
+    attached: &'a Attachments,
+) -> Option<&'a Constraint> {
+    let mut constraints = attached.placement.constraints.iter();
+    constraints.find(|constraint| !constraint.matches(node_value(node, &constraint.key).as_deref()))
+}
+
+const NO_SANDBOXES: &str = "cannot create sandboxes (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)";
+const NO_GUESTS: &str =
+    " (run `prismctl doctor` on the node; without KVM, prismd needs --allow-emulation)";
+const NO_HOST_DIRS: &str = "does not allow mounting host directories (`volumes`); start it with --allow-plain, or offer a named volume with --volume NAME=DIR";
+
+/// The first constraint, volume or device that rules out `node`.
+pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeMisfit> {
+    if let Some(constraint) = unmet_constraint(node, attached) {
+        return Some(NodeMisfit::other(format!(
+            "does not meet the constraint {constraint}"
+        )));
+    }
+    if !attached.paths.is_empty() && !node.allow_plain {
+        return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_HOST_DIRS));
+    }
+    if !attached.inputs.is_empty() && node.offers.bucket.is_none() {
+        return Some(NodeMisfit::other(
+            "has no bucket to read `inputs` from (prismd --bucket)",
+        ));
+    }
+    for volume in &attached.volumes {
+        let name = &volume.name;
+        let access = match &volume.managed {
+            Some(key) => node
+                .offers
+                .managed_volumes
+                .contains_key(key)
+                .then_some(VolumeAccess::ReadWrite),
+            None => node.offers.volumes.get(name).copied(),
+        };
+        match access {
+            None if volume.managed.is_some() => {
+                let message = format!(
+                    "lacks the managed volume {name} (prismctl volume ls shows its node and whether it is lost; if it is not listed, submit or apply again)"
+                );
+                return Some(NodeMisfit::new(FailureCause::VolumeMissing, message));
+            }
+            None => {
+                let message = format!(
+                    "lacks the volume {name} (`volumes`: list them with prismctl volume ls; add one with prismd --volume {name}=DIR or prismctl volume create)"
+                );
+                return Some(NodeMisfit::new(FailureCause::VolumeMissing, message));
+            }
+            Some(VolumeAccess::ReadOnly) if volume.read_only == Some(false) => {
+                let message = format!("does not allow writing to the volume {name} (`volumes`)");
+                return Some(NodeMisfit::new(FailureCause::NodePolicy, message));
+            }
+            Some(_) => {}
+        }
+    }
+    let name = attached
+        .devices
+        .iter()
+        .find(|name| !node.offers.devices.contains_key(*name))?;
+    let message = format!(
+        "lacks the device {name} (`devices`: add it with prismd --device {name}=/dev/FILE)"
+    );
+    Some(NodeMisfit::new(FailureCause::DeviceMissing, message))
+}
+
+/// Why `node` can never run work with this image and isolation; `None` if it can.
+pub fn lacks_isolation_or_image(
+    node: &NodeRecord,
+    image: &ImageRef,
+    isolation: IsolationSpec,
+) -> Option<NodeMisfit> {
+    match isolation {
+        IsolationSpec::None if !node.allow_plain => {
+            return Some(NodeMisfit::new(
+                FailureCause::NodePolicy,
+                "does not allow unsandboxed processes (prismd --allow-plain)",
+            ));
+        }
+        IsolationSpec::Sandbox | IsolationSpec::MicroVm if !node.facts.isolation => {
+            return Some(NodeMisfit::new(
+                FailureCause::SandboxUnavailable,
+                NO_SANDBOXES,
+            ));
+        }
+        IsolationSpec::MicroVm => {
+            return lacks_driver(node, MicroVmSpec::KIND, MicroVmSpec::KIND)
+                .or_else(|| lacks_host_image(node, MicroVmSpec::KIND, image))
+                .or_else(|| lacks_image(node, image));
+        }
+        _ => {}
+    }
+    lacks_image(node, image)
+}
+
+fn lacks_image(node: &NodeRecord, image: &ImageRef) -> Option<NodeMisfit> {
+    match image {
+        ImageRef::Named(name)
+            if image.digest().is_none() && !has_image(&node.facts.images, name) =>
+        {
+            let message = match name.contains('/') {
+                true => format!(
+                    "lacks the image {name} (it could not be pulled at submission: load it, or resubmit)"
+                ),
+                false => format!("lacks the image {name}"),
+            };
+            Some(NodeMisfit::new(FailureCause::ImageMissing, message))
+        }
+        _ => None,
+    }
+}
+
+/// Whether `images` contains `name`, by digest, full name or short name. Nodes report names with a
+/// tag, which defaults to `latest`.
+pub fn has_image(images: &BTreeSet<String>, name: &str) -> bool {
+    let short = name.strip_prefix("docker.io/").unwrap_or(name);
+    let short = short.strip_prefix("library/").unwrap_or(short);
+    let by_digest = |at| images.iter().any(|image| image.ends_with(&name[at..]));
+    name.find('@').is_some_and(by_digest)
+        || images.contains(name)
+        || images.contains(short)
+        || images.contains(&format!("{short}:latest"))
+}

@@ -1,0 +1,8 @@
+//! Decides the commands on instances.
+
+pub(crate) mod disconnect;
+pub(crate) mod fork;
+pub(crate) mod instance;
+pub(crate) mod instance_report;
+pub(crate) mod pause;
+pub(crate) mod sandbox;

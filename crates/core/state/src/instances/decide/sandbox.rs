@@ -1,0 +1,327 @@
+//! Handles requests to create, stop, start and delete sandboxes.
+
+use std::sync::Arc;
+
+use prism_spec::{InstanceSpec, SandboxSpec};
+use prism_types::{
+    DesiredState, EgressRule, FailureCause, InstanceId, InstanceState, Millis, NodeId, NodeState,
+    Reason, Rejection, TimeMs,
+};
+
+use super::instance;
+use crate::decide::draft::ChangeBuilder;
+use crate::{
+    Change, DataFormat, INSTANCES_MAX, InstanceRecord, NodeRecord, Parent, Reply, Subject,
+};
+
+/// The message of a deleted sandbox.
+const DELETED: &str = "deleted by request";
+
+pub(crate) fn create(
+    d: &mut ChangeBuilder<'_>,
+    id: InstanceId,
+    spec: &SandboxSpec,
+    on: Option<NodeId>,
+) -> Result<Reply, Rejection> {
+    if d.state.instances.contains_key(&id) {
+        let message = format!("sandbox {id} already exists");
+        return Err(Rejection::new(Reason::Conflict, message));
+    }
+    d.state.check_placement_support(&spec.attached)?;
+    if !prism_types::is_default(&spec.pause) {
+        d.state.require_named_format("`pause` settings")?;
+    }
+    let spec = Arc::new(InstanceSpec::from(spec));
+    crate::access::decide::token::check_instance_host_access(d, &spec)?;
+    admit(d, &spec)?;
+    check_record_limit(d, 1)?;
+    let record = instance::pending(d, id, Parent::Sandbox, spec);
+    instance::accept(d, record.clone());
+    if let Some(node) = on {
+        place_by_files(d, &record, node)?;
+    }
+    Ok(Reply::SandboxCreated { id })
+}
+
+pub(crate) fn check_record_limit(d: &ChangeBuilder<'_>, more: usize) -> Result<(), Rejection> {
+    if d.state.index.instances.sandbox_count + more > INSTANCES_MAX {
+        return Err(Rejection::retryable(
+            Reason::Overloaded,
+            format!(
+                "the limit of {INSTANCES_MAX} sandboxes has been reached; delete some or try again later"
+            ),
+        ));
+    }
+    Ok(())
+}
+
+/// Whether its namespace takes one more, of that name.
+fn admit(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
+    crate::access::decide::namespace::admit_instance(d.state, spec)?;
+    let named = spec
+        .name
+        .as_ref()
+        .and_then(|n| d.state.index.instances.sandbox_by_name.get(n));
+    if let Some(other) = named.and_then(|by| by.get(&spec.namespace)) {
+        let how = if known(d, *other)?.is_parked() {
+            "stopped"
+        } else {
+            "active"
+        };
+        return Err(Rejection::new(
+            Reason::Conflict,
+            format!("the name is taken by the {how} sandbox {other}; delete it or use another"),
+        ));
+    }
+    check_count_quota(d, spec, 1)
+}
+
+pub(crate) fn check_count_quota(
+    d: &ChangeBuilder<'_>,
+    spec: &InstanceSpec,
+    more: usize,
+) -> Result<(), Rejection> {
+    let limit = d
+        .state
+        .namespace(&spec.namespace)
+        .and_then(|namespace| namespace.quota.sandboxes);
+    let living = d.state.usage(&spec.namespace).sandboxes;
+    if let Some(most) = limit.filter(|most| living as usize + more > *most as usize) {
+        // Released clients match the start of this message.
+        return Err(Rejection::retryable(
+            Reason::Overloaded,
+            format!(
+                "quota of namespace {}: sandboxes {living} of {most} in use; delete some or try again later",
+                spec.namespace,
+            ),
+        ).with_cause(FailureCause::QuotaExceeded));
+    }
+    Ok(())
+}
+
+fn place_by_files(
+    d: &mut ChangeBuilder<'_>,
+    sandbox: &InstanceRecord,
+    node: NodeId,
+) -> Result<(), Rejection> {
+    crate::jobs::decide::assign::start_instance(d, sandbox, node, "its files are on this node")
+        .map_err(|why| {
+            let name = d
+                .state
+                .nodes
+                .get(&node)
+                .map_or(node.to_string(), |n| n.record.name.to_string());
+            // Nodes come back, and room and quota come free.
+            Rejection::retryable(
+                Reason::WrongState,
+                format!("its files are on node {name}, which {why}; nothing was started"),
+            )
+        })
+}
+
+/// Ends its programs and keeps its files.
+pub(crate) fn park(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
+    let sandbox = known(d, id)?;
+    match sandbox.state {
+        InstanceState::Running => instance::stop(d, sandbox, None, "stopped by request"),
+        InstanceState::Pending | InstanceState::Starting => {
+            return Err(wrong_state(
+                sandbox,
+                "only a running sandbox can be stopped",
+            ));
+        }
+        _ => {}
+    }
+    Ok(Reply::Ok)
+}
+
+/// Starts one again whose files were kept. If its time is over it gets as much as at first.
+pub(crate) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
+    let sandbox = known(d, id)?;
+    let node = match (sandbox.state, sandbox.node) {
+        (InstanceState::Stopping, _) => {
+            return Err(wrong_state(sandbox, "start it after it has stopped"));
+        }
+        (state, _) if !state.is_final() => return Ok(Reply::Ok),
+        (_, Some(node)) if sandbox.is_kept() => node,
+        _ => return Err(wrong_state(sandbox, "its files no longer exist")),
+    };
+    match sandbox.is_parked() {
+        true => {
+            crate::access::decide::namespace::admit_instance(d.state, &sandbox.spec).map(drop)?
+        }
+        false => admit(d, &sandbox.spec)?,
+    }
+    let expired =
+        sandbox.reason == Some(Reason::Expired) || sandbox.expires.is_some_and(|at| at <= d.now);
+    let mut again = InstanceRecord {
+        // `finished` stays until it runs: it says that there are files to keep if this start fails.
+        started: None,
+        expires: if expired {
+            sandbox.spec.timeout.map(|t| d.now.after(t))
+        } else {
+            sandbox.expires
+        },
+        reason: None,
+        message: String::new(),
+        ..instance::with_desired(d, sandbox, DesiredState::Running)
+    };
+    // A pause that determines how long the files last ends only when the start has succeeded.
+    // An older leader would not end it then.
+    if sandbox.due() != sandbox.paused_until() || d.meta.data_format < DataFormat::Volumes {
+        super::pause::restart_lifetime(&mut again, d.now);
+    }
+    place_by_files(d, &again, node)?;
+    Ok(Reply::Ok)
+}
+
+pub(crate) fn wrong_state(sandbox: &InstanceRecord, then: &str) -> Rejection {
+    Rejection::new(
+        Reason::WrongState,
+        format!("sandbox {} is {}; {then}", sandbox.id, sandbox.state),
+    )
+}
+
+/// The files that a node keeps go out of reach with it. Refused for those that their owners stopped, while they can still be had.
+pub(crate) fn leave_with(d: &mut ChangeBuilder<'_>, node: &NodeRecord) -> Result<(), Rejection> {
+    let (state, name) = (d.state, &node.name);
+    for sandbox in state
+        .instances_kept(node.id)
+        .filter_map(|id| state.sandbox(id))
+    {
+        let id = sandbox.id;
+        if sandbox.is_parked() && node.state != NodeState::Offline {
+            return Err(Rejection::new(
+                Reason::WrongState,
+                format!(
+                    "node {name} holds the files of the stopped sandbox {id}; copy any files you need, then run: prismctl sandbox rm {id}"
+                ),
+            ));
+        }
+        let message = format!("its files were lost when node {name} was removed");
+        d.event(
+            "sandbox.deleted",
+            Subject::Sandbox(id),
+            Some(Reason::Lost),
+            message.clone(),
+        );
+        d.changes.push(Change::Instance(InstanceRecord {
+            node: None,
+            reason: sandbox.reason.or(Some(Reason::Lost)),
+            message,
+            finished: Some(d.now),
+            ..sandbox.clone()
+        }));
+    }
+    Ok(())
+}
+
+pub(crate) fn emit_deleted(d: &mut ChangeBuilder<'_>, id: InstanceId) {
+    d.event(
+        "sandbox.deleted",
+        Subject::Sandbox(id),
+        None,
+        "its files were removed".to_owned(),
+    );
+}
+
+pub(crate) fn delete(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
+    let sandbox = known(d, id)?;
+    if sandbox.is_kept() {
+        let reason = sandbox.reason.or(Some(Reason::Cancelled));
+        emit_deleted(d, id);
+        let record = InstanceRecord {
+            reason,
+            message: DELETED.to_owned(),
+            expires: None,
+            finished: Some(d.now),
+            ..instance::with_desired(d, sandbox, DesiredState::Deleted)
+        };
+        instance::send_order(d, &record);
+        d.changes.push(Change::Instance(record));
+    } else if !sandbox.state.is_final() && !sandbox.is_deleted() {
+        instance::delete(d, sandbox, Some(Reason::Cancelled), DELETED);
+    }
+    Ok(Reply::Ok)
+}
+
+pub(crate) fn set_timeout(
+    d: &mut ChangeBuilder<'_>,
+    id: InstanceId,
+    until: Option<TimeMs>,
+) -> Result<Reply, Rejection> {
+    let sandbox = known(d, id)?;
+    if !is_changeable(sandbox) {
+        return Err(wrong_state(sandbox, "its lifetime cannot be extended"));
+    }
+    let mut record = InstanceRecord {
+        expires: until,
+        pausing: false,
+        ..sandbox.clone()
+    };
+    if record.pause.is_some() {
+        super::pause::stop_lifetime(&mut record, d.now);
+    }
+    if record != *sandbox {
+        d.changes.push(Change::Instance(record));
+    }
+    Ok(Reply::Ok)
+}
+
+pub(crate) fn extend(
+    d: &mut ChangeBuilder<'_>,
+    id: InstanceId,
+    lifetime: Millis,
+    renew: bool,
+) -> Result<Reply, Rejection> {
+    let sandbox = known(d, id)?;
+    if sandbox.pausing {
+        // The node has its order, so an extension could not keep the sandbox running.
+        let message = format!("sandbox {id} is pausing because its lifetime expired; try again");
+        return Err(Rejection::retryable(Reason::WrongState, message));
+    }
+    let current = match sandbox.pause {
+        Some(pause) if renew && !pause.renewed => Some(d.now),
+        Some(pause) => pause.lifetime_left.map(|left| d.now.after(left)),
+        None => sandbox.expires,
+    };
+    let until = current.map(|at| at.max(d.now.after(lifetime)));
+    set_timeout(d, id, until)
+}
+
+fn is_changeable(sandbox: &InstanceRecord) -> bool {
+    sandbox.holds_name() || sandbox.awaits_restart()
+}
+
+pub(crate) fn update(
+    d: &mut ChangeBuilder<'_>,
+    id: InstanceId,
+    network: Option<&[EgressRule]>,
+    pause_retention: Option<Millis>,
+) -> Result<Reply, Rejection> {
+    let mut record = known(d, id)?.clone();
+    d.state.require_named_format("changes to a sandbox")?;
+    if !is_changeable(&record) {
+        return Err(wrong_state(&record, "its settings cannot be changed"));
+    }
+    let spec = Arc::make_mut(&mut record.spec);
+    if let Some(rules) = network {
+        // The old rules count too: they decide who may run commands in the sandbox.
+        crate::access::decide::token::check_instance_host_access(d, spec)?;
+        spec.attached.network = rules.to_vec();
+        crate::access::decide::token::check_instance_host_access(d, spec)?;
+    }
+    if let Some(time) = pause_retention {
+        spec.pause.retention = (time.0 > 0).then_some(time);
+    }
+    instance::store(d, record);
+    Ok(Reply::Ok)
+}
+
+pub(crate) fn known<'a>(
+    d: &ChangeBuilder<'a>,
+    id: InstanceId,
+) -> Result<&'a InstanceRecord, Rejection> {
+    let sandbox = d.state.sandbox(id);
+    sandbox.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no sandbox {id}")))
+}

@@ -1,0 +1,77 @@
+//! Finishes a sweep early: stops its beams and runs the aggregate on the results so far.
+
+use prism_types::{JobId, NodeNo, Reason, Rejection, TaskState};
+
+use super::{settle, task};
+use crate::decide::draft::ChangeBuilder;
+use crate::jobs::job::aggregate_of;
+use crate::{EarlyFinish, Reply, Subject};
+
+pub(crate) fn finish(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
+    let known = d.require_job(id)?;
+    crate::federation::decide::require_local(known, "finish")?;
+    let refuse = |why: &str| Err(Rejection::new(Reason::WrongState, format!("{id} {why}")));
+    if known.spec.sweep().is_none() {
+        return refuse("is not a sweep");
+    }
+    if known.record.state.is_final() || known.record.cancel.is_some() {
+        return refuse("has finished or is being cancelled; nothing was changed");
+    }
+    if known.early_finish() != EarlyFinish::Now && !known.beams_finished() {
+        end_beams(d, id, "finished on request");
+    }
+    Ok(Reply::Ok)
+}
+
+/// Finishes the sweeps whose budget is used up.
+pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {
+    let (state, now) = (d.state, d.now);
+    for (_, id) in state.index.budgets.iter().take_while(|(at, _)| *at <= now) {
+        if let Some(budget) = state.jobs.get(id).and_then(|job| job.spec.budget) {
+            end_beams(
+                d,
+                *id,
+                &format!(
+                    "the budget of {budget} is used up; run the same file with a different `budget` to continue"
+                ),
+            );
+        }
+    }
+}
+
+fn end_beams(d: &mut ChangeBuilder<'_>, id: JobId, why: &str) {
+    let Some(job) = d.job(id) else { return };
+    let aggregate = aggregate_of(&job.job.spec);
+    let is_beam = |index: &u32| Some(*index) != aggregate;
+    let mut waiting = job.tasks_in(&[TaskState::Queued, TaskState::Retrying]);
+    let mut placed = job.tasks_in(&[TaskState::Assigned, TaskState::Running]);
+    waiting.retain(is_beam);
+    placed.retain(is_beam);
+    // These were interrupted after they had reached something.
+    let has_line = |index: &mut u32| job.beam(*index).is_some_and(|beam| !beam.line.is_empty());
+    let reached = waiting.extract_if(.., has_line);
+    let reached: Vec<_> = reached
+        .filter_map(|index| Some((index, job.cell(index)?)))
+        .collect();
+    for index in &waiting {
+        if let Some(cell) = job.cell(*index) {
+            let cell = cell.ended(TaskState::Cancelled, Some(Reason::Cancelled));
+            job.set(*index, cell);
+        }
+    }
+    for index in &placed {
+        job.beam_mut(*index).stopped = true;
+    }
+    job.sweep_mut().finish = EarlyFinish::Now;
+    let message = format!("{why}; beams that have no result yet are skipped");
+    let record = job.record_mut();
+    // The aggregate is to run.
+    record.paused = false;
+    record.prepend_message(&message);
+    for (index, cell) in reached {
+        let record = task::without_report(index, cell, NodeNo(0), d.now, "it was interrupted");
+        task::stopped_early(d, id, cell, record);
+    }
+    settle::stop(d, id, placed, Reason::EarlyStopped);
+    d.event("sweep.finishing", Subject::Job(id), None, message);
+}

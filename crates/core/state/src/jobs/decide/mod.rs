@@ -1,0 +1,22 @@
+//! Decides the commands on jobs.
+
+pub(crate) mod assign;
+mod attempts;
+mod best_of;
+mod diverged;
+pub(crate) mod extend;
+pub(crate) mod finish;
+pub(crate) mod finish_sweep;
+mod group;
+pub(crate) mod job;
+pub(crate) mod job_draft;
+mod objective;
+mod preempt;
+pub(crate) mod progress;
+pub(crate) mod remove;
+pub(crate) mod settle;
+pub(crate) mod single;
+pub(crate) mod some_tasks;
+pub(crate) mod submit;
+pub(crate) mod task;
+mod verify;

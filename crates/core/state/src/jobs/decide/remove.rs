@@ -1,0 +1,118 @@
+//! Removes finished jobs with their results and any files that no other job uses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_types::{JobId, NodeNo, Reason, Rejection};
+
+use super::submit;
+use crate::cluster::retention::Footprints;
+use crate::decide::draft::ChangeBuilder;
+use crate::{Action, Change, Job, RemovedKind, RemovedRecord, Reply, State, StoredJob, Subject};
+
+/// Keys after which one decision takes no more jobs, so that no commit is long.
+pub(crate) const KEYS_AT_ONCE: u64 = 20_000;
+
+pub(crate) fn by_hand(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
+    let job = d.require_job(id)?;
+    let name = &job.spec.name;
+    let refuse = |why: String| Err(Rejection::new(Reason::WrongState, why));
+    if !job.record.state.is_final() {
+        return refuse(format!(
+            "job {name} is {}; wait for it, or cancel it first: prismctl job cancel {id}",
+            job.record.state
+        ));
+    }
+    if let Some(other) = needed(d.state).get(&id) {
+        return refuse(format!(
+            "job {} ({}) depends on {name} and is still active; wait for it, or cancel it",
+            other.spec.name,
+            other.id()
+        ));
+    }
+    crate::agents::decide::jobs::check_unlinked(d.state, id, "rm")?;
+    let why = d.by_caller();
+    told(d, job, why);
+    Ok(Reply::Ok)
+}
+
+/// The jobs that one which is not over runs after, each with such a one.
+pub(crate) fn needed(state: &State) -> BTreeMap<JobId, &Job> {
+    let mut found = BTreeMap::new();
+    let followers = state.jobs.values().filter(|job| !job.spec.after.is_empty());
+    for job in followers.filter(|job| !job.record.state.is_final()) {
+        let any = submit::named_by_any(state, job).map(Job::id);
+        let before = job.record.after.iter().copied().chain(any);
+        found.extend(before.map(|id| (id, job)));
+    }
+    found
+}
+
+/// Removes a job, and keeps when and why. Answers how many keys that changes.
+pub(crate) fn told(d: &mut ChangeBuilder<'_>, job: &Job, why: String) -> u64 {
+    let message = format!("{} was removed {why}", job.spec.name);
+    d.event("job.removed", Subject::Job(job.id()), None, message);
+    d.changes.push(Change::Removed(RemovedRecord {
+        id: job.id().0,
+        kind: RemovedKind::Job(job.record.state),
+        name: Some(job.spec.name.clone()),
+        group: job.spec.group.clone(),
+        namespace: job.spec.namespace.clone(),
+        at: d.now,
+        why,
+    }));
+    untold(d, job) + 2
+}
+
+/// The same without a trace.
+pub(crate) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
+    let beams = job.sweep().map(|sweep| sweep.beams().keys().copied());
+    let stored = StoredJob {
+        id: job.id(),
+        blocks: job.blocks.iter().map(|(n, b)| (*n, b.results)).collect(),
+        beams: beams.map(Iterator::collect),
+        attempts: job.attempts.keys().copied().collect(),
+    };
+    let ran_on: BTreeSet<NodeNo> = job.cells(0).filter_map(|(_, cell)| cell.node()).collect();
+    let mut nodes = Vec::from_iter(ran_on.into_iter().filter_map(|no| d.state.node_id(no)));
+    // The servers keep the logs and outputs of tasks that ran on borrowed nodes.
+    if !job.spec().attached.offload.pools.is_empty() {
+        nodes.retain(|node| d.state.server(*node).is_none());
+        nodes.extend(d.state.servers().map(|server| server.id));
+    }
+    let id = job.id().0;
+    d.actions.extend(
+        nodes
+            .into_iter()
+            .map(|node| Action::RemoveLogs { node, id }),
+    );
+    let keys = stored.key_count();
+    d.changes.push(Change::JobRemoved(stored));
+    keys
+}
+
+/// Removes the contents of files that no job or schedule has after these changes.
+pub(crate) fn unused_files(state: &State, changes: &[Change]) -> Vec<Change> {
+    let (mut released, mut wanted) = (BTreeMap::<&str, u32>::new(), BTreeSet::new());
+    for change in changes {
+        let old = match change {
+            Change::JobRemoved(job) => state.job(job.id).map(|job| &job.spec),
+            Change::Spec(id, spec) => {
+                wanted.extend(Footprints::contents(spec).into_keys());
+                state.job(*id).map(|job| &job.spec)
+            }
+            Change::ScheduleRemoved(id) => state.scheduled_spec(*id),
+            Change::ScheduledSpec(id, spec) => {
+                wanted.extend(Footprints::contents(spec).into_keys());
+                state.scheduled_spec(*id)
+            }
+            _ => continue,
+        };
+        let contents = old.map(|spec| Footprints::contents(spec));
+        for sha in contents.into_iter().flat_map(BTreeMap::into_keys) {
+            *released.entry(sha).or_default() += 1;
+        }
+    }
+    released.retain(|sha, times| !wanted.contains(sha) && *times >= state.blob_users(sha));
+    let unused = released.into_keys();
+    unused.map(|sha| Change::BlobRemoved(sha.into())).collect()
+}

@@ -1,0 +1,4 @@
+//! Sandbox templates.
+
+pub(crate) mod decide;
+pub(crate) mod record;

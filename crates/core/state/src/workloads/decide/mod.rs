@@ -1,0 +1,193 @@
+//! Handles the commands that change a workload's record.
+
+mod addresses;
+mod admission;
+pub(crate) mod apply;
+pub(crate) mod change;
+mod conflicts;
+pub(crate) mod data;
+mod dependencies;
+mod discarded_files;
+mod disks;
+pub(crate) mod lost_slots;
+mod overlay;
+mod ports;
+pub(crate) mod replica;
+mod revision;
+mod rollout;
+
+use prism_spec::InstanceSpec;
+use prism_types::{InstanceState, NodeState, Reason, Rejection, WorkloadId};
+
+use crate::decide::draft::ChangeBuilder;
+use crate::{Change, Reply, RevisionRecord, State, Subject, WorkloadRecord};
+
+pub(crate) use addresses::assign_missing_addresses;
+pub(crate) use apply::{apply, apply_service};
+pub(crate) use change::{autoscale, change};
+pub(crate) use overlay::WorkloadOverlay;
+pub(crate) use revision::{record_open_ports, unused_revisions};
+pub(crate) use rollout::advance_rollout;
+
+/// Admits and stores a user's change, if there is one. `target` is the spec of `new.revision`.
+fn commit(
+    d: &mut ChangeBuilder<'_>,
+    old: &WorkloadRecord,
+    mut new: WorkloadRecord,
+    target: &InstanceSpec,
+) -> Result<Reply, Rejection> {
+    let (id, revision, changed) = (new.id, new.revision, new != *old);
+    if changed {
+        // A sleeping workload wakes, so that the rollout tests the revision.
+        if revision != old.revision && crate::wakes_on_request(&new.policy, target) {
+            new.replicas = new.replicas.max(1);
+        }
+        admission::check_change(d, old, &new, target)?;
+        new.version += 1;
+        new.updated = d.now;
+        if new.replicas != old.replicas {
+            new.scaled = d.now;
+        }
+        if new.rollout.is_active() {
+            new.rollout.progressed = d.now;
+        }
+        store(d, new);
+    }
+    Ok(Reply::WorkloadApplied {
+        id,
+        revision,
+        changed,
+    })
+}
+
+/// Applies the rules between workloads, once a request has made all of its changes.
+pub(crate) fn settle_relations(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
+    ports::allocate(d)?;
+    let after = WorkloadOverlay::of(d);
+    for workload in after.changed.values() {
+        conflicts::check(&after, workload)?;
+    }
+    dependencies::check_cycles(&after)?;
+    dependencies::restart_dependents(d)
+}
+
+pub(crate) fn store(d: &mut ChangeBuilder<'_>, record: WorkloadRecord) {
+    d.changes.push(Change::Workload(Box::new(record)));
+}
+
+fn emit(d: &mut ChangeBuilder<'_>, workload: &WorkloadRecord, kind: &str, message: &str) {
+    let message = format!("workload {}: {message}", workload.name);
+    d.event_in(
+        &workload.namespace,
+        kind,
+        Subject::Workload(workload.id),
+        message,
+    );
+}
+
+pub(crate) fn delete(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    volumes: bool,
+) -> Result<Reply, Rejection> {
+    let workload = known(d.state, id)?;
+    crate::stacks::decide::check_standalone(d.state, workload)?;
+    d.changes
+        .extend(d.state.keep_mounts(workload, volumes, d.now));
+    begin_delete(d, id, volumes)
+}
+
+pub(crate) fn begin_delete(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    volumes: bool,
+) -> Result<Reply, Rejection> {
+    let state = d.state;
+    let workload = known(state, id)?;
+    let is_repeat = workload.deleting && (workload.remove_volumes || !volumes);
+    // After an error, a new request either tries again or keeps the remaining volumes.
+    if is_repeat && workload.removal_error.is_none() {
+        return Ok(Reply::Ok);
+    }
+    let with = if volumes { ", with its volumes" } else { "" };
+    let message = format!(
+        "workload {} is being deleted {}{with}",
+        workload.name,
+        d.by_caller()
+    );
+    d.event("workload.deleting", Subject::Workload(id), None, message);
+    let record = WorkloadRecord {
+        deleting: true,
+        remove_volumes: volumes,
+        removal_error: None,
+        version: workload.version + 1,
+        updated: d.now,
+        ..workload.clone()
+    };
+    store(d, record);
+    for instance in state
+        .instances_of(id)
+        .filter(|i| i.disconnected && i.state == InstanceState::Stopping)
+    {
+        crate::instances::decide::instance::abandon(d, instance, "its node is offline".to_owned());
+    }
+    Ok(Reply::Ok)
+}
+
+pub(crate) fn record_removal_error(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    message: &str,
+) -> Result<Reply, Rejection> {
+    let workload = known(d.state, id)?;
+    let removes_disks = workload.deleting && d.state.has_stored_disks(id);
+    if (workload.remove_volumes || removes_disks) && workload.removal_error.is_none() {
+        let record = WorkloadRecord {
+            removal_error: Some(message.to_owned()),
+            ..workload.clone()
+        };
+        store(d, record);
+    }
+    Ok(Reply::Ok)
+}
+
+pub(crate) fn remove(d: &mut ChangeBuilder<'_>, id: WorkloadId) -> Result<Reply, Rejection> {
+    let state = d.state;
+    let workload = known(state, id)?;
+    if !workload.deleting || state.instances_of(id).any(|i| !i.state.is_final()) {
+        let message = format!("workload {} is still active", workload.name);
+        return Err(Rejection::new(Reason::WrongState, message));
+    }
+    for instance in state.instances_of(id) {
+        let node = instance.node.and_then(|node| state.node(node));
+        // On an unreachable node the record stays, so that the node removes the files on its return.
+        if !instance.is_deleted() || node.is_none_or(|n| n.record.state == NodeState::Healthy) {
+            crate::instances::decide::instance::forget(d, instance);
+        }
+    }
+    d.changes.push(Change::WorkloadRemoved(id));
+    let message = format!("workload {} deleted", workload.name);
+    d.event("workload.deleted", Subject::Workload(id), None, message);
+    crate::stacks::decide::workload_removed(d, workload);
+    Ok(Reply::Ok)
+}
+
+pub(crate) fn known(state: &State, id: WorkloadId) -> Result<&WorkloadRecord, Rejection> {
+    let workload = state.workload(id);
+    workload.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no workload {id}")))
+}
+
+pub(crate) fn target<'a>(
+    state: &'a State,
+    workload: &WorkloadRecord,
+) -> Result<&'a RevisionRecord, Rejection> {
+    state
+        .revision(workload.id, workload.revision)
+        .ok_or_else(|| {
+            let message = format!(
+                "revision {} of workload {} is missing",
+                workload.revision, workload.name
+            );
+            Rejection::new(Reason::Internal, message)
+        })
+}

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use prism_scheduler::{Config, NodeView};
 use prism_spec::{ProcessSpec, WireKind};
-use prism_state::{Command, NodeFacts, Registration, Reply, State, Submission};
+use prism_state::{
+    ClusterCommand, Command, JobCommand, NodeFacts, Registration, Reply, State, Submission,
+};
 use prism_types::{Bytes, Id, JobId, Labels, MilliCpu, NodeId, Resources, TimeMs};
 use serde_json::{Value, json};
 
@@ -23,7 +25,7 @@ pub fn run(scale: Scale) -> Result<Value> {
     let nodes = scale.pick(5_000, 200);
     let tasks = nodes * CPUS;
     let (mut state, views) = cluster(nodes)?;
-    execute(&mut state, &Command::SubmitJob(job(tasks)?))?;
+    execute(&mut state, &Command::Job(JobCommand::Submit(job(tasks)?)))?;
     let (mut placed, mut rounds) = (0u64, Vec::new());
     while placed < u64::from(tasks) {
         let start = Instant::now();
@@ -32,7 +34,7 @@ pub fn run(scale: Scale) -> Result<Value> {
             !plan.is_empty(),
             "nothing more is placed after {placed} of {tasks} tasks"
         );
-        let reply = execute(&mut state, &Command::Assign(plan))?;
+        let reply = execute(&mut state, &Command::Job(JobCommand::Assign(plan)))?;
         rounds.push(start.elapsed());
         if let Reply::Assigned { accepted, .. } = reply {
             placed += u64::from(accepted);
@@ -56,11 +58,11 @@ pub fn cluster(nodes: u32) -> Result<(State, BTreeMap<NodeId, NodeView>)> {
     let mut views = BTreeMap::new();
     execute(
         &mut state,
-        &Command::Init {
+        &Command::Cluster(ClusterCommand::Init {
             cluster: Id::new(1, 1),
-        },
+        }),
     )?;
-    execute(&mut state, &Command::UpgradeFormat)?;
+    execute(&mut state, &Command::Cluster(ClusterCommand::UpgradeFormat))?;
     for number in 0..nodes {
         let mut registration = node(number)?;
         registration
@@ -68,7 +70,10 @@ pub fn cluster(nodes: u32) -> Result<(State, BTreeMap<NodeId, NodeView>)> {
             .kinds
             .insert(ProcessSpec::KIND.to_owned());
         views.insert(registration.id, NodeView::default());
-        execute(&mut state, &Command::RegisterNode(Box::new(registration)))?;
+        execute(
+            &mut state,
+            &Command::Cluster(ClusterCommand::RegisterNode(Box::new(registration))),
+        )?;
     }
     Ok((state, views))
 }

@@ -10,7 +10,7 @@ use prism_raft::RaftStore;
 use prism_runtime::Runtime;
 use prism_runtime_kit::{NoFiles, Noop};
 use prism_spec::WireKind;
-use prism_state::{Command, Reply, Submission};
+use prism_state::{Command, JobCommand, Reply, Submission};
 use prism_store::Store;
 use prism_types::{Bytes, JobId, JobState, MilliCpu, NodeId, Resources, TaskState};
 use prism_worker::Worker;
@@ -100,7 +100,7 @@ impl Plane {
         let start = Instant::now();
         let reply = self
             .control
-            .propose(Command::SubmitJob(submission), None)
+            .propose(Command::Job(JobCommand::Submit(submission)), None)
             .await?;
         let Reply::JobCreated { id } = reply else {
             bail!("the control plane answered {reply:?} to a job");

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use prism_spec::{WireKind, parse_wire};
 use prism_state::{
-    BeamRecord, Command, Job, Metric, NodeFacts, Placement, Plan, Registration, State, Submission,
-    TaskResult, decide,
+    BeamRecord, ClusterCommand, Command, Job, JobCommand, Metric, NodeFacts, Placement, Plan,
+    Registration, State, Submission, TaskResult, decide,
 };
 use prism_types::{ExitStatus, JobId, Labels, NodeId, RunReport, StopCause, TaskRef, TimeMs};
 use serde_json::{Value, json};
@@ -32,25 +32,27 @@ impl Sweep {
             id,
             node,
         };
-        sweep.run(&Command::RegisterNode(Box::new(Registration {
-            id: node,
-            name: "bench".parse()?,
-            labels: Labels::new(),
-            offers: Default::default(),
-            capacity: crate::node::ample_capacity(),
-            allow_plain: true,
-            facts: NodeFacts {
-                isolation: true,
-                ..NodeFacts::default()
+        sweep.run(&Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+            Registration {
+                id: node,
+                name: "bench".parse()?,
+                labels: Labels::new(),
+                offers: Default::default(),
+                capacity: crate::node::ample_capacity(),
+                allow_plain: true,
+                facts: NodeFacts {
+                    isolation: true,
+                    ..NodeFacts::default()
+                },
             },
-        })))?;
+        ))))?;
         let spec = Arc::new(parse_wire(WireKind::Sweep, file.to_string())?.spec);
-        sweep.run(&Command::SubmitJob(Submission {
+        sweep.run(&Command::Job(JobCommand::Submit(Submission {
             id,
             spec,
             blobs: Vec::new(),
             seed: 0,
-        }))?;
+        })))?;
         Ok(sweep)
     }
 
@@ -78,10 +80,10 @@ impl Sweep {
             lanes: 1,
             tasks: vec![index],
         }];
-        self.run(&Command::Assign(Plan {
+        self.run(&Command::Job(JobCommand::Assign(Plan {
             placements,
             ..Plan::default()
-        }))?;
+        })))?;
         let chosen = self.job().chosen(index);
         let row = self
             .job()
@@ -109,10 +111,10 @@ impl Sweep {
             value,
             line,
         }];
-        self.run(&Command::Progress {
+        self.run(&Command::Job(JobCommand::Progress {
             node: self.node,
             metrics,
-        })?;
+        }))?;
         Ok(self.job().stop_reason(beam.task.index).is_none())
     }
 
@@ -135,10 +137,10 @@ impl Sweep {
             output: None,
             digests: None,
         }];
-        self.run(&Command::Finished {
+        self.run(&Command::Job(JobCommand::Finished {
             node: self.node,
             results,
-        })
+        }))
     }
 
     pub fn best(&self) -> f64 {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use prism_scheduler::{Config, NodeView};
-use prism_state::{Command, NewInstance, Reply, State};
+use prism_state::{Command, JobCommand, NewInstance, Reply, State, WorkloadCommand};
 use prism_types::{InstanceRole, NodeId, WorkloadId};
 
 use crate::placement::{START_TIME, cluster, execute};
@@ -33,21 +33,21 @@ fn add_pending_instance(state: &mut State, number: u32) -> Result<()> {
     // The scheduler seeds its sample of nodes with IDs, so they must be scattered like real ones.
     let entropy = u128::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
     let id = WorkloadId::new(START_TIME.0, entropy);
-    let apply = Command::ApplyWorkload {
+    let apply = Command::Workload(WorkloadCommand::Apply {
         id,
         spec: Arc::new(spec),
         expected: None,
         stopped: None,
-    };
+    });
     execute(state, &apply)?;
-    let create = Command::CreateInstances {
+    let create = Command::Workload(WorkloadCommand::CreateInstances {
         workload: id,
         instances: vec![NewInstance {
             slot: 0,
             role: InstanceRole::Replica,
             affinity: None,
         }],
-    };
+    });
     execute(state, &create).map(drop)
 }
 
@@ -55,7 +55,7 @@ fn place(state: &mut State, views: &BTreeMap<NodeId, NodeView>) -> Result<Durati
     let config = Config::default();
     let began = Instant::now();
     let plan = prism_scheduler::plan(state, views, &config);
-    let reply = execute(state, &Command::Assign(plan))?;
+    let reply = execute(state, &Command::Job(JobCommand::Assign(plan)))?;
     let took = began.elapsed();
     ensure!(
         matches!(reply, Reply::Assigned { accepted: 1, .. }),

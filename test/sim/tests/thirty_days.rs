@@ -4,7 +4,7 @@
 use crate::common;
 
 use common::*;
-use prism_state::{BLOCK, Command, Retention};
+use prism_state::{BLOCK, ClusterCommand, Command, JobCommand, Retention};
 use prism_types::Millis;
 
 /// Resident memory in KiB.
@@ -24,7 +24,7 @@ fn a_million_tasks_a_day_end_with_the_memory_and_the_stored_bytes_of_one_day() {
         age: Some(Millis::DAY),
         ..Retention::default()
     };
-    w.ok(Command::SetDefaultRetention(rule));
+    w.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(rule)));
     let mut taken = Vec::new();
     for hour in 1..=30 * 24 {
         w.pass(3_600_000);
@@ -36,10 +36,10 @@ fn a_million_tasks_a_day_end_with_the_memory_and_the_stored_bytes_of_one_day() {
             assert_eq!(w.place(job, 0, some.clone()), some.end - first);
             let done = |index| result(w.task_ref(job, index), success(), Some(r#"{"loss":0.25}"#));
             let results = some.map(done).collect();
-            w.ok(Command::Finished {
+            w.ok(Command::Job(JobCommand::Finished {
                 node: node_id(0),
                 results,
-            });
+            }));
         }
         assert!(w.job_state(job).is_final());
         if hour % 24 == 0 {

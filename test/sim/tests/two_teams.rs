@@ -9,7 +9,10 @@ use std::sync::Arc;
 use common::*;
 use prism_sim::rng::Rng;
 use prism_spec::{JobSpec, SandboxSpec};
-use prism_state::{Command, Quota, Retention, Subject, Visibility};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, InstanceCommand, JobCommand, Quota, Retention, Subject,
+    Visibility,
+};
 use prism_types::{Id, JobId, Millis, Name, TimeMs};
 
 const DAY: u64 = Millis::DAY.0;
@@ -33,10 +36,10 @@ impl Team {
             jobs,
             size: None,
         };
-        w.ok(Command::SetRetention {
+        w.ok(Command::Cluster(ClusterCommand::SetRetention {
             name: self.name.clone(),
             rule,
-        });
+        }));
         (self.jobs, self.own) = Default::default();
     }
 
@@ -57,14 +60,17 @@ impl Team {
             namespace,
             ..sandbox_spec(Some("box"))
         });
-        w.ok(Command::CreateSandbox { id, spec });
-        w.ok(Command::DeleteSandbox { id });
+        w.ok(Command::Instance(InstanceCommand::CreateSandbox {
+            id,
+            spec,
+        }));
+        w.ok(Command::Instance(InstanceCommand::DeleteSandbox { id }));
         self.own.extend([job.0, id.0]);
         if rng.below(10) == 0 {
             let which = usize::try_from(rng.below(self.jobs.len() as u64)).expect("it is small");
-            w.ok(Command::RemoveJob {
+            w.ok(Command::Job(JobCommand::Remove {
                 id: self.jobs.remove(which).0,
-            });
+            }));
         }
     }
 
@@ -143,7 +149,9 @@ fn year(seed: u64) {
             own,
         }
     });
-    w.ok(Command::SetDefaultRetention(Retention::default()));
+    w.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(
+        Retention::default(),
+    )));
     teams.iter_mut().for_each(|team| team.arrive(&mut w));
     let mut all = BTreeSet::new();
     for day in 1..=365 {
@@ -151,9 +159,9 @@ fn year(seed: u64) {
             (0..rng.below(6)).for_each(|_| team.work(&mut w, &mut rng));
             all.extend(team.own.iter().copied());
             if rng.below(120) == 0 {
-                w.ok(Command::RemoveNamespace {
+                w.ok(Command::Access(AccessCommand::RemoveNamespace {
                     name: team.name.clone(),
-                });
+                }));
                 team.arrive(&mut w);
             }
         }
@@ -167,7 +175,7 @@ fn year(seed: u64) {
         }
         if rng.below(20) == 0 {
             w.state = w.reloaded();
-            w.ok(Command::TakeOver);
+            w.ok(Command::Cluster(ClusterCommand::TakeOver));
         }
         w.pass(DAY);
         w.expire();

@@ -2,7 +2,7 @@
 //! table decides what is needed. Ordinary steps and waiting agents cause no visits.
 
 use prism_agents::{AgentChange, AgentCommand, ProcessWant, Record, StepWait};
-use prism_state::{Command, PENDING_RUNS_MAX, StartQueue, State};
+use prism_state::{AgentStateCommand, Command, PENDING_RUNS_MAX, StartQueue, State};
 use prism_types::{AgentId, JobId, TimeMs};
 
 use crate::{ParentId, Reconciled};
@@ -44,7 +44,9 @@ pub(crate) fn reconcile_backlog(state: &State, queue: StartQueue, now: TimeMs) -
             ProcessWant::Start(at) if at > now => {
                 visit.wake_at = Some(visit.wake_at.map_or(at, |other| other.min(at)))
             }
-            _ => visit.commands.push(Command::StartAgentRun(agent.id)),
+            _ => visit
+                .commands
+                .push(Command::Agent(AgentStateCommand::StartRun(agent.id))),
         }
     }
     visit
@@ -56,12 +58,16 @@ pub(crate) fn reconcile_run(state: &State, id: AgentId, now: TimeMs) -> Option<R
     let node = instance.node.and_then(|node| state.node(node));
     let wake_at = instance.expires.filter(|at| *at > now);
     let command = if instance.state.is_final() {
-        wake_at.is_none().then_some(Command::EndAgentRun(id))
+        wake_at
+            .is_none()
+            .then_some(Command::Agent(AgentStateCommand::EndRun(id)))
     } else if run.stopping {
-        (!instance.is_deleted()).then_some(Command::StopAgentRun(id))
+        (!instance.is_deleted()).then_some(Command::Agent(AgentStateCommand::StopRun(id)))
     } else {
         let must_move = node.is_some_and(|node| node.record().drain.is_some()) && !run.replace;
-        must_move.then_some(Command::Agent(AgentCommand::ReplaceRun(id, instance.id)))
+        must_move.then_some(Command::Agent(AgentStateCommand::Table(
+            AgentCommand::ReplaceRun(id, instance.id),
+        )))
     };
     Some(Reconciled {
         commands: Vec::from_iter(command),
@@ -75,12 +81,14 @@ pub(crate) fn reconcile_job(state: &State, id: JobId) -> Option<Reconciled> {
     };
     let (used, mut visit) = (state.agent_job_usage(id), Reconciled::default());
     if used.cpu_time > charged.cpu_time || used.wall_time > charged.wall_time {
-        visit
-            .commands
-            .push(Command::Agent(AgentCommand::JobUsage(id, used)));
+        visit.commands.push(Command::Agent(AgentStateCommand::Table(
+            AgentCommand::JobUsage(id, used),
+        )));
     }
     if state.agent_job_change(id).is_some() {
-        visit.commands.push(Command::SyncAgentJob(id));
+        visit
+            .commands
+            .push(Command::Agent(AgentStateCommand::SyncJob(id)));
     }
     Some(visit)
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use prism_spec::ScalePolicy;
-use prism_state::{Command, State, WorkloadRecord, wakes_on_request};
+use prism_state::{Command, State, WorkloadCommand, WorkloadRecord, wakes_on_request};
 use prism_types::{InstanceRole, Millis, TimeMs, WorkloadId};
 
 use crate::workload::is_rolling_out;
@@ -116,11 +116,11 @@ pub fn autoscale(
         return None;
     };
     history.replicas = Some(replicas);
-    Some(Command::AutoscaleWorkload {
+    Some(Command::Workload(WorkloadCommand::Autoscale {
         id,
         replicas,
         message,
-    })
+    }))
 }
 
 /// The highest count that any metric requires, with an explanation.

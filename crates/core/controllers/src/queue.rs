@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prism_state::{Change, InstanceRecord, Parent, State, WorkloadRecord};
+use prism_state::{
+    AgentStateChange, Change, ClusterChange, InstanceChange, InstanceRecord, JobChange, Parent,
+    ScheduleRecordChange, State, WorkloadRecord, WorkloadRecordChange,
+};
 use prism_types::{Millis, Name, TimeMs, WorkloadId};
 
 use crate::{ParentId, agent, pool};
@@ -76,7 +79,7 @@ impl ReconcileQueue {
         let mut nodes_changed = false;
         for change in changes {
             match change {
-                Change::Workload(workload) => {
+                Change::Workload(WorkloadRecordChange::Put(workload)) => {
                     if workload.policy.per_node {
                         self.per_node.insert(workload.id);
                     } else {
@@ -85,24 +88,32 @@ impl ReconcileQueue {
                     self.track_waiting(state, workload);
                     self.push_changed(state, workload.id);
                 }
-                Change::WorkloadRemoved(id) => {
+                Change::Workload(WorkloadRecordChange::Removed(id)) => {
                     self.per_node.remove(id);
                     self.waiting.remove(id);
                     self.paces.remove(&ParentId::Workload(*id));
                 }
-                Change::Schedule(schedule) => self.push(ParentId::Schedule(schedule.id)),
-                Change::ScheduleRemoved(id) => self.cancel_timer(ParentId::Schedule(*id)),
-                Change::Agent(change) => agent::affected(state, change)
+                Change::Schedule(ScheduleRecordChange::Put(schedule)) => {
+                    self.push(ParentId::Schedule(schedule.id))
+                }
+                Change::Schedule(ScheduleRecordChange::Removed(id)) => {
+                    self.cancel_timer(ParentId::Schedule(*id))
+                }
+                Change::Agent(AgentStateChange::Table(change)) => agent::affected(state, change)
                     .into_iter()
                     .for_each(|parent| self.push(parent)),
-                Change::AgentJobUsage(job, _) => self.push(ParentId::AgentJob(*job)),
-                Change::Job(job) if state.agent_job_change(job.id).is_some() => {
+                Change::Agent(AgentStateChange::JobUsage(job, _)) => {
+                    self.push(ParentId::AgentJob(*job))
+                }
+                Change::Job(JobChange::Put(job)) if state.agent_job_change(job.id).is_some() => {
                     self.push(ParentId::AgentJob(job.id))
                 }
-                Change::NodeRemoved(_) => nodes_changed = true,
-                Change::Instance(instance) => self.push_parent_of(state, instance),
+                Change::Cluster(ClusterChange::NodeRemoved(_)) => nodes_changed = true,
+                Change::Instance(InstanceChange::Put(instance)) => {
+                    self.push_parent_of(state, instance)
+                }
                 // A drain may have started or been cancelled.
-                Change::Node(node) => {
+                Change::Cluster(ClusterChange::Node(node)) => {
                     nodes_changed = true;
                     let ids = state.node(node.id).into_iter().flat_map(|n| n.instances());
                     for instance in ids.filter_map(|id| state.instance(*id)) {
@@ -191,8 +202,8 @@ impl ReconcileQueue {
         let mut is_any_deleting = false;
         for change in changes {
             let workload = match change {
-                Change::Workload(workload) => Some(&**workload),
-                Change::Instance(instance) => state.workload_of(instance),
+                Change::Workload(WorkloadRecordChange::Put(workload)) => Some(&**workload),
+                Change::Instance(InstanceChange::Put(instance)) => state.workload_of(instance),
                 _ => None,
             };
             changed.extend(workload.map(|w| (&w.namespace, &w.name)));

@@ -2,7 +2,7 @@
 //! change causes the next visit.
 
 use prism_spec::ScheduleSpec;
-use prism_state::{Command, ScheduleStep, State};
+use prism_state::{Command, ScheduleCommand, ScheduleStep, State};
 use prism_types::{Millis, MissedPolicy, ScheduleId, TimeMs};
 
 use crate::Reconciled;
@@ -29,7 +29,11 @@ pub(crate) fn reconcile(state: &State, id: ScheduleId, now: TimeMs) -> Option<Re
         });
     };
     Some(Reconciled {
-        commands: vec![Command::AdvanceSchedule { id, due, step }],
+        commands: vec![Command::Schedule(ScheduleCommand::Advance {
+            id,
+            due,
+            step,
+        })],
         wake_at: None,
     })
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prism_controllers::{ScaleHistory, ScaleMetrics, autoscale};
 use prism_spec::{WireKind, parse_wire};
-use prism_state::{Command, Submission, WorkloadChange};
+use prism_state::{Command, JobCommand, Submission, WorkloadChange};
 use prism_types::{Id, JobId};
 
 use crate::cluster::*;
@@ -125,12 +125,12 @@ fn a_growing_queue_scales_up_from_zero_to_the_maximum() {
     let spec = Arc::new(job.spec);
     for (ids, seconds, expected) in [(1..4, 1, 2), (4..20, 25, 4)] {
         for id in ids {
-            cluster.run(Command::SubmitJob(Submission {
+            cluster.run(Command::Job(JobCommand::Submit(Submission {
                 id: JobId(Id(id)),
                 spec: Arc::clone(&spec),
                 blobs: Vec::new(),
                 seed: 0,
-            }));
+            })));
         }
         assert_eq!(replicas_after(&mut cluster, None, seconds), expected);
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use prism_controllers::{ReconcileQueue, reconcile};
 use prism_spec::{NamedVolume, WorkloadSpec, parse_workload_file};
 use prism_state::{
-    Command, InstanceRecord, NodeAffinity, NodeFacts, Parent, Plan, Registration, State,
-    WorkloadChange, WorkloadRecord, decide,
+    ClusterCommand, Command, InstanceCommand, InstanceRecord, JobCommand, NodeAffinity, NodeFacts,
+    Parent, Plan, Registration, State, WorkloadChange, WorkloadCommand, WorkloadRecord, decide,
 };
 use prism_types::*;
 
@@ -90,7 +90,7 @@ impl TestCluster {
             now: TimeMs(1_000_000),
             ..Self::default()
         };
-        cluster.run(Command::UpgradeFormat);
+        cluster.run(Command::Cluster(ClusterCommand::UpgradeFormat));
         for (number, cpus) in (0..).zip(cpus) {
             cluster.register(number, *cpus);
         }
@@ -134,14 +134,16 @@ impl TestCluster {
             },
         };
         edit(&mut registration);
-        self.run(Command::RegisterNode(Box::new(registration)));
+        self.run(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+            registration,
+        ))));
     }
 
     pub fn disconnect(&mut self, number: u32) {
-        self.run(Command::SetNodeState {
+        self.run(Command::Cluster(ClusterCommand::SetNodeState {
             id: node(number),
             state: NodeState::Offline,
-        });
+        }));
     }
 
     /// Registers the node again and reports its instances as still running.
@@ -158,11 +160,11 @@ impl TestCluster {
     }
 
     pub fn change(&mut self, change: WorkloadChange) {
-        self.run(Command::ChangeWorkload {
+        self.run(Command::Workload(WorkloadCommand::Change {
             id: WORKLOAD,
             expected: None,
             change,
-        });
+        }));
     }
 
     pub fn roll_out(&mut self, spec: WorkloadSpec) {
@@ -201,12 +203,12 @@ impl TestCluster {
     }
 
     pub fn apply(&mut self, spec: WorkloadSpec) {
-        self.run(Command::ApplyWorkload {
+        self.run(Command::Workload(WorkloadCommand::Apply {
             id: WORKLOAD,
             spec: Arc::new(spec),
             expected: None,
             stopped: None,
-        });
+        }));
     }
 
     pub fn report(&mut self, id: InstanceId, phase: InstancePhase) {
@@ -226,7 +228,11 @@ impl TestCluster {
             }
             _ => {}
         }
-        self.run(Command::InstanceReport { node, id, status });
+        self.run(Command::Instance(InstanceCommand::Report {
+            node,
+            id,
+            status,
+        }));
     }
 
     /// Reports an instance as running and ready, with these open ports.
@@ -241,7 +247,11 @@ impl TestCluster {
             open: open.iter().copied().collect(),
             ..PortStatus::default()
         }));
-        self.run(Command::InstanceReport { node, id, status });
+        self.run(Command::Instance(InstanceCommand::Report {
+            node,
+            id,
+            status,
+        }));
     }
 
     /// Runs controllers until none is due.
@@ -266,7 +276,7 @@ impl TestCluster {
 
     /// Runs controllers, moves each instance to its next state, and lets 250 ms pass.
     pub fn step(&mut self) {
-        self.run(Command::Tick);
+        self.run(Command::Cluster(ClusterCommand::Tick));
         self.reconcile();
         let instances: Vec<InstanceRecord> = self.state.instances().cloned().collect();
         for instance in instances {
@@ -279,10 +289,10 @@ impl TestCluster {
                         _ => self.state.nodes().map(|n| n.record().id).collect(),
                     };
                     for node in nodes {
-                        self.run(Command::Assign(Plan {
+                        self.run(Command::Job(JobCommand::Assign(Plan {
                             instances: vec![(id, node)],
                             ..Plan::default()
-                        }));
+                        })));
                     }
                 }
                 InstanceState::Starting if instance.spec.main_command() == ["slow"] => {

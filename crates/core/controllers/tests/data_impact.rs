@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prism_spec::{VolumeSpec, WorkloadSpec, parse_workload_file};
 use prism_state::DataEffect::{self, Abandon, Keep, Unavailable};
-use prism_state::{Change, DataAction, data_impact};
+use prism_state::{Change, DataAction, WorkloadRecordChange, data_impact};
 
 use crate::cluster::*;
 
@@ -17,7 +17,11 @@ fn effects(old: WorkloadSpec, new: &WorkloadSpec) -> Vec<DataEffect> {
     let mut workload = cluster.workload().clone();
     workload.stable_revision = Some(1);
     workload.data_nodes = (0..workload.replicas).map(|slot| (slot, node(0))).collect();
-    cluster.state.apply(&[Change::Workload(Box::new(workload))]);
+    cluster
+        .state
+        .apply(&[Change::Workload(WorkloadRecordChange::Put(Box::new(
+            workload,
+        )))]);
     effects_in(&cluster, new)
 }
 

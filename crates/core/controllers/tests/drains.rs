@@ -1,12 +1,12 @@
 //! Tests moving instances off a draining node.
 
-use prism_state::Command;
+use prism_state::{ClusterCommand, Command};
 use prism_types::{InstancePhase, Millis, RunReport};
 
 use crate::cluster::*;
 
 fn drain(limit: Option<Millis>) -> Command {
-    Command::Drain { id: node(0), limit }
+    Command::Cluster(ClusterCommand::Drain { id: node(0), limit })
 }
 
 #[test]
@@ -52,10 +52,10 @@ fn cancelling_a_drain_deletes_the_replacement() {
     let before = cluster.ready_ids();
     cluster.run(drain(None));
     cluster.settle();
-    cluster.run(Command::Cordon {
+    cluster.run(Command::Cluster(ClusterCommand::Cordon {
         id: node(0),
         on: false,
-    });
+    }));
     cluster.settle();
     assert_eq!(cluster.ready_ids(), before);
     assert_eq!(cluster.active().count(), 1);

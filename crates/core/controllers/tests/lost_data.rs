@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_spec::{WorkloadSpec, image_volume_name};
-use prism_state::{Command, VolumeCommand};
+use prism_state::{ClusterCommand, Command, VolumeCommand};
 use prism_types::Bytes;
 
 use crate::cluster::*;
@@ -25,7 +25,7 @@ fn report_image_volume(cluster: &mut TestCluster, number: u32, slot: u32) {
 
 fn remove_first_node(cluster: &mut TestCluster) {
     cluster.disconnect(0);
-    cluster.run(Command::RemoveNode { id: node(0) });
+    cluster.run(Command::Cluster(ClusterCommand::RemoveNode { id: node(0) }));
     cluster.settle();
 }
 

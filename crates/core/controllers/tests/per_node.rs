@@ -1,6 +1,6 @@
 //! Tests workloads with one instance on each eligible node.
 
-use prism_state::Command;
+use prism_state::{ClusterCommand, Command};
 use prism_types::RolloutPhase;
 
 use crate::cluster::*;
@@ -53,16 +53,16 @@ fn an_offline_node_keeps_its_instance() {
 #[test]
 fn a_cordoned_node_is_updated_when_it_reopens() {
     let mut cluster = TestCluster::running(&[4, 4], spec_with("a", "replicas: per_node"));
-    cluster.run(Command::Cordon {
+    cluster.run(Command::Cluster(ClusterCommand::Cordon {
         id: node(0),
         on: true,
-    });
+    }));
     cluster.roll_out(spec_with("b", "replicas: per_node"));
     assert_eq!(cluster.phase(), RolloutPhase::Complete);
-    cluster.run(Command::Cordon {
+    cluster.run(Command::Cluster(ClusterCommand::Cordon {
         id: node(0),
         on: false,
-    });
+    }));
     cluster.settle();
     assert!(cluster.active().all(|i| i.spec.env["PROGRAM"] == "b"));
     assert_eq!(cluster.min_ready, 2);
@@ -71,10 +71,10 @@ fn a_cordoned_node_is_updated_when_it_reopens() {
 #[test]
 fn a_drain_removes_the_instance() {
     let mut cluster = TestCluster::running(&[4, 4], spec_with("a", "replicas: per_node"));
-    cluster.run(Command::Drain {
+    cluster.run(Command::Cluster(ClusterCommand::Drain {
         id: node(0),
         limit: None,
-    });
+    }));
     cluster.settle();
     assert_eq!((cluster.ready_on(0), cluster.ready_on(1)), (0, 1));
 }

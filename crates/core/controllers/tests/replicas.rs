@@ -1,7 +1,7 @@
 //! Tests scaling, replacement of evicted instances, and deletion.
 
 use prism_controllers::{ParentId, reconcile};
-use prism_state::{Command, WorkloadChange};
+use prism_state::{Command, WorkloadChange, WorkloadCommand};
 use prism_types::{InstancePhase, Reason, RunReport};
 
 use crate::cluster::*;
@@ -95,10 +95,10 @@ fn a_reused_exclusive_slot_waits_for_its_previous_instance() {
 #[test]
 fn a_workload_is_removed_only_after_its_instances_stop() {
     let mut cluster = TestCluster::running(&[1], spec("a", 2));
-    cluster.run(Command::DeleteWorkload {
+    cluster.run(Command::Workload(WorkloadCommand::Delete {
         id: WORKLOAD,
         volumes: false,
-    });
+    }));
     cluster.reconcile();
     assert!(cluster.state.workload(WORKLOAD).is_some());
     cluster.settle();

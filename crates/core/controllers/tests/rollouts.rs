@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use prism_controllers::ReconcileQueue;
-use prism_state::{Command, Quota};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, InstanceCommand, Quota, WorkloadCommand,
+};
 use prism_types::{Id, InstancePhase, InstanceStatus, MilliCpu, WorkloadId};
 
 use crate::cluster::*;
@@ -38,11 +40,11 @@ fn only_the_current_run_counts_towards_the_second() {
             restarts,
             ..InstanceStatus::new(1, InstancePhase::Running { since: cluster.now })
         };
-        cluster.run(Command::InstanceReport {
+        cluster.run(Command::Instance(InstanceCommand::Report {
             node: node(0),
             id,
             status,
-        });
+        }));
         cluster.step();
     }
     assert_eq!(cluster.serving(), [(0, "a"), (0, "b")]);
@@ -109,7 +111,7 @@ fn a_full_node_stops_one_old_instance_at_a_time() {
 #[test]
 fn a_full_quota_stops_one_old_instance_at_a_time() {
     let mut cluster = TestCluster::running(&[8], spec("a", 3));
-    cluster.run(Command::PutNamespace {
+    cluster.run(Command::Access(AccessCommand::PutNamespace {
         require_microvm: None,
         name: "default".parse().unwrap(),
         quota: Quota {
@@ -117,7 +119,7 @@ fn a_full_quota_stops_one_old_instance_at_a_time() {
             ..Quota::default()
         },
         new: None,
-    });
+    }));
     cluster.apply(spec("b", 3));
     cluster.settle();
     assert_eq!(cluster.serving(), [(0, "b"), (1, "b"), (2, "b")]);
@@ -155,12 +157,12 @@ fn capacity_is_not_freed_while_another_workload_could_take_it() {
     let mut cluster = TestCluster::running(&[3], spec("a", 3));
     let mut other = spec("a", 3);
     other.name = "other".parse().unwrap();
-    cluster.run(Command::ApplyWorkload {
+    cluster.run(Command::Workload(WorkloadCommand::Apply {
         id: WorkloadId(Id(1)),
         spec: Arc::new(other),
         expected: None,
         stopped: None,
-    });
+    }));
     cluster.settle();
     cluster.apply(spec("b", 3));
     cluster.settle();
@@ -208,7 +210,7 @@ fn a_new_leader_whose_clock_is_behind_continues_the_rollout() {
         cluster.now = cluster.now.stepped(-600_000);
         cluster.queue = ReconcileQueue::default();
         cluster.queue.visit_all(&cluster.state);
-        cluster.run(Command::TakeOver);
+        cluster.run(Command::Cluster(ClusterCommand::TakeOver));
         cluster.settle();
         assert_eq!(cluster.serving(), [(0, "b")]);
     }

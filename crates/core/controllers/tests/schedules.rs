@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use prism_controllers::{ReconcileQueue, reconcile};
-use prism_state::{Command, NewSchedule, ScheduleChange, State, Submission, decide};
+use prism_state::{
+    ClusterCommand, Command, NewSchedule, ScheduleChange, ScheduleCommand, State, Submission,
+    decide,
+};
 use prism_types::ScheduleOutcome::{self, Missed, Started};
 use prism_types::{Id, JobId, ScheduleId, TimeMs};
 
@@ -29,10 +32,17 @@ fn hourly(missed: &str) -> State {
     };
     let timing = parsed.schedule.unwrap();
     let mut state = State::default();
-    run(&mut state, &Command::UpgradeFormat, 1);
     run(
         &mut state,
-        &Command::ApplySchedule(Box::new(NewSchedule { job, timing })),
+        &Command::Cluster(ClusterCommand::UpgradeFormat),
+        1,
+    );
+    run(
+        &mut state,
+        &Command::Schedule(ScheduleCommand::Apply(Box::new(NewSchedule {
+            job,
+            timing,
+        }))),
         1,
     );
     state
@@ -99,7 +109,7 @@ fn nothing_is_due_during_a_pause() {
     for (change, minute) in [(ScheduleChange::Pause, 2), (ScheduleChange::Resume, 130)] {
         run(
             &mut state,
-            &Command::ChangeSchedule { id: ID, change },
+            &Command::Schedule(ScheduleCommand::Change { id: ID, change }),
             minute,
         );
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use prism_spec::DependencyCondition::{self, Completed, Healthy};
 use prism_spec::{StackMember, StackService, StackSpec, WorkloadDependency};
 use prism_state::{
-    Command, InstanceRecord, ServiceAction, StackRequest, State, WorkloadRecord, check_stack,
-    decide,
+    Command, InstanceRecord, ServiceAction, StackCommand, StackRequest, State, WorkloadCommand,
+    WorkloadRecord, check_stack, decide,
 };
 use prism_types::*;
 
@@ -83,7 +83,9 @@ impl TestCluster {
     }
 
     fn submit_stack(&mut self, services: Vec<StackService>) {
-        self.run(Command::ApplyStack(Box::new(self.request(services))));
+        self.run(Command::Stack(StackCommand::Apply(Box::new(
+            self.request(services),
+        ))));
     }
 
     fn up(&mut self, services: Vec<StackService>) {
@@ -93,11 +95,11 @@ impl TestCluster {
     }
 
     fn delete_with_volumes(&mut self) {
-        self.run(Command::DeleteStack {
+        self.run(Command::Stack(StackCommand::Delete {
             namespace: name("default"),
             name: name("shop"),
             volumes: true,
-        });
+        }));
     }
 
     fn plan(&self, services: Vec<StackService>) -> Result<Vec<ServiceAction>, Rejection> {
@@ -231,10 +233,10 @@ fn a_renamed_service_takes_over_its_port() {
 #[test]
 fn a_service_cannot_be_deleted_directly() {
     let cluster = started(app_with_db("a"));
-    let command = Command::DeleteWorkload {
+    let command = Command::Workload(WorkloadCommand::Delete {
         id: cluster.member("db").id,
         volumes: false,
-    };
+    });
     assert_eq!(
         decide(&cluster.state, &command, cluster.now)
             .unwrap_err()
@@ -257,11 +259,11 @@ fn a_stack_survives_a_change_of_leader() {
 #[test]
 fn dependents_stop_first_when_a_stack_is_deleted() {
     let mut cluster = started(app_with_db("a"));
-    cluster.run(Command::DeleteStack {
+    cluster.run(Command::Stack(StackCommand::Delete {
         namespace: name("default"),
         name: name("shop"),
         volumes: false,
-    });
+    }));
     cluster.reconcile();
     assert_eq!(
         (cluster.program("app"), cluster.program("db")),
@@ -300,11 +302,11 @@ fn a_rollback_after_the_data_check_refuses_the_apply() {
     let mut request = cluster.request(app_with_db("c"));
     request.checked_services.push((id, checked));
     check_stack(&cluster.state, &request, cluster.now).unwrap();
-    cluster.run(Command::ChangeWorkload {
+    cluster.run(Command::Workload(WorkloadCommand::Change {
         id,
         expected: None,
         change: prism_state::WorkloadChange::Rollback { to: Some(1) },
-    });
+    }));
     let refusal = check_stack(&cluster.state, &request, cluster.now).unwrap_err();
     assert_eq!(
         (refusal.reason, refusal.retryable),
@@ -316,7 +318,7 @@ fn a_rollback_after_the_data_check_refuses_the_apply() {
 fn deleting_volumes_includes_a_removed_service_that_is_still_stopping() {
     let mut cluster = started(app_with_db("a"));
     let request = cluster.request(vec![service("db", "a", &[])]);
-    cluster.run(Command::ApplyStack(Box::new(request)));
+    cluster.run(Command::Stack(StackCommand::Apply(Box::new(request))));
     cluster.delete_with_volumes();
     assert!(cluster.member("app").remove_volumes);
 }
@@ -357,7 +359,9 @@ fn a_volume_that_became_external_is_not_released() {
                     no_copy: false,
                     sync: None,
                 });
-            cluster.run(Command::ApplyStack(Box::new(cluster.request(vec![db]))));
+            cluster.run(Command::Stack(StackCommand::Apply(Box::new(
+                cluster.request(vec![db]),
+            ))));
         }
         cluster.delete_with_volumes();
         assert_eq!(
@@ -407,11 +411,11 @@ fn a_renamed_migration_waits_until_the_old_one_is_stopped() {
         (cluster.program("old"), cluster.program("new")),
         (Some("a"), None)
     );
-    cluster.run(Command::ChangeWorkload {
+    cluster.run(Command::Workload(WorkloadCommand::Change {
         id: cluster.member("old").id,
         expected: None,
         change: prism_state::WorkloadChange::Stop,
-    });
+    }));
     cluster.settle();
     assert_eq!(cluster.program("new"), Some("a"));
 }

@@ -1,6 +1,6 @@
 //! Tests workloads with data on a node.
 
-use prism_state::{Command, WorkloadChange};
+use prism_state::{ClusterCommand, Command, WorkloadChange};
 use prism_types::{RolloutPhase, WorkloadReason};
 
 use crate::cluster::*;
@@ -69,16 +69,16 @@ fn scaling_down_does_not_forget_a_disconnected_writer() {
 #[test]
 fn a_drain_does_not_move_an_instance_away_from_its_data() {
     let mut cluster = TestCluster::running(&[2, 2], with_volume("a", ""));
-    cluster.run(Command::Drain {
+    cluster.run(Command::Cluster(ClusterCommand::Drain {
         id: node(0),
         limit: None,
-    });
+    }));
     cluster.settle();
     assert_eq!(cluster.ready().count(), 0);
-    cluster.run(Command::Cordon {
+    cluster.run(Command::Cluster(ClusterCommand::Cordon {
         id: node(0),
         on: false,
-    });
+    }));
     cluster.settle();
     assert_eq!((cluster.ready_on(0), cluster.ready_on(1)), (1, 0));
 }
@@ -86,16 +86,16 @@ fn a_drain_does_not_move_an_instance_away_from_its_data() {
 #[test]
 fn an_instance_on_a_cordoned_node_stays_until_it_can_be_replaced() {
     let mut cluster = TestCluster::running(&[2, 2], with_volume("a", ""));
-    cluster.run(Command::Cordon {
+    cluster.run(Command::Cluster(ClusterCommand::Cordon {
         id: node(0),
         on: true,
-    });
+    }));
     cluster.roll_out(with_volume("b", ""));
     assert_eq!(cluster.min_ready, 1);
-    cluster.run(Command::Cordon {
+    cluster.run(Command::Cluster(ClusterCommand::Cordon {
         id: node(0),
         on: false,
-    });
+    }));
     cluster.settle();
     assert_eq!(cluster.serving(), [(0, "b")]);
 }

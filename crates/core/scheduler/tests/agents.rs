@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_state::{Command, Quota};
+use prism_state::{AgentStateCommand, Command, Quota};
 use prism_types::{AgentId, InstanceId, MilliCpu};
 
 use crate::common::*;
@@ -18,8 +18,11 @@ fn start(w: &mut World, n: u64, fields: &str) -> InstanceId {
         .spec;
     let id = AgentId::new(n, 1);
     let new = prism_state::new_agent(&spec, id, spec.request_digest());
-    w.ok(Command::CreateAgent(Box::new(new), Arc::new(spec.program)));
-    w.ok(Command::StartAgentRun(id));
+    w.ok(Command::Agent(AgentStateCommand::Create(
+        Box::new(new),
+        Arc::new(spec.program),
+    )));
+    w.ok(Command::Agent(AgentStateCommand::StartRun(id)));
     w.state.agents().agent(id).unwrap().instance().unwrap()
 }
 

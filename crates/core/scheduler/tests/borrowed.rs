@@ -2,7 +2,7 @@
 
 use prism_scheduler::{Config, explain_job, preview_instances};
 use prism_spec::{JobSpec, NameFilter};
-use prism_state::{Change, NodeRecord};
+use prism_state::{Change, ClusterChange, NodeRecord};
 use prism_types::{JobId, Millis};
 
 use crate::common::*;
@@ -20,7 +20,8 @@ fn cluster(own: u32, borrowed: u32) -> (World, Views) {
             leaves: Some(w.now.after(HOUR)),
             ..w.state.node(node_id(n)).unwrap().record().clone()
         };
-        w.state.apply(&[Change::Node(record.into())]);
+        w.state
+            .apply(&[Change::Cluster(ClusterChange::Node(record.into()))]);
     }
     w.store.extend(w.state.entries());
     (w, views(own + borrowed, 0))

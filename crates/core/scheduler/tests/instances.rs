@@ -65,6 +65,9 @@ fn many_oversized_workloads_block_neither_sandboxes_nor_other_workloads() {
     }
     let fitting = pending(&mut w, 41, process_spec("server"));
     let (id, spec) = (sandbox_id(1), Arc::new(sandbox_spec(None)));
-    w.ok(Command::CreateSandbox { id, spec });
+    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
+        id,
+        spec,
+    }));
     assert_eq!(placed(&mut w), [id, fitting]);
 }

@@ -1,7 +1,7 @@
 //! Tests ports, constraints, affinity, spreading, the pressure guard and sampling.
 
 use prism_scheduler::{Config, Utilization, plan};
-use prism_state::{Command, NodeAffinity};
+use prism_state::{Command, JobCommand, NodeAffinity};
 
 use crate::common::*;
 use crate::rounds::*;
@@ -29,7 +29,9 @@ fn spread_is_even_while_capacity_lasts_and_uses_unlabelled_nodes_last() {
                 ..Config::default()
             };
             for _ in 0..replicas {
-                w.ok(Command::Assign(plan(&w.state, &v, &config)));
+                w.ok(Command::Job(JobCommand::Assign(plan(
+                    &w.state, &v, &config,
+                ))));
             }
             assert_eq!(layout(&w, 1), expected);
         }

@@ -66,7 +66,7 @@ fn equal_jobs_share_evenly() {
         round(&mut w, &views(2, 4));
     }
     assert_eq!((slot_count(&w, a), slot_count(&w, b)), (4, 4));
-    w.ok(Command::PauseJob { id: b });
+    w.ok(Command::Job(JobCommand::Pause { id: b }));
     for _ in 0..4 {
         finish_one_per_slot(&mut w, 2, &success());
         round(&mut w, &views(2, 4));
@@ -119,14 +119,14 @@ fn an_unschedulable_job_does_not_block_others() {
 #[test]
 fn nodes_are_filtered_and_the_best_is_chosen() {
     let mut w = World::new(6, 1);
-    w.ok(Command::Cordon {
+    w.ok(Command::Cluster(ClusterCommand::Cordon {
         id: node_id(0),
         on: true,
-    });
-    w.ok(Command::SetNodeState {
+    }));
+    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
         id: node_id(1),
         state: NodeState::Suspect,
-    });
+    }));
     let mut v = views(6, 0);
     v.get_mut(&node_id(2)).unwrap().pressure = true;
     v.get_mut(&node_id(5)).unwrap().backlogged = true;
@@ -200,10 +200,10 @@ fn sandboxes_fill_nodes_and_pending_ones_are_explained() {
     let mut w = World::new(2, 2);
     // Sandboxes reserve memory but not CPU.
     for n in 1..=10 {
-        w.ok(Command::CreateSandbox {
+        w.ok(Command::Instance(InstanceCommand::CreateSandbox {
             id: sandbox_id(n),
             spec: Arc::new(sandbox_spec(None)),
-        });
+        }));
     }
     let (accepted, _) = round(&mut w, &views(2, 0));
     assert_eq!(accepted, 8);
@@ -260,10 +260,10 @@ proptest! {
             if let Some((kind, n)) = faults.next() {
                 let id = node_id(n % nodes);
                 match kind {
-                    0 => { w.ok(Command::SetNodeState { id, state: NodeState::Offline }); }
+                    0 => { w.ok(Command::Cluster(ClusterCommand::SetNodeState { id, state: NodeState::Offline })); }
                     // An offline node can only return by registering again.
                     1 if w.state.node(id).is_some_and(|n| n.record().state != NodeState::Offline) => {
-                        w.ok(Command::SetNodeState { id, state: NodeState::Suspect });
+                        w.ok(Command::Cluster(ClusterCommand::SetNodeState { id, state: NodeState::Suspect }));
                     }
                     2 => report = exit(1),
                     3 => report = killed_by(StopCause::Lost),
@@ -271,7 +271,7 @@ proptest! {
                 }
             } else {
                 for n in 0..nodes {
-                    w.ok(Command::RegisterNode(Box::new(registration(n, 2))));
+                    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(registration(n, 2)))));
                 }
             }
             finish_one_per_slot(&mut w, nodes, &report);
@@ -297,13 +297,13 @@ fn explain_names_capacity_holders_only_within_the_namespace() {
     let mut w = World::new(1, 2);
     let views = views(1, 0);
     w.ok(namespace("team", quota(None, None)));
-    w.ok(Command::CreateSandbox {
+    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
         id: sandbox_id(1),
         spec: Arc::new(prism_spec::SandboxSpec {
             name: Some(name("box")),
             ..sandbox_spec(None)
         }),
-    });
+    }));
     round(&mut w, &views);
     let other = w.submit(1, in_namespace("team", array(1)));
     round(&mut w, &views);
@@ -386,7 +386,7 @@ fn thousands_of_quota_blocked_jobs_do_not_delay_others() {
         1,
         "{placed:?}"
     );
-    w.ok(Command::Assign(plan));
+    w.ok(Command::Job(JobCommand::Assign(plan)));
     assert_eq!(slot_count(&w, free), 4);
     assert_eq!(w.state.usage(&name("team")).instances, 1);
 }
@@ -435,12 +435,14 @@ fn released_quota_goes_to_the_higher_priority() {
 fn quota_blocked_sandboxes_do_not_block_others() {
     let mut w = World::new(1, 8);
     w.ok(namespace("team", quota(Some(1000), None)));
-    let create = |n, space: &str| Command::CreateSandbox {
-        id: sandbox_id(n),
-        spec: Arc::new(prism_spec::SandboxSpec {
-            namespace: name(space),
-            ..sandbox_spec(None)
-        }),
+    let create = |n, space: &str| {
+        Command::Instance(InstanceCommand::CreateSandbox {
+            id: sandbox_id(n),
+            spec: Arc::new(prism_spec::SandboxSpec {
+                namespace: name(space),
+                ..sandbox_spec(None)
+            }),
+        })
     };
     for n in 1..=20 {
         w.ok(create(n, "team"));

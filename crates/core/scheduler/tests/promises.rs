@@ -24,7 +24,9 @@ fn one_special(nodes: u32) -> World {
     for n in 0..nodes {
         let mut registration = registration(n, 2);
         registration.allow_plain = n == 0;
-        w.ok(Command::RegisterNode(Box::new(registration)));
+        w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+            registration,
+        ))));
     }
     w
 }
@@ -155,7 +157,7 @@ fn a_node_that_fails_what_others_complete_is_left_out() {
         finish_one_per_slot_on(&mut w, 0, &exit(1));
         finish_one_per_slot_on(&mut w, 1, &success());
         w.advance(60_000);
-        w.ok(Command::Tick);
+        w.ok(Command::Cluster(ClusterCommand::Tick));
     }
     assert_eq!(w.job(job).record().state, JobState::Completed);
     assert!(failed <= 16, "{failed} attempts on the node that fails all");
@@ -175,10 +177,10 @@ fn the_last_open_node_is_not_left_out() {
     }
     round(&mut w, &v);
     assert_eq!(w.job(job).lanes_on(no), 0);
-    w.ok(Command::Cordon {
+    w.ok(Command::Cluster(ClusterCommand::Cordon {
         id: node_id(1),
         on: true,
-    });
+    }));
     round(&mut w, &v);
     assert_eq!(w.job(job).lanes_on(no), 4);
 }
@@ -607,6 +609,6 @@ fn the_retry_of_a_slow_failure_goes_to_an_idle_node() {
         assert_ne!(last.replace(node), Some(node));
         finish_one_per_slot(&mut w, 2, &slow);
         w.advance(120_000);
-        w.ok(Command::Tick);
+        w.ok(Command::Cluster(ClusterCommand::Tick));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_state::Command;
+use prism_state::{Command, InstanceCommand, WorkloadCommand};
 use prism_types::InstancePhase;
 
 use crate::common::*;
@@ -39,7 +39,10 @@ fn endless_short_tasks_do_not_starve_a_sandbox() {
     let mut spec = sandbox_spec(None);
     spec.resources = cores(1000, 1536);
     let (id, spec) = (sandbox_id(1), Arc::new(spec));
-    w.ok(Command::CreateSandbox { id, spec });
+    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
+        id,
+        spec,
+    }));
     for _ in 0..3 {
         round(&mut w, &v);
         finish_one_task(&mut w);
@@ -119,11 +122,11 @@ fn a_rollout_above_the_fair_share_keeps_its_capacity() {
     });
     deploy(&mut w, update);
     for id in olds {
-        w.ok(Command::DeleteInstance {
+        w.ok(Command::Workload(WorkloadCommand::DeleteInstance {
             id,
             reason: None,
             message: String::new(),
-        });
+        }));
         w.report_phase(id, w.instance(id).generation, InstancePhase::Gone);
         round(&mut w, &v);
     }

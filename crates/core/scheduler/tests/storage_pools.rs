@@ -1,7 +1,7 @@
 //! Tests the admission and placement of VMs by their disks.
 
 use prism_spec::{DiskFormat, ImageDigest, InstanceSpec, KindSpec, VmSpec, parse_workload_file};
-use prism_state::{Command, Quota};
+use prism_state::{ClusterCommand, Command, Quota};
 use prism_types::{Bytes, DiskOrigin, PoolSpace, StoredDisk};
 
 use crate::common::{World, apply_workload, name, namespace, node_id, registration, workload_id};
@@ -47,7 +47,9 @@ fn report_disk(
             size: Bytes(gib << 30),
             origin,
         }));
-    w.ok(Command::RegisterNode(Box::new(node)));
+    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        node,
+    ))));
 }
 
 fn with_vm(replicas: u32) -> World {

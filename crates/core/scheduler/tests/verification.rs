@@ -2,7 +2,7 @@
 
 use prism_scheduler::{Config, JOBS_MAX, explain_job};
 use prism_spec::JobSpec;
-use prism_state::{Command, TaskResult, UNVERIFIED_MAX};
+use prism_state::{ClusterCommand, Command, JobCommand, TaskResult, UNVERIFIED_MAX};
 use prism_types::{JobId, JobState, OutputDigests};
 
 use crate::common::*;
@@ -10,7 +10,7 @@ use crate::rounds::*;
 
 fn cluster(nodes: u32, cpus: u32) -> (World, Views) {
     let mut w = World::new(nodes, cpus);
-    w.ok(Command::UpgradeFormat);
+    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
     (w, views(nodes, 64))
 }
 
@@ -30,7 +30,7 @@ fn succeed_on(w: &mut World, n: u32) -> u32 {
     let runs = jobs.iter().flat_map(|job| job.runs());
     let results: Vec<_> = runs.map(succeeded).collect();
     let (node, count) = (node_id(n), results.len());
-    w.ok(Command::Finished { node, results });
+    w.ok(Command::Job(JobCommand::Finished { node, results }));
     u32::try_from(count).unwrap()
 }
 
@@ -69,7 +69,9 @@ fn with_one_node_the_job_explains_its_wait_and_continues_on_a_new_node() {
     assert!(plan_is_empty(&w, &v));
     let why = explanation(&w, &v, job);
     assert!(why.contains("n0 did the first run"), "{why}");
-    w.ok(Command::RegisterNode(Box::new(registration(1, 2))));
+    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        registration(1, 2),
+    ))));
     assert_eq!(run_all(&mut w, &views(2, 64)), [0, 3]);
     assert_eq!(w.job_state(job), JobState::Completed);
 }
@@ -102,7 +104,9 @@ fn first_runs_stop_at_the_limit_until_second_runs_follow() {
     let (mut w, v) = cluster(1, 1_500);
     let job = w.submit(1, verified(UNVERIFIED_MAX + 10));
     assert_eq!(run_all(&mut w, &v), [UNVERIFIED_MAX]);
-    w.ok(Command::RegisterNode(Box::new(registration(1, 1_500))));
+    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        registration(1, 1_500),
+    ))));
     run_all(&mut w, &views(2, 64));
     assert_eq!(w.job_state(job), JobState::Completed);
 }

@@ -1,20 +1,66 @@
 //! The result of a decision: changes to commit, follow-up actions and a reply. Each change replaces a whole record.
 //! Actions are not stored, because `State::desired_for` can derive them again after a crash.
 
-use std::sync::Arc;
-
-use prism_agents::{AgentChange, CommandReply, Digest, Usage};
-use prism_spec::{AgentProgram, JobSpec};
+use prism_agents::CommandReply;
 use prism_types::{
-    Id, InstanceId, JobId, Name, NodeId, NodeNo, Reason, ScheduleId, TaskRef, TokenId, WorkloadId,
+    Id, InstanceId, JobId, NodeId, NodeNo, Reason, ScheduleId, TaskRef, TokenId, WorkloadId,
 };
 use serde::{Deserialize, Serialize};
 
+use crate::area::AreaChange;
 use crate::{
-    BeamRecord, Block, DeniedRecord, DenyTarget, EventRecord, GossipRecord, InstanceRecord,
-    JobRecord, JoinTokenRecord, KeyRecord, MemberRecord, MetaRecord, NamespaceRecord, NodeRecord,
-    ResultRecord, RotationRecord, ServerRecord, SweepRecord, TokenRecord,
+    AccessChange, AgentStateChange, ClusterChange, FederationChange, InstanceChange, JobChange,
+    PoolChange, ScheduleRecordChange, StackChange, TemplateChange, VolumeChange,
+    WorkloadRecordChange,
 };
+
+/// The creation, replacement or removal of one record. Most variants are documented by their store key.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Change {
+    /// Jobs.
+    Job(JobChange),
+    /// Instances.
+    Instance(InstanceChange),
+    /// Workloads.
+    Workload(WorkloadRecordChange),
+    /// Stacks.
+    Stack(StackChange),
+    /// Templates.
+    Template(TemplateChange),
+    /// Schedules.
+    Schedule(ScheduleRecordChange),
+    /// Agents.
+    Agent(AgentStateChange),
+    /// Pools.
+    Pool(PoolChange),
+    /// Other clusters.
+    Federation(FederationChange),
+    /// Volumes.
+    Volume(VolumeChange),
+    /// Namespaces, tokens, secrets and webhooks.
+    Access(AccessChange),
+    /// Nodes, members and the whole cluster.
+    Cluster(ClusterChange),
+}
+
+impl Change {
+    pub(crate) fn of_area(&self) -> &dyn AreaChange {
+        match self {
+            Self::Job(change) => change,
+            Self::Instance(change) => change,
+            Self::Workload(change) => change,
+            Self::Stack(change) => change,
+            Self::Template(change) => change,
+            Self::Schedule(change) => change,
+            Self::Agent(change) => change,
+            Self::Pool(change) => change,
+            Self::Federation(change) => change,
+            Self::Volume(change) => change,
+            Self::Access(change) => change,
+            Self::Cluster(change) => change,
+        }
+    }
+}
 
 /// Outcome of [`crate::decide`].
 #[derive(Clone, Debug, PartialEq)]
@@ -25,196 +71,6 @@ pub struct Changes {
     pub actions: Vec<Action>,
     /// The reply to send after the commit.
     pub reply: Reply,
-}
-
-/// The creation, replacement or removal of one record. Most variants are documented by their store key.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Change {
-    /// A record under `pools/` or `machines/`.
-    Pool(crate::PoolChange),
-    /// A record of another cluster or a job there.
-    Federation(crate::FederationChange),
-    /// `verifications/JOB/TASK`: the first run of a verified task. `None` removes it.
-    Verification(JobId, u32, Option<crate::FirstRun>),
-    /// A secret is set.
-    Secret(crate::SecretRecord),
-    /// A secret is removed.
-    SecretRemoved(prism_types::Name, String),
-    /// A webhook was set, or its delivery progressed.
-    Webhook(Box<crate::WebhookRecord>),
-    /// A webhook is removed.
-    WebhookRemoved(prism_types::Name, prism_types::Name),
-    /// A volume record was written.
-    Volume(Box<crate::VolumeRecord>),
-    /// The record of the volume with this key on this node was removed.
-    VolumeRemoved(String, prism_types::NodeId),
-    /// A sandbox template was written.
-    Template(Box<crate::TemplateRecord>),
-    /// The template with this namespace and name was removed.
-    TemplateRemoved(prism_types::Name, prism_types::Name),
-    /// Later changes use [`crate::DataFormat::Named`]. It has no key; a [`Change::Meta`] follows.
-    FormatUpgraded,
-    /// `meta`.
-    Meta(MetaRecord),
-    /// `nodes/ID`.
-    Node(Arc<NodeRecord>),
-    /// `nodes/ID` removed.
-    NodeRemoved(NodeId),
-    /// `jobs/ID` and `specs/ID`: a new job.
-    JobAdded(JobRecord, Arc<JobSpec>),
-    /// `specs/ID`: a sweep was extended, or a sweep's best point was substituted into a job. Added
-    /// tasks are queued. Changes to the job record and the enlarged block follow.
-    Spec(JobId, Arc<JobSpec>),
-    /// `jobs/ID`.
-    Job(JobRecord),
-    /// All keys of a finished job removed.
-    JobRemoved(StoredJob),
-    /// `tasks/JOB/BLOCK`.
-    Block {
-        /// The job.
-        job: JobId,
-        /// Number of the block.
-        number: u32,
-        /// The block's tasks.
-        block: Block,
-    },
-    /// `lanes/JOB/NODE`: a job's concurrency slots on a node. The key is removed at 0.
-    Slots {
-        /// The job.
-        job: JobId,
-        /// The node.
-        node: NodeNo,
-        /// Tasks of the job that the node may run at once.
-        slots: u32,
-    },
-    /// `results/JOB/BLOCK/SEQ`; not kept in memory.
-    Results {
-        /// The job.
-        job: JobId,
-        /// Number of the block.
-        block: u32,
-        /// Number of the batch in the block.
-        seq: u32,
-        /// The results.
-        records: Vec<ResultRecord>,
-    },
-    /// `attempts/JOB/TASK`.
-    Attempts(JobId, u32, Vec<crate::AttemptRecord>),
-    /// `sweeps/ID`.
-    Sweep(JobId, SweepRecord),
-    /// `sweeps/ID/BEAM`.
-    Beam(JobId, u32, BeamRecord),
-    /// `sandboxes/ID`.
-    Instance(InstanceRecord),
-    /// `sandboxes/ID` removed.
-    InstanceRemoved(InstanceId),
-    /// `workloads/ID`.
-    Workload(Box<crate::WorkloadRecord>),
-    /// `workloads/ID` removed.
-    WorkloadRemoved(WorkloadId),
-    /// `revisions/WORKLOAD/NUMBER`.
-    Revision(WorkloadId, Box<crate::RevisionRecord>),
-    /// `revisions/WORKLOAD/NUMBER` removed.
-    RevisionRemoved(WorkloadId, u64),
-    /// `stacks/NAMESPACE/NAME`.
-    Stack(Box<crate::StackRecord>),
-    /// `stacks/NAMESPACE/NAME` removed.
-    StackRemoved(Name, Name),
-    /// `kept-mounts/NAMESPACE/NAME`.
-    KeptMounts(Box<crate::KeptMountsRecord>),
-    /// `kept-mounts/NAMESPACE/NAME` removed.
-    KeptMountsRemoved(Name, Name),
-    /// `schedules/ID`.
-    Schedule(Box<crate::ScheduleRecord>),
-    /// `scheduled/ID`: the job that a schedule submits.
-    ScheduledSpec(ScheduleId, Arc<JobSpec>),
-    /// Both keys of a schedule removed.
-    ScheduleRemoved(ScheduleId),
-    /// A record under `agents/`, or a notification from the agent table.
-    Agent(AgentChange),
-    /// `agent-programs/DIGEST`. Precedes the first agent that uses the program.
-    AgentProgram(Digest, Arc<AgentProgram>),
-    /// `agent-programs/DIGEST` removed.
-    AgentProgramRemoved(Digest),
-    /// `agent-jobs/JOB`: the usage of the ended attempts of a step's job.
-    AgentJobUsage(JobId, Usage),
-    /// `agent-jobs/JOB` removed.
-    AgentJobUsageRemoved(JobId),
-    /// `tokens/ID`.
-    Token(TokenRecord),
-    /// `tokens/ID` removed.
-    TokenRemoved(TokenId),
-    /// `namespaces/NAME`.
-    Namespace(NamespaceRecord),
-    /// `namespaces/NAME` removed.
-    NamespaceRemoved(Name),
-    /// `joins/ID`.
-    JoinToken(JoinTokenRecord),
-    /// `joins/ID` removed.
-    JoinTokenRemoved(TokenId),
-    /// `members/ID`.
-    Member(MemberRecord),
-    /// `members/ID` removed.
-    MemberRemoved(NodeId),
-    /// `servers/ID`.
-    Server(ServerRecord),
-    /// `denied/WHOM`.
-    Denied(DeniedRecord),
-    /// `denied/WHOM` removed.
-    DeniedRemoved(DenyTarget),
-    /// `rotation/root`.
-    Rotation(Box<RotationRecord>),
-    /// `gossip`.
-    Gossip(GossipRecord),
-    /// `keys/KEY`.
-    Key(Arc<str>, KeyRecord),
-    /// `keys/KEY` removed.
-    KeyRemoved(Arc<str>),
-    /// `events/SEQ`; not kept in memory.
-    Event(EventRecord),
-    /// `events/SEQ` removed, for each sequence number in order.
-    EventsRemoved(Vec<u64>),
-    /// `history`.
-    History(crate::HistoryRecord),
-    /// `blobs/SHA`; the content is not kept in memory.
-    Blob(Arc<str>, Arc<[u8]>),
-    /// `blobs/SHA` removed.
-    BlobRemoved(Arc<str>),
-    /// `owners/ID`.
-    Owner(Id, crate::OwnerRecord),
-    /// `owners/ID` removed.
-    OwnerRemoved(Id),
-    /// `retention`.
-    Retention(crate::RetentionRecord),
-    /// `removed/ID`.
-    Removed(crate::RemovedRecord),
-    /// `removed/ID` removed.
-    RemovedForgotten(Id),
-}
-
-/// Identifies the store keys of a finished job.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredJob {
-    /// The job.
-    pub id: JobId,
-    /// Each block's number and its count of result batches.
-    pub blocks: Vec<(u32, u32)>,
-    /// For a sweep, the beams that have a record.
-    pub beams: Option<Vec<u32>>,
-    /// The tasks that have an attempt history.
-    pub attempts: Vec<u32>,
-}
-
-impl StoredJob {
-    /// The total number of keys.
-    pub fn key_count(&self) -> u64 {
-        let blocks = self
-            .blocks
-            .iter()
-            .map(|(_, results)| 1 + u64::from(*results));
-        let beams = self.beams.as_ref().map_or(0, |beams| 1 + beams.len());
-        2 + blocks.sum::<u64>() + (beams + self.attempts.len()) as u64
-    }
 }
 
 /// What the leader does after the commit.

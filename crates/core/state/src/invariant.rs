@@ -79,10 +79,10 @@ impl State {
             usage.resources.disk.0 += instance.kept_disk().0;
         }
         counted.retain(|_, usage| *usage != Usage::default());
-        if counted != self.index.usage {
+        if counted != self.index.access.usage {
             return Err(format!(
                 "in use {counted:?}, indexed {:?}",
-                self.index.usage
+                self.index.access.usage
             ));
         }
         Ok(())
@@ -130,6 +130,7 @@ impl State {
         }
         let queued = self
             .index
+            .jobs
             .queue
             .contains(&(std::cmp::Reverse(job.spec.priority), id));
         if queued != job.needs_capacity() {

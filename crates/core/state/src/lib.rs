@@ -6,7 +6,7 @@
 
 mod access;
 mod agents;
-mod apply;
+mod area;
 mod change;
 mod cluster;
 mod codec;
@@ -19,12 +19,11 @@ mod instances;
 pub mod internals;
 mod invariant;
 mod jobs;
-mod key;
 mod legacy_records;
 mod load;
 mod pools;
+mod prefix;
 mod proposal;
-mod record;
 mod schedules;
 mod stacks;
 mod state;
@@ -36,88 +35,109 @@ mod workloads;
 pub use access::audit::{
     AUDIT_PREFIX, Actor, Audit, AuditCheck, ChainBreak, ChainCheck, Origin, audit_digest,
 };
+pub use access::change::AccessChange;
+pub use access::command::AccessCommand;
 pub use access::decide::token::{instance_reaches_node, reaches_node, workload_reaches_node};
 pub use access::login::{LoginKind, LoginRecord};
 pub use access::namespace::{NamespaceRecord, Quota, QuotaHeadroom, Usage};
 pub use access::owner::OwnerRecord;
+pub use access::record::{JoinTokenRecord, Role, TokenRecord};
 pub use access::secret::{SecretRecord, VaultSource};
 pub use access::visibility::Visibility;
 pub use access::webhook::{Delivery, WebhookProgress, WebhookRecord};
+pub use agents::change::AgentStateChange;
+pub use agents::command::{AgentStateCommand, JobStep};
 pub use agents::index::{PENDING_RUNS_MAX, StartQueue};
 pub use agents::spec::{agent_upgrade, new_agent};
-pub use change::{Action, Change, Changes, Reply, StoredJob};
-pub use cluster::arguments::{Join, Registration, ServerLiveness};
+pub use change::{Action, Change, Changes, Reply};
+pub use cluster::arguments::{Expiry, Join, Registration, ServerLiveness};
+pub use cluster::change::ClusterChange;
+pub use cluster::codec::{decode_event, decode_history, decode_meta};
+pub use cluster::command::ClusterCommand;
 pub use cluster::fit::{
     NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks_attached,
     lacks_isolation_or_image, node_value, unmet_constraint,
 };
 pub use cluster::guest_fit::lacks_shared_volumes;
 pub use cluster::history::{HistoryRecord, RemovedEvents};
+pub use cluster::key::{event_key, events_prefix, history_key, meta_key};
 pub use cluster::member::{
-    DeniedRecord, DenyTarget, GossipRecord, JoinTokenRecord, MemberRecord, MemberRole, ServerRecord,
+    DeniedRecord, DenyTarget, GossipRecord, MemberRecord, MemberRole, ServerRecord,
 };
 pub use cluster::node::Node;
 pub use cluster::quorum;
+pub use cluster::record::{
+    Drain, DrainStage, EventRecord, KeyRecord, MetaRecord, NodeFacts, NodeRecord, Subject,
+};
 pub use cluster::retention::{Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord};
 pub use cluster::rotation::{ROTATION_MAX, RootRecord, RotationRecord};
-pub use codec::{
-    CorruptRecord, DataFormat, KeyValue, decode_blob, decode_event, decode_history, decode_meta,
-    decode_results, decode_results_of, encode_batch,
-};
+pub use codec::{CorruptRecord, DataFormat, KeyValue, encode_batch};
 pub use command::Command;
 pub use decide::{
-    BACKUP_PREFIXES, BackupSource, IDEMPOTENCY_KEY_TTL, KEY_LEN_MAX, KEYS_MAX, RESTORED_FIRST,
-    RestoredRecords, decide, is_restorable, propose, restore, stored_reply,
+    BackupSource, IDEMPOTENCY_KEY_TTL, KEY_LEN_MAX, KEYS_MAX, RestoredRecords, decide,
+    is_restorable, propose, restore, stored_reply,
 };
+pub use federation::change::FederationChange;
 pub use federation::*;
 pub use impact::{DataAction, DataEffect, DataImpact, DataKind, KnownSnapshot, data_impact};
+pub use instances::change::InstanceChange;
+pub use instances::command::InstanceCommand;
 pub use instances::record::{
     INSTANCES_MAX, InstanceRecord, LastExit, NodeAffinity, Parent, SandboxPause,
 };
 pub use jobs::arguments::{
-    Expiry, IncompleteBeams, JobStep, METRIC_LINE_MAX, Metric, RESULT_MAX, STDERR_TAIL_MAX,
-    Submission, TaskResult,
+    IncompleteBeams, METRIC_LINE_MAX, Metric, RESULT_MAX, STDERR_TAIL_MAX, Submission, TaskResult,
 };
 pub use jobs::attempts::{ATTEMPT_HISTORIES_MAX, ATTEMPTS_KEPT, AttemptRecord};
 pub use jobs::block::{BLOCK, Block};
 pub use jobs::cell::Cell;
+pub use jobs::change::{JobChange, StoredJob};
+pub use jobs::codec::{decode_blob, decode_results, decode_results_of};
+pub use jobs::command::JobCommand;
 pub use jobs::dependencies::{ResolvedAfter, SelectedJob};
 pub use jobs::failed_attempt::FailedAttempt;
 pub use jobs::job::Job;
+pub use jobs::key::{blob_key, job_results_prefix, results_prefix};
 pub use jobs::plan::{Placement, Plan, Preemption};
+pub use jobs::queue::QueueKey;
 pub use jobs::ranges::Ranges;
+pub use jobs::record::{
+    BeamRecord, BestTrial, Counts, EarlyFinish, JobRecord, OutputRef, ResultRecord, SweepRecord,
+};
 pub use jobs::stats::JobStats;
 pub use jobs::sweep::Sweep;
 pub use jobs::verification::*;
-pub use key::{
-    blob_key, event_key, events_prefix, history_key, job_results_prefix, meta_key, record_prefixes,
-    results_prefix,
-};
+pub use jobs::view::{TaskView, files_of};
+pub use pools::change::PoolChange;
 pub use pools::{
-    CREATE_DEADLINE, CreateOutcome, ListedMachine, MachinePhase, MachineRecord, PoolChange,
-    PoolCommand, PoolPause, PoolRecord, outlasts, pool_misfit, with_any_disk,
+    CREATE_DEADLINE, CreateOutcome, ListedMachine, MachinePhase, MachineRecord, PoolCommand,
+    PoolPause, PoolRecord, outlasts, pool_misfit, with_any_disk,
 };
+pub use prefix::{BACKUP_PREFIXES, RESTORED_FIRST, record_prefixes};
 pub use proposal::{IdempotencyKey, Proposal};
-pub use record::{
-    BeamRecord, BestTrial, Counts, Drain, DrainStage, EarlyFinish, EventRecord, JobRecord,
-    KeyRecord, MetaRecord, NodeFacts, NodeRecord, OutputRef, ResultRecord, Role, Subject,
-    SweepRecord, TokenRecord,
-};
+pub use schedules::change::ScheduleRecordChange;
+pub use schedules::command::ScheduleCommand;
 pub use schedules::record::{
     NewSchedule, SCHEDULE_RUNS_KEPT, ScheduleChange, ScheduleRecord, ScheduleRun, ScheduleStep,
 };
+pub use stacks::change::StackChange;
+pub use stacks::command::StackCommand;
 pub use stacks::decide::check_stack;
 pub use stacks::record::{ServiceAction, ServiceChange, StackRecord, StackRequest};
 pub use stacks::volumes::StackVolumes;
-pub use state::{QueueKey, State};
+pub use state::State;
+pub use templates::change::TemplateChange;
+pub use templates::command::TemplateCommand;
 pub use templates::record::TemplateRecord;
-pub use view::{DesiredJob, DesiredTask, DesiredWork, TaskView, files_of};
+pub use view::{DesiredJob, DesiredTask, DesiredWork};
+pub use volumes::change::VolumeChange;
+pub use volumes::command::VolumeCommand;
 pub use volumes::storage::{PoolDemand, WorkloadSlot};
-pub use volumes::{
-    LostData, LostSlot, LostSource, VolumeCommand, VolumeRecord, VolumeState, VolumeUser,
-};
+pub use volumes::{LostData, LostSlot, LostSource, VolumeRecord, VolumeState, VolumeUser};
 pub use workloads::address::AddressCursors;
 pub use workloads::arguments::{ExpectedVersion, NewInstance, RolloutStep, WorkloadChange};
+pub use workloads::change::WorkloadRecordChange;
+pub use workloads::command::WorkloadCommand;
 pub use workloads::exposure::PortExposure;
 pub use workloads::kept_mounts::KeptMountsRecord;
 pub use workloads::record::{WorkloadRecord, replicas_after_apply, wakes_on_request};

@@ -38,12 +38,12 @@ fn world() -> World {
     w.propose(&audited("job_submit", submission(1, array(3))))
         .unwrap();
     w.submit(2, array(1));
-    let cancel = Command::CancelJob { id: job_id(1) };
+    let cancel = Command::Job(JobCommand::Cancel { id: job_id(1) });
     w.propose(&audited("job_cancel", cancel)).unwrap();
-    let cordon = Command::Cordon {
+    let cordon = Command::Cluster(ClusterCommand::Cordon {
         id: node_id(0),
         on: true,
-    };
+    });
     w.propose(&audited("node_cordon", cordon)).unwrap();
     w
 }
@@ -54,7 +54,7 @@ fn the_chain_survives_a_format_upgrade_within_one_commit() {
     let mut changes = Vec::new();
     for proposal in [
         audited("job_submit", submission(3, array(1))),
-        Command::UpgradeFormat.into(),
+        Command::Cluster(ClusterCommand::UpgradeFormat).into(),
         audited("job_submit", submission(4, array(1))),
     ] {
         let decided = propose(&w.state, &proposal, w.now).unwrap();
@@ -92,9 +92,9 @@ fn each_api_change_commits_an_audit_event() {
 fn no_op_rejected_and_replayed_requests_are_not_audited() {
     let mut w = world();
     let before = w.events().len();
-    let again = Command::CancelJob { id: job_id(1) };
+    let again = Command::Job(JobCommand::Cancel { id: job_id(1) });
     w.propose(&audited("job_cancel", again)).unwrap();
-    let wrong = Command::CancelJob { id: job_id(9) };
+    let wrong = Command::Job(JobCommand::Cancel { id: job_id(9) });
     w.propose(&audited("job_cancel", wrong)).unwrap_err();
     assert_eq!(w.events().len(), before);
     let mut keyed = audited("job_submit", submission(5, array(1)));
@@ -111,10 +111,10 @@ fn no_op_rejected_and_replayed_requests_are_not_audited() {
 #[test]
 fn a_node_operation_is_audited_with_its_outcome() {
     let mut w = world();
-    let note = Command::RecordAudit {
+    let note = Command::Access(AccessCommand::RecordAudit {
         subject: Subject::Job(job_id(1)),
         outcome: Outcome::Unknown,
-    };
+    });
     w.propose(&audited("exec_start", note)).unwrap();
     let last = audit_events(&w).pop().unwrap();
     assert_eq!(last.audit.unwrap().outcome, Outcome::Unknown);
@@ -293,7 +293,9 @@ fn legacy_records_are_read_and_rewritten_in_the_current_format() {
     };
     w.store.insert(b"meta".to_vec(), meta);
     w.store.insert(key, event);
-    w.ok(Command::RegisterNode(Box::new(registration(0, 2))));
+    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        registration(0, 2),
+    ))));
     w.propose(&audited("job_submit", submission(1, array(1))))
         .unwrap();
     let found = w.audit_check();

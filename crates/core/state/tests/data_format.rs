@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use prism_state::{Change, Command, DataFormat, State, decode_event, event_key};
+use prism_state::{
+    Change, ClusterChange, ClusterCommand, Command, DataFormat, State, decode_event, event_key,
+};
 use prism_types::Id;
 
 use crate::common::{World, array};
@@ -40,11 +42,11 @@ fn with_unknown_field(prefix: &str) -> StoredRecords {
 /// A cluster with a job from before the upgrade.
 fn upgraded() -> World {
     let mut w = World::new(1, 2);
-    w.ok(Command::Init {
+    w.ok(Command::Cluster(ClusterCommand::Init {
         cluster: Id::new(1, 1),
-    });
+    }));
     w.submit(1, array(1));
-    w.ok(Command::UpgradeFormat);
+    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
     w
 }
 
@@ -53,7 +55,9 @@ fn legacy_records_are_written_in_their_released_layouts() {
     let records = golden(DataFormat::Legacy);
     let mut written = StoredRecords::from_iter(State::load(&records).unwrap().entries());
     let key = event_key(4).into_bytes();
-    let event = Change::Event(decode_event(&key, &records[&key]).unwrap());
+    let event = Change::Cluster(ClusterChange::Event(
+        decode_event(&key, &records[&key]).unwrap(),
+    ));
     written.insert(key, event.encode(DataFormat::Legacy).remove(0).1.unwrap());
     for (key, value) in &records {
         assert_eq!(written.get(key), Some(value), "{}", key.escape_ascii());
@@ -75,7 +79,7 @@ fn both_encodings_load_the_same_records() {
 #[test]
 fn every_record_survives_the_named_encoding() {
     let mut state = State::load(golden(DataFormat::Legacy)).unwrap();
-    state.apply(&[Change::FormatUpgraded]);
+    state.apply(&[Change::Cluster(ClusterChange::FormatUpgraded)]);
     let entries = state.entries();
     assert!(entries.iter().all(|(_, value)| value[0] == NAMED_VERSION));
     assert_eq!(State::load(entries).unwrap(), state);
@@ -110,7 +114,7 @@ fn a_truncated_named_record_is_refused_with_its_key() {
 fn a_cluster_reports_its_upgrade_once() {
     let mut w = upgraded();
     w.state = w.reloaded();
-    w.ok(Command::UpgradeFormat);
+    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
     let events = w.events();
     let upgrades = events.iter().filter(|e| &*e.kind == "cluster.upgraded");
     assert_eq!(upgrades.count(), 1);
@@ -119,9 +123,10 @@ fn a_cluster_reports_its_upgrade_once() {
 #[test]
 fn the_upgrade_from_format_3_is_stored() {
     let mut w = World::new(1, 2);
-    w.state.apply(&[Change::FormatUpgraded]);
+    w.state
+        .apply(&[Change::Cluster(ClusterChange::FormatUpgraded)]);
     assert_eq!(w.state.data_format(), DataFormat::Named);
-    w.ok(Command::UpgradeFormat);
+    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
     assert_eq!(w.reloaded().data_format(), DataFormat::Volumes);
 }
 

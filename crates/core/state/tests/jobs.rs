@@ -44,9 +44,11 @@ fn a_result_is_recorded_once() {
     let job = w.submit(1, array(2));
     w.place(job, 0, [0]);
     let task = w.task_ref(job, 0);
-    let finish_attempt = |attempt| Command::Finished {
-        node: node_id(0),
-        results: vec![result(TaskRef { attempt, ..task }, success(), None)],
+    let finish_attempt = |attempt| {
+        Command::Job(JobCommand::Finished {
+            node: node_id(0),
+            results: vec![result(TaskRef { attempt, ..task }, success(), None)],
+        })
     };
     let recorded = |accepted, duplicates| Reply::Recorded {
         accepted,
@@ -55,10 +57,10 @@ fn a_result_is_recorded_once() {
     assert_eq!(w.ok(finish_attempt(7)), recorded(0, 1));
     assert_eq!(w.ok(finish_attempt(1)), recorded(1, 0));
     assert_eq!(w.ok(finish_attempt(1)), recorded(0, 1));
-    let elsewhere = Command::Finished {
+    let elsewhere = Command::Job(JobCommand::Finished {
         node: node_id(1),
         results: vec![result(task, success(), None)],
-    };
+    });
     assert_eq!(w.ok(elsewhere), recorded(0, 1));
     assert_eq!(w.results(job).len(), 1);
     w.check();
@@ -116,7 +118,7 @@ fn latest_time_is_derived_from_pending_timers() {
     };
     w.now = TimeMs(w.now.0 + 3_600_000);
     let proposal = Proposal {
-        command: Command::PauseJob { id: job },
+        command: Command::Job(JobCommand::Pause { id: job }),
         key: Some(key),
         origin: None,
     };
@@ -129,7 +131,7 @@ fn latest_time_is_derived_from_pending_timers() {
 fn an_offline_node_must_register_again() {
     let mut w = World::new(1, 4);
     let id = node_id(0);
-    let set = |state| Command::SetNodeState { id, state };
+    let set = |state| Command::Cluster(ClusterCommand::SetNodeState { id, state });
     w.ok(set(NodeState::Suspect));
     w.ok(set(NodeState::Healthy));
     w.ok(set(NodeState::Offline));
@@ -137,7 +139,9 @@ fn an_offline_node_must_register_again() {
         assert_eq!(w.err(set(state)).reason, Reason::WrongState);
     }
     w.ok(set(NodeState::Offline));
-    w.ok(Command::RegisterNode(Box::new(registration(0, 4))));
+    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        registration(0, 4),
+    ))));
     let node = w.state.node(id).unwrap();
     assert_eq!(node.record().state, NodeState::Healthy);
 }
@@ -150,14 +154,16 @@ fn node_losses_use_no_retries_but_have_their_own_limit() {
     let job = w.submit(1, s);
     for loss in 1..=JobSpec::LOSSES_MAX + 1 {
         assert_eq!(w.place(job, 0, [0]), 1);
-        w.ok(Command::SetNodeState {
+        w.ok(Command::Cluster(ClusterCommand::SetNodeState {
             id: node_id(0),
             state: NodeState::Offline,
-        });
+        }));
         w.check();
         assert_eq!(w.task(job, 0).losses, loss);
         assert_eq!(w.task(job, 0).failures, 0);
-        w.ok(Command::RegisterNode(Box::new(registration(0, 2))));
+        w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+            registration(0, 2),
+        ))));
         w.advance(100_000);
     }
     assert_eq!(w.task(job, 0).state, TaskState::Failed);
@@ -171,16 +177,16 @@ fn a_result_from_before_a_loss_is_superseded() {
     let job = w.submit(1, array(1));
     w.place(job, 0, [0]);
     let old = w.task_ref(job, 0);
-    w.ok(Command::SetNodeState {
+    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    });
+    }));
     w.advance(1);
     assert_eq!(w.place(job, 1, [0]), 1);
-    let late = Command::Finished {
+    let late = Command::Job(JobCommand::Finished {
         node: node_id(0),
         results: vec![result(old, success(), None)],
-    };
+    });
     w.ok(late);
     assert_eq!(w.task(job, 0).state, TaskState::Assigned);
     w.finish(job, 1, 0, success());
@@ -194,7 +200,7 @@ fn cancel_drops_queued_tasks_and_stops_running_tasks() {
     let job = w.submit(1, array(1000));
     w.place(job, 0, 0..2);
     w.start(job, 0, 0);
-    w.ok(Command::CancelJob { id: job });
+    w.ok(Command::Job(JobCommand::Cancel { id: job }));
     assert!(
         matches!(&w.actions[..], [Action::StopTasks { tasks, .. }] if tasks.len() == 2),
         "{:?}",
@@ -207,15 +213,15 @@ fn cancel_drops_queued_tasks_and_stops_running_tasks() {
     w.check();
     w.finish(job, 0, 0, killed_by(StopCause::Requested));
     let returned = w.task_ref(job, 1);
-    w.ok(Command::Returned {
+    w.ok(Command::Job(JobCommand::Returned {
         node: node_id(0),
         tasks: vec![returned],
-    });
+    }));
     assert_eq!(w.job_state(job), JobState::Cancelled);
     w.check();
-    w.ok(Command::CancelJob { id: job });
+    w.ok(Command::Job(JobCommand::Cancel { id: job }));
     assert_eq!(
-        w.err(Command::PauseJob { id: job }).reason,
+        w.err(Command::Job(JobCommand::Pause { id: job })).reason,
         Reason::WrongState
     );
 }
@@ -229,10 +235,10 @@ fn retry_runs_failed_and_cancelled_tasks_again() {
     w.place(job, 0, 0..2);
     w.finish(job, 0, 0, success());
     w.finish(job, 0, 1, exit(1));
-    w.ok(Command::CancelJob { id: job });
+    w.ok(Command::Job(JobCommand::Cancel { id: job }));
     assert_eq!(w.job_state(job), JobState::Cancelled);
     assert_eq!(
-        w.ok(Command::RetryJob { id: job }),
+        w.ok(Command::Job(JobCommand::Retry { id: job })),
         Reply::Retried { tasks: 2 }
     );
     assert_eq!(w.job_state(job), JobState::Queued);
@@ -248,7 +254,7 @@ fn retry_runs_failed_and_cancelled_tasks_again() {
     let current = |r: &&ResultRecord| r.is_current(&w.task(job, r.index));
     assert_eq!(w.results(job).iter().filter(current).count(), 3);
     assert_eq!(
-        w.err(Command::RetryJob { id: job }).reason,
+        w.err(Command::Job(JobCommand::Retry { id: job })).reason,
         Reason::WrongState
     );
     w.check();
@@ -259,7 +265,7 @@ fn a_paused_job_is_not_scheduled() {
     let mut w = World::new(1, 2);
     let job = w.submit(1, array(4));
     w.place(job, 0, 0..2);
-    w.ok(Command::PauseJob { id: job });
+    w.ok(Command::Job(JobCommand::Pause { id: job }));
     assert_eq!(
         w.actions,
         [Action::Recall {
@@ -271,7 +277,7 @@ fn a_paused_job_is_not_scheduled() {
     assert_eq!(w.place(job, 0, [2]), 0);
     w.finish(job, 0, 0, success());
     w.check();
-    w.ok(Command::ResumeJob { id: job });
+    w.ok(Command::Job(JobCommand::Resume { id: job }));
     assert_eq!(w.state.queue().count(), 1);
     assert_eq!(w.place(job, 0, [2]), 1);
 }
@@ -348,10 +354,10 @@ fn dependencies_release_or_cancel() {
     }
     w.check();
 
-    let why = w.err(Command::RetryJob { id: c });
+    let why = w.err(Command::Job(JobCommand::Retry { id: c }));
     assert_eq!(why.reason, Reason::DependencyFailed);
-    w.ok(Command::RetryJob { id: b });
-    w.ok(Command::RetryJob { id: c });
+    w.ok(Command::Job(JobCommand::Retry { id: b }));
+    w.ok(Command::Job(JobCommand::Retry { id: c }));
     assert_eq!(w.place(c, 0, [0]), 0, "it waits again");
     w.check();
     w.place(b, 0, [0]);
@@ -366,7 +372,7 @@ fn dependencies_release_or_cancel() {
 fn a_job_with_a_failed_dependency_is_cancelled_on_submission() {
     let mut w = World::new(1, 2);
     let a = w.submit(1, array(1));
-    w.ok(Command::CancelJob { id: a });
+    w.ok(Command::Job(JobCommand::Cancel { id: a }));
     let mut s = array(700);
     s.after = vec![a.to_string()];
     let b = w.submit(2, s.clone());
@@ -421,16 +427,16 @@ fn infeasible_placements_are_dropped() {
     let image = w.submit(2, s);
     assert_eq!(w.place(image, 0, [0]), 0);
     let job = w.submit(3, array(1));
-    w.ok(Command::Cordon {
+    w.ok(Command::Cluster(ClusterCommand::Cordon {
         id: node_id(0),
         on: true,
-    });
+    }));
     assert_eq!(w.place(job, 0, [0]), 0);
     assert_eq!(w.place(job, 5, [0]), 0);
-    w.ok(Command::Cordon {
+    w.ok(Command::Cluster(ClusterCommand::Cordon {
         id: node_id(0),
         on: false,
-    });
+    }));
     assert_eq!(w.place(job, 0, [0, 0, 9]), 1);
     w.check();
 }
@@ -442,12 +448,17 @@ fn a_node_that_shrinks_loses_grants() {
     let b = w.submit(2, array(4));
     w.place(a, 0, 0..4);
     w.place(b, 0, 0..4);
-    w.ok(Command::RegisterNode(Box::new(registration(0, 1))));
+    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        registration(0, 1),
+    ))));
     w.check();
     assert_eq!(w.job(a).lanes_total(), 2);
     assert_eq!(w.job(b).counts().of(TaskState::Queued), 4);
     assert_eq!(
-        w.err(Command::RemoveNode { id: node_id(0) }).reason,
+        w.err(Command::Cluster(ClusterCommand::RemoveNode {
+            id: node_id(0)
+        }))
+        .reason,
         Reason::WrongState
     );
 }
@@ -479,10 +490,10 @@ fn an_idempotency_key_replays_the_response() {
 fn old_events_are_trimmed() {
     let mut w = World::new(1, 1);
     for i in 0..10_700u64 {
-        w.ok(Command::Cordon {
+        w.ok(Command::Cluster(ClusterCommand::Cordon {
             id: node_id(0),
             on: i % 2 == 0,
-        });
+        }));
     }
     let events = w.events();
     assert!((10_000..10_500).contains(&events.len()), "{}", events.len());
@@ -500,10 +511,10 @@ fn earlier_failures_do_not_cancel_retried_tasks() {
     w.place(job, 0, [0]);
     w.finish(job, 0, 0, exit(1));
     assert_eq!(w.job_state(job), JobState::Failed);
-    w.ok(Command::RetryTasks {
+    w.ok(Command::Job(JobCommand::RetryTasks {
         id: job,
         tasks: vec![1, 2],
-    });
+    }));
     assert_eq!(w.job(job).record().cancel, None);
     w.place(job, 0, [1]);
     w.finish(job, 0, 1, success());

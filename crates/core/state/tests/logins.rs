@@ -1,7 +1,7 @@
 //! Tests dashboard sessions and login links.
 
 use prism_state::LoginKind::{Link, Session};
-use prism_state::{Command, LoginKind, LoginRecord, Role};
+use prism_state::{AccessCommand, ClusterCommand, Command, LoginKind, LoginRecord, Role};
 use prism_types::{Reason, TokenId};
 
 use crate::common::World;
@@ -12,7 +12,7 @@ fn token() -> TokenId {
 
 fn legacy_world() -> World {
     let mut w = World::new(0, 0);
-    w.ok(Command::CreateToken {
+    w.ok(Command::Access(AccessCommand::CreateToken {
         id: token(),
         name: "ci".into(),
         role: Role::Viewer,
@@ -21,13 +21,13 @@ fn legacy_world() -> World {
         hash: [255; 32],
         expires: None,
         plain: false,
-    });
+    }));
     w
 }
 
 fn world() -> World {
     let mut w = legacy_world();
-    w.ok(Command::UpgradeFormat);
+    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
     w
 }
 
@@ -39,7 +39,11 @@ fn create(w: &mut World, kind: LoginKind, secret: u8, link: Option<u8>) -> Resul
         certificate: None,
     });
     let (token, link) = (token(), link.map(|link| [link; 32]));
-    let result = w.run(Command::CreateLogin { token, login, link });
+    let result = w.run(Command::Access(AccessCommand::CreateLogin {
+        token,
+        login,
+        link,
+    }));
     result.map(drop).map_err(|error| error.reason)
 }
 
@@ -87,7 +91,7 @@ fn setting_the_clock_back_does_not_extend_a_link() {
     w.advance(600_000);
     create(&mut w, Link, 1, None).unwrap();
     w.now = w.now.stepped(-500_000);
-    w.ok(Command::StepClock { by: -500_000 });
+    w.ok(Command::Cluster(ClusterCommand::StepClock { by: -500_000 }));
     assert_eq!(valid(&w), [1]);
     w.advance(Link.lifetime().0);
     assert!(valid(&w).is_empty());
@@ -110,10 +114,10 @@ fn logging_out_ends_one_session_or_all() {
         create(&mut w, Session, secret, None).unwrap();
     }
     for (only, left) in [(Some([2; 32]), vec![1, 3]), (None, vec![])] {
-        w.ok(Command::EndLogins {
+        w.ok(Command::Access(AccessCommand::EndLogins {
             token: token(),
             only,
-        });
+        }));
         assert_eq!(valid(&w), left);
     }
 }

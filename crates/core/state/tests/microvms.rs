@@ -5,7 +5,9 @@ use std::sync::Arc;
 use prism_spec::{
     InstanceSpec, IsolationSpec, JobSpec, SandboxSpec, monitor_overhead, parse_workload_file,
 };
-use prism_state::{Command, Quota, instance_misfit};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, InstanceCommand, JobCommand, Quota, instance_misfit,
+};
 use prism_types::{FailureCause, Reason};
 
 use crate::common::*;
@@ -16,17 +18,19 @@ fn cluster() -> World {
     node.offers
         .kinds
         .extend(["microvm", "vm"].map(str::to_owned));
-    w.ok(Command::RegisterNode(Box::new(node)));
+    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        node,
+    ))));
     w
 }
 
 fn require(required: bool) -> Command {
-    Command::PutNamespace {
+    Command::Access(AccessCommand::PutNamespace {
         name: name("default"),
         quota: Quota::default(),
         new: None,
         require_microvm: Some(required),
-    }
+    })
 }
 
 fn job(isolation: IsolationSpec) -> Command {
@@ -46,10 +50,10 @@ fn sandbox(isolation: IsolationSpec) -> Command {
         resources: cores(1_000, 128),
         ..sandbox_spec(None)
     };
-    Command::CreateSandbox {
+    Command::Instance(InstanceCommand::CreateSandbox {
         id: sandbox_id(1),
         spec: Arc::new(spec),
-    }
+    })
 }
 
 fn instance(fields: &str) -> InstanceSpec {
@@ -171,5 +175,8 @@ fn a_job_from_before_the_requirement_cannot_be_retried() {
     w.place(id, 0, [0]);
     w.finish(id, 0, 0, exit(1));
     w.ok(require(true));
-    assert_eq!(w.err(Command::RetryJob { id }).reason, Reason::Forbidden);
+    assert_eq!(
+        w.err(Command::Job(JobCommand::Retry { id })).reason,
+        Reason::Forbidden
+    );
 }

@@ -19,21 +19,21 @@ fn cpu(millis: u32) -> Quota {
 }
 
 fn create(n: u64, namespace: &str, label: Option<&str>) -> Command {
-    Command::CreateSandbox {
+    Command::Instance(InstanceCommand::CreateSandbox {
         id: sandbox_id(n),
         spec: Arc::new(SandboxSpec {
             namespace: name(namespace),
             ..sandbox_spec(label)
         }),
-    }
+    })
 }
 
 fn place_sandbox(w: &mut World, n: u64) -> Reply {
-    w.ok(Command::Assign(Plan {
+    w.ok(Command::Job(JobCommand::Assign(Plan {
         placements: Vec::new(),
         instances: vec![(sandbox_id(n), node_id(0))],
         ..Plan::default()
-    }))
+    })))
 }
 
 #[test]
@@ -49,35 +49,35 @@ fn namespaces_other_than_default_can_be_created_and_removed() {
         "{}",
         rejection.message
     );
-    let again = Command::PutNamespace {
+    let again = Command::Access(AccessCommand::PutNamespace {
         require_microvm: None,
         name: name("team"),
         quota: Quota::default(),
         new: Some(true),
-    };
+    });
     assert_eq!(w.err(again).reason, Reason::Conflict);
-    let other = Command::PutNamespace {
+    let other = Command::Access(AccessCommand::PutNamespace {
         require_microvm: None,
         name: name("other"),
         quota: Quota::default(),
         new: Some(false),
-    };
+    });
     assert_eq!(w.err(other).reason, Reason::NotFound);
     let job = w.submit(1, in_namespace("team", array(1)));
-    let remove = |text: &str| Command::RemoveNamespace { name: name(text) };
+    let remove = |text: &str| Command::Access(AccessCommand::RemoveNamespace { name: name(text) });
     let rejection = w.err(remove("team"));
     assert!(
         rejection.message.contains("1 jobs and 0 sandboxes"),
         "{}",
         rejection.message
     );
-    w.ok(Command::CancelJob { id: job });
+    w.ok(Command::Job(JobCommand::Cancel { id: job }));
     w.check();
     w.ok(remove("team"));
     w.check();
     // A retry would run in a deleted namespace, outside any quota.
     assert_eq!(
-        w.err(Command::RetryJob { id: job }).reason,
+        w.err(Command::Job(JobCommand::Retry { id: job })).reason,
         Reason::NotFound
     );
     assert_eq!(w.err(remove("default")).reason, Reason::WrongState);
@@ -131,7 +131,7 @@ fn slots_are_capped_until_the_quota_is_raised() {
     w.place(job, 1, 14..18);
     assert_eq!(w.job(job).lanes_total(), 4);
     w.check();
-    w.ok(Command::CancelJob { id: job });
+    w.ok(Command::Job(JobCommand::Cancel { id: job }));
     let reply = w.state.desired_for(node_id(0));
     for desired in reply.jobs.iter().filter(|j| j.job == job) {
         let tasks = desired.tasks.iter().map(|t| TaskRef {
@@ -140,10 +140,10 @@ fn slots_are_capped_until_the_quota_is_raised() {
             attempt: t.attempt,
         });
         let tasks = tasks.collect();
-        w.ok(Command::Returned {
+        w.ok(Command::Job(JobCommand::Returned {
             node: node_id(0),
             tasks,
-        });
+        }));
     }
     w.check();
 }
@@ -159,11 +159,11 @@ fn placements_in_one_plan_share_the_remaining_quota() {
         lanes: 2,
         tasks: vec![from, from + 1],
     };
-    w.ok(Command::Assign(Plan {
+    w.ok(Command::Job(JobCommand::Assign(Plan {
         placements: vec![placement(0, 0), placement(1, 2)],
         instances: Vec::new(),
         ..Plan::default()
-    }));
+    })));
     assert_eq!(w.job(job).lanes_total(), 2);
     w.check();
 }
@@ -212,12 +212,14 @@ fn sandboxes_are_rejected_by_the_count_quota_and_queued_by_the_cpu_quota() {
         }
     );
     w.check();
-    w.ok(Command::DeleteSandbox { id: sandbox_id(1) });
-    w.ok(Command::InstanceReport {
+    w.ok(Command::Instance(InstanceCommand::DeleteSandbox {
+        id: sandbox_id(1),
+    }));
+    w.ok(Command::Instance(InstanceCommand::Report {
         node: node_id(0),
         id: sandbox_id(1),
         status: InstanceStatus::new(0, InstancePhase::Gone),
-    });
+    }));
     assert_eq!(
         place_sandbox(&mut w, 2),
         Reply::Assigned {
@@ -322,7 +324,7 @@ fn a_job_waits_for_jobs_of_its_own_namespace_only() {
 }
 
 fn token(n: u64, role: Role, scope: Scope, by: Option<TokenId>, expires: Option<u64>) -> Command {
-    Command::CreateToken {
+    Command::Access(AccessCommand::CreateToken {
         id: token_id(n),
         name: format!("t{n}"),
         role,
@@ -331,7 +333,7 @@ fn token(n: u64, role: Role, scope: Scope, by: Option<TokenId>, expires: Option<
         hash: [u8::try_from(n).unwrap(); 32],
         expires: expires.map(TimeMs),
         plain: false,
-    }
+    })
 }
 
 fn token_id(n: u64) -> TokenId {
@@ -397,7 +399,7 @@ fn a_token_cannot_exceed_its_creators_permissions() {
     }
     let nowhere = token(9, Role::Viewer, only("nowhere"), by(1), None);
     assert_eq!(w.err(nowhere).reason, Reason::NotFound);
-    let remove = Command::RemoveNamespace { name: name("team") };
+    let remove = Command::Access(AccessCommand::RemoveNamespace { name: name("team") });
     let rejection = w.err(remove);
     assert!(
         rejection.message.contains("2 tokens"),
@@ -438,7 +440,7 @@ proptest! {
                     let placed = w.task(job, n);
                     if let Some(on) = placed.node.filter(|_| placed.state == TaskState::Assigned) {
                         let task = w.task_ref(job, n);
-                        w.ok(Command::Returned { node: on, tasks: vec![task] });
+                        w.ok(Command::Job(JobCommand::Returned { node: on, tasks: vec![task] }));
                     }
                 }
                 3 => { w.finish(job, node, n, success()); }
@@ -451,8 +453,8 @@ proptest! {
                 _ => if created > 0 {
                     let id = sandbox_id(1 + u64::from(n) % created);
                     // The sandbox may have finished already.
-                    let _ = w.run(Command::DeleteSandbox { id });
-                    w.ok(Command::InstanceReport { node: node_id(0), id, status: InstanceStatus::new(0, InstancePhase::Gone) });
+                    let _ = w.run(Command::Instance(InstanceCommand::DeleteSandbox { id }));
+                    w.ok(Command::Instance(InstanceCommand::Report { node: node_id(0), id, status: InstanceStatus::new(0, InstancePhase::Gone) }));
                 },
             }
             let used = w.state.usage(&name("team"));

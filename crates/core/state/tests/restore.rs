@@ -23,7 +23,7 @@ fn origin() -> Origin {
 }
 
 fn token(n: u128) -> Command {
-    Command::CreateToken {
+    Command::Access(AccessCommand::CreateToken {
         id: TokenId::new(1, n),
         name: format!("t{n}"),
         role: Role::Admin,
@@ -32,15 +32,15 @@ fn token(n: u128) -> Command {
         hash: [u8::try_from(n).unwrap(); 32],
         expires: None,
         plain: false,
-    }
+    })
 }
 
 /// A cluster with work of every kind.
 fn old() -> World {
     let mut w = World::new(3, 8);
-    w.ok(Command::Init {
+    w.ok(Command::Cluster(ClusterCommand::Init {
         cluster: Id::new(1, 1),
-    });
+    }));
     w.ok(token(7));
     w.ok(namespace(
         "team",
@@ -68,16 +68,16 @@ fn old() -> World {
     w.start(job, 0, 1);
     w.finish_with(job, 0, 0, "{\"x\":1}");
     for (n, label) in [(1, Some("box")), (2, None)] {
-        w.ok(Command::CreateSandbox {
+        w.ok(Command::Instance(InstanceCommand::CreateSandbox {
             id: sandbox_id(n),
             spec: Arc::new(sandbox_spec(label)),
-        });
+        }));
     }
-    w.ok(Command::Assign(Plan {
+    w.ok(Command::Job(JobCommand::Assign(Plan {
         placements: Vec::new(),
         instances: vec![(sandbox_id(1), node_id(1))],
         ..Plan::default()
-    }));
+    })));
     w
 }
 
@@ -87,14 +87,16 @@ fn empty_cluster() -> World {
         now: TimeMs(5_000_000),
         ..World::default()
     };
-    w.ok(Command::Init {
+    w.ok(Command::Cluster(ClusterCommand::Init {
         cluster: Id::new(2, 2),
-    });
-    w.ok(Command::RegisterNode(Box::new(Registration {
-        id: node_id(40),
-        name: name("fresh"),
-        ..registration(40, 8)
-    })));
+    }));
+    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        Registration {
+            id: node_id(40),
+            name: name("fresh"),
+            ..registration(40, 8)
+        },
+    ))));
     w.ok(token(1));
     w
 }
@@ -171,7 +173,9 @@ fn a_restore_marks_the_data_on_the_old_nodes_as_lost() {
     let mut node = registration(0, 2);
     node.offers.kinds.insert("process".into());
     node.allow_plain = true;
-    old.ok(Command::RegisterNode(Box::new(node)));
+    old.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        node,
+    ))));
     old.ok(apply_workload(1, 1, spec));
     let id = old.add_instance(1, 0);
     old.run_instance(id);
@@ -186,7 +190,7 @@ fn a_restore_marks_the_data_on_the_old_nodes_as_lost() {
 fn a_restore_keeps_the_newer_data_format() {
     for upgraded in 0..2 {
         let mut worlds = [old(), empty_cluster()];
-        worlds[upgraded].ok(Command::UpgradeFormat);
+        worlds[upgraded].ok(Command::Cluster(ClusterCommand::UpgradeFormat));
         let (w, _) = restored(&worlds[0], &worlds[1]);
         assert_eq!(w.state.data_format(), DataFormat::CURRENT);
         let audit = w.audit_check();
@@ -273,7 +277,7 @@ fn the_audit_chain_continues_after_a_restore() {
     assert_eq!(check(&w).broken, None);
     assert_eq!(check(&w).events, 2);
     let cancel = Proposal {
-        command: Command::CancelJob { id: job_id(1) },
+        command: Command::Job(JobCommand::Cancel { id: job_id(1) }),
         key: None,
         origin: Some(origin()),
     };
@@ -296,10 +300,10 @@ fn a_non_empty_target_is_rejected_with_a_list_of_its_contents() {
     let mut target = empty_cluster();
     target.submit(3, array(1));
     target.submit(4, array(1));
-    target.ok(Command::CreateSandbox {
+    target.ok(Command::Instance(InstanceCommand::CreateSandbox {
         id: sandbox_id(8),
         spec: Arc::new(sandbox_spec(Some("cell"))),
-    });
+    }));
     target.ok(namespace("mine", Quota::default()));
     let why = restore_error(&target);
     assert!(
@@ -316,14 +320,17 @@ fn a_non_empty_target_is_rejected_with_a_list_of_its_contents() {
         token: None,
         joined: TimeMs(1),
     };
-    target.ok(Command::AddFirstServer {
+    target.ok(Command::Cluster(ClusterCommand::AddFirstServer {
         member: member(40, MemberRole::Server),
         address: "10.0.0.1:4200".to_owned(),
-    });
+    }));
     assert!(is_restorable(&target.state).is_ok(), "itself is a member");
     target
         .state
-        .apply(&[Change::Member(member(41, MemberRole::Worker))]);
+        .apply(&[Change::Cluster(ClusterChange::Member(member(
+            41,
+            MemberRole::Worker,
+        )))]);
     let why = is_restorable(&target.state).unwrap_err().message;
     assert!(why.contains("it has member m"), "{why}");
 }
@@ -347,12 +354,18 @@ fn recover_alone_removes_all_other_servers() {
         gone: false,
     };
     for n in 1..=3 {
-        w.state
-            .apply(&[Change::Member(member(n)), Change::Server(server(n))]);
+        w.state.apply(&[
+            Change::Cluster(ClusterChange::Member(member(n))),
+            Change::Cluster(ClusterChange::Server(server(n))),
+        ]);
     }
-    let rejection = w.err(Command::RecoverAlone { id: node_id(9) });
+    let rejection = w.err(Command::Cluster(ClusterCommand::RecoverAlone {
+        id: node_id(9),
+    }));
     assert_eq!(rejection.reason, Reason::NotFound);
-    w.ok(Command::RecoverAlone { id: node_id(3) });
+    w.ok(Command::Cluster(ClusterCommand::RecoverAlone {
+        id: node_id(3),
+    }));
     let left: Vec<u64> = w.state.servers().map(|s| s.number).collect();
     assert_eq!(left, [3]);
     assert_eq!(
@@ -365,7 +378,9 @@ fn recover_alone_removes_all_other_servers() {
     let has_event = |text: &str| messages.iter().any(|s| s.contains(text));
     assert!(has_event("server s1 was removed") && has_event("server s2 was removed"));
     let count = w.events().len();
-    w.ok(Command::RecoverAlone { id: node_id(3) });
+    w.ok(Command::Cluster(ClusterCommand::RecoverAlone {
+        id: node_id(3),
+    }));
     assert_eq!(w.events().len(), count, "twice is once");
 }
 
@@ -383,15 +398,15 @@ proptest! {
                     jobs += 1;
                     w.submit(jobs, array(index + 1));
                 }
-                1 | 2 => drop(w.run(Command::Assign(Plan {
+                1 | 2 => drop(w.run(Command::Job(JobCommand::Assign(Plan {
                     placements: vec![Placement { job, node: node_id(node), lanes: 2, tasks: vec![index] }],
                     instances: vec![(sandbox_id(2), node_id(node))],
                     ..Plan::default()
-                }))),
+                })))),
                 3 if w.state.task(job, index).is_some() => drop(w.start(job, node, index)),
                 4 if w.state.task(job, index).is_some() => drop(w.finish(job, node, index, success())),
-                5 => drop(w.run(Command::CancelJob { id: job })),
-                6 => drop(w.run(Command::DeleteSandbox { id: sandbox_id(u64::from(index % 2) + 1) })),
+                5 => drop(w.run(Command::Job(JobCommand::Cancel { id: job }))),
+                6 => drop(w.run(Command::Instance(InstanceCommand::DeleteSandbox { id: sandbox_id(u64::from(index % 2) + 1) }))),
                 _ => w.advance(500),
             }
         }
@@ -411,12 +426,14 @@ proptest! {
 fn retention_age_restarts_at_the_restore() {
     let (mut old, mut target) = (World::new(1, 1), empty_cluster());
     let age = Some(Millis::DAY);
-    old.ok(Command::SetDefaultRetention(Retention {
-        age,
-        ..Retention::default()
-    }));
+    old.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(
+        Retention {
+            age,
+            ..Retention::default()
+        },
+    )));
     let id = old.submit(1, array(1));
-    old.ok(Command::CancelJob { id });
+    old.ok(Command::Job(JobCommand::Cancel { id }));
     target.now = old.now.after(Millis(100 * Millis::DAY.0));
     let (mut w, _) = restored(&old, &target);
     w.expire();
@@ -435,11 +452,11 @@ fn a_restored_task_is_compared_with_its_first_run_from_the_backup() {
             ..result(w.task_ref(job_id(1), 0), success(), Some(json))
         }];
         let node = node_id(node);
-        w.ok(Command::Finished { node, results });
+        w.ok(Command::Job(JobCommand::Finished { node, results }));
     };
     let (mut old, mut target) = (World::new(1, 1), empty_cluster());
-    old.ok(Command::UpgradeFormat);
-    target.ok(Command::UpgradeFormat);
+    old.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    target.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
     let mut spec = array(1);
     spec.attached.verify = true;
     let job = old.submit(1, spec);
@@ -453,7 +470,7 @@ fn a_restored_task_is_compared_with_its_first_run_from_the_backup() {
 fn the_volumes_of_an_older_backup_are_lost_after_a_restore() {
     let (mut old, mut target) = (World::new(0, 0), empty_cluster());
     old.ok(crate::volumes::report(0, &["default.db"]));
-    target.ok(Command::UpgradeFormat);
+    target.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
     let (w, _) = restored(&old, &target);
     assert!(w.state.volume("default.db").unwrap().is_lost());
 }

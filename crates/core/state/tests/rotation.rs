@@ -18,22 +18,22 @@ fn root(n: u8) -> Box<RootRecord> {
 
 fn rotate(old: u8, new: u8, again: bool) -> Command {
     let (old, new) = (root(old), root(new));
-    Command::Rotate {
+    Command::Cluster(ClusterCommand::Rotate {
         old,
         new,
         restart: again,
-    }
+    })
 }
 
 fn renewed(new: u8, members: &[u32]) -> Command {
-    Command::RecordRotatedMembers {
+    Command::Cluster(ClusterCommand::RecordRotatedMembers {
         pin: [new; 32],
         members: members.iter().map(|n| node_id(*n)).collect(),
-    }
+    })
 }
 
-const END: Command = Command::EndRotation { force: false };
-const FORCE: Command = Command::EndRotation { force: true };
+const END: Command = Command::Cluster(ClusterCommand::EndRotation { force: false });
+const FORCE: Command = Command::Cluster(ClusterCommand::EndRotation { force: true });
 
 /// A fixture with one server (node 0) and `workers` workers.
 fn world(workers: u32) -> World {
@@ -47,24 +47,26 @@ fn world(workers: u32) -> World {
         token: None,
         joined: TimeMs(0),
     };
-    w.ok(Command::AddFirstServer {
+    w.ok(Command::Cluster(ClusterCommand::AddFirstServer {
         member: founder,
         address: "10.0.0.1:4200".to_owned(),
-    });
-    let id = TokenId::new(2, 1);
-    w.ok(Command::CreateJoinToken(JoinTokenRecord {
-        id,
-        hash: [9; 32],
-        role: MemberRole::Worker,
-        name: None,
-        labels: Labels::new(),
-        from: Vec::new(),
-        uses: 100,
-        created: TimeMs(0),
-        expires: w.now.after(HOUR),
     }));
+    let id = TokenId::new(2, 1);
+    w.ok(Command::Access(AccessCommand::CreateJoinToken(
+        JoinTokenRecord {
+            id,
+            hash: [9; 32],
+            role: MemberRole::Worker,
+            name: None,
+            labels: Labels::new(),
+            from: Vec::new(),
+            uses: 100,
+            created: TimeMs(0),
+            expires: w.now.after(HOUR),
+        },
+    )));
     for n in 1..=workers {
-        w.ok(Command::Join(Join {
+        w.ok(Command::Cluster(ClusterCommand::Join(Join {
             token: id,
             hash: [9; 32],
             node: node_id(n),
@@ -74,7 +76,7 @@ fn world(workers: u32) -> World {
             address: "10.1.2.3".parse().unwrap(),
             server: None,
             data_format: DataFormat::CURRENT,
-        }));
+        })));
     }
     w
 }
@@ -147,12 +149,14 @@ fn rotation_ignores_blocked_and_removed_members() {
     let mut w = world(3);
     w.ok(rotate(1, 2, false));
     w.ok(renewed(2, &[0, 1]));
-    w.ok(Command::Deny {
+    w.ok(Command::Cluster(ClusterCommand::Deny {
         target: DenyTarget::Node(node_id(2)),
         why: "stolen".to_owned(),
-    });
+    }));
     assert_eq!(waiting(&w), ["w3"]);
-    w.ok(Command::RemoveMember { id: node_id(3) });
+    w.ok(Command::Cluster(ClusterCommand::RemoveMember {
+        id: node_id(3),
+    }));
     assert!(w.state.rotation_is_due(w.now));
     w.ok(END);
 }
@@ -179,11 +183,11 @@ fn restarting_a_rotation_replaces_only_the_new_root() {
             })
         };
         let (old, new) = (root_with(old, 1), root_with(new, 2));
-        let rejection = w.err(Command::Rotate {
+        let rejection = w.err(Command::Cluster(ClusterCommand::Rotate {
             old,
             new,
             restart: true,
-        });
+        }));
         assert_eq!(rejection.reason, Reason::Invalid);
     }
 }
@@ -203,8 +207,8 @@ proptest! {
             let command = match op {
                 0 | 1 => renewed(new, &[member]),
                 2 => { w.now = w.now.after(Millis(2 * HOUR.0)); continue }
-                3 => Command::EndRotation { force: false },
-                4 => Command::EndRotation { force: true },
+                3 => Command::Cluster(ClusterCommand::EndRotation { force: false }),
+                4 => Command::Cluster(ClusterCommand::EndRotation { force: true }),
                 _ => { next += 1; rotate(w.state.rotation().unwrap().new.pin[0], next, false) }
             };
             let force = op == 4;

@@ -19,14 +19,16 @@ fn running(on_timeout: bool, retention: Option<Millis>) -> World {
         .entry("container".into())
         .or_default()
         .can_pause = true;
-    w.ok(Command::RegisterNode(Box::new(node)));
+    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+        node,
+    ))));
     let mut spec = sandbox_spec(None);
     spec.timeout = Some(LIFETIME);
     (spec.pause.on_timeout, spec.pause.retention) = (on_timeout, retention);
-    w.ok(Command::CreateSandbox {
+    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
         id: ID,
         spec: Arc::new(spec),
-    });
+    }));
     w.run_instance(ID);
     w
 }
@@ -43,11 +45,11 @@ fn report(w: &mut World, paused: bool) {
 }
 
 fn extend(lifetime: Millis) -> Command {
-    Command::ExtendSandbox {
+    Command::Instance(InstanceCommand::ExtendSandbox {
         id: ID,
         lifetime,
         renew: false,
-    }
+    })
 }
 
 fn reboot(w: &mut World) {
@@ -55,25 +57,25 @@ fn reboot(w: &mut World) {
 }
 
 fn drain(w: &mut World) {
-    w.ok(Command::Drain {
+    w.ok(Command::Cluster(ClusterCommand::Drain {
         id: node_id(0),
         limit: Some(Millis(0)),
-    });
+    }));
     w.advance(0);
     assert_eq!(w.instance(ID).state, InstanceState::Stopping);
     w.report_phase(ID, 0, InstancePhase::Exited(success()));
 }
 
 fn stop(w: &mut World) {
-    w.ok(Command::StopSandbox { id: ID });
+    w.ok(Command::Instance(InstanceCommand::StopSandbox { id: ID }));
     w.report_phase(ID, 0, InstancePhase::Exited(success()));
 }
 
 fn lose_node(w: &mut World) {
-    w.ok(Command::SetNodeState {
+    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    });
+    }));
 }
 
 fn crash(w: &mut World) {
@@ -82,7 +84,7 @@ fn crash(w: &mut World) {
 
 fn fail_to_restart(w: &mut World) {
     reboot(w);
-    w.ok(Command::StartSandbox { id: ID });
+    w.ok(Command::Instance(InstanceCommand::StartSandbox { id: ID }));
     w.report_phase(
         ID,
         0,
@@ -140,7 +142,7 @@ fn a_drain_completes_a_pause_on_timeout() {
 fn a_timeout_during_a_restart_counts_as_a_pause() {
     let mut w = running(true, None);
     reboot(&mut w);
-    w.ok(Command::StartSandbox { id: ID });
+    w.ok(Command::Instance(InstanceCommand::StartSandbox { id: ID }));
     w.advance(LIFETIME.0);
     reboot(&mut w);
     assert!(w.instance(ID).paused_since().is_some());
@@ -156,7 +158,7 @@ fn the_longest_extension_wins_in_either_order() {
             for lifetime in order {
                 w.ok(extend(lifetime));
             }
-            w.ok(Command::StartSandbox { id: ID });
+            w.ok(Command::Instance(InstanceCommand::StartSandbox { id: ID }));
             report(&mut w, false);
             assert_eq!(w.instance(ID).expires, Some(w.now.after(Millis::DAY)));
         }
@@ -166,10 +168,10 @@ fn the_longest_extension_wins_in_either_order() {
 #[test]
 fn an_extension_keeps_an_unlimited_lifetime() {
     let mut w = paused(None);
-    w.ok(Command::SetSandboxTimeout {
+    w.ok(Command::Instance(InstanceCommand::SetSandboxTimeout {
         id: ID,
         until: None,
-    });
+    }));
     w.ok(extend(HOUR));
     report(&mut w, false);
     assert_eq!(w.instance(ID).expires, None);
@@ -188,11 +190,11 @@ fn an_extension_waits_for_a_pause_on_timeout() {
 fn the_retention_can_be_lifted_after_a_drain() {
     let mut w = paused(Some(HOUR));
     drain(&mut w);
-    w.ok(Command::UpdateSandbox {
+    w.ok(Command::Instance(InstanceCommand::UpdateSandbox {
         id: ID,
         network: None,
         pause_retention: Some(Millis(0)),
-    });
+    }));
     assert_eq!(w.instance(ID).due(), None);
 }
 
@@ -200,9 +202,9 @@ fn the_retention_can_be_lifted_after_a_drain() {
 fn a_clock_step_uses_none_of_the_retention() {
     let mut w = paused(Some(HOUR));
     w.now = w.now.after(Millis::DAY);
-    w.ok(Command::StepClock {
+    w.ok(Command::Cluster(ClusterCommand::StepClock {
         by: Millis::DAY.0.cast_signed(),
-    });
+    }));
     assert_eq!(w.instance(ID).due(), Some(w.now.after(HOUR)));
 }
 
@@ -211,11 +213,11 @@ fn only_the_first_renewal_replaces_the_lifetime_from_before_the_pause() {
     for order in [[1_000, 2_000], [2_000, 1_000]] {
         let mut w = paused(None);
         for lifetime in order.map(Millis) {
-            w.ok(Command::ExtendSandbox {
+            w.ok(Command::Instance(InstanceCommand::ExtendSandbox {
                 id: ID,
                 lifetime,
                 renew: true,
-            });
+            }));
         }
         report(&mut w, false);
         assert_eq!(w.instance(ID).expires, Some(w.now.after(Millis(2_000))));

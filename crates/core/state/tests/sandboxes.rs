@@ -9,26 +9,26 @@ use prism_state::*;
 use prism_types::*;
 
 fn create(n: u64, label: Option<&str>) -> Command {
-    Command::CreateSandbox {
+    Command::Instance(InstanceCommand::CreateSandbox {
         id: sandbox_id(n),
         spec: Arc::new(sandbox_spec(label)),
-    }
+    })
 }
 
 fn place(w: &mut World, n: u64) -> Reply {
-    w.ok(Command::Assign(Plan {
+    w.ok(Command::Job(JobCommand::Assign(Plan {
         placements: Vec::new(),
         instances: vec![(sandbox_id(n), node_id(0)), (sandbox_id(n), node_id(0))],
         ..Plan::default()
-    }))
+    })))
 }
 
 fn report(w: &mut World, n: u64, phase: InstancePhase) -> Reply {
-    w.ok(Command::InstanceReport {
+    w.ok(Command::Instance(InstanceCommand::Report {
         node: node_id(0),
         id: sandbox_id(n),
         status: InstanceStatus::new(0, phase),
-    })
+    }))
 }
 
 fn state(w: &World, n: u64) -> InstanceState {
@@ -52,7 +52,9 @@ fn sandbox_lifecycle_from_creation_to_removal() {
     assert_eq!(state(&w, 1), InstanceState::Running);
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 1536));
     w.check();
-    w.ok(Command::DeleteSandbox { id: sandbox_id(1) });
+    w.ok(Command::Instance(InstanceCommand::DeleteSandbox {
+        id: sandbox_id(1),
+    }));
     assert_eq!(state(&w, 1), InstanceState::Stopping);
     assert_eq!(w.state.desired_for(node_id(0)).instances, [sandbox_id(1)]);
     assert!(w.instance(sandbox_id(1)).is_deleted());
@@ -75,10 +77,10 @@ fn a_sandbox_stops_when_its_timeout_expires() {
     w.ok(create(3, None));
     place(&mut w, 1);
     let until = Some(TimeMs(w.now.0 + 120_000));
-    w.ok(Command::SetSandboxTimeout {
+    w.ok(Command::Instance(InstanceCommand::SetSandboxTimeout {
         id: sandbox_id(3),
         until,
-    });
+    }));
     w.advance(60_000);
     assert_eq!(state(&w, 1), InstanceState::Stopping);
     assert_eq!(state(&w, 2), InstanceState::Stopped);
@@ -99,17 +101,19 @@ fn a_sandbox_fails_when_its_node_goes_offline() {
     place(&mut w, 2);
     report(&mut w, 2, InstancePhase::Gone);
     assert_eq!(state(&w, 2), InstanceState::Failed);
-    w.ok(Command::SetNodeState {
+    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    });
+    }));
     assert_eq!(state(&w, 1), InstanceState::Failed);
     assert_eq!(
         w.state.sandbox(sandbox_id(1)).unwrap().reason,
         Some(Reason::Lost)
     );
     w.check();
-    w.ok(Command::RemoveNode { id: node_id(0) });
+    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
+        id: node_id(0),
+    }));
     w.check();
 }
 
@@ -121,14 +125,17 @@ fn files_are_kept_through_a_stop_and_a_failed_start_until_it_is_deleted() {
     place(&mut w, 1);
     let at = w.now;
     report(&mut w, 1, InstancePhase::Running { since: at });
-    for command in [Command::StopSandbox { id }, Command::StartSandbox { id }] {
+    for command in [
+        Command::Instance(InstanceCommand::StopSandbox { id }),
+        Command::Instance(InstanceCommand::StartSandbox { id }),
+    ] {
         w.ok(command);
         w.check();
         report(&mut w, 1, InstancePhase::Gone);
         w.check();
         assert_eq!(kept(&w), 1);
     }
-    w.ok(Command::DeleteSandbox { id });
+    w.ok(Command::Instance(InstanceCommand::DeleteSandbox { id }));
     w.check();
     assert_eq!(kept(&w), 0);
 }
@@ -155,15 +162,17 @@ fn a_full_node_takes_no_sandbox() {
 fn tokens_are_found_by_hash_until_they_expire() {
     let mut w = World::new(0, 0);
     let id = TokenId::new(1, 1);
-    let create_token = |id, hash: u8| Command::CreateToken {
-        id,
-        name: "ci".into(),
-        role: Role::Admin,
-        scope: Box::default(),
-        by: None,
-        hash: [hash; 32],
-        expires: Some(TimeMs(1_000_010)),
-        plain: false,
+    let create_token = |id, hash: u8| {
+        Command::Access(AccessCommand::CreateToken {
+            id,
+            name: "ci".into(),
+            role: Role::Admin,
+            scope: Box::default(),
+            by: None,
+            hash: [hash; 32],
+            expires: Some(TimeMs(1_000_010)),
+            plain: false,
+        })
     };
     w.ok(create_token(id, 1));
     assert_eq!(
@@ -174,9 +183,13 @@ fn tokens_are_found_by_hash_until_they_expire() {
     assert!(w.state.token_by_hash(&[1; 32], TimeMs(1_000_010)).is_none());
     assert!(w.state.token_by_hash(&[2; 32], w.now).is_none());
     w.check();
-    w.ok(Command::RevokeToken { id });
+    w.ok(Command::Access(AccessCommand::RevokeToken { id }));
     assert!(w.state.token_by_hash(&[1; 32], w.now).is_none());
-    assert_eq!(w.err(Command::RevokeToken { id }).reason, Reason::NotFound);
+    assert_eq!(
+        w.err(Command::Access(AccessCommand::RevokeToken { id }))
+            .reason,
+        Reason::NotFound
+    );
     w.check();
 }
 
@@ -217,10 +230,10 @@ fn a_clock_step_preserves_the_remaining_time_of_every_timer() {
         let mut w = World::new(1, 4);
         w.ok(create(1, None));
         place(&mut w, 1);
-        w.ok(Command::SetSandboxTimeout {
+        w.ok(Command::Instance(InstanceCommand::SetSandboxTimeout {
             id: sandbox_id(1),
             until: Some(w.now.after(Millis(5_000))),
-        });
+        }));
         let job = w.submit(1, array(1));
         w.place(job, 0, [0]);
         w.finish(
@@ -232,10 +245,10 @@ fn a_clock_step_preserves_the_remaining_time_of_every_timer() {
                 ..success()
             },
         );
-        w.ok(Command::Drain {
+        w.ok(Command::Cluster(ClusterCommand::Drain {
             id: node_id(0),
             limit: Some(Millis(9_000)),
-        });
+        }));
         let remaining = |w: &World| {
             let drain = w.state.node(node_id(0)).unwrap().record().drain.unwrap();
             let sandbox = w.state.sandbox(sandbox_id(1)).unwrap();
@@ -243,7 +256,7 @@ fn a_clock_step_preserves_the_remaining_time_of_every_timer() {
         };
         let before = remaining(&w);
         w.now = w.now.stepped(by);
-        w.ok(Command::StepClock { by });
+        w.ok(Command::Cluster(ClusterCommand::StepClock { by }));
         assert_eq!(remaining(&w), before);
         w.check();
     }
@@ -255,17 +268,19 @@ fn sandbox_files_do_not_reduce_disk_capacity_on_reregistration() {
     let register = |w: &mut World, free| {
         let mut node = registration(0, 2);
         node.capacity.disk = Bytes::mib(free);
-        w.ok(Command::RegisterNode(Box::new(node)));
+        w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+            node,
+        ))));
         w.check();
         w.state.node(node_id(0)).unwrap().record().capacity.disk
     };
     register(&mut w, 3_000);
     let (id, mut spec) = (sandbox_id(1), sandbox_spec(None));
     spec.resources.disk = Bytes::mib(2_400);
-    w.ok(Command::CreateSandbox {
+    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
         id,
         spec: Arc::new(spec),
-    });
+    }));
     place(&mut w, 1);
     let at = w.now;
     report(&mut w, 1, InstancePhase::Running { since: at });
@@ -276,12 +291,12 @@ fn sandbox_files_do_not_reduce_disk_capacity_on_reregistration() {
         "others have filled it"
     );
     assert_eq!(state(&w, 1), InstanceState::Running);
-    w.ok(Command::StopSandbox { id });
+    w.ok(Command::Instance(InstanceCommand::StopSandbox { id }));
     report(&mut w, 1, InstancePhase::Exited(exit(0)));
     register(&mut w, 1_800);
-    w.ok(Command::StartSandbox { id });
+    w.ok(Command::Instance(InstanceCommand::StartSandbox { id }));
     assert_eq!(state(&w, 1), InstanceState::Starting);
-    w.ok(Command::DeleteSandbox { id });
+    w.ok(Command::Instance(InstanceCommand::DeleteSandbox { id }));
     report(&mut w, 1, InstancePhase::Exited(exit(0)));
     assert_eq!(register(&mut w, 1_000), Bytes::mib(1_000));
 }

@@ -21,10 +21,10 @@ fn apply(overlap: &str) -> Command {
         blobs: parsed.blobs.into_iter().collect(),
         seed: 0,
     };
-    Command::ApplySchedule(Box::new(NewSchedule {
+    Command::Schedule(ScheduleCommand::Apply(Box::new(NewSchedule {
         job,
         timing: parsed.schedule.unwrap(),
-    }))
+    })))
 }
 
 /// A cluster whose schedule has submitted one job.
@@ -36,11 +36,11 @@ fn after_first_run(overlap: &str) -> (World, JobId) {
 }
 
 fn start(due: TimeMs) -> Command {
-    Command::AdvanceSchedule {
+    Command::Schedule(ScheduleCommand::Advance {
         id: ID,
         due,
         step: ScheduleStep::Start,
-    }
+    })
 }
 
 fn next_run(w: &mut World) -> ScheduleRun {
@@ -95,13 +95,13 @@ fn a_run_that_was_never_placed_is_replaced_at_once() {
 fn files_are_kept_as_long_as_the_schedule() {
     let (mut w, id) = after_first_run("skip");
     let has_file = |w: &World| w.store.keys().any(|key| key.starts_with(b"blobs/"));
-    w.ok(Command::CancelJob { id });
-    w.ok(Command::RemoveJob { id });
+    w.ok(Command::Job(JobCommand::Cancel { id }));
+    w.ok(Command::Job(JobCommand::Remove { id }));
     assert!(has_file(&w));
-    w.ok(Command::ChangeSchedule {
+    w.ok(Command::Schedule(ScheduleCommand::Change {
         id: ID,
         change: ScheduleChange::Remove,
-    });
+    }));
     assert!(!has_file(&w));
     assert_eq!(w.state.footprint(), Bytes(0));
 }
@@ -114,7 +114,10 @@ fn a_run_of_a_revoked_owner_is_refused_and_replaces_nothing() {
         token: TokenId(Id(9)),
         name: "gone".into(),
     });
-    w.state.apply(&[Change::Schedule(Box::new(record))]);
+    w.state
+        .apply(&[Change::Schedule(ScheduleRecordChange::Put(Box::new(
+            record,
+        )))]);
     assert_eq!(next_run(&mut w).outcome, ScheduleOutcome::Refused);
     assert_eq!(w.job_state(first), JobState::Queued);
 }

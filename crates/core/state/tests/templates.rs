@@ -10,13 +10,13 @@ fn snapshot() -> String {
 }
 
 fn set(version: u64, document: &str) -> Command {
-    Command::SetTemplate(Box::new(TemplateRecord {
+    Command::Template(TemplateCommand::Set(Box::new(TemplateRecord {
         namespace: name("team"),
         name: name("web"),
         version,
         snapshots: vec![snapshot()],
         document: document.into(),
-    }))
+    })))
 }
 
 fn with_template() -> (World, u64) {
@@ -56,7 +56,9 @@ fn a_template_keeps_only_its_own_namespaces_snapshots() {
 #[test]
 fn templates_are_removed_with_their_namespace() {
     let (mut w, _) = with_template();
-    w.ok(Command::RemoveNamespace { name: name("team") });
+    w.ok(Command::Access(AccessCommand::RemoveNamespace {
+        name: name("team"),
+    }));
     assert_eq!(w.reloaded().templates(&name("team")).count(), 0);
 }
 

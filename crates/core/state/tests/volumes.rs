@@ -1,7 +1,7 @@
 //! Tests the states of volume records.
 
 use prism_state::VolumeState::{Available, Lost, Replaced};
-use prism_state::{Command, Quota, VolumeCommand, VolumeState};
+use prism_state::{AccessCommand, ClusterCommand, Command, Quota, VolumeCommand, VolumeState};
 use prism_types::{Bytes, NodeState, Reason};
 
 use crate::common::{World, job_id, name, namespace, node_id, registration};
@@ -14,7 +14,7 @@ pub fn report(node: u32, keys: &[&str]) -> Command {
         .iter()
         .map(|key| ((*key).to_owned(), Bytes::mib(8)))
         .collect();
-    Command::RegisterNode(Box::new(node))
+    Command::Cluster(ClusterCommand::RegisterNode(Box::new(node)))
 }
 
 fn with_volume(key: &str) -> World {
@@ -25,7 +25,9 @@ fn with_volume(key: &str) -> World {
 
 fn with_lost_volume(key: &str) -> World {
     let mut w = with_volume(key);
-    w.ok(Command::RemoveNode { id: node_id(0) });
+    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
+        id: node_id(0),
+    }));
     w
 }
 
@@ -44,13 +46,13 @@ fn states(w: &World) -> Vec<VolumeState> {
 fn the_upgrade_adopts_the_volumes_of_an_offline_node() {
     let mut w = World::new(0, 0);
     w.ok(report(0, &[DB]));
-    w.ok(Command::SetNodeState {
+    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    });
+    }));
     assert_eq!(states(&w), [Available]);
     assert!(!w.store.keys().any(|key| key.starts_with(b"volumes/")));
-    w.ok(Command::UpgradeFormat);
+    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
     assert_eq!(states(&w), [Available]);
 }
 
@@ -123,7 +125,9 @@ fn an_old_copy_does_not_stand_in_for_its_lost_replacement() {
     let mut w = with_lost_volume(DB);
     w.ok(abandon(&w, DB));
     w.ok(report(1, &[DB]));
-    w.ok(Command::RemoveNode { id: node_id(1) });
+    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
+        id: node_id(1),
+    }));
     w.ok(report(0, &[DB]));
     assert_eq!(states(&w), [Replaced, Lost]);
 }
@@ -132,7 +136,7 @@ fn an_old_copy_does_not_stand_in_for_its_lost_replacement() {
 fn a_namespace_is_removed_only_after_its_lost_volumes() {
     let mut w = with_lost_volume("team.db");
     w.ok(namespace("team", Quota::default()));
-    let remove = Command::RemoveNamespace { name: name("team") };
+    let remove = Command::Access(AccessCommand::RemoveNamespace { name: name("team") });
     assert_eq!(w.err(remove.clone()).reason, Reason::Conflict);
     w.ok(abandon(&w, "team.db"));
     w.ok(remove);

@@ -9,7 +9,7 @@ use prism_agents::{
 };
 use prism_api::agent::Json;
 use prism_spec::WireKind;
-use prism_state::{Command, JobStep, Submission};
+use prism_state::{AgentStateCommand, Command, JobStep, Submission};
 use prism_types::{JobId, Outcome, Reason, Rejection, TokenId};
 
 use crate::{AgentService, CallContext, Result};
@@ -113,7 +113,11 @@ impl AgentService {
             job: job.clone(),
             token: None,
         };
-        let reply = self.commit(Command::BeginJobStep(Box::new(command))).await;
+        let reply = self
+            .commit(Command::Agent(AgentStateCommand::BeginJobStep(Box::new(
+                command,
+            ))))
+            .await;
         let refusal = match &reply {
             Ok(CommandReply::Step(step)) if step.job() == Some(id) => None,
             Ok(_) => Some(Rejection::new(

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use prism_agents::{AgentCommand, AgentReason, AgentRecord, Caller, CommandReply};
 use prism_control::Control;
-use prism_state::{Command, Reply, State};
+use prism_state::{AgentStateCommand, Command, Reply, State};
 use prism_types::{AgentId, Name, Reason, Rejection, TokenId};
 
 use crate::blocked_saves::BlockedSaves;
@@ -62,7 +62,8 @@ impl AgentService {
     }
 
     pub(crate) async fn propose(&self, command: AgentCommand) -> Result<CommandReply> {
-        self.commit(Command::Agent(command)).await
+        self.commit(Command::Agent(AgentStateCommand::Table(command)))
+            .await
     }
 
     pub(crate) async fn commit(&self, command: Command) -> Result<CommandReply> {

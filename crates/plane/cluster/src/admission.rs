@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use prism_control::{Control, LeaderState};
 use prism_pki::{IdentityError, JoinSecret, Peer, Role, request_pin};
-use prism_state::{Command, DataFormat, Join, MemberRole};
+use prism_state::{ClusterCommand, Command, DataFormat, Join, MemberRole};
 use prism_types::{NodeId, Reason, Rejection};
 
 use crate::ClusterListener;
@@ -105,7 +105,9 @@ impl ClusterListener {
         let signed = self
             .sign_before_join(control, &join, (&request.request, role))
             .await?;
-        control.propose(Command::Join(join), None).await?;
+        control
+            .propose(Command::Cluster(ClusterCommand::Join(join)), None)
+            .await?;
         let by_vault = signed.is_some();
         let mut grant = match signed {
             Some(grant) => grant,

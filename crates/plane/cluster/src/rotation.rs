@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use prism_control::{Control, LeaderState};
 use prism_pki::{Key, Pin, Role, Root, certificate_pins};
-use prism_state::{Command, RotationRecord};
+use prism_state::{ClusterCommand, Command, RotationRecord};
 use prism_types::{NodeId, Reason, Rejection, TimeMs};
 use serde::{Deserialize, Serialize};
 
@@ -356,10 +356,10 @@ impl ClusterListener {
             members.insert(me);
         }
         if !members.is_empty() {
-            let command = Command::RecordRotatedMembers {
+            let command = Command::Cluster(ClusterCommand::RecordRotatedMembers {
                 pin: rotation.new.pin,
                 members: members.iter().copied().collect(),
-            };
+            });
             match control.propose(command, None).await {
                 Ok(_) => self.watch().seen.retain(|id| !members.contains(id)),
                 Err(why) => {
@@ -374,7 +374,10 @@ impl ClusterListener {
             false => s.rotation_is_due(now),
         };
         if control.read(due).await {
-            let ended = control.propose(Command::EndRotation { force: false }, None);
+            let ended = control.propose(
+                Command::Cluster(ClusterCommand::EndRotation { force: false }),
+                None,
+            );
             if let Err(why) = ended.await {
                 tracing::warn!(%why, "cannot finish the root CA rotation; will retry");
             }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use prism_control::{Control, LeaderState};
 use prism_pki::{Peer, Role};
-use prism_state::{Command, ServerRecord, State};
+use prism_state::{AccessCommand, ClusterCommand, Command, ServerRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{NodeId, Outcome, Rejection};
 use tokio::task::JoinSet;
@@ -56,7 +56,7 @@ async fn record_server_details(
     query: LeaderQuery,
 ) -> Result<(), Rejection> {
     if let Some(address) = query.address {
-        let command = Command::MoveServer { id, address };
+        let command = Command::Cluster(ClusterCommand::MoveServer { id, address });
         control.propose(command, None).await?;
     }
     match query.token {
@@ -85,9 +85,11 @@ pub fn register_admin_token(
             return Ok(());
         }
         for id in old {
-            control.propose(Command::RevokeToken { id }, None).await?;
+            control
+                .propose(Command::Access(AccessCommand::RevokeToken { id }), None)
+                .await?;
         }
-        let create = Command::CreateToken {
+        let create = Command::Access(AccessCommand::CreateToken {
             id: token.id,
             name: token.name,
             role: prism_state::Role::Admin,
@@ -96,7 +98,7 @@ pub fn register_admin_token(
             hash: token.hash,
             expires: None,
             plain: false,
-        };
+        });
         control.propose(create, None).await?;
         Ok(())
     })
@@ -118,7 +120,7 @@ impl ClusterListener {
                 return Ok(());
             }
             self.check_address_free(id, &address).await?;
-            let command = Command::MoveServer { id, address };
+            let command = Command::Cluster(ClusterCommand::MoveServer { id, address });
             leader.propose(command, None).await.map(drop)
         })
     }

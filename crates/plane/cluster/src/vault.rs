@@ -10,7 +10,7 @@ use prism_pki::{
     CertMismatch, CertSubject, ClusterId, ExpectedCert, IdentityError, IssuedCert, Key, NotTrusted,
     Pin, Role, check_authority, renew_at, renewal_retry_secs, request_pin,
 };
-use prism_state::{Command, Join};
+use prism_state::{ClusterCommand, Command, Join};
 use prism_store::BoxFuture;
 use prism_types::{NodeId, Reason, Rejection};
 use prism_vault::{Vault, VaultError};
@@ -302,7 +302,10 @@ impl ClusterListener {
         if !self.uses_vault() {
             return Ok(None);
         }
-        let (now, command) = (control.now(), Command::Join(join.clone()));
+        let (now, command) = (
+            control.now(),
+            Command::Cluster(ClusterCommand::Join(join.clone())),
+        );
         let dry_run = control.read(|s| prism_state::decide(s, &command, now).map(drop));
         dry_run.await?;
         let grant = self.sign_with_vault(request, role, join.node).await;

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use prism_control::{Control, Leader};
 use prism_protocol::{ToControl, WorkerEnd, pair};
-use prism_state::{Change, Command, DataFormat, ServerRecord, State};
+use prism_state::{
+    Change, ClusterChange, ClusterCommand, Command, DataFormat, ServerRecord, State,
+};
 use prism_store::{Batch, Store};
 use prism_store_kit::FakeStore;
 use prism_types::DATA_FORMAT;
@@ -17,12 +19,12 @@ async fn legacy_cluster(count: u64, removed: Option<u64>) -> (Control, Leader) {
     let store = Arc::new(FakeStore::default());
     let mut batch = Batch::new();
     for number in 1..=count {
-        let server = Change::Server(ServerRecord {
+        let server = Change::Cluster(ClusterChange::Server(ServerRecord {
             id: node(number.into()),
             number,
             address: format!("127.0.0.1:{number}"),
             gone: removed == Some(number),
-        });
+        }));
         let (key, value) = server.encode(DataFormat::Legacy).remove(0);
         batch.puts.push((key.into(), value.unwrap().into()));
     }
@@ -55,7 +57,10 @@ async fn disconnect(control: &Control, n: u128, worker: WorkerEnd) {
 }
 
 async fn format_after_round(control: &Control) -> DataFormat {
-    control.propose(Command::Tick, None).await.unwrap();
+    control
+        .propose(Command::Cluster(ClusterCommand::Tick), None)
+        .await
+        .unwrap();
     control.read(State::data_format).await
 }
 

@@ -12,7 +12,7 @@ use kit::{cluster, disconnected_rpc, hello, node, until};
 use prism_control::Control;
 use prism_protocol::{Hello, Readings, TaskPhase, ToControl, ToWorker, WorkerEnd, pair};
 use prism_spec::WireKind;
-use prism_state::{Command, State, Submission};
+use prism_state::{Command, JobCommand, State, Submission};
 use prism_types::{JobId, NodeState, Resources, TaskRef, TimeMs};
 use tokio::sync::mpsc::Sender;
 
@@ -105,12 +105,12 @@ fn job(control: &Control) -> Command {
     });
     let parsed = prism_spec::parse_wire(WireKind::Job, body.to_string().as_bytes()).unwrap();
     let (ms, entropy) = control.new_id_parts();
-    Command::SubmitJob(Submission {
+    Command::Job(JobCommand::Submit(Submission {
         id: JobId::new(ms, entropy),
         spec: Arc::new(parsed.spec),
         blobs: Vec::new(),
         seed: 1,
-    })
+    }))
 }
 
 fn large_worker() -> Hello {

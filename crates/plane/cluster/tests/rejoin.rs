@@ -109,8 +109,10 @@ async fn an_expired_certificate_is_renewed_unless_the_node_is_denied() {
         assert!(renewed(from).await.unwrap().covers(now()));
     }
     let (whom, why) = (prism_state::DenyTarget::Node(node(7)), "stolen".to_owned());
-    c.propose(prism_state::Command::Deny { target: whom, why })
-        .await;
+    c.propose(prism_state::Command::Cluster(
+        prism_state::ClusterCommand::Deny { target: whom, why },
+    ))
+    .await;
     assert!(
         until(|| async { matches!(renewed(-200).await, Err(MemberError::Blocked { .. })) }).await
     );

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kit::{cluster, hello, node, until};
 use prism_cluster::{MemberError, renew};
 use prism_pki::Lifetime;
-use prism_state::{Command, DenyTarget};
+use prism_state::{ClusterCommand, Command, DenyTarget};
 use prism_types::{NodeState, Reason};
 
 #[tokio::test]
@@ -43,10 +43,10 @@ async fn an_offline_node_must_open_a_new_session() {
     let me = c.member(7).await;
     let session = c.session(&me, hello(7)).await;
     assert!(c.wait_connected(7).await);
-    let set_offline = Command::SetNodeState {
+    let set_offline = Command::Cluster(ClusterCommand::SetNodeState {
         id: node(7),
         state: NodeState::Offline,
-    };
+    });
     let early = c.control.propose(set_offline, None).await.unwrap_err();
     assert!(early.message.contains("last seen"), "{early}");
     let state = |s: &prism_state::State| s.node(node(7)).unwrap().record().state;
@@ -113,10 +113,10 @@ async fn a_denied_node_is_disconnected_until_it_is_allowed() {
     assert!(c.wait_connected(7).await && c.wait_connected(8).await);
     let target = DenyTarget::Node(node(7));
     let started = Instant::now();
-    c.propose(Command::Deny {
+    c.propose(Command::Cluster(ClusterCommand::Deny {
         target,
         why: "stolen".into(),
-    })
+    }))
     .await;
     session.wait_closed().await;
     assert!(started.elapsed() < Duration::from_secs(5));
@@ -135,7 +135,8 @@ async fn a_denied_node_is_disconnected_until_it_is_allowed() {
     let why = c.join(&token, 7).await.unwrap_err();
     assert!(matches!(why, MemberError::Rejected(r) if r.reason == Reason::Forbidden));
     assert!(other_session.heartbeat().await && c.wait_connected(8).await);
-    c.propose(Command::Allow { target }).await;
+    c.propose(Command::Cluster(ClusterCommand::Allow { target }))
+        .await;
     assert!(
         until(|| async {
             let session = c.session(&me, hello(7)).await;
@@ -161,7 +162,10 @@ async fn certificates_are_renewed_for_the_key_that_joined_and_no_other() {
     assert!(c.wait_connected(7).await);
     let mut other = c.member(8).await;
     // A removed member cannot renew.
-    c.propose(Command::RemoveMember { id: node(8) }).await;
+    c.propose(Command::Cluster(ClusterCommand::RemoveMember {
+        id: node(8),
+    }))
+    .await;
     assert!(
         until(|| async {
             let mut denied = c.listener.counts().rejected;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kit::{Cluster, cluster, hello, joining, until};
 use prism_cluster::{MemberError, join};
 use prism_pki::{JoinSecret, JoinToken, Key, Pin};
-use prism_state::Command;
+use prism_state::{AccessCommand, Command};
 use prism_types::{Millis, Reason, TokenId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -34,7 +34,10 @@ async fn tokens_admit_only_matching_nodes_and_explain_rejections() {
         .token(|t| t.expires = c.control.now().after(Millis(1)))
         .await;
     let revoked = c.token(|_| {}).await;
-    c.propose(Command::RevokeJoinToken { id: revoked.id }).await;
+    c.propose(Command::Access(AccessCommand::RevokeJoinToken {
+        id: revoked.id,
+    }))
+    .await;
     tokio::time::sleep(Duration::from_millis(5)).await;
     let guessed = JoinToken {
         secret: JoinSecret::generate().unwrap(),

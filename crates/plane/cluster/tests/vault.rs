@@ -9,7 +9,7 @@ use prism_cluster::{
     ClusterListener, JoiningNode, MemberError, Membership, dial_session, join, query_leader, renew,
 };
 use prism_pki::{ClusterId, JoinSecret, JoinToken, Key, Role};
-use prism_state::{Command, MemberRole};
+use prism_state::{ClusterCommand, Command, MemberRole};
 use prism_types::{Id, Reason, TokenId};
 use prism_vault::{Config, Vault};
 use prism_vault_kit::{FakeVault, MOUNT, ROLE, SigningMode};
@@ -301,11 +301,11 @@ async fn a_new_root_is_trusted_beside_the_old_before_vault_signs_with_it() {
         Box::new(prism_state::RootRecord { certificate, pin })
     };
     let old = s.listener.root().unwrap();
-    let rotate = Command::Rotate {
+    let rotate = Command::Cluster(ClusterCommand::Rotate {
         old: record(old.clone()),
         new: record(new.clone()),
         restart: false,
-    };
+    });
     s.control.propose(rotate, None).await.unwrap();
     let both = || async { s.listener.roots().len() == 2 };
     assert!(kit::until(both).await);

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use prism_agents::{AgentChange, RecordKey};
-use prism_state::{Change, State};
+use prism_state::{AgentStateChange, Change, State};
 use prism_types::{Id, Name};
 
 use crate::Control;
@@ -43,8 +43,10 @@ impl Control {
 
 fn waiter_id(change: &Change) -> Option<Id> {
     match change {
-        Change::Agent(AgentChange::SubmitJob(..)) => Some(AgentSignal::JobSubmitted.id()),
-        Change::Agent(change) => match change.key()? {
+        Change::Agent(AgentStateChange::Table(AgentChange::SubmitJob(..))) => {
+            Some(AgentSignal::JobSubmitted.id())
+        }
+        Change::Agent(AgentStateChange::Table(change)) => match change.key()? {
             RecordKey::Key(namespace, key) => Some(AgentSignal::Key(&namespace, &key).id()),
             other => other.agent().map(|agent| agent.0),
         },

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::MutexGuard;
 
 use prism_agents::{AgentChange, Record, RecordKey};
-use prism_state::{Change, State, Visibility};
+use prism_state::{
+    AccessChange, AgentStateChange, Change, ClusterChange, InstanceChange, JobChange,
+    ScheduleRecordChange, StackChange, State, Visibility, WorkloadRecordChange,
+};
 use prism_types::{JobId, Name, Noun};
 
 use crate::Control;
@@ -23,7 +26,7 @@ impl ChangeFeed {
         for change in changes {
             match change {
                 // The record is gone, so its parent is unknown.
-                Change::InstanceRemoved(_) => {
+                Change::Instance(InstanceChange::Removed(_)) => {
                     changed.extend([(Noun::Sandboxes, None), (Noun::Workloads, None)]);
                 }
                 Change::Federation(_) => changed.extend([(Noun::Nodes, None), (Noun::Jobs, None)]),
@@ -48,37 +51,53 @@ impl ChangeFeed {
 fn subject<'a>(state: &'a State, change: &'a Change) -> Option<(Noun, Option<&'a Name>)> {
     let of_job = |id: JobId| (Noun::Jobs, state.job(id).map(|job| &job.spec().namespace));
     Some(match change {
-        Change::JobAdded(record, _) | Change::Job(record) => of_job(record.id),
-        Change::Block { job, .. }
-        | Change::Spec(job, _)
-        | Change::Sweep(job, _)
-        | Change::Beam(job, ..) => of_job(*job),
-        Change::JobRemoved(_) => (Noun::Jobs, None),
-        Change::Node(_) | Change::NodeRemoved(_) | Change::Pool(_) => (Noun::Nodes, None),
-        Change::Instance(record) if record.is_sandbox() => {
+        Change::Job(JobChange::Added(record, _)) | Change::Job(JobChange::Put(record)) => {
+            of_job(record.id)
+        }
+        Change::Job(JobChange::Block { job, .. })
+        | Change::Job(JobChange::Spec(job, _))
+        | Change::Job(JobChange::Sweep(job, _))
+        | Change::Job(JobChange::Beam(job, ..)) => of_job(*job),
+        Change::Job(JobChange::Removed(_)) => (Noun::Jobs, None),
+        Change::Cluster(ClusterChange::Node(_))
+        | Change::Cluster(ClusterChange::NodeRemoved(_))
+        | Change::Pool(_) => (Noun::Nodes, None),
+        Change::Instance(InstanceChange::Put(record)) if record.is_sandbox() => {
             (Noun::Sandboxes, Some(&record.spec.namespace))
         }
-        Change::Instance(record) if record.parent.agent().is_some() => {
+        Change::Instance(InstanceChange::Put(record)) if record.parent.agent().is_some() => {
             (Noun::Agents, Some(&record.spec.namespace))
         }
-        Change::Agent(AgentChange::Put(Record::Key(key))) => (Noun::Agents, Some(&key.namespace)),
-        Change::Agent(AgentChange::Remove(RecordKey::Key(namespace, _))) => {
-            (Noun::Agents, Some(namespace))
+        Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Key(key)))) => {
+            (Noun::Agents, Some(&key.namespace))
         }
-        Change::Agent(change) => {
+        Change::Agent(AgentStateChange::Table(AgentChange::Remove(RecordKey::Key(
+            namespace,
+            _,
+        )))) => (Noun::Agents, Some(namespace)),
+        Change::Agent(AgentStateChange::Table(change)) => {
             let agent = state.agents().agent(change.key()?.agent()?);
             (Noun::Agents, agent.map(|agent| &agent.namespace))
         }
-        Change::Instance(record) => (Noun::Workloads, Some(&record.spec.namespace)),
-        Change::Workload(record) => (Noun::Workloads, Some(&record.namespace)),
-        Change::WorkloadRemoved(_) => (Noun::Workloads, None),
-        Change::Stack(record) => (Noun::Workloads, Some(&record.namespace)),
-        Change::StackRemoved(namespace, _) => (Noun::Workloads, Some(namespace)),
-        Change::Schedule(record) => (Noun::Schedules, Some(&record.namespace)),
-        Change::ScheduleRemoved(_) => (Noun::Schedules, None),
-        Change::Token(_) | Change::TokenRemoved(_) => (Noun::Tokens, None),
-        Change::Namespace(_) | Change::NamespaceRemoved(_) => (Noun::Namespaces, None),
-        Change::Event(event) => (Noun::Events, event.namespace.as_ref()),
+        Change::Instance(InstanceChange::Put(record)) => {
+            (Noun::Workloads, Some(&record.spec.namespace))
+        }
+        Change::Workload(WorkloadRecordChange::Put(record)) => {
+            (Noun::Workloads, Some(&record.namespace))
+        }
+        Change::Workload(WorkloadRecordChange::Removed(_)) => (Noun::Workloads, None),
+        Change::Stack(StackChange::Put(record)) => (Noun::Workloads, Some(&record.namespace)),
+        Change::Stack(StackChange::Removed(namespace, _)) => (Noun::Workloads, Some(namespace)),
+        Change::Schedule(ScheduleRecordChange::Put(record)) => {
+            (Noun::Schedules, Some(&record.namespace))
+        }
+        Change::Schedule(ScheduleRecordChange::Removed(_)) => (Noun::Schedules, None),
+        Change::Access(AccessChange::Token(_)) | Change::Access(AccessChange::TokenRemoved(_)) => {
+            (Noun::Tokens, None)
+        }
+        Change::Access(AccessChange::Namespace(_))
+        | Change::Access(AccessChange::NamespaceRemoved(_)) => (Noun::Namespaces, None),
+        Change::Cluster(ClusterChange::Event(event)) => (Noun::Events, event.namespace.as_ref()),
         _ => return None,
     })
 }

@@ -1,5 +1,5 @@
 //! The leader's clock. It advances monotonically and follows a wall-clock jump only through
-//! [`prism_state::Command::StepClock`], which also shifts the stored deadlines. Leases use steady
+//! [`prism_state::ClusterCommand::StepClock`], which also shifts the stored deadlines. Leases use steady
 //! time, which never jumps.
 
 use std::sync::atomic::{AtomicI64, Ordering};

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
-use prism_state::{Command, Expiry, Job, Retention, State, decide};
+use prism_state::{ClusterCommand, Command, Expiry, Job, Retention, State, decide};
 use prism_telemetry::{Timer, catalog};
 use prism_types::{Bytes, JobId, Millis, Rejection, TimeMs};
 
@@ -123,7 +123,7 @@ impl RetentionSweeper {
     /// # Errors
     /// When this server leads no more.
     pub async fn look(&mut self, control: &Control) -> Result<bool, Rejection> {
-        let rule = Command::SetDefaultRetention(self.rule);
+        let rule = Command::Cluster(ClusterCommand::SetDefaultRetention(self.rule));
         control.propose_if_due(rule).await?;
         let holds = &control.shared.holds;
         if control.read(|s| holds.may_lack(s, control.now())).await {
@@ -137,7 +137,10 @@ impl RetentionSweeper {
                 in_use: holds.current(),
                 by_age: self.trusts(control.now()),
             };
-            if !control.propose_if_due(Command::Expire(expiry)).await? {
+            if !control
+                .propose_if_due(Command::Cluster(ClusterCommand::Expire(expiry)))
+                .await?
+            {
                 break;
             }
             has_removed = true;

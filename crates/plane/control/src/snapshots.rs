@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_protocol::{NodeError, NodeRpc, Snapshot, SnapshotCall};
-use prism_state::{Command, NamespaceRecord, RemovedKind, RemovedRecord, State};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, NamespaceRecord, RemovedKind, RemovedRecord, State,
+};
 use prism_types::{Millis, Name, NodeId, NodeState, Reason, Rejection, TimeMs};
 
 use crate::Control;
@@ -107,7 +109,9 @@ impl Control {
             let changed = limited.filter_map(|(namespace, _)| {
                 let (name, bytes) = (namespace.name.clone(), sums.get(&namespace.name));
                 let bytes = bytes.copied().unwrap_or(0).next_multiple_of(1 << 20);
-                (bytes != namespace.snapshots).then_some(Command::SetSnapshotBytes { name, bytes })
+                (bytes != namespace.snapshots).then_some(Command::Access(
+                    AccessCommand::SetSnapshotBytes { name, bytes },
+                ))
             });
             changed.collect()
         };
@@ -138,7 +142,10 @@ impl Control {
                 why,
             };
             self.propose(
-                Command::RecordSnapshotRemoval(snapshot.info.sandbox, Box::new(record)),
+                Command::Cluster(ClusterCommand::RecordSnapshotRemoval(
+                    snapshot.info.sandbox,
+                    Box::new(record),
+                )),
                 None,
             )
             .await?;

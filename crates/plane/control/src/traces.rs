@@ -1,7 +1,7 @@
 //! Links work to the trace of the request that caused it, and passes the trace on to workers.
 
 use prism_protocol::ToWorker;
-use prism_state::{Change, State};
+use prism_state::{Change, InstanceChange, JobChange, State, WorkloadRecordChange};
 use prism_telemetry::trace::{self, Span, TraceOrigin};
 use prism_types::{Id, InstanceId, InstanceState, JobId, NodeId, TraceContext};
 
@@ -15,13 +15,13 @@ const FETCHES_PER_WORKLOAD: usize = 8;
 /// The work that a change may start, judged before it is applied to `state`.
 pub(crate) fn requested_work(state: &State, change: &Change) -> Option<Id> {
     match change {
-        Change::JobAdded(job, _) => Some(job.id.0),
-        Change::Job(job) => {
+        Change::Job(JobChange::Added(job, _)) => Some(job.id.0),
+        Change::Job(JobChange::Put(job)) => {
             let old = state.job(job.id)?.record();
             (old.paused || old.state.is_final()).then_some(job.id.0)
         }
-        Change::Workload(workload) => Some(workload.id.0),
-        Change::Instance(new) if new.is_sandbox() => {
+        Change::Workload(WorkloadRecordChange::Put(workload)) => Some(workload.id.0),
+        Change::Instance(InstanceChange::Put(new)) if new.is_sandbox() => {
             let old = state.instance(new.id);
             old.is_none_or(|old| old.state.is_final())
                 .then_some(new.id.0)

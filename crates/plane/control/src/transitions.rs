@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prism_agents::{AgentChange, Record};
-use prism_state::{BLOCK, Cell, Change, InstanceRecord, Job, JobRecord, State, WorkloadRecord};
+use prism_state::{
+    AgentStateChange, BLOCK, Cell, Change, ClusterChange, InstanceChange, InstanceRecord, Job,
+    JobChange, JobRecord, State, WorkloadRecord, WorkloadRecordChange,
+};
 use prism_telemetry::{Registry, catalog, global};
 use prism_types::{InstanceState, JobState, Reason, RolloutPhase, TaskState, TimeMs};
 
@@ -26,7 +29,9 @@ pub(crate) fn count(state: &State, changes: &[Change], metrics: &Registry) {
     let mut seen = BTreeSet::new();
     for change in changes.iter().rev() {
         match change {
-            Change::Block { job, number, block } if seen.insert((job.0, Some(*number))) => {
+            Change::Job(JobChange::Block { job, number, block })
+                if seen.insert((job.0, Some(*number))) =>
+            {
                 let old = state
                     .job(*job)
                     .into_iter()
@@ -36,16 +41,20 @@ pub(crate) fn count(state: &State, changes: &[Change], metrics: &Registry) {
                     .chain(std::iter::repeat(Cell::UNTOUCHED));
                 count_tasks(block.to_vec().into_iter().zip(old), metrics);
             }
-            Change::Job(new) | Change::JobAdded(new, _) if seen.insert((new.id.0, None)) => {
+            Change::Job(JobChange::Put(new)) | Change::Job(JobChange::Added(new, _))
+                if seen.insert((new.id.0, None)) =>
+            {
                 count_job(state.job(new.id).map(Job::record), new, metrics);
             }
-            Change::Instance(new) if seen.insert((new.id.0, None)) => {
+            Change::Instance(InstanceChange::Put(new)) if seen.insert((new.id.0, None)) => {
                 count_instance(state, new, metrics)
             }
-            Change::Workload(new) if seen.insert((new.id.0, None)) => {
+            Change::Workload(WorkloadRecordChange::Put(new)) if seen.insert((new.id.0, None)) => {
                 count_rollout(state, new, metrics)
             }
-            Change::Agent(AgentChange::Put(Record::Step(new))) if new.state.is_finished() => {
+            Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Step(new))))
+                if new.state.is_finished() =>
+            {
                 let table = state.agents();
                 // A step that returns from an archive, or is rewritten, has an old sequence number.
                 if table
@@ -59,10 +68,10 @@ pub(crate) fn count(state: &State, changes: &[Change], metrics: &Registry) {
                     );
                 }
             }
-            Change::JobRemoved(_) => removed("job", 1),
-            Change::InstanceRemoved(_) => removed("instance", 1),
-            Change::BlobRemoved(_) => removed("file", 1),
-            Change::EventsRemoved(events) => removed("event", events.len()),
+            Change::Job(JobChange::Removed(_)) => removed("job", 1),
+            Change::Instance(InstanceChange::Removed(_)) => removed("instance", 1),
+            Change::Job(JobChange::BlobRemoved(_)) => removed("file", 1),
+            Change::Cluster(ClusterChange::EventsRemoved(events)) => removed("event", events.len()),
             _ => {}
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prism_protocol::DataCall;
-use prism_state::{Command, State, VolumeCommand, WorkloadRecord};
+use prism_state::{Command, State, VolumeCommand, WorkloadCommand, WorkloadRecord};
 use prism_types::{NodeId, Reason, WorkloadId};
 use tokio::time::Instant;
 
@@ -33,7 +33,8 @@ pub(crate) async fn run(control: Control) {
             failing_since.insert(id, since);
             if since.elapsed() >= REPORT_AFTER {
                 tracing::warn!(workload = %id, error = %message, "retrying a volume removal");
-                let command = Command::RecordRemovalError { id, message };
+                let command =
+                    Command::Workload(WorkloadCommand::RecordRemovalError { id, message });
                 let _repeated_next_round = control.propose(command, None).await;
             }
         }
@@ -84,7 +85,10 @@ async fn remove(control: &Control, id: WorkloadId) -> Option<String> {
         .read(|s| [removal_calls(s, id), disk_calls(s, id)].concat())
         .await;
     if calls.is_empty() {
-        if let Err(error) = control.propose(Command::RemoveWorkload { id }, None).await {
+        if let Err(error) = control
+            .propose(Command::Workload(WorkloadCommand::Remove { id }), None)
+            .await
+        {
             tracing::warn!(workload = %id, %error, "could not remove a workload; retrying");
         }
         return None;

@@ -8,7 +8,10 @@ use prism_protocol::{
     ToControl, UploadPart,
 };
 use prism_spec::{WireKind, parse_pool_file, parse_wire};
-use prism_state::{Command, DataFormat, Join, MemberRole, PoolCommand, Submission};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, DataFormat, JobCommand, Join, MemberRole, PoolCommand,
+    Submission,
+};
 use prism_types::{Id, InstanceId, JobId, MilliCpu, Name, TaskRef, TokenId};
 
 use crate::fake_worker::{FakeWorker, bounded, hello};
@@ -23,12 +26,12 @@ async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
     let job =
         r#"{"job": "large", "command": ["x"], "resources": {"cpu": 100}, "pools": ["burst"]}"#;
     let spec = parse_wire(WireKind::Job, job).unwrap().spec.into();
-    propose(Command::SubmitJob(Submission {
+    propose(Command::Job(JobCommand::Submit(Submission {
         id: JobId::new(1, 1),
         spec,
         blobs: Vec::new(),
         seed: 0,
-    }))
+    })))
     .await;
 
     let pool: Name = "burst".parse().unwrap();
@@ -46,7 +49,7 @@ async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
         hash,
     }))
     .await;
-    propose(Command::Join(Join {
+    propose(Command::Cluster(ClusterCommand::Join(Join {
         token,
         hash,
         node: hello.node,
@@ -56,7 +59,7 @@ async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
         address: Ipv4Addr::LOCALHOST.into(),
         server: None,
         data_format: DataFormat::CURRENT,
-    }))
+    })))
     .await;
     let mut worker = FakeWorker::connect(control, hello).await;
     worker
@@ -159,18 +162,20 @@ async fn it_can_save_only_the_attempts_that_it_ran() {
 async fn add_disconnected_server(control: &Control, number: u8) {
     let (hello, now) = (hello(number.into()), control.now());
     let (node, token, hash) = (hello.node, TokenId::new(number.into(), 1), [number; 32]);
-    let create = Command::CreateJoinToken(prism_state::JoinTokenRecord {
-        id: token,
-        hash,
-        role: MemberRole::Server,
-        name: None,
-        labels: prism_types::Labels::new(),
-        from: Vec::new(),
-        uses: 1,
-        created: now,
-        expires: now.after(prism_types::Millis(600_000)),
-    });
-    let join = Command::Join(Join {
+    let create = Command::Access(AccessCommand::CreateJoinToken(
+        prism_state::JoinTokenRecord {
+            id: token,
+            hash,
+            role: MemberRole::Server,
+            name: None,
+            labels: prism_types::Labels::new(),
+            from: Vec::new(),
+            uses: 1,
+            created: now,
+            expires: now.after(prism_types::Millis(600_000)),
+        },
+    ));
+    let join = Command::Cluster(ClusterCommand::Join(Join {
         token,
         hash,
         node,
@@ -180,7 +185,7 @@ async fn add_disconnected_server(control: &Control, number: u8) {
         address: Ipv4Addr::LOCALHOST.into(),
         server: Some(format!("127.0.0.1:{number}")),
         data_format: DataFormat::CURRENT,
-    });
+    }));
     for command in [create, join] {
         control.propose(command, None).await.unwrap();
     }

@@ -11,7 +11,8 @@ use prism_control::steps::instance_resume::{
 use prism_protocol::ToWorker;
 use prism_protocol::resume::SyncItem;
 use prism_state::{
-    Command, NewInstance, NodeFacts, Plan, Registration, State, decide, encode_batch,
+    ClusterCommand, Command, InstanceCommand, JobCommand, NewInstance, NodeFacts, Plan,
+    Registration, State, WorkloadCommand, decide, encode_batch,
 };
 use prism_store::{Batch, Store};
 use prism_store_kit::FakeStore;
@@ -26,12 +27,12 @@ const RUNNING: InstancePhase = InstancePhase::Running { since: NOW };
 fn apply_workload(replicas: u32) -> Command {
     let text = format!("workload: web\nkind: process\ncommand: [x]\nreplicas: {replicas}\n");
     let spec = prism_spec::parse_workload_file("web.yaml", text.as_bytes()).unwrap();
-    Command::ApplyWorkload {
+    Command::Workload(WorkloadCommand::Apply {
         id: WORKLOAD,
         spec: Arc::new(spec),
         expected: None,
         stopped: None,
-    }
+    })
 }
 
 fn run(state: &mut State, commands: impl IntoIterator<Item = Command>) {
@@ -42,7 +43,7 @@ fn run(state: &mut State, commands: impl IntoIterator<Item = Command>) {
 }
 
 fn register() -> Command {
-    Command::RegisterNode(Box::new(Registration {
+    Command::Cluster(ClusterCommand::RegisterNode(Box::new(Registration {
         id: NODE,
         name: "n".parse().unwrap(),
         labels: Labels::new(),
@@ -61,25 +62,25 @@ fn register() -> Command {
             isolation: true,
             ..NodeFacts::default()
         },
-    }))
+    })))
 }
 
 fn place_replica(state: &mut State) -> InstanceId {
-    let create = Command::CreateInstances {
+    let create = Command::Workload(WorkloadCommand::CreateInstances {
         workload: WORKLOAD,
         instances: vec![NewInstance {
             slot: 0,
             role: InstanceRole::Replica,
             affinity: None,
         }],
-    };
+    });
     run(state, [create]);
     let id = state.instances_pending().next().unwrap().id;
     let plan = Plan {
         instances: vec![(id, NODE)],
         ..Plan::default()
     };
-    run(state, [Command::Assign(plan)]);
+    run(state, [Command::Job(JobCommand::Assign(plan))]);
     id
 }
 
@@ -88,7 +89,11 @@ fn placed() -> (State, InstanceId) {
     let mut state = State::default();
     run(
         &mut state,
-        [Command::UpgradeFormat, register(), apply_workload(1)],
+        [
+            Command::Cluster(ClusterCommand::UpgradeFormat),
+            register(),
+            apply_workload(1),
+        ],
     );
     let id = place_replica(&mut state);
     (state, id)
@@ -152,15 +157,15 @@ fn the_digest_matches_the_worker_after_each_status() {
 #[test]
 fn a_replaced_instance_is_destroyed_when_its_node_returns() {
     let (mut state, id) = placed();
-    let offline = Command::SetNodeState {
+    let offline = Command::Cluster(ClusterCommand::SetNodeState {
         id: NODE,
         state: NodeState::Offline,
-    };
-    let delete = Command::DeleteInstance {
+    });
+    let delete = Command::Workload(WorkloadCommand::DeleteInstance {
         id,
         reason: None,
         message: String::new(),
-    };
+    });
     run(&mut state, [offline, delete]);
     let held = [(id, InstanceStatus::new(1, RUNNING))];
     assert_eq!(greet(&mut state, &held), [DesiredState::Deleted]);
@@ -183,10 +188,10 @@ fn replicas_are_stopped_before_others_start() {
     let new = place_replica(&mut state);
     run(
         &mut state,
-        [Command::SetInstanceDesired {
+        [Command::Workload(WorkloadCommand::SetInstanceDesired {
             id: old,
             desired: DesiredState::Stopped,
-        }],
+        })],
     );
     assert_eq!(instance_orders(&state, &[new, old])[0].id, old);
     assert_eq!(
@@ -211,10 +216,10 @@ fn a_disconnected_instance_is_adopted_with_its_present_health() {
         greet(&mut state, &held(Health::Healthy));
         run(
             &mut state,
-            [Command::SetNodeState {
+            [Command::Cluster(ClusterCommand::SetNodeState {
                 id: NODE,
                 state: NodeState::Offline,
-            }],
+            })],
         );
         assert!(greet(&mut state, &held(health)).is_empty());
         assert!(has_disconnected(&state, NODE));
@@ -236,20 +241,22 @@ fn restarted_sandbox() -> (State, InstanceId) {
         instances: vec![(id, NODE)],
         ..Plan::default()
     };
-    let report = |generation, phase| Command::InstanceReport {
-        node: NODE,
-        id,
-        status: InstanceStatus::new(generation, phase),
+    let report = |generation, phase| {
+        Command::Instance(InstanceCommand::Report {
+            node: NODE,
+            id,
+            status: InstanceStatus::new(generation, phase),
+        })
     };
     run(
         &mut state,
         [
-            Command::CreateSandbox { id, spec },
-            Command::Assign(plan),
+            Command::Instance(InstanceCommand::CreateSandbox { id, spec }),
+            Command::Job(JobCommand::Assign(plan)),
             report(1, RUNNING),
-            Command::StopSandbox { id },
+            Command::Instance(InstanceCommand::StopSandbox { id }),
             report(2, InstancePhase::Gone),
-            Command::StartSandbox { id },
+            Command::Instance(InstanceCommand::StartSandbox { id }),
         ],
     );
     (state, id)
@@ -270,7 +277,10 @@ fn an_exit_of_an_older_generation_does_not_prevent_a_start() {
 #[test]
 fn a_sandbox_started_and_deleted_in_one_round_gets_both_orders() {
     let (mut state, id) = restarted_sandbox();
-    run(&mut state, [Command::DeleteSandbox { id }]);
+    run(
+        &mut state,
+        [Command::Instance(InstanceCommand::DeleteSandbox { id })],
+    );
     let orders = instance_orders(&state, &[id, id]);
     let orders: Vec<_> = orders.iter().map(|o| (o.generation, o.desired)).collect();
     assert_eq!(
@@ -305,7 +315,10 @@ async fn assert_instance_count(control: &Control, count: usize) {
 #[tokio::test]
 async fn the_leader_creates_more_instances_than_fit_in_one_round() {
     let control = lead(Arc::default()).await;
-    for command in [Command::UpgradeFormat, apply_workload(2_100)] {
+    for command in [
+        Command::Cluster(ClusterCommand::UpgradeFormat),
+        apply_workload(2_100),
+    ] {
         control.propose(command, None).await.unwrap();
     }
     assert_instance_count(&control, 2_100).await;
@@ -315,7 +328,10 @@ async fn the_leader_creates_more_instances_than_fit_in_one_round() {
 async fn a_new_leader_visits_stored_workloads() {
     let (store, mut state) = (Arc::new(FakeStore::default()), State::default());
     let fence = store.lead().await.unwrap().fence;
-    for command in [Command::UpgradeFormat, apply_workload(2)] {
+    for command in [
+        Command::Cluster(ClusterCommand::UpgradeFormat),
+        apply_workload(2),
+    ] {
         let changes = decide(&state, &command, NOW).unwrap().changes;
         state.apply(&changes);
         let mut batch = Batch::new();

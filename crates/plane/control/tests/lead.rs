@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use prism_control::{ControlError, LeaderState, LeaderWatch};
-use prism_state::{Command, Role};
+use prism_state::{AccessCommand, Command, Role};
 use prism_store::{Store, StoreError};
 use prism_store_kit::FakeStore;
 use prism_types::{Id, Outcome, Reason, TokenId};
 use tokio_util::sync::CancellationToken;
 
 fn token(n: u128) -> Command {
-    Command::CreateToken {
+    Command::Access(AccessCommand::CreateToken {
         id: TokenId::new(1, n),
         name: format!("t{n}"),
         role: Role::Viewer,
@@ -19,7 +19,7 @@ fn token(n: u128) -> Command {
         hash: [u8::try_from(n).expect("small"); 32],
         expires: None,
         plain: false,
-    }
+    })
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use prism_backup::{BackupHeader, Reader, Writer};
 use prism_control::{Control, RestoreOutcome};
 use prism_spec::{ImageRef, IsolationSpec, JobSpec, Work};
-use prism_state::{Command, Role, State, Submission};
+use prism_state::{AccessCommand, Command, JobCommand, Role, State, Submission};
 use prism_store::{KeyRange, Store, StoreError};
 use prism_store_kit::FakeStore;
 use prism_types::{Bytes, JobId, Labels, MilliCpu, Reason, Rejection, Resources, TokenId};
@@ -65,16 +65,16 @@ fn job(n: u64, bytes: usize) -> Command {
         project: Default::default(),
     };
     let blob: Arc<[u8]> = vec![7; bytes].into();
-    Command::SubmitJob(Submission {
+    Command::Job(JobCommand::Submit(Submission {
         id: JobId::new(n + 1, 7),
         spec: Arc::new(spec),
         blobs: vec![(format!("{n:064x}"), blob)],
         seed: n,
-    })
+    }))
 }
 
 fn token(n: u128) -> Command {
-    Command::CreateToken {
+    Command::Access(AccessCommand::CreateToken {
         id: TokenId::new(1, n),
         name: format!("t{n}"),
         role: Role::Admin,
@@ -83,7 +83,7 @@ fn token(n: u128) -> Command {
         hash: [u8::try_from(n).unwrap(); 32],
         expires: None,
         plain: false,
-    }
+    })
 }
 
 /// Starts a leader that runs until the test ends or the leader stops itself.

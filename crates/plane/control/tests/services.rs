@@ -3,7 +3,7 @@
 use prism_control::{CertificateState, Control};
 use prism_protocol::ToControl;
 use prism_services::{EndpointState, ProxyReport, ServiceLoad};
-use prism_state::{Command, SecretRecord};
+use prism_state::{AccessCommand, Command, SecretRecord, WorkloadCommand};
 use prism_types::Name;
 
 use crate::fake_worker::{FakeWorker, hello};
@@ -34,7 +34,7 @@ async fn set_secret(control: &Control, name: &str, value: String) {
         vault: None,
     };
     control
-        .propose(Command::SetSecret(secret), None)
+        .propose(Command::Access(AccessCommand::SetSecret(secret)), None)
         .await
         .unwrap();
 }
@@ -80,11 +80,11 @@ async fn a_node_without_members_has_a_service_only_while_it_is_exposed() {
 async fn a_request_wakes_a_sleeping_workload() {
     let (control, mut worker) = cluster().await;
     deploy(&control, "ports: [80]\nscale: {min: 0, max: 1}").await;
-    let sleep = Command::AutoscaleWorkload {
+    let sleep = Command::Workload(WorkloadCommand::Autoscale {
         id: WEB,
         replicas: 0,
         message: String::new(),
-    };
+    });
     control.propose(sleep, None).await.unwrap();
     worker
         .await_table(|t| t.service(WEB).is_some_and(|s| s.asleep))

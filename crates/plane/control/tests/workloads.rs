@@ -6,7 +6,7 @@ use std::time::Duration;
 use prism_control::Control;
 use prism_protocol::{DataCall, Readings, RetainedInputs, ToControl};
 use prism_spec::{NamedVolume, WorkloadSpec, image_volume_name, parse_workload_file};
-use prism_state::{Command, State, decode_event, events_prefix};
+use prism_state::{Command, State, WorkloadCommand, decode_event, events_prefix};
 use prism_store::KeyRange;
 use prism_store_kit::FakeStore;
 use prism_types::*;
@@ -34,18 +34,21 @@ pub fn spec(name: &str, fields: &str) -> WorkloadSpec {
 }
 
 pub async fn apply(control: &Control, id: WorkloadId, spec: WorkloadSpec) {
-    let command = Command::ApplyWorkload {
+    let command = Command::Workload(WorkloadCommand::Apply {
         id,
         spec: Arc::new(spec),
         expected: None,
         stopped: None,
-    };
+    });
     control.propose(command, None).await.unwrap();
 }
 
 pub async fn delete(control: &Control, volumes: bool) {
     control
-        .propose(Command::DeleteWorkload { id: WEB, volumes }, None)
+        .propose(
+            Command::Workload(WorkloadCommand::Delete { id: WEB, volumes }),
+            None,
+        )
         .await
         .unwrap();
 }

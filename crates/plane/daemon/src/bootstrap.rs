@@ -13,7 +13,7 @@ use prism_cluster::{MemberError, Membership};
 use prism_control::LeaderWatch;
 use prism_pki::{BootstrapToken, Pin};
 use prism_runtime::checksummed;
-use prism_state::{Command, JoinTokenRecord, MemberRole};
+use prism_state::{AccessCommand, Command, JoinTokenRecord, MemberRole};
 use prism_types::{Labels, Millis, Reason, TimeMs};
 use tokio::net::TcpListener;
 
@@ -241,7 +241,10 @@ pub(crate) async fn register_join_token(
             expires: control.now().after(JOIN_TOKEN_TTL),
         };
         match control
-            .propose(Command::CreateJoinToken(record), None)
+            .propose(
+                Command::Access(AccessCommand::CreateJoinToken(record)),
+                None,
+            )
             .await
         {
             Err(why) if why.reason != Reason::Conflict => return Err(NodeError::Rejected(why)),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prism_control::LeaderWatch;
-use prism_state::Command;
+use prism_state::{ClusterCommand, Command};
 use prism_types::Millis;
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +22,10 @@ pub(crate) async fn long_gone(
         let any = control.read(|s| s.long_gone(after, control.now()).next().is_some());
         if any.await
             && let Err(why) = control
-                .propose(Command::PruneOfflineNodes { after }, None)
+                .propose(
+                    Command::Cluster(ClusterCommand::PruneOfflineNodes { after }),
+                    None,
+                )
                 .await
         {
             tracing::warn!(%why, "cannot remove long-offline workers; will retry");

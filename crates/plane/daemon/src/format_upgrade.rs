@@ -1,7 +1,7 @@
 //! A server's part in the cluster's switch to the current data format.
 
 use prism_control::LeaderWatch;
-use prism_state::{Command, DataFormat, State};
+use prism_state::{ClusterCommand, Command, DataFormat, State};
 
 /// Delays the start of a server that leads an older store until its first round has had the chance
 /// to upgrade it. A new cluster need not wait here: its API opens after its first token is committed.
@@ -11,6 +11,8 @@ pub(crate) async fn await_first_round(seats: &LeaderWatch) {
         && control.read(is_older).await
     {
         // Proposals are answered after the first round. The leader task reports its own failures.
-        let _ = control.propose(Command::Tick, None).await;
+        let _ = control
+            .propose(Command::Cluster(ClusterCommand::Tick), None)
+            .await;
     }
 }

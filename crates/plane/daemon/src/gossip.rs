@@ -13,7 +13,7 @@ use prism_gossip::{
     QueryOutcome, Tags, open_ring, seal_ring,
 };
 use prism_raft::RaftStore;
-use prism_state::{Command, GossipRecord, ServerRecord, State};
+use prism_state::{ClusterCommand, Command, GossipRecord, ServerRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{Id, Labels, Name, NodeId, Reason, Rejection};
 use sha2::{Digest, Sha256};
@@ -404,7 +404,9 @@ async fn store_ring(
     let next = gossip_service
         .record(revision, ring)
         .map_err(|why| why.message)?;
-    let proposed = control.propose(Command::SetGossipKeys(next), None).await;
+    let proposed = control
+        .propose(Command::Cluster(ClusterCommand::SetGossipKeys(next)), None)
+        .await;
     proposed.map(drop).map_err(|why| why.message)
 }
 
@@ -486,7 +488,10 @@ async fn poll_once(
         );
         tracing::warn!(server = %id, %why, "automatically removing a server from the cluster");
         let retired = control
-            .propose(Command::RetireServer { id, why }, None)
+            .propose(
+                Command::Cluster(ClusterCommand::RetireServer { id, why }),
+                None,
+            )
             .await;
         retired.map_err(|why| why.message)?;
     }

@@ -12,7 +12,7 @@ use prism_control::{Control, LeaderWatch};
 use prism_gateway::{Gateway, JoinEndpoint};
 use prism_gossip::mdns::Announcement;
 use prism_pki::{ClusterId, Role};
-use prism_state::{Command, MemberRecord, MemberRole};
+use prism_state::{ClusterCommand, Command, MemberRecord, MemberRole};
 use prism_types::{Name, Reason, Rejection, TimeMs, TokenId};
 use prism_vault::Vault;
 use tokio::net::TcpListener;
@@ -471,7 +471,7 @@ impl StartingServer {
             token: None,
             joined: TimeMs(0),
         };
-        let init_cluster = Command::AddFirstServer { member, address };
+        let init_cluster = Command::Cluster(ClusterCommand::AddFirstServer { member, address });
         control
             .propose(init_cluster, None)
             .await

@@ -8,7 +8,7 @@ use prism_cluster::Membership;
 use prism_control::ControlError;
 use prism_pki::ClusterId;
 use prism_raft::{OfflineStore, OpenError};
-use prism_state::{Command, State, encode_batch};
+use prism_state::{ClusterCommand, Command, State, encode_batch};
 use prism_store::{Batch, BoxFuture, StoreError};
 use prism_types::{Name, NodeId, Reason, Rejection, TimeMs};
 
@@ -205,7 +205,7 @@ impl SurvivingServer {
             let since = SystemTime::now().duration_since(UNIX_EPOCH);
             let now = since.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX));
             let now = TimeMs(now).max(self.state.latest_time());
-            let command = Command::RecoverAlone { id: self.node };
+            let command = Command::Cluster(ClusterCommand::RecoverAlone { id: self.node });
             let decided = match prism_state::decide(&self.state, &command, now) {
                 Ok(decided) => decided,
                 Err(why) => {

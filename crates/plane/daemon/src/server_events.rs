@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use prism_control::Control;
 use prism_gossip::{Member, MemberState};
 use prism_state::{
-    Command, ServerLiveness, ServerRecord, Subject, decode_event, event_key, events_prefix,
+    ClusterCommand, Command, ServerLiveness, ServerRecord, Subject, decode_event, event_key,
+    events_prefix,
 };
 use prism_store::{Key, KeyRange};
 use prism_types::NodeId;
@@ -52,7 +53,10 @@ impl ServerEvents {
             }
             tracing::warn!(server = %id, ?seen, "gossip: a server's status changed");
             match control
-                .propose(Command::RecordServerState { id, seen }, None)
+                .propose(
+                    Command::Cluster(ClusterCommand::RecordServerState { id, seen }),
+                    None,
+                )
                 .await
             {
                 Ok(_) => {

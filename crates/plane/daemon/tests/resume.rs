@@ -11,7 +11,7 @@ use prism_protocol::pair;
 use prism_runtime::{RunEvent, RunObservation};
 use prism_runtime_kit::{NoFiles, Script};
 use prism_spec::WireKind;
-use prism_state::{Command, State, Submission, TaskResult};
+use prism_state::{Command, JobCommand, State, Submission, TaskResult};
 use prism_store_kit::FakeStore;
 use prism_transport::{handshake_with_control, relay_control, relay_negotiated};
 use prism_types::{
@@ -184,7 +184,7 @@ async fn submit(control: &Control, tasks: u32) -> JobId {
         blobs: Vec::new(),
         seed: 1,
     };
-    let submit = Command::SubmitJob(submission);
+    let submit = Command::Job(JobCommand::Submit(submission));
     control.propose(submit, None).await.unwrap();
     id
 }
@@ -282,10 +282,10 @@ impl Fixture {
             digests: None,
         };
         let results = tasks.iter().map(lost).collect();
-        let command = Command::Finished {
+        let command = Command::Job(JobCommand::Finished {
             node: NODE,
             results,
-        };
+        });
         self.control.propose(command, None).await.unwrap();
     }
 
@@ -417,7 +417,7 @@ async fn outage(newest: u16) -> Outage {
     fixture.disconnect(session).await;
     let superseded: Vec<TaskRef> = (0..50).map(|n| task_ref(job, n * 37, 1)).collect();
     fixture.supersede(&superseded).await;
-    let cancel = Command::CancelJob { id: other };
+    let cancel = Command::Job(JobCommand::Cancel { id: other });
     fixture.control.propose(cancel, None).await.unwrap();
     for task in [superseded[3], task_ref(job, 1, 1)] {
         let mut observed = fixture.script.observed.lock().unwrap();

@@ -4,7 +4,7 @@ use crate::harness;
 
 use harness::{Request, config, without_node};
 use prism_api::{Access, ROUTES, Role};
-use prism_state::Command;
+use prism_state::{AccessCommand, Command};
 
 /// Fills a route template with IDs that do not exist.
 fn target(path: &str) -> String {
@@ -116,7 +116,7 @@ async fn an_expired_token_is_refused() {
     let (ms, entropy) = server.control.new_id_parts();
     let id = prism_types::TokenId::new(ms, entropy);
     let token = prism_gateway::new_token(id, [9; 32]);
-    let command = Command::CreateToken {
+    let command = Command::Access(AccessCommand::CreateToken {
         id,
         name: "short".to_owned(),
         role: prism_state::Role::Admin,
@@ -125,7 +125,7 @@ async fn an_expired_token_is_refused() {
         hash: token.hash,
         expires: Some(server.control.now().after(prism_types::Millis(1))),
         plain: false,
-    };
+    });
     server.control.propose(command, None).await.unwrap();
     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     let error = server

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use harness::{HttpResponse, Request, Server, server};
 use prism_api::{Access, Method, Op, ROUTES, Reach, Role, Route};
-use prism_state::Command;
+use prism_state::{AccessCommand, Command};
 use prism_types::{Millis, Noun, Scope, Verb};
 use serde_json::{Value, json};
 
@@ -293,7 +293,7 @@ async fn missing_expired_and_revoked_tokens_are_rejected_everywhere() {
         .token_until(Role::Admin, Scope::default(), Some(soon))
         .await;
     let revoked = w.server.scoped_token(Role::Admin, Scope::default()).await;
-    let revoke = Command::RevokeToken { id: revoked.0 };
+    let revoke = Command::Access(AccessCommand::RevokeToken { id: revoked.0 });
     w.server.control.propose(revoke, None).await.unwrap();
     let has_expired = |c: prism_control::Control| async move { c.now() > soon };
     w.server.wait_until(has_expired).await;

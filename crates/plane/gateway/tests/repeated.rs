@@ -6,7 +6,8 @@ use crate::harness;
 use harness::{HttpResponse, Request, Server, config, without_node};
 use prism_api::Role;
 use prism_state::{
-    Command, Join, JoinTokenRecord, MemberRole, NodeFacts, Registration, State, Visibility,
+    AccessCommand, ClusterCommand, Command, Join, JoinTokenRecord, MemberRole, NodeFacts,
+    Registration, State, Visibility,
 };
 use prism_types::{Millis, NodeId, Resources, TimeMs, TokenId};
 use serde_json::json;
@@ -58,7 +59,7 @@ async fn register(server: &Server) {
         allow_plain: false,
         facts: NodeFacts::default(),
     };
-    let command = Command::RegisterNode(Box::new(registration));
+    let command = Command::Cluster(ClusterCommand::RegisterNode(Box::new(registration)));
     server.control.propose(command, None).await.unwrap();
 }
 
@@ -86,7 +87,10 @@ async fn become_member(server: &Server, n: u128) {
         server: None,
         data_format: prism_state::DataFormat::CURRENT,
     };
-    for command in [Command::CreateJoinToken(record), Command::Join(join)] {
+    for command in [
+        Command::Access(AccessCommand::CreateJoinToken(record)),
+        Command::Cluster(ClusterCommand::Join(join)),
+    ] {
         server.control.propose(command, None).await.unwrap();
     }
 }
@@ -120,9 +124,9 @@ async fn a_node_that_is_removed_twice_under_one_key_is_removed_once() {
         assert_eq!(other.error(422)["reason"], "key_reused");
     }
     // After the node rejoins, a late retry does not remove it.
-    let allow = Command::Allow {
+    let allow = Command::Cluster(ClusterCommand::Allow {
         target: prism_state::DenyTarget::Node(NODE),
-    };
+    });
     server.control.propose(allow, None).await.unwrap();
     become_member(&server, 2).await;
     register(&server).await;

@@ -1,7 +1,7 @@
 //! Tests the schedule routes with a fake node.
 
 use prism_api::Role;
-use prism_state::Command;
+use prism_state::{AccessCommand, Command};
 use prism_types::{Noun, Scope};
 use serde_json::json;
 
@@ -93,7 +93,11 @@ async fn resume_takes_over_from_a_revoked_owner() {
         .ok();
     server
         .control
-        .propose_for(Command::RevokeToken { id }, None, None)
+        .propose_for(
+            Command::Access(AccessCommand::RevokeToken { id }),
+            None,
+            None,
+        )
         .await
         .unwrap();
     let action = |name: &str| Request::post(&format!("{PATH}/{name}"), "").token(&second);

@@ -15,7 +15,7 @@ use prism_pki::{
     Anchor, ClusterId, Fingerprint, Issuer, Key, Lifetime, NotTrusted, Pin, Role, Root, TrustStore,
     accept_api, connect_api,
 };
-use prism_state::{Command, DenyTarget};
+use prism_state::{AccessCommand, ClusterCommand, Command, DenyTarget};
 use prism_store_kit::FakeStore;
 use prism_types::{Id, Millis, NodeId, Scope, TimeMs, TokenId};
 use rustls::ServerConfig;
@@ -125,7 +125,7 @@ impl TlsServer {
         (role, hash): (prism_state::Role, [u8; 32]),
         expires: Option<TimeMs>,
     ) {
-        let command = Command::CreateToken {
+        let command = Command::Access(AccessCommand::CreateToken {
             id,
             name: format!("t{id}"),
             role,
@@ -134,7 +134,7 @@ impl TlsServer {
             hash,
             expires,
             plain: false,
-        };
+        });
         self.control.propose(command, None).await.unwrap();
     }
 
@@ -348,18 +348,21 @@ async fn client_certificates_are_checked_by_issuer_and_bound_token() {
         let why = "stolen".to_owned();
         assert_eq!(status(with(&viewer), list()).await, Some(200), "{target}");
         s.control
-            .propose(Command::Deny { target, why }, None)
+            .propose(Command::Cluster(ClusterCommand::Deny { target, why }), None)
             .await
             .unwrap();
         assert_eq!(status(with(&viewer), list()).await, Some(401), "{target}");
         s.control
-            .propose(Command::Allow { target }, None)
+            .propose(Command::Cluster(ClusterCommand::Allow { target }), None)
             .await
             .unwrap();
         cases += 1;
     }
     s.control
-        .propose(Command::RevokeToken { id: id(10) }, None)
+        .propose(
+            Command::Access(AccessCommand::RevokeToken { id: id(10) }),
+            None,
+        )
         .await
         .unwrap();
     assert_eq!(status(with(&viewer), list()).await, Some(401));
@@ -396,7 +399,7 @@ async fn a_stream_ends_when_its_certificate_is_denied() {
     let target = DenyTarget::Certificate(Fingerprint::of(&chain[0]).0);
     let why = "stolen".to_owned();
     s.control
-        .propose(Command::Deny { target, why }, None)
+        .propose(Command::Cluster(ClusterCommand::Deny { target, why }), None)
         .await
         .unwrap();
     let end = async {

@@ -9,7 +9,7 @@ mod storage;
 use std::sync::Arc;
 
 use prism_api::Role;
-use prism_state::{Change, DataFormat, ServerRecord};
+use prism_state::{Change, ClusterChange, DataFormat, ServerRecord};
 use prism_store::{Batch, Store};
 use prism_store_kit::FakeStore;
 use prism_types::{NodeId, Scope, Verb};
@@ -443,12 +443,12 @@ async fn a_disk_quota_gives_instances_a_default_disk_size() {
 
 #[tokio::test]
 async fn an_unfinished_upgrade_is_reported_before_admission() {
-    let old_server = Change::Server(ServerRecord {
+    let old_server = Change::Cluster(ClusterChange::Server(ServerRecord {
         id: NodeId::new(7, 7),
         number: 1,
         address: "127.0.0.1:1".to_owned(),
         gone: false,
-    });
+    }));
     let (key, value) = old_server.encode(DataFormat::Legacy).remove(0);
     let mut batch = Batch::new();
     batch.puts.push((key.into(), value.unwrap().into()));

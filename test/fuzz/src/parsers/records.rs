@@ -7,7 +7,8 @@ use prism_spec::{
     InstanceOrder, InstanceSpec, WireKind, parse_sandbox_wire, parse_wire, parse_workload_request,
 };
 use prism_state::{
-    Command, DataFormat, Role, State, Submission, decide, decode_event, decode_results,
+    AccessCommand, Command, DataFormat, JobCommand, Role, State, Submission, decide, decode_event,
+    decode_results,
 };
 use prism_transport::{PROTOCOL_VERSIONS, SessionMessage};
 use prism_types::{
@@ -100,7 +101,7 @@ fn record_seeds() -> Vec<Vec<u8>> {
 }
 
 fn record_seeds_in(format: DataFormat) -> Vec<Vec<u8>> {
-    let mut commands = vec![Command::CreateToken {
+    let mut commands = vec![Command::Access(AccessCommand::CreateToken {
         id: TokenId::new(1, 1),
         name: "t".to_owned(),
         role: Role::Admin,
@@ -109,17 +110,17 @@ fn record_seeds_in(format: DataFormat) -> Vec<Vec<u8>> {
         hash: [7; 32],
         expires: None,
         plain: false,
-    }];
+    })];
     for (number, text) in SPECS.iter().enumerate() {
         let Ok(submission) = parse_wire(WireKind::Job, text) else {
             continue;
         };
-        commands.push(Command::SubmitJob(Submission {
+        commands.push(Command::Job(JobCommand::Submit(Submission {
             id: JobId::new(2, number as u128),
             spec: Arc::new(submission.spec),
             blobs: Vec::new(),
             seed: 1,
-        }));
+        })));
     }
     let mut state = State::default();
     let mut all = Vec::new();

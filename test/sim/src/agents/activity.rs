@@ -6,7 +6,7 @@ use prism_agents::{
     AgentCommand, AgentId, AgentRecord, AgentState, AgentTable, BlobRef, JournalArchive, Payload,
     Resolution, Resume,
 };
-use prism_state::{Command, DataFormat, State};
+use prism_state::{AgentStateCommand, ClusterCommand, Command, DataFormat, State};
 
 use super::Operation;
 use super::script::ROOT;
@@ -56,7 +56,7 @@ impl World {
 fn commands(sim: &mut Sim, state: &State, healed: bool) -> Vec<Command> {
     let table = state.agents();
     if state.data_format() == DataFormat::Legacy {
-        return vec![Command::UpgradeFormat];
+        return vec![Command::Cluster(ClusterCommand::UpgradeFormat)];
     }
     if table.is_empty() {
         return vec![create_root(sim)];
@@ -75,7 +75,11 @@ fn commands(sim: &mut Sim, state: &State, healed: bool) -> Vec<Command> {
             commands.push(AgentCommand::Pause(agent.id));
         }
     }
-    commands.into_iter().map(Command::Agent).collect()
+    commands
+        .into_iter()
+        .map(AgentStateCommand::Table)
+        .map(Command::Agent)
+        .collect()
 }
 
 fn create_root(sim: &mut Sim) -> Command {
@@ -85,7 +89,10 @@ fn create_root(sim: &mut Sim) -> Command {
         .spec;
     let id = AgentId::new(1, u128::from(sim.instance_rng.next_u64()));
     let agent = prism_state::new_agent(&spec, id, spec.request_digest());
-    Command::CreateAgent(Box::new(agent), Arc::new(spec.program))
+    Command::Agent(AgentStateCommand::Create(
+        Box::new(agent),
+        Arc::new(spec.program),
+    ))
 }
 
 /// Gives a parked step a result only if the outside server has its effect, and no agent waits for

@@ -4,7 +4,7 @@ use prism_agents::{
     AgentChange, AgentCommand, Caller, CommandReply, ProgramCall, Record, ReplayTracker,
     ReplayUpdate, ReplayVerdict, StepRecord, StepState,
 };
-use prism_state::{Change, Command, Reply, State};
+use prism_state::{AgentStateChange, AgentStateCommand, Change, Command, Reply, State};
 use prism_types::{Rejection, TimeMs};
 
 use super::Origin;
@@ -25,7 +25,11 @@ impl Server {
         if self.connection(conn).is_none() {
             return self.on_hang_up(sim, conn);
         }
-        let command = |call| Command::Agent(AgentCommand::Program(caller, call));
+        let command = |call| {
+            Command::Agent(AgentStateCommand::Table(AgentCommand::Program(
+                caller, call,
+            )))
+        };
         let (proceeds, update) = self
             .check_replay(sim, caller, &mut call)
             .unwrap_or((true, None));
@@ -126,7 +130,8 @@ fn observe_replay(sim: &mut Sim, update: &ReplayUpdate) {
 /// Shows the invariants the steps that a commit made durable.
 pub(super) fn observe_commit(sim: &mut Sim, changes: &[Change]) {
     for change in changes {
-        if let Change::Agent(AgentChange::Put(Record::Step(step))) = change {
+        if let Change::Agent(AgentStateChange::Table(AgentChange::Put(Record::Step(step)))) = change
+        {
             observe_step(sim, step);
         }
     }

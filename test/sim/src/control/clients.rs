@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_state::{Command, IdempotencyKey, Proposal, Reply, Submission};
+use prism_state::{Command, IdempotencyKey, JobCommand, Proposal, Reply, Submission};
 use prism_types::{JobId, Reason, Rejection};
 
 use super::{Origin, Unconfirmed};
@@ -59,9 +59,13 @@ impl Server {
         }
         let proposal = match request {
             ClientRequest::Submit { number, keyed } => self.submission(sim, number, keyed),
-            ClientRequest::Cancel(id) => keyed(Command::CancelJob { id }, client, op),
-            ClientRequest::Pause(id, true) => keyed(Command::PauseJob { id }, client, op),
-            ClientRequest::Pause(id, false) => keyed(Command::ResumeJob { id }, client, op),
+            ClientRequest::Cancel(id) => keyed(Command::Job(JobCommand::Cancel { id }), client, op),
+            ClientRequest::Pause(id, true) => {
+                keyed(Command::Job(JobCommand::Pause { id }), client, op)
+            }
+            ClientRequest::Pause(id, false) => {
+                keyed(Command::Job(JobCommand::Resume { id }), client, op)
+            }
             ClientRequest::Instances(command) => keyed(*command, client, op),
             ClientRequest::Read => return self.read(sim, client, op),
         };
@@ -73,12 +77,12 @@ impl Server {
             self.leader_time(sim).0,
             u128::from(sim.rng.next_u64()) & 0xffff_ffff_ffff,
         );
-        let command = Command::SubmitJob(Submission {
+        let command = Command::Job(JobCommand::Submit(Submission {
             id,
             spec: Arc::new(work::spec(number)),
             blobs: Vec::new(),
             seed: number,
-        });
+        }));
         let mut digest = [0; 32];
         digest[..8].copy_from_slice(&number.to_le_bytes());
         let key = keyed.then(|| IdempotencyKey {

@@ -3,7 +3,7 @@
 use prism_control::steps::{CatchUpStep, Handshake, HandshakeStep, WorkerState, job_messages};
 use prism_protocol::resume::{Comparison, Summary, SummaryMatch, SyncItem, compare};
 use prism_protocol::{ToControl, ToWorker};
-use prism_state::{Command, DesiredJob, State};
+use prism_state::{Command, DesiredJob, InstanceCommand, JobCommand, State};
 use prism_types::NodeId;
 
 use super::SimLink;
@@ -135,8 +135,12 @@ fn start_comparison(
 
 fn count_report(sim: &mut Sim, command: &Command) {
     sim.sometimes(match command {
-        Command::Finished { .. } => "a worker came back without what it had started",
-        Command::InstanceReport { .. } => "an instance changed while its worker was away",
+        Command::Job(JobCommand::Finished { .. }) => {
+            "a worker came back without what it had started"
+        }
+        Command::Instance(InstanceCommand::Report { .. }) => {
+            "an instance changed while its worker was away"
+        }
         _ => return,
     });
 }

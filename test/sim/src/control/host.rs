@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_control::steps::{RoundHost, RoundStage, SessionTable};
 use prism_controllers::{ParentId, Reconciled};
 use prism_scheduler::NodeView;
-use prism_state::{Change, Changes, Command, Reply, State};
+use prism_state::{Change, Changes, Command, JobCommand, Reply, State};
 use prism_types::{Millis, NodeId, Rejection, TimeMs};
 
 use super::{Request, SimLink, planted};
@@ -75,7 +75,7 @@ impl RoundHost for SimHost<'_> {
         if key.is_some_and(|k| state.key(&k.key).is_some()) {
             sim.sometimes("a repeated submit was answered from its key");
         }
-        if let Command::Finished { .. } = proposal.command
+        if let Command::Job(JobCommand::Finished { .. }) = proposal.command
             && let Reply::Recorded {
                 duplicates: 1.., ..
             } = decided.reply

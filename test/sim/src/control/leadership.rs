@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prism_control::steps::{RoundConfig, RoundRunner, SessionTable, first_commands};
-use prism_state::{Command, State};
+use prism_state::{ClusterCommand, Command, State};
 use prism_types::{Fence, Id, TimeMs};
 
 use super::{Control, Origin, Unconfirmed, agents};
@@ -117,7 +117,8 @@ fn check_takeover(sim: &mut Sim, state: &State, now: TimeMs) {
     sim.check("a_key_is_answered_once", once);
     let mut after_takeover = state.clone();
     if !sim.has_bug(Bug::ClockBehind)
-        && let Ok(decided) = prism_state::decide(state, &Command::TakeOver, now)
+        && let Ok(decided) =
+            prism_state::decide(state, &Command::Cluster(ClusterCommand::TakeOver), now)
     {
         after_takeover.apply(&decided.changes);
     }

@@ -1,6 +1,8 @@
 //! Planted bugs that corrupt the inputs or outputs of a round's decisions.
 
-use prism_state::{Change, Command, Proposal, State};
+use prism_state::{
+    Change, Command, InstanceChange, InstanceCommand, JobChange, JobCommand, Proposal, State,
+};
 use prism_types::{Millis, TimeMs};
 
 use crate::bugs::Bug;
@@ -16,7 +18,7 @@ pub(super) fn silence(sim: &Sim, actual: Millis) -> Millis {
 
 /// [`Bug::LateResultRecorded`]: attributes the results of old attempts to the current ones.
 pub(super) fn with_current_attempts(state: &State, command: &Command) -> Option<Proposal> {
-    let Command::Finished { results, .. } = command else {
+    let Command::Job(JobCommand::Finished { results, .. }) = command else {
         return None;
     };
     let mut results = results.clone();
@@ -29,16 +31,16 @@ pub(super) fn with_current_attempts(state: &State, command: &Command) -> Option<
             node = state.node_id(no);
         }
     }
-    let command = Command::Finished {
+    let command = Command::Job(JobCommand::Finished {
         node: node?,
         results,
-    };
+    });
     Some(command.into())
 }
 
 /// [`Bug::RecordedTwice`]: records the results of a repeated report again.
 pub(super) fn duplicate_results(state: &State, command: &Command, now: TimeMs) -> Vec<Change> {
-    let Command::Finished { node, results } = command else {
+    let Command::Job(JobCommand::Finished { node, results }) = command else {
         return Vec::new();
     };
     let no = state.node(*node).map(|n| n.record().no);
@@ -57,29 +59,30 @@ pub(super) fn duplicate_results(state: &State, command: &Command, now: TimeMs) -
             stderr_tail: r.stderr_tail.clone(),
             output: None,
         };
-        again.then_some(Change::Results {
+        again.then_some(Change::Job(JobChange::Results {
             job: r.task.job,
             block: r.task.index / prism_state::BLOCK,
             seq: 1_000_000 + r.task.index,
             records: vec![record],
-        })
+        }))
     });
     each.collect()
 }
 
 /// [`Bug::ExtensionOverwrites`]: sets the lifetime without comparing it with the current one.
 pub(super) fn as_overwrite(proposal: &Proposal, now: TimeMs) -> Option<Proposal> {
-    let Command::ExtendSandbox { id, lifetime, .. } = proposal.command else {
+    let Command::Instance(InstanceCommand::ExtendSandbox { id, lifetime, .. }) = proposal.command
+    else {
         return None;
     };
     let until = Some(now.after(lifetime));
-    Some(Command::SetSandboxTimeout { id, until }.into())
+    Some(Command::Instance(InstanceCommand::SetSandboxTimeout { id, until }).into())
 }
 
 /// [`Bug::StopEndsPause`]: lets the lifetime of a stopped sandbox continue.
 pub(super) fn end_pauses(changes: &mut [Change], now: TimeMs) {
     for change in changes {
-        if let Change::Instance(record) = change
+        if let Change::Instance(InstanceChange::Put(record)) = change
             && !record.is_paused()
             && let Some(pause) = record.pause.take()
         {

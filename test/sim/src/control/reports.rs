@@ -4,7 +4,7 @@ use prism_control::steps::{
     HeartbeatEffect, REPORT_BATCH, heartbeat_effect, may_renew, report_command,
 };
 use prism_protocol::{Readings, ToControl};
-use prism_state::Command;
+use prism_state::{ClusterCommand, Command};
 use prism_types::{NodeId, NodeState};
 
 use super::{Origin, Unconfirmed};
@@ -65,10 +65,10 @@ impl Server {
                 self.on_hang_up(sim, conn);
             }
             Some(_) => {
-                let command = Command::SetNodeState {
+                let command = Command::Cluster(ClusterCommand::SetNodeState {
                     id: node,
                     state: NodeState::Healthy,
-                };
+                });
                 self.enqueue(sim, command.into(), Origin::Nobody);
             }
         }

@@ -4,7 +4,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use prism_control::steps::{Deliveries, LeaseCheck, RoundOutcome, late_nodes};
-use prism_state::{Command, Proposal, Reply};
+use prism_state::{ClusterCommand, Command, Proposal, Reply};
 use prism_types::{NodeState, Rejection};
 
 use super::host::SimHost;
@@ -187,7 +187,7 @@ impl Server {
                 control.sessions.record_loss(&control.state, id);
             }
             control.queue.push(Request {
-                proposal: Command::SetNodeState { id, state }.into(),
+                proposal: Command::Cluster(ClusterCommand::SetNodeState { id, state }).into(),
                 origin: Origin::Nobody,
             });
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prism_driver_kit::DriverCall;
 use prism_spec::{ImageRef, RestartMode, WorkloadSpec};
-use prism_state::{Command, DataFormat, State, WorkloadChange};
+use prism_state::{ClusterCommand, Command, DataFormat, State, WorkloadChange, WorkloadCommand};
 use prism_types::{InstanceId, Millis, WorkloadId};
 
 use super::operator::repairs;
@@ -135,7 +135,7 @@ fn random_commands(sim: &mut Sim, state: &State) -> Vec<Command> {
     }
     let rng = &mut sim.instance_rng;
     if state.data_format() == DataFormat::Legacy && rng.permille(300) {
-        commands.push(Command::UpgradeFormat);
+        commands.push(Command::Cluster(ClusterCommand::UpgradeFormat));
     } else {
         // The length of the fault phase is fixed for a run, and so are the shapes.
         let choice = mix(sim.setup.fault_phase_ms + rng.below(MAX_WORKLOADS)) as usize;
@@ -152,11 +152,12 @@ fn drain_command(state: &State, rng: &mut Rng) -> Option<Command> {
     if node.record().cordoned {
         return rng
             .permille(400)
-            .then_some(Command::Cordon { id, on: false });
+            .then_some(Command::Cluster(ClusterCommand::Cordon { id, on: false }));
     }
     let limit = rng.permille(800).then(|| Millis(rng.below(4_000)));
     let has_instances = state.instances_on(node).next().is_some();
-    (has_instances && rng.permille(200)).then_some(Command::Drain { id, limit })
+    (has_instances && rng.permille(200))
+        .then_some(Command::Cluster(ClusterCommand::Drain { id, limit }))
 }
 
 fn workload_command(state: &State, shape: WorkloadShape, rng: &mut Rng) -> Option<Command> {
@@ -168,7 +169,12 @@ fn workload_command(state: &State, shape: WorkloadShape, rng: &mut Rng) -> Optio
         _ if workload.stopped && rng.permille(600) => WorkloadChange::Start,
         // Most rollouts get the time to finish.
         _ if workload.rollout.is_active() && rng.permille(750) => return None,
-        0 => return Some(Command::DeleteWorkload { id, volumes: false }),
+        0 => {
+            return Some(Command::Workload(WorkloadCommand::Delete {
+                id,
+                volumes: false,
+            }));
+        }
         1 => WorkloadChange::Stop,
         2 => WorkloadChange::Restart {
             secret_versions: Default::default(),
@@ -177,18 +183,18 @@ fn workload_command(state: &State, shape: WorkloadShape, rng: &mut Rng) -> Optio
         4 | 5 if !workload.policy.per_node => WorkloadChange::Scale(random_replicas(rng)),
         _ => return Some(apply(random_spec(shape, rng), rng)),
     };
-    Some(Command::ChangeWorkload {
+    Some(Command::Workload(WorkloadCommand::Change {
         id,
         expected: None,
         change,
-    })
+    }))
 }
 
 pub(super) fn apply(spec: WorkloadSpec, rng: &mut Rng) -> Command {
-    Command::ApplyWorkload {
+    Command::Workload(WorkloadCommand::Apply {
         id: WorkloadId::new(1, u128::from(rng.next_u64())),
         spec: Arc::new(spec),
         expected: None,
         stopped: None,
-    }
+    })
 }

@@ -1,6 +1,9 @@
 //! Counts the situations that workloads get into.
 
-use prism_state::{Change, Command, RolloutStep, State};
+use prism_state::{
+    Change, ClusterChange, ClusterCommand, Command, InstanceCommand, RolloutStep, State,
+    WorkloadCommand,
+};
 use prism_types::{DriftKind, InstanceRole, NodeState, WorkloadReason};
 
 use crate::sim::Sim;
@@ -66,14 +69,14 @@ pub(crate) fn count_decision(sim: &mut Sim, state: &State, command: &Command, ch
     }
     // Puts the workload's history into a replayed trace.
     for change in changes.iter().filter(|_| sim.verbose) {
-        if let Change::Event(event) = change {
+        if let Change::Cluster(ClusterChange::Event(event)) = change {
             println!("{:15}{}: {}", "", event.kind, event.message);
         }
     }
 }
 
 fn of_event(change: &Change) -> Option<&'static str> {
-    let Change::Event(event) = change else {
+    let Change::Cluster(ClusterChange::Event(event)) = change else {
         return None;
     };
     Some(match &*event.kind {
@@ -97,37 +100,37 @@ fn of_event(change: &Change) -> Option<&'static str> {
 
 fn of_command(state: &State, command: &Command) -> Option<&'static str> {
     match command {
-        Command::TakeOver => state
+        Command::Cluster(ClusterCommand::TakeOver) => state
             .workloads()
             .any(|w| w.rollout.is_active() && !w.stopped)
             .then_some("a leader took over during a rollout"),
-        Command::SetNodeState {
+        Command::Cluster(ClusterCommand::SetNodeState {
             id,
             state: NodeState::Offline,
-        } => state
+        }) => state
             .instances_on(state.node(*id)?)
             .filter_map(|i| state.workload_of(i))
             .any(|w| w.rollout.is_active())
             .then_some("a node went offline during a rollout"),
-        Command::RegisterNode(node) => state
+        Command::Cluster(ClusterCommand::RegisterNode(node)) => state
             .instances_on(state.node(node.id)?)
             .any(|i| i.disconnected && i.role == InstanceRole::Replica)
             .then_some("a disconnected instance was adopted"),
-        Command::RemoveNode { id } => state
+        Command::Cluster(ClusterCommand::RemoveNode { id }) => state
             .workloads_with_data_on(*id)
             .next()
             .and(Some("a node was removed with a workload's data")),
-        Command::RecordDrift { report, .. } => Some(match report.kind {
+        Command::Instance(InstanceCommand::RecordDrift { report, .. }) => Some(match report.kind {
             DriftKind::Missing => "drift: a run was missing",
             DriftKind::Orphaned => "drift: a run was orphaned",
             DriftKind::WrongRevision => "drift: a run had the wrong revision",
             DriftKind::WrongState => "drift: a run had the wrong state",
         }),
-        Command::AdvanceRollout {
+        Command::Workload(WorkloadCommand::AdvanceRollout {
             workload,
             revision,
             step,
-        } => match step {
+        }) => match step {
             RolloutStep::HookDone => Some("a hook succeeded"),
             RolloutStep::Fail(failure) => Some(of_failure(failure.reason)),
             RolloutStep::Complete if *revision > 1 => {

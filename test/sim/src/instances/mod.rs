@@ -13,7 +13,7 @@ mod schedules;
 mod specs;
 
 use prism_spec::{ContainerSpec, ProcessSpec};
-use prism_state::{Command, State};
+use prism_state::{Command, State, WorkloadCommand};
 use prism_types::{DriverStatus, NodeOffers, VolumeAccess};
 
 use crate::rng::mix;
@@ -76,10 +76,12 @@ pub(crate) fn delete_outdated(state: &State) -> impl Iterator<Item = Command> {
     state.instances().filter_map(move |instance| {
         let is_outdated =
             instance.parent.replica()?.revision != state.workload_of(instance)?.revision;
-        (is_outdated && instance.is_ready()).then(|| Command::DeleteInstance {
-            id: instance.id,
-            reason: None,
-            message: String::new(),
+        (is_outdated && instance.is_ready()).then(|| {
+            Command::Workload(WorkloadCommand::DeleteInstance {
+                id: instance.id,
+                reason: None,
+                message: String::new(),
+            })
         })
     })
 }

@@ -2,7 +2,8 @@
 //! touches a rollout that should finish by itself, so a stuck controller still fails the run.
 
 use prism_state::{
-    Command, DrainStage, Node, ScheduleChange, State, WorkloadChange, WorkloadRecord,
+    ClusterCommand, Command, DrainStage, Node, ScheduleChange, ScheduleCommand, State,
+    WorkloadChange, WorkloadCommand, WorkloadRecord,
 };
 use prism_types::{InstanceRole, MilliCpu, NodeState, RolloutPhase, WorkloadReason};
 
@@ -19,7 +20,7 @@ pub(super) fn repairs(sim: &mut Sim, state: &State, workers: &[Worker]) -> Vec<C
     for node in state.nodes().map(Node::record) {
         if node.state == NodeState::Offline && workers.iter().all(|w| w.node != node.id) {
             sim.truth.runs.remember_node(node.no, node.id);
-            commands.push(Command::RemoveNode { id: node.id });
+            commands.push(Command::Cluster(ClusterCommand::RemoveNode { id: node.id }));
         }
     }
     for node in state.nodes().map(Node::record).filter(|node| node.cordoned) {
@@ -28,17 +29,17 @@ pub(super) fn repairs(sim: &mut Sim, state: &State, workers: &[Worker]) -> Vec<C
             .drain
             .is_some_and(|drain| drain.deadline.is_some() && drain.phase != DrainStage::Done);
         if !is_due {
-            commands.push(Command::Cordon {
+            commands.push(Command::Cluster(ClusterCommand::Cordon {
                 id: node.id,
                 on: false,
-            });
+            }));
         }
     }
     for schedule in state.schedules().filter(|schedule| !schedule.paused) {
-        commands.push(Command::ChangeSchedule {
+        commands.push(Command::Schedule(ScheduleCommand::Change {
             id: schedule.id,
             change: ScheduleChange::Pause,
-        });
+        }));
     }
     let jobs_starve = sim.now > sim.setup.fault_phase_ms + YIELD_AFTER
         && state.jobs().any(|job| !job.record().state.is_final());
@@ -54,10 +55,12 @@ pub(super) fn repairs(sim: &mut Sim, state: &State, workers: &[Worker]) -> Vec<C
                 lost,
             ])));
         }
-        let scale = |count| Command::ChangeWorkload {
-            id: workload.id,
-            expected: None,
-            change: WorkloadChange::Scale(count),
+        let scale = |count| {
+            Command::Workload(WorkloadCommand::Change {
+                id: workload.id,
+                expected: None,
+                change: WorkloadChange::Scale(count),
+            })
         };
         let reserves_cpu = shape == WorkloadShape::Preempting && workload.replicas > 0;
         if needs_new_revision(state, workload) {

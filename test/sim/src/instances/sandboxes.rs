@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prism_lifecycle::Input;
 use prism_spec::ImageRef;
-use prism_state::{Command, DataFormat, State};
+use prism_state::{Command, DataFormat, InstanceCommand, State};
 use prism_types::{InstanceId, Millis, TimeMs};
 
 use super::specs::container;
@@ -34,18 +34,18 @@ pub(super) fn command(sim: &mut Sim, state: &State) -> Command {
             spec.pause.on_timeout = rng.permille(500);
             spec.pause.retention = Some(retention(rng)).filter(|time| time.0 > 0);
         }
-        return Command::CreateSandbox {
+        return Command::Instance(InstanceCommand::CreateSandbox {
             id: InstanceId::new(1, u128::from(rng.next_u64())),
             spec: Arc::new(spec),
-        };
+        });
     };
     let id = sandbox.id;
     if rng.permille(200) {
-        Command::DeleteSandbox { id }
+        Command::Instance(InstanceCommand::DeleteSandbox { id })
     } else if sandbox.state.is_final() {
-        Command::StartSandbox { id }
+        Command::Instance(InstanceCommand::StartSandbox { id })
     } else {
-        Command::StopSandbox { id }
+        Command::Instance(InstanceCommand::StopSandbox { id })
     }
 }
 
@@ -71,20 +71,20 @@ pub(super) fn race(sim: &mut Sim, state: &State, workers: &[Worker], now: TimeMs
     let rng = &mut sim.instance_rng;
     let count = rng.below(3);
     Vec::from_iter((0..count).map(|_| match rng.below(8) {
-        0 => Command::SetSandboxTimeout {
+        0 => Command::Instance(InstanceCommand::SetSandboxTimeout {
             id,
             until: Some(now.after(lifetime(rng))),
-        },
-        1 => Command::UpdateSandbox {
+        }),
+        1 => Command::Instance(InstanceCommand::UpdateSandbox {
             id,
             network: None,
             pause_retention: Some(retention(rng)),
-        },
-        _ => Command::ExtendSandbox {
+        }),
+        _ => Command::Instance(InstanceCommand::ExtendSandbox {
             id,
             lifetime: lifetime(rng),
             renew: rng.permille(500),
-        },
+        }),
     }))
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_spec::{ScheduleSpec, Work};
-use prism_state::{Command, NewSchedule, ScheduleChange, State, Submission};
+use prism_state::{Command, NewSchedule, ScheduleChange, ScheduleCommand, State, Submission};
 use prism_types::{JobId, Millis, MissedPolicy, OverlapPolicy};
 
 use crate::rng::Rng;
@@ -24,10 +24,10 @@ pub(super) fn command(state: &State, rng: &mut Rng, seed: u64) -> Option<Command
         1 => ScheduleChange::Run,
         _ => return None,
     };
-    Some(Command::ChangeSchedule {
+    Some(Command::Schedule(ScheduleCommand::Change {
         id: schedule.id,
         change,
-    })
+    }))
 }
 
 /// Depends only on `seed`, so that a repeated request changes no policy.
@@ -41,18 +41,20 @@ fn create(seed: u64) -> Option<Command> {
         command: vec!["run".into()],
         count: 1,
     };
-    Some(Command::ApplySchedule(Box::new(NewSchedule {
-        job: Submission {
-            id: JobId::new(1, u128::from(number)),
-            spec: Arc::new(spec),
-            blobs: Vec::new(),
-            seed,
+    Some(Command::Schedule(ScheduleCommand::Apply(Box::new(
+        NewSchedule {
+            job: Submission {
+                id: JobId::new(1, u128::from(number)),
+                spec: Arc::new(spec),
+                blobs: Vec::new(),
+                seed,
+            },
+            timing: ScheduleSpec {
+                cron: format!("*/{} * * * * *", SCHEDULE_PERIOD.0 / 1_000),
+                time_zone: "UTC".to_owned(),
+                overlap: rng.pick(&[Allow, Queue, Replace, Skip])?,
+                missed: rng.pick(&[MissedPolicy::Skip, MissedPolicy::RunOnce])?,
+            },
         },
-        timing: ScheduleSpec {
-            cron: format!("*/{} * * * * *", SCHEDULE_PERIOD.0 / 1_000),
-            time_zone: "UTC".to_owned(),
-            overlap: rng.pick(&[Allow, Queue, Replace, Skip])?,
-            missed: rng.pick(&[MissedPolicy::Skip, MissedPolicy::RunOnce])?,
-        },
-    })))
+    ))))
 }

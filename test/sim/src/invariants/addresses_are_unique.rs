@@ -1,6 +1,6 @@
 //! Invariant: no two workloads or active instances share a service address, and none changes its own.
 
-use prism_state::{Change, State};
+use prism_state::{Change, InstanceChange, State, WorkloadRecordChange};
 
 use super::CheckResult;
 
@@ -8,12 +8,12 @@ use super::CheckResult;
 pub fn before(state: &State, changes: &[Change]) -> CheckResult {
     for change in changes {
         let (id, old, new) = match change {
-            Change::Workload(w) => (
+            Change::Workload(WorkloadRecordChange::Put(w)) => (
                 w.id.0,
                 state.workload(w.id).and_then(|old| old.address),
                 w.address,
             ),
-            Change::Instance(i) => (
+            Change::Instance(InstanceChange::Put(i)) => (
                 i.id.0,
                 state.instance(i.id).and_then(|old| old.address),
                 i.address,
@@ -31,10 +31,13 @@ pub fn before(state: &State, changes: &[Change]) -> CheckResult {
 
 /// Checks the state after the changes were applied.
 pub fn after(state: &State, changes: &[Change]) -> CheckResult {
-    if !changes
-        .iter()
-        .any(|c| matches!(c, Change::Workload(_) | Change::Instance(_)))
-    {
+    if !changes.iter().any(|c| {
+        matches!(
+            c,
+            Change::Workload(WorkloadRecordChange::Put(_))
+                | Change::Instance(InstanceChange::Put(_))
+        )
+    }) {
         return Ok(());
     }
     let workloads = state.workloads().map(|w| (w.id.0, w.address));

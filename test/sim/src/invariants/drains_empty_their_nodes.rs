@@ -1,6 +1,6 @@
 //! Invariant: a cordoned node gets no new instance, and a drained node has no active one.
 
-use prism_state::{Change, DrainStage, State};
+use prism_state::{Change, DrainStage, InstanceChange, State};
 use prism_types::DesiredState;
 
 use super::CheckResult;
@@ -9,7 +9,7 @@ use crate::sim::Sim;
 /// Checks the changes of one command before they are applied.
 pub fn before(sim: &mut Sim, state: &State, changes: &[Change]) -> CheckResult {
     for change in changes {
-        let Change::Instance(new) = change else {
+        let Change::Instance(InstanceChange::Put(new)) = change else {
             continue;
         };
         let node = new.node.and_then(|id| state.node(id));

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use prism_spec::UpdateOrder;
-use prism_state::{Change, InstanceRecord, Node, State, WorkloadRecord};
+use prism_state::{Change, InstanceChange, InstanceRecord, Node, State, WorkloadRecord};
 use prism_types::{DesiredState, Health, InstanceRole, InstanceState, NodeState};
 
 use super::CheckResult;
@@ -14,7 +14,7 @@ use crate::sim::Sim;
 /// Checks the changes of one controller command before they are applied.
 pub fn check(sim: &mut Sim, state: &State, changes: &[Change]) {
     for change in changes {
-        if let Change::Instance(new) = change
+        if let Change::Instance(InstanceChange::Put(new)) = change
             && !serves(new)
             && let Some(old) = state.instance(new.id).filter(|old| serves(old))
             && let Some(workload) = state.workload_of(old).filter(|w| !w.stopped && !w.deleting)

@@ -1,6 +1,8 @@
 //! Invariant: only a request to do so shortens a sandbox's lifetime or the retention of its files.
 
-use prism_state::{Change, Command, InstanceRecord, State};
+use prism_state::{
+    Change, ClusterCommand, Command, InstanceChange, InstanceCommand, InstanceRecord, State,
+};
 use prism_types::{InstanceState, Millis, Reason, TimeMs};
 
 use super::CheckResult;
@@ -17,14 +19,14 @@ pub fn holds(
     now: TimeMs,
 ) -> CheckResult {
     match command {
-        Command::DeleteSandbox { .. }
-        | Command::SetSandboxTimeout { .. }
-        | Command::UpdateSandbox { .. }
-        | Command::RemoveNode { .. }
+        Command::Instance(InstanceCommand::DeleteSandbox { .. })
+        | Command::Instance(InstanceCommand::SetSandboxTimeout { .. })
+        | Command::Instance(InstanceCommand::UpdateSandbox { .. })
+        | Command::Cluster(ClusterCommand::RemoveNode { .. })
         // A new leader converts deadlines to its own clock.
-        | Command::TakeOver => return Ok(()),
+        | Command::Cluster(ClusterCommand::TakeOver) => return Ok(()),
         // A duplicate has no changes, while the first request stores its key.
-        Command::ExtendSandbox { id, lifetime, renew } if !changes.is_empty() => {
+        Command::Instance(InstanceCommand::ExtendSandbox { id, lifetime, renew }) if !changes.is_empty() => {
             let old = state.sandbox(*id).ok_or("an unknown sandbox was extended")?;
             check_extension(sim, old, changes, *lifetime, *renew, now)?;
         }
@@ -32,8 +34,10 @@ pub fn holds(
     }
     for change in changes {
         let (id, new) = match change {
-            Change::Instance(new) => (new.id, Some(new).filter(|new| !new.is_deleted())),
-            Change::InstanceRemoved(id) => (*id, None),
+            Change::Instance(InstanceChange::Put(new)) => {
+                (new.id, Some(new).filter(|new| !new.is_deleted()))
+            }
+            Change::Instance(InstanceChange::Removed(id)) => (*id, None),
             _ => continue,
         };
         let Some(old) = state.sandbox(id).filter(|old| has_files(old)) else {
@@ -58,7 +62,7 @@ fn check_extension(
     now: TimeMs,
 ) -> CheckResult {
     let new = changes.iter().find_map(|change| match change {
-        Change::Instance(new) => Some(new),
+        Change::Instance(InstanceChange::Put(new)) => Some(new),
         _ => None,
     });
     let before = match old.pause {

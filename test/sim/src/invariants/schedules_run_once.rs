@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use prism_state::{Command, ScheduleRecord, ScheduleStep, State};
+use prism_state::{
+    ClusterCommand, Command, JobCommand, ScheduleCommand, ScheduleRecord, ScheduleStep, State,
+};
 use prism_types::{OverlapPolicy, TimeMs};
 
 use super::CheckResult;
@@ -16,13 +18,17 @@ pub fn holds(sim: &mut Sim, state: &State, command: &Command, now: TimeMs) -> Ch
         return Ok(());
     };
     match command {
-        Command::AdvanceSchedule { due, step, .. } if *step != ScheduleStep::Rewind => {
+        Command::Schedule(ScheduleCommand::Advance { due, step, .. })
+            if *step != ScheduleStep::Rewind =>
+        {
             check_step(schedule, *due, now)?;
         }
-        Command::TakeOver if schedule.next_due.is_some_and(|due| due <= now) => {
+        Command::Cluster(ClusterCommand::TakeOver)
+            if schedule.next_due.is_some_and(|due| due <= now) =>
+        {
             sim.sometimes("a leader took over an overdue schedule");
         }
-        Command::TakeOver | Command::Assign(_) => {}
+        Command::Cluster(ClusterCommand::TakeOver) | Command::Job(JobCommand::Assign(_)) => {}
         _ => return Ok(()),
     }
     let jobs = Vec::from_iter(state.jobs().filter(|job| job.spec().name == schedule.name));

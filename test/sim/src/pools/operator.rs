@@ -1,7 +1,7 @@
 //! The operator, who applies pools, submits jobs, and sometimes interferes.
 
 use prism_spec::{NameFilter, PoolSpec, Work, parse_pool_file};
-use prism_state::{Command, PoolCommand, Submission};
+use prism_state::{Command, JobCommand, PoolCommand, Submission};
 use prism_types::{JobId, MilliCpu, Name, NodeId};
 
 use super::cloud::LISTING_DELAY;
@@ -74,6 +74,7 @@ impl PoolSim {
             blobs: Vec::new(),
             seed: number,
         };
-        self.inbox.push(Command::SubmitJob(submission));
+        self.inbox
+            .push(Command::Job(JobCommand::Submit(submission)));
     }
 }

@@ -4,8 +4,8 @@
 use core::net::Ipv4Addr;
 
 use prism_state::{
-    Action, Command, DataFormat, Join, MemberRole, NodeFacts, PoolCommand, Registration, State,
-    TaskResult,
+    Action, ClusterCommand, Command, DataFormat, JobCommand, Join, MemberRole, NodeFacts,
+    PoolCommand, Registration, State, TaskResult,
 };
 use prism_types::{ExitStatus, Name, NodeId, NodeState, RunReport, StopCause, TaskRef};
 
@@ -15,7 +15,7 @@ use crate::invariants::CheckResult;
 
 /// A node with two CPUs.
 pub(super) fn registration(id: NodeId, name: Name) -> Command {
-    Command::RegisterNode(
+    Command::Cluster(ClusterCommand::RegisterNode(
         Registration {
             id,
             name,
@@ -29,7 +29,7 @@ pub(super) fn registration(id: NodeId, name: Name) -> Command {
             },
         }
         .into(),
-    )
+    ))
 }
 
 impl PoolSim {
@@ -59,7 +59,7 @@ impl PoolSim {
             server: None,
             data_format: DataFormat::CURRENT,
         };
-        let command = Command::Join(join);
+        let command = Command::Cluster(ClusterCommand::Join(join));
         if prism_state::decide(&leader.state, &command, self.now).is_ok() {
             self.inbox.push(command);
             self.later(1, SECOND, Event::Boot(id));
@@ -87,10 +87,11 @@ impl PoolSim {
     }
 
     pub(super) fn expire_lease(&mut self, id: NodeId) {
-        self.inbox.push(Command::SetNodeState {
-            id,
-            state: NodeState::Offline,
-        });
+        self.inbox
+            .push(Command::Cluster(ClusterCommand::SetNodeState {
+                id,
+                state: NodeState::Offline,
+            }));
     }
 
     /// Starts the tasks of a committed round.
@@ -151,9 +152,9 @@ impl PoolSim {
             output: None,
             digests: None,
         };
-        self.inbox.push(Command::Finished {
+        self.inbox.push(Command::Job(JobCommand::Finished {
             node,
             results: vec![result],
-        });
+        }));
     }
 }

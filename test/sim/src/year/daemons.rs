@@ -1,7 +1,7 @@
 //! Models the servers' automatic behaviour: discovery, leader election and reconciling the configuration with the state.
 
 use prism_state::quorum::{self, QuorumChange, Replica};
-use prism_state::{Command, ServerRecord};
+use prism_state::{ClusterCommand, Command, ServerRecord};
 
 use super::{Bug, FORGET_AFTER, Power, Year};
 use crate::invariants::CheckResult;
@@ -19,17 +19,19 @@ impl Year {
         let by = self.machines[leader].skew - self.skew;
         if by != 0 {
             self.skew += by;
-            self.must(&Command::StepClock { by })?;
+            self.must(&Command::Cluster(ClusterCommand::StepClock { by }))?;
         }
-        self.must(&Command::Tick)?;
+        self.must(&Command::Cluster(ClusterCommand::Tick))?;
         self.sessions(leader)?;
         if !self.has(Bug::NeverForgotten) {
-            self.must(&Command::PruneOfflineNodes {
+            self.must(&Command::Cluster(ClusterCommand::PruneOfflineNodes {
                 after: Some(FORGET_AFTER),
-            })?;
+            }))?;
         }
         if self.state.rotation_is_due(self.now()) {
-            self.must(&Command::EndRotation { force: false })?;
+            self.must(&Command::Cluster(ClusterCommand::EndRotation {
+                force: false,
+            }))?;
         }
         self.reconfigure(leader)
     }
@@ -130,7 +132,7 @@ impl Year {
             && let Some(at) = next
         {
             self.skew = self.machines[at].skew;
-            self.must(&Command::TakeOver)?;
+            self.must(&Command::Cluster(ClusterCommand::TakeOver))?;
         }
         Ok(next)
     }
@@ -149,7 +151,10 @@ impl Year {
                     self.machines[at].power = Power::Gone;
                 }
             } else if at == leader || self.machines[leader].met.get(&id) == Some(&address) {
-                self.must(&Command::MoveServer { id, address })?;
+                self.must(&Command::Cluster(ClusterCommand::MoveServer {
+                    id,
+                    address,
+                }))?;
             }
         }
         let wanted: Vec<ServerRecord> = self.state.servers().cloned().collect();

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use prism_state::quorum::{Replica, lacks_majority};
 use prism_state::{
-    Command, Join, JoinTokenRecord, MemberRecord, MemberRole, RootRecord, Submission,
+    AccessCommand, ClusterCommand, Command, JobCommand, Join, JoinTokenRecord, MemberRecord,
+    MemberRole, RootRecord, Submission,
 };
 use prism_types::{JobId, Labels, Millis, Name, NodeId, TokenId};
 
@@ -113,9 +114,12 @@ impl Year {
             token: None,
             joined: self.now(),
         };
-        self.must(&Command::UpgradeFormat)?;
-        self.must(&Command::Init { cluster: id.0 })?;
-        self.must(&Command::AddFirstServer { member, address })
+        self.must(&Command::Cluster(ClusterCommand::UpgradeFormat))?;
+        self.must(&Command::Cluster(ClusterCommand::Init { cluster: id.0 }))?;
+        self.must(&Command::Cluster(ClusterCommand::AddFirstServer {
+            member,
+            address,
+        }))
     }
 
     /// Through the API.
@@ -135,7 +139,7 @@ impl Year {
             seed: number,
         };
         let has_room = self.leader.is_some_and(|at| !self.machines[at].is_full);
-        let is_taken = has_room && self.ask(&Command::SubmitJob(job));
+        let is_taken = has_room && self.ask(&Command::Job(JobCommand::Submit(job)));
         self.accepted.extend(is_taken.then_some(id));
         is_taken
     }
@@ -174,8 +178,8 @@ impl Year {
             server,
             data_format: prism_state::DataFormat::CURRENT,
         };
-        let has_joined =
-            self.ask(&Command::CreateJoinToken(record)) && self.ask(&Command::Join(join));
+        let has_joined = self.ask(&Command::Access(AccessCommand::CreateJoinToken(record)))
+            && self.ask(&Command::Cluster(ClusterCommand::Join(join)));
         self.machines.extend(has_joined.then_some(new));
         has_joined
     }
@@ -191,9 +195,9 @@ impl Year {
                 replicas.retain(|r| self.state.servers().any(|s| s.number == r.number));
                 lacks_majority(&replicas, server.number).is_none()
             }
-            None => self.ask(&Command::RemoveNode { id }),
+            None => self.ask(&Command::Cluster(ClusterCommand::RemoveNode { id })),
         };
-        may && self.ask(&Command::RemoveMember { id })
+        may && self.ask(&Command::Cluster(ClusterCommand::RemoveMember { id }))
     }
 
     /// A machine is gone for good: a server only as one of three or more, of which none is lost or leaving.
@@ -244,12 +248,14 @@ impl Year {
             .filter(|_| is_alone)
             .cloned();
         let address = self.machines[at].address.clone();
-        let found = member.map(|member| Command::AddFirstServer {
-            member: MemberRecord {
-                name: name.clone(),
-                ..member
-            },
-            address,
+        let found = member.map(|member| {
+            Command::Cluster(ClusterCommand::AddFirstServer {
+                member: MemberRecord {
+                    name: name.clone(),
+                    ..member
+                },
+                address,
+            })
         });
         if found.is_some_and(|found| self.commit(&found).is_ok()) || self.has(Bug::RenamedStarts) {
             self.machines[at].name = name;
@@ -296,11 +302,11 @@ impl Year {
     fn label(&mut self, at: usize) -> bool {
         let zone = self.rng.below(100).to_string();
         let set = Labels::from([("zone".to_owned(), zone.clone())]);
-        let label = Command::LabelNode {
+        let label = Command::Cluster(ClusterCommand::LabelNode {
             id: self.machines[at].id,
             set,
             remove: Vec::new(),
-        };
+        });
         let is_done = self.has(Bug::LabelsStay) || self.ask(&label);
         if is_done {
             self.machines[at].zone = Some(zone);
@@ -315,10 +321,10 @@ impl Year {
                 pin: [n; 32],
             })
         };
-        self.ask(&Command::Rotate {
+        self.ask(&Command::Cluster(ClusterCommand::Rotate {
             old: root(self.root()),
             new: root(self.root() + 1),
             restart: false,
-        })
+        }))
     }
 }

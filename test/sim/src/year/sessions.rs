@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use prism_scheduler::{Config, NodeView};
-use prism_state::{Command, MemberRole, NodeFacts, Registration, TaskResult};
+use prism_state::{
+    ClusterCommand, Command, JobCommand, MemberRole, NodeFacts, Registration, TaskResult,
+};
 use prism_types::{ExitStatus, Labels, NodeState, RunReport, StopCause};
 
 use super::{Bug, Year};
@@ -31,13 +33,13 @@ impl Year {
             .map(prism_state::Node::record)
             .filter(|n| n.state != NodeState::Offline && !views.contains_key(&n.id));
         for id in silent.map(|n| n.id).collect::<Vec<_>>() {
-            self.must(&Command::SetNodeState {
+            self.must(&Command::Cluster(ClusterCommand::SetNodeState {
                 id,
                 state: NodeState::Offline,
-            })?;
+            }))?;
         }
         let plan = prism_scheduler::plan(&self.state, &views, &Config::default());
-        self.must(&Command::Assign(plan))?;
+        self.must(&Command::Job(JobCommand::Assign(plan)))?;
         for m in self
             .machines
             .iter_mut()
@@ -95,8 +97,10 @@ impl Year {
                 ..NodeFacts::default()
             },
         };
-        self.commit(&Command::RegisterNode(Box::new(registration)))
-            .is_ok()
+        self.commit(&Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+            registration,
+        ))))
+        .is_ok()
     }
 
     fn report(&mut self, at: usize) -> CheckResult {
@@ -105,10 +109,10 @@ impl Year {
             self.machines[at].pin = root;
         }
         if self.state.active_rotation().is_some() {
-            self.must(&Command::RecordRotatedMembers {
+            self.must(&Command::Cluster(ClusterCommand::RecordRotatedMembers {
                 pin: [root; 32],
                 members: vec![node],
-            })?;
+            }))?;
         }
         if self.machines[at].runs.is_empty() || self.rng.permille(600) {
             return Ok(());
@@ -128,6 +132,6 @@ impl Year {
             digests: None,
         };
         let results = self.machines[at].runs.drain(..).map(result).collect();
-        self.must(&Command::Finished { node, results })
+        self.must(&Command::Job(JobCommand::Finished { node, results }))
     }
 }

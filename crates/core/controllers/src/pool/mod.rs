@@ -6,7 +6,10 @@ mod demand;
 mod explain;
 mod machine;
 
-use prism_state::{Change, Command, MachinePhase, PoolCommand, PoolRecord, State};
+use prism_state::{
+    AccessChange, Change, ClusterChange, Command, InstanceChange, JobChange, MachinePhase,
+    PoolCommand, PoolRecord, State,
+};
 use prism_types::{Millis, TimeMs};
 
 pub use calls::{DueCalls, ProviderCall, ProviderSchedule};
@@ -90,14 +93,14 @@ pub(crate) fn is_affected_by(change: &Change) -> bool {
     matches!(
         change,
         Change::Pool(_)
-            | Change::Node(_)
-            | Change::NodeRemoved(_)
-            | Change::JobAdded(..)
-            | Change::Job(_)
-            | Change::Spec(..)
-            | Change::Block { .. }
-            | Change::Slots { .. }
-            | Change::Instance(_)
-            | Change::Namespace(_)
+            | Change::Cluster(ClusterChange::Node(_))
+            | Change::Cluster(ClusterChange::NodeRemoved(_))
+            | Change::Job(JobChange::Added(..))
+            | Change::Job(JobChange::Put(_))
+            | Change::Job(JobChange::Spec(..))
+            | Change::Job(JobChange::Block { .. })
+            | Change::Job(JobChange::Slots { .. })
+            | Change::Instance(InstanceChange::Put(_))
+            | Change::Access(AccessChange::Namespace(_))
     )
 }

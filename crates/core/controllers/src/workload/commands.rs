@@ -1,6 +1,8 @@
 //! Builds the commands of a visit, within its limit of changes.
 
-use prism_state::{Command, InstanceRecord, NewInstance, NodeAffinity, RolloutStep};
+use prism_state::{
+    Command, InstanceRecord, NewInstance, NodeAffinity, RolloutStep, WorkloadCommand,
+};
 use prism_types::{DesiredState, InstanceRole, Reason};
 
 use super::WorkloadVisit;
@@ -18,17 +20,18 @@ impl WorkloadVisit<'_> {
             role,
             affinity,
         };
-        if let Some(Command::CreateInstances { instances, .. }) = self.result.commands.last_mut()
+        if let Some(Command::Workload(WorkloadCommand::CreateInstances { instances, .. })) =
+            self.result.commands.last_mut()
             && instances.len() < CREATE_BATCH
             && self.changes_left > 0
         {
             self.changes_left -= 1;
             instances.push(new);
         } else {
-            self.push(Command::CreateInstances {
+            self.push(Command::Workload(WorkloadCommand::CreateInstances {
                 workload: self.workload.id,
                 instances: vec![new],
-            });
+            }));
         }
     }
 
@@ -59,20 +62,20 @@ impl WorkloadVisit<'_> {
             && !self.must_await_node(instance)
             && !self.must_outlast_dependents(instance)
         {
-            self.push(Command::SetInstanceDesired {
+            self.push(Command::Workload(WorkloadCommand::SetInstanceDesired {
                 id: instance.id,
                 desired,
-            });
+            }));
         }
     }
 
     pub(super) fn delete(&mut self, instance: &InstanceRecord, message: &str) {
         if !self.must_await_node(instance) && !self.must_outlast_dependents(instance) {
-            self.push(Command::DeleteInstance {
+            self.push(Command::Workload(WorkloadCommand::DeleteInstance {
                 id: instance.id,
                 reason: Some(Reason::Cancelled),
                 message: message.to_owned(),
-            });
+            }));
         }
     }
 
@@ -86,11 +89,13 @@ impl WorkloadVisit<'_> {
     }
 
     pub(super) fn advance(&mut self, step: RolloutStep) {
-        self.result.commands.push(Command::AdvanceRollout {
-            workload: self.workload.id,
-            revision: self.workload.revision,
-            step,
-        });
+        self.result
+            .commands
+            .push(Command::Workload(WorkloadCommand::AdvanceRollout {
+                workload: self.workload.id,
+                revision: self.workload.revision,
+                step,
+            }));
     }
 
     pub(super) fn push(&mut self, command: Command) {

@@ -19,7 +19,7 @@ mod survey;
 use prism_spec::InstanceSpec;
 use prism_state::{
     Command, InstanceRecord, Node, NodeAffinity, Parent, RolloutFailure, RolloutStep, State,
-    WorkloadRecord,
+    WorkloadCommand, WorkloadRecord,
 };
 use prism_types::{
     DesiredState, InstanceRole, Millis, NodeId, RolloutPhase, TimeMs, WorkloadId, WorkloadReason,
@@ -130,7 +130,7 @@ impl<'a> WorkloadVisit<'a> {
             self.delete(instance, "its workload was deleted");
         }
         if self.result.commands.is_empty() && state.instances_of(id).all(|i| i.state.is_final()) {
-            self.push(Command::RemoveWorkload { id });
+            self.push(Command::Workload(WorkloadCommand::Remove { id }));
         }
     }
 
@@ -190,7 +190,7 @@ impl<'a> WorkloadVisit<'a> {
         }
         if !matches!(
             self.result.commands.last(),
-            Some(Command::AdvanceRollout { .. })
+            Some(Command::Workload(WorkloadCommand::AdvanceRollout { .. }))
         ) {
             self.repair_stable(&survey);
             self.record_outcome(&survey);

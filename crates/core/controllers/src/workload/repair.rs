@@ -1,6 +1,6 @@
 //! Replaces lost replicas of the stable revision while the target revision cannot start.
 
-use prism_state::{Command, InstanceRecord};
+use prism_state::{Command, InstanceRecord, WorkloadCommand};
 use prism_types::{DesiredState, RolloutPhase};
 
 use super::slot::MIN_EVICTED_AGE;
@@ -38,7 +38,9 @@ impl WorkloadVisit<'_> {
                 .find(|i| i.node != slot.node && self.may_recreate(slot, i)),
         };
         if let Some(source) = source.filter(|_| slot.active == 0) {
-            self.push(Command::RecreateReplica { id: source.id });
+            self.push(Command::Workload(WorkloadCommand::RecreateReplica {
+                id: source.id,
+            }));
         }
     }
 

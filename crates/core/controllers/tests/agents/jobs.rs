@@ -2,7 +2,8 @@
 
 use prism_agents::{AgentState, Payload};
 use prism_state::{
-    Actor, JobStep, Origin, Placement, Plan, Proposal, Submission, TaskResult, propose,
+    Actor, AgentStateCommand, JobCommand, JobStep, Origin, Placement, Plan, Proposal, Submission,
+    TaskResult, propose,
 };
 
 use super::*;
@@ -14,7 +15,7 @@ fn job_step(c: &TestCluster, id: JobId, fields: &str) -> Command {
     let text = format!("job: j\ncommand: [x]\narray: 2\n{fields}");
     let document = prism_spec::parse_file("j.yaml", text.as_bytes()).unwrap();
     let spec = Arc::new(document.resolve([].into()).unwrap().spec);
-    Command::BeginJobStep(Box::new(JobStep {
+    Command::Agent(AgentStateCommand::BeginJobStep(Box::new(JobStep {
         caller: c.caller(),
         step: step(StepAction::Job(id)),
         job: Submission {
@@ -24,7 +25,7 @@ fn job_step(c: &TestCluster, id: JobId, fields: &str) -> Command {
             seed: 0,
         },
         token: None,
-    }))
+    })))
 }
 
 fn with_placed_job(agent: &str, job: &str) -> TestCluster {
@@ -36,10 +37,10 @@ fn with_placed_job(agent: &str, job: &str) -> TestCluster {
         lanes: 2,
         tasks: vec![0, 1],
     };
-    c.run(Command::Assign(Plan {
+    c.run(Command::Job(JobCommand::Assign(Plan {
         placements: vec![placement],
         ..Plan::default()
-    }));
+    })));
     c
 }
 
@@ -60,10 +61,10 @@ fn finish(c: &mut TestCluster, index: u32, report: RunReport) {
         output: None,
         digests: None,
     };
-    c.run(Command::Finished {
+    c.run(Command::Job(JobCommand::Finished {
         node: node(1),
         results: vec![result],
-    });
+    }));
     c.advance(2);
 }
 
@@ -118,16 +119,20 @@ fn a_failed_attempt_counts_once_toward_the_budget() {
 #[test]
 fn a_pause_requeues_tasks_until_the_agent_resumes() {
     let mut c = with_placed_job("", "retries: 0");
-    c.run(Command::Agent(AgentCommand::Pause(AGENT)));
+    c.run(Command::Agent(AgentStateCommand::Table(
+        AgentCommand::Pause(AGENT),
+    )));
     c.advance(1);
     finish(&mut c, 0, exit(143, StopCause::Requested));
     assert_eq!(c.state.task(JOB, 0).unwrap().state, TaskState::Queued);
     assert_eq!(
-        c.refusal(&Command::ResumeJob { id: JOB }),
+        c.refusal(&Command::Job(JobCommand::Resume { id: JOB })),
         Reason::WrongState
     );
     assert_eq!(c.state.queue().count(), 0);
-    c.run(Command::Agent(AgentCommand::Resume(AGENT, Box::default())));
+    c.run(Command::Agent(AgentStateCommand::Table(
+        AgentCommand::Resume(AGENT, Box::default()),
+    )));
     c.advance(1);
     assert_eq!(c.state.queue().count(), 1);
 }
@@ -135,7 +140,9 @@ fn a_pause_requeues_tasks_until_the_agent_resumes() {
 #[test]
 fn cancelling_an_agent_cancels_its_job() {
     let mut c = with_placed_job("", "");
-    c.run(Command::Agent(AgentCommand::Cancel(AGENT)));
+    c.run(Command::Agent(AgentStateCommand::Table(
+        AgentCommand::Cancel(AGENT),
+    )));
     c.advance(1);
     assert_eq!(
         c.state.job(JOB).unwrap().record().cancel,
@@ -149,14 +156,12 @@ fn a_job_is_retained_until_its_step_has_the_result() {
     (0..2).for_each(|index| finish(&mut c, index, exit(0, StopCause::None)));
     c.expire_after(1_000);
     assert_eq!(
-        c.refusal(&Command::RemoveJob { id: JOB }),
+        c.refusal(&Command::Job(JobCommand::Remove { id: JOB })),
         Reason::WrongState
     );
     let used = c.state.agent_job_usage(JOB);
-    c.run(Command::Agent(AgentCommand::JobFinished(
-        JOB,
-        used,
-        Ok(Payload::null()),
+    c.run(Command::Agent(AgentStateCommand::Table(
+        AgentCommand::JobFinished(JOB, used, Ok(Payload::null())),
     )));
     c.expire_after(1);
     assert!(c.state.job(JOB).is_none());
@@ -166,7 +171,9 @@ fn a_job_is_retained_until_its_step_has_the_result() {
 fn a_restored_job_is_paused_until_its_agent_is_released() {
     let mut c = super::records::restored(&with_placed_job("", ""));
     assert!(c.state.job(JOB).unwrap().record().paused);
-    c.run(Command::Agent(AgentCommand::ReleaseRestored(c.agent().id)));
+    c.run(Command::Agent(AgentStateCommand::Table(
+        AgentCommand::ReleaseRestored(c.agent().id),
+    )));
     c.advance(1);
     assert!(!c.state.job(JOB).unwrap().record().paused);
 }

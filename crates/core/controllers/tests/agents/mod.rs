@@ -9,7 +9,10 @@ use std::sync::Arc;
 use prism_agents::{
     AgentCommand, AgentRecord, BeginStep, Caller, Digest, OnCrash, ProgramCall, StepAction,
 };
-use prism_state::{Change, Command, Expiry, InstanceRecord, Retention, State, decide};
+use prism_state::{
+    AgentStateCommand, Change, ClusterChange, ClusterCommand, Command, Expiry, InstanceRecord,
+    Retention, State, decide,
+};
 use prism_types::*;
 
 use crate::cluster::TestCluster;
@@ -27,7 +30,10 @@ fn spec(n: u128, fields: &str) -> prism_spec::AgentSpec {
 fn create(n: u128, fields: &str) -> Command {
     let spec = spec(n, fields);
     let new = prism_state::new_agent(&spec, AgentId(Id(n)), spec.request_digest());
-    Command::CreateAgent(Box::new(new), Arc::new(spec.program))
+    Command::Agent(AgentStateCommand::Create(
+        Box::new(new),
+        Arc::new(spec.program),
+    ))
 }
 
 fn step(action: StepAction) -> BeginStep {
@@ -91,7 +97,10 @@ impl TestCluster {
     }
 
     fn call(&self, call: ProgramCall) -> Command {
-        Command::Agent(AgentCommand::Program(self.caller(), call))
+        Command::Agent(AgentStateCommand::Table(AgentCommand::Program(
+            self.caller(),
+            call,
+        )))
     }
 
     fn begin(&self, action: StepAction) -> Command {
@@ -115,7 +124,7 @@ impl TestCluster {
         let changes = decide(&self.state, &command, self.now).unwrap().changes;
         self.run(command);
         let kinds = changes.iter().filter_map(|change| match change {
-            Change::Event(event) => Some(event.kind.to_string()),
+            Change::Cluster(ClusterChange::Event(event)) => Some(event.kind.to_string()),
             _ => None,
         });
         kinds.collect()
@@ -123,16 +132,18 @@ impl TestCluster {
 
     /// Lets time pass and applies a retention of one day.
     fn expire_after(&mut self, hours: u64) {
-        self.run(Command::SetDefaultRetention(Retention {
-            age: Some(Millis::DAY),
-            ..Retention::default()
-        }));
+        self.run(Command::Cluster(ClusterCommand::SetDefaultRetention(
+            Retention {
+                age: Some(Millis::DAY),
+                ..Retention::default()
+            },
+        )));
         self.now = self.now.after(Millis(hours * 3_600_000));
-        self.run(Command::Expire(Expiry {
+        self.run(Command::Cluster(ClusterCommand::Expire(Expiry {
             budget: Bytes(1 << 40),
             in_use: [].into(),
             by_age: true,
-        }));
+        })));
         self.advance(2);
     }
 }

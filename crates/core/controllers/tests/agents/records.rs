@@ -1,21 +1,25 @@
 //! Programs, events, namespaces, retention and backups.
 
 use prism_agents::{AgentState, KeyWrite, Payload};
-use prism_state::{BACKUP_PREFIXES, BackupSource, Quota, restore};
+use prism_state::{
+    AccessCommand, AgentStateCommand, BACKUP_PREFIXES, BackupSource, ClusterCommand, Quota, restore,
+};
 
 use super::*;
 
 fn team(require_microvm: bool) -> Command {
-    Command::PutNamespace {
+    Command::Access(AccessCommand::PutNamespace {
         name: "team".parse().unwrap(),
         quota: Quota::default(),
         new: None,
         require_microvm: Some(require_microvm),
-    }
+    })
 }
 
 fn cancel(n: u128) -> Command {
-    Command::Agent(AgentCommand::Cancel(AgentId(Id(n))))
+    Command::Agent(AgentStateCommand::Table(AgentCommand::Cancel(AgentId(Id(
+        n,
+    )))))
 }
 
 /// Restores a backup into a new cluster a day later.
@@ -28,7 +32,7 @@ pub(super) fn restored(old: &TestCluster) -> TestCluster {
     });
     let mut new = TestCluster::new(&[4]);
     new.now = old.now.after(Millis::DAY);
-    new.run(Command::Init { cluster: Id(7) });
+    new.run(Command::Cluster(ClusterCommand::Init { cluster: Id(7) }));
     let of = BackupSource {
         cluster: "old".to_owned(),
         revision: 1,
@@ -65,11 +69,11 @@ fn a_program_is_stored_once_until_its_last_agent_is_upgraded() {
     for (n, programs) in [(2, 2), (1, 1)] {
         let spec = spec(n, "args: [new]\npriority: 1");
         let upgrade = Box::new(prism_state::agent_upgrade(&spec, spec.request_digest()));
-        c.run(Command::UpgradeAgent(
+        c.run(Command::Agent(AgentStateCommand::Upgrade(
             AgentId(Id(n)),
             upgrade,
             Arc::new(spec.program),
-        ));
+        )));
         c.advance(3);
         assert_eq!(c.state.agent_specs().count(), programs);
     }
@@ -91,8 +95,8 @@ fn events_report_only_what_needs_attention() {
             awaited: vec!["step".into()],
             directory: None,
         }),
-        Command::StopAgentRun(AGENT),
-        Command::Agent(AgentCommand::Pause(AGENT)),
+        Command::Agent(AgentStateCommand::StopRun(AGENT)),
+        Command::Agent(AgentStateCommand::Table(AgentCommand::Pause(AGENT))),
         create(2, ""),
         create(2, ""),
         cancel(2),
@@ -121,7 +125,7 @@ fn agents_and_required_microvms_exclude_each_other() {
 #[test]
 fn a_namespace_is_removed_with_its_finished_agents_and_keys() {
     let (mut c, name) = (TestCluster::new(&[4]), "team".parse::<Name>().unwrap());
-    let remove = Command::RemoveNamespace { name: name.clone() };
+    let remove = Command::Access(AccessCommand::RemoveNamespace { name: name.clone() });
     let write = KeyWrite {
         key: "k".into(),
         value: Some(Payload::null()),
@@ -129,11 +133,13 @@ fn a_namespace_is_removed_with_its_finished_agents_and_keys() {
     };
     c.run(team(false));
     c.run(create(1, "namespace: team"));
-    c.run(Command::Agent(AgentCommand::SetKey(name.clone(), write)));
+    c.run(Command::Agent(AgentStateCommand::Table(
+        AgentCommand::SetKey(name.clone(), write),
+    )));
     assert_eq!(c.refusal(&remove), Reason::WrongState);
     c.run(cancel(1));
     assert_eq!(c.refusal(&remove), Reason::Overloaded);
-    c.run(Command::EmptyNamespace { name });
+    c.run(Command::Access(AccessCommand::EmptyNamespace { name }));
     c.advance(1);
     c.run(remove);
     assert!(c.state.agents().is_empty());

@@ -1,7 +1,7 @@
 //! Starting, moving and ending an agent's process.
 
 use prism_agents::AgentState;
-use prism_state::{NodeAffinity, PENDING_RUNS_MAX};
+use prism_state::{AgentStateCommand, ClusterCommand, NodeAffinity, PENDING_RUNS_MAX};
 
 use super::*;
 use crate::cluster::node;
@@ -43,7 +43,7 @@ fn a_lost_run_is_replaced_only_after_its_lease() {
         (
             |c| {
                 c.disconnect(0);
-                c.run(Command::TakeOver);
+                c.run(Command::Cluster(ClusterCommand::TakeOver));
             },
             LEASE_WAIT,
         ),
@@ -51,7 +51,7 @@ fn a_lost_run_is_replaced_only_after_its_lease() {
             |c| {
                 c.disconnect(0);
                 c.now = c.now.stepped(60_000);
-                c.run(Command::StepClock { by: 60_000 });
+                c.run(Command::Cluster(ClusterCommand::StepClock { by: 60_000 }));
             },
             LEASE_GRACE,
         ),
@@ -70,7 +70,10 @@ fn a_lost_run_is_replaced_only_after_its_lease() {
         let mut c = TestCluster::with_agent("");
         lose(&mut c);
         c.now = c.now.after(wait).stepped(-1);
-        assert_eq!(c.refusal(&Command::EndAgentRun(AGENT)), Reason::WrongState);
+        assert_eq!(
+            c.refusal(&Command::Agent(AgentStateCommand::EndRun(AGENT))),
+            Reason::WrongState
+        );
         c.advance(1);
         assert_eq!(c.agent().fence, 1);
         c.advance(1);
@@ -97,10 +100,10 @@ fn crashes_without_progress_back_off_and_park() {
 fn a_drain_gives_an_open_step_its_grace_period() {
     let mut c = TestCluster::with_agent("grace: 3s");
     c.run(c.begin(StepAction::Local));
-    c.run(Command::Drain {
+    c.run(Command::Cluster(ClusterCommand::Drain {
         id: node(0),
         limit: None,
-    });
+    }));
     c.advance(10);
     assert_eq!(c.ready_on(0), 1);
     c.advance(10);

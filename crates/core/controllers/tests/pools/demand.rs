@@ -1,7 +1,9 @@
 //! How many machines waiting work gets.
 
 use prism_controllers::{PoolReason, explain_pools_for_job};
-use prism_state::{Command, MachinePhase, PoolCommand, Quota, infeasible_reason, instance_misfit};
+use prism_state::{
+    AccessCommand, Command, MachinePhase, PoolCommand, Quota, infeasible_reason, instance_misfit,
+};
 
 use super::{apply, name, with_busy_machine, with_pool};
 use crate::cluster::{node, spec};
@@ -33,12 +35,12 @@ fn a_namespace_quota_limits_the_machines() {
         instances: Some(4),
         ..Quota::default()
     };
-    cluster.run(Command::PutNamespace {
+    cluster.run(Command::Access(AccessCommand::PutNamespace {
         name: name("default"),
         quota,
         new: None,
         require_microvm: None,
-    });
+    }));
     cluster.submit("pools: p\narray: 50");
     assert_eq!(cluster.phases().len(), 2);
 }

@@ -62,12 +62,12 @@ impl TestCluster {
         let document = parse_file("job.yaml", text.as_bytes()).unwrap();
         let spec = document.resolve(Default::default()).unwrap().spec.into();
         let id = JobId::new(self.now.0, 1);
-        self.run(Command::SubmitJob(Submission {
+        self.run(Command::Job(JobCommand::Submit(Submission {
             id,
             spec,
             blobs: Vec::new(),
             seed: 0,
-        }));
+        })));
         self.pass(500);
         id
     }
@@ -118,7 +118,7 @@ impl TestCluster {
     }
 
     pub fn join_command(&self, machine: &Name, number: u32) -> Command {
-        Command::Join(Join {
+        Command::Cluster(ClusterCommand::Join(Join {
             token: self
                 .state
                 .machine(&name("p"), machine)
@@ -133,7 +133,7 @@ impl TestCluster {
             address: [127, 0, 0, 1].into(),
             server: None,
             data_format: DataFormat::CURRENT,
-        })
+        }))
     }
 
     pub fn join(&mut self, machine: &Name, number: u32, edit: impl FnOnce(&mut Registration)) {
@@ -150,25 +150,25 @@ impl TestCluster {
             lanes: 1,
             tasks: vec![0],
         }];
-        self.run(Command::Assign(Plan {
+        self.run(Command::Job(JobCommand::Assign(Plan {
             placements,
             ..Plan::default()
-        }));
+        })));
         self.pass(500);
     }
 
     /// Cancels a job whose task 0 is on node 9, which confirms it.
     pub fn stop_job(&mut self, job: JobId) {
         let attempt = self.state.job(job).unwrap().cell(0).unwrap().attempt;
-        self.run(Command::CancelJob { id: job });
-        self.run(Command::Returned {
+        self.run(Command::Job(JobCommand::Cancel { id: job }));
+        self.run(Command::Job(JobCommand::Returned {
             node: node(9),
             tasks: vec![TaskRef {
                 job,
                 index: 0,
                 attempt,
             }],
-        });
+        }));
         self.pass(500);
     }
 

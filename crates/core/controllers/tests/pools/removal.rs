@@ -3,7 +3,10 @@
 use prism_controllers::PoolReason;
 use prism_spec::parse_pool_file;
 use prism_state::MachinePhase::{Draining, Planned, Ready, Removing, Requested, Starting};
-use prism_state::{Command, CreateOutcome, PoolCommand, State, TaskResult};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, CreateOutcome, JobCommand, PoolCommand, State,
+    TaskResult,
+};
 use prism_types::{ExitStatus, Reason, RunReport, StopCause, TaskRef};
 
 use super::{apply, name, with_busy_machine, with_pool};
@@ -75,7 +78,7 @@ fn a_queued_machine_is_cancelled_once_its_work_is_gone() {
     let mut cluster = with_pool("max: 1\nidle_timeout: 10s");
     let id = cluster.submit("pools: p");
     cluster.start_machine();
-    cluster.run(Command::CancelJob { id });
+    cluster.run(Command::Job(JobCommand::Cancel { id }));
     cluster.pass(10_000);
     assert_eq!(
         (cluster.phases(), cluster.pool().failures),
@@ -155,7 +158,9 @@ fn a_new_leader_loads_pools_machines_and_their_nodes() {
 fn a_clock_jump_ends_no_machine() {
     let (mut cluster, _, _) = with_busy_machine("max: 1\nmax_lifetime: 1h");
     cluster.now = cluster.now.stepped(7_200_000);
-    cluster.run(Command::StepClock { by: 7_200_000 });
+    cluster.run(Command::Cluster(ClusterCommand::StepClock {
+        by: 7_200_000,
+    }));
     cluster.pass(1_000);
     assert_eq!(cluster.phases(), [Ready]);
 }
@@ -164,17 +169,19 @@ fn a_clock_jump_ends_no_machine() {
 fn the_namespace_with_a_pools_secrets_cannot_be_removed() {
     let mut cluster = with_pool("max: 1");
     let (quota, namespace) = (Default::default(), name("ops"));
-    cluster.run(Command::PutNamespace {
+    cluster.run(Command::Access(AccessCommand::PutNamespace {
         name: namespace.clone(),
         quota,
         new: None,
         require_microvm: None,
-    });
+    }));
     let text = "{pool: q, provider: command, command: {run: x, secrets: {A: key}}, secret_namespace: ops, machine: {cpu: 1, memory: 1Gi}, max: 1}";
     let spec = parse_pool_file("q.yaml", text.as_bytes()).unwrap();
     cluster.pool_command(PoolCommand::Apply(spec.into()));
     assert_eq!(
-        cluster.rejection(&Command::RemoveNamespace { name: namespace }),
+        cluster.rejection(&Command::Access(AccessCommand::RemoveNamespace {
+            name: namespace
+        })),
         Reason::WrongState
     );
 }
@@ -223,10 +230,10 @@ fn an_idle_machine_makes_way_for_a_second_run() {
         output: None,
         digests: Some(Default::default()),
     };
-    cluster.run(Command::Finished {
+    cluster.run(Command::Job(JobCommand::Finished {
         node: node(9),
         results: vec![result],
-    });
+    }));
     cluster.pass(1_000);
     assert_eq!(cluster.phases(), [Removing]);
 }

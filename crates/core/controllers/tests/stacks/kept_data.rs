@@ -1,7 +1,9 @@
 //! Tests that host paths are remembered after `stack down` and `workload rm`.
 
 use prism_spec::VolumeSpec;
-use prism_state::{DataAction, DataEffect, data_impact};
+use prism_state::{
+    ClusterCommand, DataAction, DataEffect, StackCommand, WorkloadCommand, data_impact,
+};
 
 use super::*;
 
@@ -26,17 +28,17 @@ fn running_on(path: &str) -> TestCluster {
 }
 
 fn down(cluster: &mut TestCluster) {
-    cluster.run(Command::DeleteStack {
+    cluster.run(Command::Stack(StackCommand::Delete {
         namespace: name("default"),
         name: name("shop"),
         volumes: false,
-    });
+    }));
     cluster.settle();
 }
 
 fn remove_node(cluster: &mut TestCluster) {
     cluster.disconnect(0);
-    cluster.run(Command::RemoveNode { id: node(0) });
+    cluster.run(Command::Cluster(ClusterCommand::RemoveNode { id: node(0) }));
     cluster.settle();
 }
 
@@ -199,10 +201,10 @@ fn after_rm(volumes: bool) -> TestCluster {
     cluster.register_with(0, 8, |node| node.allow_plain = true);
     cluster.apply(standalone("/srv/a"));
     cluster.steps(40);
-    cluster.run(Command::DeleteWorkload {
+    cluster.run(Command::Workload(WorkloadCommand::Delete {
         id: WORKLOAD,
         volumes,
-    });
+    }));
     cluster.settle();
     cluster
 }

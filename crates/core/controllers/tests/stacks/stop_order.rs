@@ -1,6 +1,6 @@
 //! Tests that dependents stop first, however long they take.
 
-use prism_state::DrainStage;
+use prism_state::{ClusterCommand, DrainStage, WorkloadCommand};
 
 use super::*;
 
@@ -16,7 +16,7 @@ impl TestCluster {
     /// Lets ten minutes pass in which no instance starts or exits.
     fn stall(&mut self) {
         for _ in 0..10 {
-            self.run(Command::Tick);
+            self.run(Command::Cluster(ClusterCommand::Tick));
             self.reconcile();
             self.now = self.now.after(Millis(60_000));
         }
@@ -35,7 +35,7 @@ impl TestCluster {
         };
         change(self);
         for _ in 0..200 {
-            self.run(Command::Tick);
+            self.run(Command::Cluster(ClusterCommand::Tick));
             self.reconcile();
             if states(self) != [InstanceState::Running; 2] {
                 break;
@@ -58,7 +58,12 @@ impl TestCluster {
     }
 
     fn assert_drains_in_order(&mut self, limit: Option<Millis>) {
-        self.assert_app_stops_first(|c| c.run(Command::Drain { id: node(0), limit }));
+        self.assert_app_stops_first(|c| {
+            c.run(Command::Cluster(ClusterCommand::Drain {
+                id: node(0),
+                limit,
+            }))
+        });
         let drain = self.state.node(node(0)).unwrap().record().drain;
         assert_eq!(drain.unwrap().phase, DrainStage::Done);
     }
@@ -132,10 +137,10 @@ fn a_dependent_that_cannot_move_does_not_block_a_drain() {
         service("db", "a", &[]),
     ]);
     cluster.register(1, 8);
-    cluster.run(Command::Drain {
+    cluster.run(Command::Cluster(ClusterCommand::Drain {
         id: node(0),
         limit: None,
-    });
+    }));
     cluster.settle();
     assert!(cluster.state.node(node(0)).unwrap().instances().is_empty());
 }
@@ -173,10 +178,10 @@ fn a_drain_lets_a_migration_with_data_finish() {
     let mut migrate = with_data(service("migrate", "a", &[]));
     migrate.workload.policy.one_shot = true;
     let mut cluster = started(vec![migrate]);
-    cluster.run(Command::Drain {
+    cluster.run(Command::Cluster(ClusterCommand::Drain {
         id: node(0),
         limit: None,
-    });
+    }));
     cluster.steps(4);
     assert_eq!(cluster.program("migrate"), Some("a"));
 }
@@ -203,15 +208,15 @@ fn a_removed_service_does_not_block_the_update_or_renaming_of_its_dependency() {
 #[test]
 fn a_drain_that_cannot_finish_does_not_block_scaling_down() {
     let mut cluster = started(app_with_db("a"));
-    cluster.run(Command::Drain {
+    cluster.run(Command::Cluster(ClusterCommand::Drain {
         id: node(0),
         limit: None,
-    });
-    cluster.run(Command::ChangeWorkload {
+    }));
+    cluster.run(Command::Workload(WorkloadCommand::Change {
         id: cluster.member("db").id,
         expected: None,
         change: prism_state::WorkloadChange::Scale(0),
-    });
+    }));
     cluster.steps(4);
     assert_eq!(cluster.program("db"), None);
 }
@@ -222,11 +227,11 @@ fn a_stop_names_the_removed_migration_that_it_waits_for() {
     cluster.up(vec![service("db", "a", &[])]);
     assert_eq!(cluster.state.stop_wait(cluster.member("db")), None);
     for (called, waits) in [("db", true), ("old", false)] {
-        cluster.run(Command::ChangeWorkload {
+        cluster.run(Command::Workload(WorkloadCommand::Change {
             id: cluster.member(called).id,
             expected: None,
             change: prism_state::WorkloadChange::Stop,
-        });
+        }));
         cluster.steps(20);
         let why = cluster
             .state

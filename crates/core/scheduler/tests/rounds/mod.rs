@@ -23,7 +23,7 @@ pub fn views(nodes: u32, credits: u32) -> Views {
 #[track_caller]
 pub fn round(w: &mut World, views: &Views) -> (u32, Plan) {
     let plan = plan(&w.state, views, &Config::default());
-    let reply = w.ok(Command::Assign(plan.clone()));
+    let reply = w.ok(Command::Job(JobCommand::Assign(plan.clone())));
     match reply {
         Reply::Assigned { accepted, dropped } => {
             assert_eq!(dropped, 0, "{plan:?}");
@@ -55,7 +55,7 @@ pub fn recall(w: &mut World, job: JobId, node: NodeId) {
         })
     });
     let tasks = tasks.collect();
-    w.ok(Command::Recalled { node, tasks });
+    w.ok(Command::Job(JobCommand::Recalled { node, tasks }));
 }
 
 /// Finishes one task per concurrency slot on every node.
@@ -77,10 +77,10 @@ pub fn finish_one_per_slot_on(w: &mut World, n: u32, report: &RunReport) {
             results.push(result(task, report.clone(), None));
         }
     }
-    w.ok(Command::Finished {
+    w.ok(Command::Job(JobCommand::Finished {
         node: node_id(n),
         results,
-    });
+    }));
 }
 
 pub fn slot_count(w: &World, job: JobId) -> u32 {

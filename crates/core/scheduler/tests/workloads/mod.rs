@@ -16,7 +16,7 @@ use crate::rounds::{Views, views};
 /// One node per entry, with that `zone` label unless it is empty. Each fits four tasks or replicas.
 pub fn zoned_cluster(zones: &[&str]) -> (World, Views) {
     let mut w = World::new(0, 0);
-    w.ok(Command::UpgradeFormat);
+    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
     w.ok(namespace("team", Quota::default()));
     for (n, zone) in (0..).zip(zones) {
         let mut node = registration(n, 2);
@@ -24,7 +24,9 @@ pub fn zoned_cluster(zones: &[&str]) -> (World, Views) {
         if !zone.is_empty() {
             node.labels.insert("zone".into(), (*zone).into());
         }
-        w.ok(Command::RegisterNode(Box::new(node)));
+        w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+            node,
+        ))));
     }
     (w, views(zones.len() as u32, 8))
 }
@@ -77,16 +79,16 @@ pub fn deploy_with(
             affinity: affinities.get(slot as usize).copied(),
         })
         .collect();
-    w.ok(Command::ApplyWorkload {
+    w.ok(Command::Workload(WorkloadCommand::Apply {
         id,
         spec: Arc::new(spec),
         expected: None,
         stopped: None,
-    });
-    w.ok(Command::CreateInstances {
+    }));
+    w.ok(Command::Workload(WorkloadCommand::CreateInstances {
         workload: id,
         instances,
-    });
+    }));
     w.state.instances_of(id).map(|i| i.id).collect()
 }
 

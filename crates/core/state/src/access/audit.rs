@@ -7,8 +7,9 @@ use prism_types::{Name, Outcome, TokenId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::codec::{CorruptRecord, decode_event};
-use crate::{Command, DenyTarget, HistoryRecord, MetaRecord, State, Subject};
+use crate::cluster::codec::decode_event;
+use crate::codec::CorruptRecord;
+use crate::{HistoryRecord, MetaRecord, State, Subject};
 
 /// The authenticated caller of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -181,7 +182,7 @@ pub(crate) fn sole_namespace(scope: &prism_types::Scope) -> Option<Name> {
     all.first().cloned()
 }
 
-fn with_namespace(state: &State, subject: Subject) -> (Subject, Option<Name>) {
+pub(crate) fn with_namespace(state: &State, subject: Subject) -> AuditSubject {
     let namespace = match &subject {
         Subject::Job(id) => state.job(*id).map(|job| job.spec().namespace.clone()),
         Subject::Sandbox(id) => state.sandbox(*id).map(|s| s.spec.namespace.clone()),
@@ -194,141 +195,9 @@ fn with_namespace(state: &State, subject: Subject) -> (Subject, Option<Name>) {
     (subject, namespace)
 }
 
-/// The subject and namespace of a command's audit event.
-pub(crate) fn subject_of(state: &State, command: &Command) -> (Subject, Option<Name>) {
-    let job = |id| with_namespace(state, Subject::Job(id));
-    let sandbox = |id| with_namespace(state, Subject::Sandbox(id));
-    let namespace = |name: &Name| (Subject::Namespace(name.clone()), Some(name.clone()));
-    match command {
-        Command::SubmitJob(s) | Command::ExtendSweep { to: s, .. } => {
-            (Subject::Job(s.id), Some(s.spec.namespace.clone()))
-        }
-        Command::CancelJob { id }
-        | Command::CancelTasks { id, .. }
-        | Command::RemoveJob { id }
-        | Command::FinishSweep { id }
-        | Command::PauseJob { id }
-        | Command::ResumeJob { id }
-        | Command::RetryJob { id }
-        | Command::RetryWith { id, .. }
-        | Command::RetryTasks { id, .. } => job(*id),
-        Command::CreateSandbox { id, spec } | Command::CreateSandboxOn { id, spec, .. } => {
-            (Subject::Sandbox(*id), Some(spec.namespace.clone()))
-        }
-        Command::DeleteSandbox { id }
-        | Command::ForkSandbox { id, .. }
-        | Command::StopSandbox { id }
-        | Command::StartSandbox { id }
-        | Command::UpdateSandbox { id, .. }
-        | Command::ExtendSandbox { id, .. }
-        | Command::SetSandboxTimeout { id, .. } => sandbox(*id),
-        Command::ApplyWorkload { id, spec, .. } => {
-            let namespace = &spec.instance.namespace;
-            let existing = state.workload_named(namespace, &spec.name);
-            let id = existing.map_or(*id, |workload| workload.id);
-            (Subject::Workload(id), Some(namespace.clone()))
-        }
-        Command::DeleteWorkload { id, .. } | Command::ChangeWorkload { id, .. } => {
-            with_namespace(state, Subject::Workload(*id))
-        }
-        Command::ApplyStack(request) => namespace(&request.spec.namespace),
-        Command::DeleteStack { namespace: of, .. } => namespace(of),
-        Command::ApplySchedule(new) => schedule_subject(state, &new.job),
-        Command::ChangeSchedule { id, .. } => with_namespace(state, Subject::Schedule(*id)),
-        Command::PutNamespace { name, .. }
-        | Command::SetRetention { name, .. }
-        | Command::RemoveSecret(name, _)
-        | Command::RemoveTemplate(name, ..)
-        | Command::RemoveWebhook(name, _)
-        | Command::EmptyNamespace { name }
-        | Command::RemoveNamespace { name } => namespace(name),
-        Command::Volume(crate::VolumeCommand::Abandon(lost)) => lost_data_subject(state, lost),
-        Command::SetSecret(new) => namespace(&new.namespace),
-        Command::SetTemplate(new) => namespace(&new.namespace),
-        Command::SetWebhook(new) => namespace(&new.namespace),
-        Command::Deny { target, .. } | Command::Allow { target } => match target {
-            DenyTarget::Node(id) => (Subject::Node(*id), None),
-            DenyTarget::Certificate(_) => (Subject::Cluster, None),
-        },
-        Command::RecordAudit { subject, .. } => with_namespace(state, subject.clone()),
-        _ => node_or_token_subject(state, command),
-    }
-}
+/// The subject of an audit event, and the namespace that can see it.
+pub(crate) type AuditSubject = (Subject, Option<Name>);
 
-fn node_or_token_subject(state: &State, command: &Command) -> (Subject, Option<Name>) {
-    match command {
-        Command::Cordon { id, .. }
-        | Command::Drain { id, .. }
-        | Command::LabelNode { id, .. }
-        | Command::RemoveNode { id }
-        | Command::RecordServerState { id, .. }
-        | Command::RetireServer { id, .. }
-        | Command::RemoveMember { id } => (Subject::Node(*id), None),
-        Command::CreateToken { id, scope, .. } => (Subject::Token(*id), sole_namespace(scope)),
-        Command::RevokeToken { id }
-        | Command::RevokeTokenTree { id }
-        | Command::CreateLogin { token: id, .. }
-        | Command::EndLogins { token: id, .. } => {
-            let scope = state.token(*id).map(|token| &token.scope);
-            (Subject::Token(*id), scope.and_then(sole_namespace))
-        }
-        Command::RevokeJoinToken { id } => (Subject::Token(*id), None),
-        Command::CreateJoinToken(new) => (Subject::Token(new.id), None),
-        _ => agent_subject(state, command),
-    }
-}
-
-fn agent_subject(state: &State, command: &Command) -> (Subject, Option<Name>) {
-    use prism_agents::AgentCommand::{
-        Answer, Call, Cancel, Delete, Pause, Program, Publish, ReleaseRestored, Resume, Send,
-        SetKey,
-    };
-    let named = |namespace, name| Some(state.agents.named(namespace, name)?.id);
-    let subject = match command {
-        Command::CreateAgent(new, _) => {
-            let id = named(&new.namespace, &new.name).unwrap_or(new.id);
-            return (Subject::Agent(id), Some(new.namespace.clone()));
-        }
-        Command::UpgradeAgent(id, ..)
-        | Command::Agent(
-            Pause(id)
-            | Resume(id, _)
-            | Cancel(id)
-            | ReleaseRestored(id)
-            | Delete(id)
-            | Answer(id, _)
-            | Call { agent: id, .. },
-        ) => Subject::Agent(*id),
-        Command::Agent(Program(caller, _)) => Subject::Agent(caller.agent),
-        Command::BeginJobStep(step) => Subject::Agent(step.caller.agent),
-        Command::Agent(Send(namespace, message)) => named(namespace, &message.to)
-            .map_or(Subject::Namespace(namespace.clone()), Subject::Agent),
-        Command::Agent(Publish { namespace, .. } | SetKey(namespace, _)) => {
-            Subject::Namespace(namespace.clone())
-        }
-        // The remaining commands do not come from the API.
-        _ => Subject::Cluster,
-    };
-    with_namespace(state, subject)
-}
-
-fn schedule_subject(state: &State, job: &crate::Submission) -> (Subject, Option<Name>) {
-    let existing = state.schedule_named(&job.spec.namespace, &job.spec.name);
-    let id = existing.map_or(prism_types::ScheduleId(job.id.0), |schedule| schedule.id);
-    (Subject::Schedule(id), Some(job.spec.namespace.clone()))
-}
-
-fn lost_data_subject(state: &State, lost: &[crate::LostData]) -> (Subject, Option<Name>) {
-    let namespace: Option<Name> = lost.first().and_then(|lost| match &lost.source {
-        crate::LostSource::Volume(key) => key.split('.').next()?.parse().ok(),
-        crate::LostSource::Replica { workload, .. } => {
-            Some(state.workload(*workload)?.namespace.clone())
-        }
-    });
-    (
-        namespace
-            .clone()
-            .map_or(Subject::Cluster, Subject::Namespace),
-        namespace,
-    )
+pub(crate) fn namespace_subject(name: &Name) -> AuditSubject {
+    (Subject::Namespace(name.clone()), Some(name.clone()))
 }

@@ -1,11 +1,19 @@
 //! Namespaces, tokens, owners, secrets, webhooks and the audit log.
 
+pub(crate) mod area;
 mod as_of;
 pub(crate) mod audit;
+pub(crate) mod change;
+mod codec;
+pub(crate) mod command;
 pub(crate) mod decide;
+pub(crate) mod index;
+pub(crate) mod key;
 pub(crate) mod login;
 pub(crate) mod namespace;
 pub(crate) mod owner;
+pub(crate) mod record;
 pub(crate) mod secret;
+mod view;
 pub(crate) mod visibility;
 pub(crate) mod webhook;

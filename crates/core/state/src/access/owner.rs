@@ -7,7 +7,9 @@ use std::sync::Arc;
 use prism_types::{AgentId, Id, InstanceId, JobId, TokenId, WorkloadId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, Role, State, TokenRecord};
+use crate::{
+    AccessChange, Change, InstanceChange, JobChange, Role, State, TokenRecord, WorkloadRecordChange,
+};
 
 /// `owners/ID`: the token with which it was made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +75,7 @@ impl State {
                 || self.join_tokens.contains_key(&TokenId(id))
         };
         let stray = self.owners.keys().filter(move |id| !is_there(**id));
-        stray.map(|id| Change::OwnerRemoved(*id))
+        stray.map(|id| Change::Access(AccessChange::OwnerRemoved(*id)))
     }
 
     /// What follows for owners from the changes that `actor` asked for.
@@ -82,18 +84,34 @@ impl State {
         actor: Option<&OwnerRecord>,
         changes: &[Change],
     ) -> Vec<Change> {
-        let made = |id: Id| Some(Change::Owner(id, actor?.clone()));
-        let gone = |id: Id| self.owner(id).map(|_| Change::OwnerRemoved(id));
+        let made = |id: Id| Some(Change::Access(AccessChange::Owner(id, actor?.clone())));
+        let gone = |id: Id| {
+            self.owner(id)
+                .map(|_| Change::Access(AccessChange::OwnerRemoved(id)))
+        };
         let follows = |change: &Change| match change {
-            Change::JobAdded(job, _) => made(job.id.0),
-            Change::Instance(new) if !self.instances.contains_key(&new.id) => made(new.id.0),
-            Change::Workload(new) if !self.workloads.contains_key(&new.id) => made(new.id.0),
-            Change::Token(new) if !self.tokens.contains_key(&new.id) => made(new.id.0),
-            Change::JoinToken(new) if !self.join_tokens.contains_key(&new.id) => made(new.id.0),
-            Change::JobRemoved(job) => gone(job.id.0),
-            Change::InstanceRemoved(id) => gone(id.0),
-            Change::WorkloadRemoved(id) => gone(id.0),
-            Change::TokenRemoved(id) | Change::JoinTokenRemoved(id) => gone(id.0),
+            Change::Job(JobChange::Added(job, _)) => made(job.id.0),
+            Change::Instance(InstanceChange::Put(new)) if !self.instances.contains_key(&new.id) => {
+                made(new.id.0)
+            }
+            Change::Workload(WorkloadRecordChange::Put(new))
+                if !self.workloads.contains_key(&new.id) =>
+            {
+                made(new.id.0)
+            }
+            Change::Access(AccessChange::Token(new)) if !self.tokens.contains_key(&new.id) => {
+                made(new.id.0)
+            }
+            Change::Access(AccessChange::JoinToken(new))
+                if !self.join_tokens.contains_key(&new.id) =>
+            {
+                made(new.id.0)
+            }
+            Change::Job(JobChange::Removed(job)) => gone(job.id.0),
+            Change::Instance(InstanceChange::Removed(id)) => gone(id.0),
+            Change::Workload(WorkloadRecordChange::Removed(id)) => gone(id.0),
+            Change::Access(AccessChange::TokenRemoved(id))
+            | Change::Access(AccessChange::JoinTokenRemoved(id)) => gone(id.0),
             _ => None,
         };
         changes.iter().filter_map(follows).collect()

@@ -102,7 +102,7 @@ impl State {
         let named = text
             .parse()
             .ok()
-            .and_then(|name: Name| self.index.jobs_by_name.get(&name));
+            .and_then(|name: Name| self.index.jobs.by_name.get(&name));
         let in_scope = || {
             named
                 .into_iter()
@@ -158,7 +158,7 @@ impl State {
         namespace: &Name,
         name: &Name,
     ) -> impl DoubleEndedIterator<Item = &'a Job> + use<'a> {
-        let named = self.index.jobs_by_name.get(name);
+        let named = self.index.jobs.by_name.get(name);
         let ids = named.and_then(|namespaces| namespaces.get(namespace));
         ids.into_iter().flatten().filter_map(|id| self.jobs.get(id))
     }
@@ -170,7 +170,7 @@ impl State {
         group: &str,
     ) -> impl Iterator<Item = JobId> + '_ {
         let key = group.parse().ok().map(|group| (namespace.clone(), group));
-        let ids = key.and_then(|key| self.index.jobs_by_group.get(&key));
+        let ids = key.and_then(|key| self.index.jobs.by_group.get(&key));
         ids.into_iter().flatten().copied()
     }
 
@@ -291,7 +291,7 @@ impl State {
         if let Some(workload) = by_id.filter(|w| visibility.can_access(&w.namespace)) {
             return Ok(workload);
         }
-        let names = &self.index.workload_by_name;
+        let names = &self.index.workloads.by_name;
         let named = text.parse::<Name>().ok().and_then(|name| names.get(&name));
         let mut visible = named
             .into_iter()
@@ -324,7 +324,13 @@ impl State {
 
     /// A namespace's current usage.
     pub fn usage(&self, namespace: &Name) -> Usage {
-        let mut usage = self.index.usage.get(namespace).copied().unwrap_or_default();
+        let mut usage = self
+            .index
+            .access
+            .usage
+            .get(namespace)
+            .copied()
+            .unwrap_or_default();
         let snapshots = self
             .namespace(namespace)
             .map_or(0, |record| record.snapshots);

@@ -7,8 +7,8 @@ use prism_spec::AgentProgram;
 use prism_types::{AgentId, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::apply::remove_from;
-use crate::{Change, State};
+use crate::state::remove_from;
+use crate::{AgentStateChange, Change, State};
 
 /// Pending instances in one [`StartQueue`]. Further agents wait in its backlog without an instance.
 pub const PENDING_RUNS_MAX: usize = 64;
@@ -74,14 +74,20 @@ impl State {
     pub(crate) fn agent_changes(&self) -> impl Iterator<Item = Change> {
         let (programs, jobs) = (self.agent_programs.iter(), self.agent_job_usage.iter());
         programs
-            .map(|(digest, stored)| Change::AgentProgram(*digest, Arc::clone(&stored.program)))
+            .map(|(digest, stored)| {
+                Change::Agent(AgentStateChange::Program(
+                    *digest,
+                    Arc::clone(&stored.program),
+                ))
+            })
             .chain(
                 self.agents
                     .records()
                     .map(AgentChange::Put)
+                    .map(AgentStateChange::Table)
                     .map(Change::Agent),
             )
-            .chain(jobs.map(|(job, usage)| Change::AgentJobUsage(*job, *usage)))
+            .chain(jobs.map(|(job, usage)| Change::Agent(AgentStateChange::JobUsage(*job, *usage))))
     }
 }
 

@@ -1,7 +1,11 @@
 //! Links the agent table to programs, instances and jobs.
 
+pub(crate) mod area;
+pub(crate) mod change;
+pub(crate) mod command;
 pub(crate) mod decide;
 pub(crate) mod index;
 mod invariant;
+mod key;
 pub(crate) mod spec;
 mod view;

@@ -2,7 +2,7 @@
 
 use core::net::IpAddr;
 
-use prism_types::{Labels, Name, NodeId, NodeOffers, Resources, TokenId};
+use prism_types::{JobId, Labels, Name, NodeId, NodeOffers, Resources, TokenId};
 
 use crate::{MemberRole, NodeFacts};
 
@@ -60,4 +60,15 @@ pub struct Registration {
     pub allow_plain: bool,
     /// The facts that the node reports.
     pub facts: NodeFacts,
+}
+
+/// Inputs to [`crate::ClusterCommand::Expire`] that only the leader knows.
+#[derive(Clone, Debug)]
+pub struct Expiry {
+    /// The budget for finished jobs across all namespaces.
+    pub budget: prism_types::Bytes,
+    /// Jobs that a client is reading or following.
+    pub in_use: std::collections::BTreeSet<JobId>,
+    /// Whether the clock is trusted enough to expire data by age.
+    pub by_age: bool,
 }

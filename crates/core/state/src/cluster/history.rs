@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, VecDeque, vec_deque};
 use prism_types::{Millis, Name, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, EventRecord, MetaRecord, State, Subject, Visibility, audit_digest};
+use crate::{
+    Change, ClusterChange, EventRecord, MetaRecord, State, Subject, Visibility, audit_digest,
+};
 
 /// Maximum number of events per ring. Trimming by count also spares this many of the newest events overall.
 const EVENTS_MAX: u64 = 10_000;
@@ -150,6 +152,7 @@ impl State {
     /// Whether any event of `namespace` is retained. The namespace itself may have been deleted.
     pub fn has_events_of(&self, namespace: &Name) -> bool {
         self.index
+            .cluster
             .events
             .0
             .keys()
@@ -178,6 +181,7 @@ impl State {
         &self,
     ) -> impl Iterator<Item = (Option<&Name>, EventClass, vec_deque::Iter<'_, Entry>)> {
         self.index
+            .cluster
             .events
             .0
             .iter()
@@ -197,6 +201,7 @@ impl State {
         let (mut meta, mut record) = (self.meta.clone(), self.history.clone());
         for entry in self
             .index
+            .cluster
             .events
             .0
             .values()
@@ -208,7 +213,10 @@ impl State {
         meta.events_next =
             (meta.events_next / Self::RESTORE_STEP + 1).saturating_mul(Self::RESTORE_STEP);
         meta.events_first = meta.events_next;
-        vec![Change::History(record), Change::Meta(meta)]
+        vec![
+            Change::Cluster(ClusterChange::History(record)),
+            Change::Cluster(ClusterChange::Meta(meta)),
+        ]
     }
 
     /// Removes events that exceed their ring's capacity and, with `by_age`, expired events. `meta`
@@ -248,7 +256,7 @@ impl State {
                 seqs.push(entry.seq);
             }
         }
-        for ring in self.index.events.0.values() {
+        for ring in self.index.cluster.events.0.values() {
             let position = |seq: u64| ring.partition_point(|entry| entry.seq < seq);
             for entry in ring.range(position(before)..position(first)) {
                 record.checksum = record.checksum.wrapping_add(entry.checksum);
@@ -256,8 +264,10 @@ impl State {
         }
         meta.events_first = first;
         seqs.sort_unstable();
-        let removed = (!seqs.is_empty()).then_some(Change::EventsRemoved(seqs));
-        let record = (record != self.history).then_some(Change::History(record));
+        let removed =
+            (!seqs.is_empty()).then_some(Change::Cluster(ClusterChange::EventsRemoved(seqs)));
+        let record =
+            (record != self.history).then_some(Change::Cluster(ClusterChange::History(record)));
         removed.into_iter().chain(record).collect()
     }
 }

@@ -1,8 +1,8 @@
-//! Cluster membership records: join tokens, members and the deny list.
+//! Cluster membership records: members and the deny list.
 
 use std::fmt;
 
-use prism_types::{IpRange, Labels, Name, NodeId, TimeMs, TokenId};
+use prism_types::{Labels, Name, NodeId, TimeMs, TokenId};
 use serde::{Deserialize, Serialize};
 
 /// A member's role in the cluster.
@@ -22,31 +22,6 @@ impl fmt::Display for MemberRole {
             Self::Worker => "worker",
         })
     }
-}
-
-/// `joins/ID`: a join token. It is retained until it expires, even with no uses left, so that a
-/// node that missed the join response can retry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JoinTokenRecord {
-    /// The public part of the token.
-    pub id: TokenId,
-    /// SHA-256 of the secret.
-    #[serde(with = "crate::codec::binary")]
-    pub hash: [u8; 32],
-    /// The role of nodes that join with this token.
-    pub role: MemberRole,
-    /// If set, the name that the joining node must have.
-    pub name: Option<Name>,
-    /// Labels for the joining node, which override the node's own.
-    pub labels: Labels,
-    /// Allowed source addresses. Empty allows all.
-    pub from: Vec<IpRange>,
-    /// Remaining uses.
-    pub uses: u32,
-    /// Creation time.
-    pub created: TimeMs,
-    /// Expiry time.
-    pub expires: TimeMs,
 }
 
 /// `members/ID`: a node that has joined.

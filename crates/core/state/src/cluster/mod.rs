@@ -1,14 +1,22 @@
 //! Nodes, members and cluster-wide records: events, retention and idempotency keys.
 
+pub(crate) mod area;
 pub(crate) mod arguments;
+pub(crate) mod change;
+pub(crate) mod codec;
+pub(crate) mod command;
 pub(crate) mod decide;
 pub(crate) mod fit;
 pub(crate) mod guest_fit;
 pub(crate) mod history;
+pub(crate) mod index;
+pub(crate) mod key;
 pub(crate) mod member;
 pub(crate) mod node;
 pub(crate) mod node_failures;
 pub(crate) mod ports;
 pub mod quorum;
+pub(crate) mod record;
 pub(crate) mod retention;
 pub(crate) mod rotation;
+mod view;

@@ -34,7 +34,7 @@ pub(crate) fn note_completed(
     let before = job
         .stats
         .blames(task)
-        .and_then(|no| index.node_by_no.get(&no));
+        .and_then(|no| index.cluster.node_by_no.get(&no));
     if let Some(node) = before.and_then(|id| nodes.get_mut(id)) {
         let (jobs, last) = node.failures.0.entry(namespace.clone()).or_default();
         if jobs.len() < SEVERAL {
@@ -42,7 +42,12 @@ pub(crate) fn note_completed(
         }
         *last = index.clock.now;
     }
-    if let Some(node) = index.node_by_no.get(&on).and_then(|id| nodes.get_mut(id)) {
+    if let Some(node) = index
+        .cluster
+        .node_by_no
+        .get(&on)
+        .and_then(|id| nodes.get_mut(id))
+    {
         node.failures.0.remove(namespace);
     }
 }

@@ -60,7 +60,7 @@ pub(crate) fn decode_named<T: DeserializeOwned>(
     })
 }
 
-type LegacyReader<T> = fn(&[u8], &[u8]) -> Result<T, CorruptRecord>;
+pub(crate) type LegacyReader<T> = fn(&[u8], &[u8]) -> Result<T, CorruptRecord>;
 
 /// Decodes a record in either format.
 pub(crate) fn decode<T: DeserializeOwned>(

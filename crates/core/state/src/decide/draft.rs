@@ -8,13 +8,14 @@ use prism_types::{
     Id, JobId, Name, NodeId, NodeNo, Outcome, PublishedPort, Reason, Rejection, Resources, TimeMs,
 };
 
+use crate::cluster::codec::encode_event;
 use crate::cluster::ports::PortTable;
-use crate::codec::encode_event;
 use crate::jobs::decide::job_draft::JobDraft;
 use crate::jobs::decide::settle;
 use crate::{
-    AUDIT_PREFIX, Action, Audit, Change, Changes, Command, EventRecord, Job, Node, Origin, Reply,
-    State, Subject, Usage, audit_digest,
+    AUDIT_PREFIX, AccessChange, AccessCommand, Action, Audit, Change, Changes, ClusterChange,
+    Command, EventRecord, InstanceChange, Job, JobChange, Node, Origin, Reply, State, Subject,
+    Usage, audit_digest,
 };
 
 pub(crate) struct ChangeBuilder<'a> {
@@ -128,13 +129,13 @@ impl<'a> ChangeBuilder<'a> {
 
     /// Prepares the command's audit event.
     pub fn audit(&mut self, origin: &Origin, command: &Command) {
-        let (subject, namespace) = crate::access::audit::subject_of(self.state, command);
+        let (subject, namespace) = command.of_area().audit_subject(self.state);
         let outcome = match command {
-            Command::RecordAudit { outcome, .. } => *outcome,
+            Command::Access(AccessCommand::RecordAudit { outcome, .. }) => *outcome,
             _ => Outcome::Applied,
         };
         let caller = origin.actor_name();
-        self.audit_only = matches!(command, Command::RecordAudit { .. });
+        self.audit_only = matches!(command, Command::Access(AccessCommand::RecordAudit { .. }));
         self.audit = Some(EventRecord {
             seq: 0,
             at: self.now,
@@ -267,7 +268,7 @@ impl<'a> ChangeBuilder<'a> {
         changes.extend(self.state.obsolete_mounts(&changes));
         self.append_events(&mut changes);
         if self.meta != self.state.meta {
-            changes.push(Change::Meta(self.meta));
+            changes.push(Change::Cluster(ClusterChange::Meta(self.meta)));
         }
         Changes {
             changes,
@@ -284,7 +285,7 @@ impl<'a> ChangeBuilder<'a> {
         event.seq = self.meta.events_next;
         self.meta.events_next += 1;
         self.meta.audit_head = audit_digest(&encode_event(&event, self.meta.data_format));
-        changes.push(Change::Event(event));
+        changes.push(Change::Cluster(ClusterChange::Event(event)));
     }
 
     fn append_events(&mut self, changes: &mut Vec<Change>) {
@@ -294,15 +295,18 @@ impl<'a> ChangeBuilder<'a> {
             self.meta.events_next += 1;
             let of_subject = || namespace_of(self.state, changes, &event.subject);
             let namespace = event.namespace.clone().or_else(of_subject);
-            changes.push(Change::Event(EventRecord {
+            changes.push(Change::Cluster(ClusterChange::Event(EventRecord {
                 seq,
                 namespace,
                 ..event
-            }));
+            })));
         }
         self.append_audit(changes, needs_audit);
         // If this decision already writes the history record, leave trimming to the next one.
-        if !changes.iter().any(|c| matches!(c, Change::History(_))) {
+        if !changes
+            .iter()
+            .any(|c| matches!(c, Change::Cluster(ClusterChange::History(_))))
+        {
             changes.extend(self.state.trim_events(
                 &mut self.meta,
                 self.now,
@@ -313,7 +317,8 @@ impl<'a> ChangeBuilder<'a> {
 
     /// Replaces a node's record.
     pub fn put_node(&mut self, record: crate::NodeRecord) {
-        self.changes.push(Change::Node(Arc::new(record)));
+        self.changes
+            .push(Change::Cluster(ClusterChange::Node(Arc::new(record))));
     }
 }
 
@@ -321,7 +326,9 @@ impl<'a> ChangeBuilder<'a> {
 fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<Name> {
     let added = |id: &JobId| {
         changes.iter().find_map(|c| match c {
-            Change::JobAdded(record, spec) if record.id == *id => Some(spec.namespace.clone()),
+            Change::Job(JobChange::Added(record, spec)) if record.id == *id => {
+                Some(spec.namespace.clone())
+            }
             _ => None,
         })
     };
@@ -334,7 +341,9 @@ fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<
             let known = state.instances.get(id).map(|s| s.spec.namespace.clone());
             known.or_else(|| {
                 changes.iter().find_map(|c| match c {
-                    Change::Instance(s) if s.id == *id => Some(s.spec.namespace.clone()),
+                    Change::Instance(InstanceChange::Put(s)) if s.id == *id => {
+                        Some(s.spec.namespace.clone())
+                    }
                     _ => None,
                 })
             })
@@ -346,7 +355,7 @@ fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<
         Subject::Token(id) => {
             let added = || {
                 changes.iter().find_map(|c| match c {
-                    Change::Token(token) if token.id == *id => Some(token),
+                    Change::Access(AccessChange::Token(token)) if token.id == *id => Some(token),
                     _ => None,
                 })
             };

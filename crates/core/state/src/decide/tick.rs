@@ -8,7 +8,7 @@ use super::draft::ChangeBuilder;
 use crate::cluster::decide::drain;
 use crate::instances::decide::instance;
 use crate::jobs::decide::finish_sweep;
-use crate::{Change, RemovedKind, RemovedRecord, Reply};
+use crate::{AccessChange, Change, ClusterChange, RemovedKind, RemovedRecord, Reply};
 
 /// Maximum number of timers of each kind per tick.
 const TIMERS_PER_TICK: usize = 20_000;
@@ -17,6 +17,7 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
     let index = &d.state.index;
     let now = d.now;
     for (_, job, task) in index
+        .jobs
         .retry_timers
         .iter()
         .take_while(|(at, ..)| *at <= now)
@@ -38,19 +39,20 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
             Some(dead) if dead.state.is_final() => {
                 instance::forget(d, dead);
                 if dead.is_kept() {
-                    d.changes.push(Change::Removed(RemovedRecord {
-                        id: id.0,
-                        kind: RemovedKind::Sandbox,
-                        name: dead.spec.name.clone(),
-                        group: None,
-                        namespace: dead.spec.namespace.clone(),
-                        at: now,
-                        why: match dead.paused_since() {
-                            Some(_) => "with its files, when its pause retention expired",
-                            None => "with its files, an hour after its lifetime expired",
-                        }
-                        .to_owned(),
-                    }));
+                    d.changes
+                        .push(Change::Cluster(ClusterChange::Removed(RemovedRecord {
+                            id: id.0,
+                            kind: RemovedKind::Sandbox,
+                            name: dead.spec.name.clone(),
+                            group: None,
+                            namespace: dead.spec.namespace.clone(),
+                            at: now,
+                            why: match dead.paused_since() {
+                                Some(_) => "with its files, when its pause retention expired",
+                                None => "with its files, an hour after its lifetime expired",
+                            }
+                            .to_owned(),
+                        })));
                 }
             }
             Some(alive) => crate::instances::decide::pause::expire(d, alive),
@@ -62,19 +64,21 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
     }
     drain::tick(d);
     finish_sweep::tick(d);
-    let timers = index.join_token_timer.iter();
+    let timers = index.access.join_token_timer.iter();
     for (_, id) in timers
         .take_while(|(at, _)| *at <= now)
         .take(TIMERS_PER_TICK)
     {
-        d.changes.push(Change::JoinTokenRemoved(*id));
+        d.changes
+            .push(Change::Access(AccessChange::JoinTokenRemoved(*id)));
     }
-    let timers = index.key_timer.iter();
+    let timers = index.cluster.key_timer.iter();
     for (_, key) in timers
         .take_while(|(at, _)| *at <= now)
         .take(TIMERS_PER_TICK)
     {
-        d.changes.push(Change::KeyRemoved(Arc::clone(key)));
+        d.changes
+            .push(Change::Cluster(ClusterChange::KeyRemoved(Arc::clone(key))));
     }
     Reply::Ok
 }

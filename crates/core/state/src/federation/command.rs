@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use prism_types::{JobId, JobState, Name, Reason, TimeMs};
+use prism_types::{JobId, JobState, Name, Reason, Rejection, TimeMs};
 
 use super::{ClusterRecord, CopyKey};
-use crate::BestTrial;
+use crate::access::audit::AuditSubject;
+use crate::area::AreaCommand;
+use crate::decide::draft::ChangeBuilder;
+use crate::{BestTrial, Reply, State, Subject};
 
 /// A command about another cluster, or about a job that runs on one.
 ///
@@ -74,4 +77,14 @@ pub struct RemoteReport {
     pub message: String,
     /// A sweep's best beam, with its point as JSON.
     pub best: Option<(BestTrial, Arc<str>)>,
+}
+
+impl AreaCommand for FederationCommand {
+    fn decide(&self, d: &mut ChangeBuilder<'_>) -> Result<Reply, Rejection> {
+        super::decide::decide(d, self)
+    }
+
+    fn audit_subject(&self, _: &State) -> AuditSubject {
+        (Subject::Cluster, None)
+    }
 }

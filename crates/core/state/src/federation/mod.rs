@@ -3,6 +3,8 @@
 //! A job moves whole. Its record stays here and holds a [`RemoteRun`], which keeps it from being
 //! scheduled. A [`CopyRecord`] tracks what must eventually be deleted on the other cluster.
 
+pub(crate) mod area;
+pub(crate) mod change;
 mod command;
 pub(crate) mod decide;
 mod records;
@@ -13,8 +15,7 @@ use std::collections::BTreeMap;
 
 use prism_types::{Name, Rejection};
 
-use crate::codec::{decode_named, encode_named};
-use crate::{Change, CorruptRecord, State};
+use crate::{Change, FederationChange, State};
 
 pub use command::{FederationCommand, RemoteReport};
 pub use records::{
@@ -23,41 +24,10 @@ pub use records::{
 pub(crate) use rules::{secret_obstacle, travel_obstacle};
 pub use steps::{CopyStep, Reachability};
 
-/// A write to a cluster or copy record.
-#[derive(Clone, Debug, PartialEq)]
-pub enum FederationChange {
-    /// `clusters/NAME`.
-    Cluster(Box<ClusterRecord>),
-    /// Removes it.
-    ClusterRemoved(Name),
-    /// `remote-jobs/JOB.SERIAL`.
-    Copy(CopyRecord),
-    /// Removes it.
-    CopyRemoved(CopyKey),
-}
-
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct FederationTable {
     clusters: BTreeMap<Name, ClusterRecord>,
     copies: BTreeMap<CopyKey, CopyRecord>,
-}
-
-impl FederationChange {
-    pub(crate) fn encode(&self) -> (String, Option<Vec<u8>>) {
-        match self {
-            Self::Cluster(it) => (format!("clusters/{}", it.name), Some(encode_named(it))),
-            Self::ClusterRemoved(name) => (format!("clusters/{name}"), None),
-            Self::Copy(it) => (format!("remote-jobs/{}", it.key), Some(encode_named(it))),
-            Self::CopyRemoved(key) => (format!("remote-jobs/{key}"), None),
-        }
-    }
-
-    pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<Self, CorruptRecord> {
-        match key.starts_with(b"clusters/") {
-            true => decode_named(key, value).map(Self::Cluster),
-            false => decode_named(key, value).map(Self::Copy),
-        }
-    }
 }
 
 impl FederationTable {
@@ -70,16 +40,6 @@ impl FederationTable {
 }
 
 impl State {
-    pub(crate) fn apply_federation(&mut self, change: &FederationChange) {
-        let FederationTable { clusters, copies } = &mut self.federation;
-        match change {
-            FederationChange::Cluster(it) => _ = clusters.insert(it.name.clone(), (**it).clone()),
-            FederationChange::ClusterRemoved(name) => _ = clusters.remove(name),
-            FederationChange::Copy(it) => _ = copies.insert(it.key, it.clone()),
-            FederationChange::CopyRemoved(key) => _ = copies.remove(key),
-        }
-    }
-
     /// The other clusters, by name.
     pub fn clusters(&self) -> impl Iterator<Item = &ClusterRecord> {
         self.federation.clusters.values()

@@ -110,7 +110,13 @@ impl State {
                 commands.push(FederationCommand::SetSilence(name.clone(), silence));
             }
         }
-        for job in self.index.queue.iter().filter_map(|(_, id)| self.job(*id)) {
+        for job in self
+            .index
+            .jobs
+            .queue
+            .iter()
+            .filter_map(|(_, id)| self.job(*id))
+        {
             let mut targets = self.overflow_targets(job, now).into_iter();
             if let Some(cluster) = targets.find(|it| reachability(it) == Reachability::Reachable) {
                 let (job, cluster) = (job.id(), cluster.clone());

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use prism_spec::InstanceSpec;
 use prism_types::InstanceRole;
 
-use super::legacy_sandbox;
+use super::{key, legacy_sandbox};
 use crate::codec::{CorruptRecord, DataFormat, corrupt};
-use crate::{InstanceRecord, State, key};
+use crate::{InstanceRecord, State};
 
 pub(crate) type StoredInstance = InstanceRecord<Option<Arc<InstanceSpec>>>;
 

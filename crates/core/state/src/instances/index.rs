@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prism_types::{InstanceId, Name, NodeId, TimeMs};
 
-use crate::apply::remove_from;
+use crate::state::remove_from;
 use crate::workloads::record::RevisionKey;
 use crate::{InstanceRecord, Parent, StartQueue, State};
 
@@ -119,7 +119,7 @@ impl State {
         let (id, spec) = (record.id, &record.spec);
         self.take_instance(id);
         self.index.instances.insert(record);
-        self.index.addresses.extend(record.address);
+        self.index.workloads.addresses.extend(record.address);
         let mut placed = 0;
         if !record.state.is_final() {
             match record.node.and_then(|n| self.nodes.get_mut(&n)) {
@@ -154,7 +154,7 @@ impl State {
         };
         self.index.instances.remove(&old);
         if let Some(address) = old.address {
-            self.index.addresses.remove(&address);
+            self.index.workloads.addresses.remove(&address);
         }
         let mut placed = 0;
         if let Some(node) = old.node.and_then(|n| self.nodes.get_mut(&n))

@@ -14,17 +14,6 @@ pub const STDERR_TAIL_MAX: usize = 2 << 10;
 /// Maximum size of a stored metric line, in bytes.
 pub const METRIC_LINE_MAX: usize = prism_spec::METRIC_LINE_MAX;
 
-/// Inputs to [`crate::Command::Expire`] that only the leader knows.
-#[derive(Clone, Debug)]
-pub struct Expiry {
-    /// The budget for finished jobs across all namespaces.
-    pub budget: prism_types::Bytes,
-    /// Jobs that a client is reading or following.
-    pub in_use: std::collections::BTreeSet<JobId>,
-    /// Whether the clock is trusted enough to expire data by age.
-    pub by_age: bool,
-}
-
 /// A job or sweep to accept. The caller has validated the spec and checked each content against its digest.
 #[derive(Clone, Debug)]
 pub struct Submission {
@@ -36,19 +25,6 @@ pub struct Submission {
     pub blobs: Vec<(String, Arc<[u8]>)>,
     /// Seed for the retry jitter.
     pub seed: u64,
-}
-
-/// An agent's step that runs a job or sweep.
-#[derive(Clone, Debug)]
-pub struct JobStep {
-    /// The run that requests the step.
-    pub caller: prism_agents::Caller,
-    /// The step, whose action names `job`.
-    pub step: prism_agents::BeginStep,
-    /// The job.
-    pub job: Submission,
-    /// The token of an outside caller. `None` submits as the agent's owner.
-    pub token: Option<crate::OwnerRecord>,
 }
 
 /// How an extension treats the beams that did not complete.

@@ -46,7 +46,7 @@ impl State {
         };
         // A history never shrinks, so counting each entry gives the same sum after a reload.
         for _ in job.attempts(index).len()..attempts.len() {
-            self.index.footprints.add_value(job, ATTEMPT_BYTES);
+            self.index.cluster.footprints.add_value(job, ATTEMPT_BYTES);
         }
         job.attempts.insert(index, attempts.to_vec());
     }

@@ -3,7 +3,7 @@
 use prism_types::{JobId, Name, NodeId, OutputDigests};
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, Job, NodeRecord, State};
+use crate::{Change, Job, JobChange, NodeRecord, State};
 
 /// Tasks of one job that can be between the start of their first run and the end of their second. This bounds the
 /// records of a job that has only one node.
@@ -99,7 +99,9 @@ impl State {
     pub(crate) fn first_run_changes(&self) -> impl Iterator<Item = Change> + '_ {
         self.jobs.iter().flat_map(|(id, job)| {
             let runs = job.first_runs.iter();
-            runs.map(|(index, run)| Change::Verification(*id, *index, Some(run.clone())))
+            runs.map(|(index, run)| {
+                Change::Job(JobChange::Verification(*id, *index, Some(run.clone())))
+            })
         })
     }
 

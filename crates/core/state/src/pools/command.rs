@@ -1,7 +1,12 @@
 //! Commands on pools, from operators, the pool controller, the provider service and workers.
 
 use prism_spec::PoolSpec;
-use prism_types::{Name, NodeId, TimeMs, TokenId};
+use prism_types::{Name, NodeId, Rejection, TimeMs, TokenId};
+
+use crate::access::audit::AuditSubject;
+use crate::area::AreaCommand;
+use crate::decide::draft::ChangeBuilder;
+use crate::{Reply, State, Subject};
 
 /// A command on a pool or one of its machines. Each replies `Reply::Ok`.
 #[derive(Clone, Debug, PartialEq)]
@@ -118,4 +123,14 @@ pub struct ListedMachine {
     pub provider_id: String,
     /// The provider's description of its state, such as a queue reason. May be empty.
     pub status: String,
+}
+
+impl AreaCommand for PoolCommand {
+    fn decide(&self, d: &mut ChangeBuilder<'_>) -> Result<Reply, Rejection> {
+        super::decide::decide(d, self)
+    }
+
+    fn audit_subject(&self, _: &State) -> AuditSubject {
+        (Subject::Cluster, None)
+    }
 }

@@ -1,6 +1,8 @@
 //! Pools and their machines. A machine's record is committed before the provider is called, and
 //! stays until the provider confirms that the machine is gone.
 
+pub(crate) mod area;
+pub(crate) mod change;
 mod command;
 pub(crate) mod decide;
 mod fit;
@@ -10,25 +12,12 @@ use std::collections::BTreeMap;
 
 use prism_types::Name;
 
-use crate::{Change, State};
+use crate::{Change, PoolChange, State};
 
 pub use command::{CreateOutcome, ListedMachine, PoolCommand};
 pub(crate) use fit::borrowed_node_misfit;
 pub use fit::{outlasts, pool_misfit, with_any_disk};
 pub use record::{CREATE_DEADLINE, MachinePhase, MachineRecord, PoolPause, PoolRecord};
-
-/// A write to a pool or machine record.
-#[derive(Clone, Debug, PartialEq)]
-pub enum PoolChange {
-    /// `pools/NAME`.
-    Pool(Box<PoolRecord>),
-    /// `pools/NAME` removed.
-    PoolRemoved(Name),
-    /// `machines/POOL/NAME`.
-    Machine(Box<MachineRecord>),
-    /// `machines/POOL/NAME` removed.
-    MachineRemoved(Name, Name),
-}
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PoolTable {
@@ -37,42 +26,7 @@ pub(crate) struct PoolTable {
     machines: BTreeMap<Name, BTreeMap<Name, MachineRecord>>,
 }
 
-impl PoolChange {
-    /// The key and its new value; `None` deletes.
-    pub(crate) fn encode(&self) -> (String, Option<Vec<u8>>) {
-        use crate::codec::encode_named;
-        match self {
-            Self::Pool(r) => (format!("pools/{}", r.spec.name), Some(encode_named(r))),
-            Self::PoolRemoved(name) => (format!("pools/{name}"), None),
-            Self::Machine(r) => (
-                format!("machines/{}/{}", r.pool, r.name),
-                Some(encode_named(r)),
-            ),
-            Self::MachineRemoved(pool, name) => (format!("machines/{pool}/{name}"), None),
-        }
-    }
-}
-
 impl PoolTable {
-    pub(crate) fn apply(&mut self, change: &PoolChange) {
-        match change {
-            PoolChange::Pool(r) => _ = self.pools.insert(r.spec.name.clone(), (**r).clone()),
-            PoolChange::PoolRemoved(name) => _ = self.pools.remove(name),
-            PoolChange::Machine(r) => {
-                let machines = self.machines.entry(r.pool.clone()).or_default();
-                machines.insert(r.name.clone(), (**r).clone());
-            }
-            PoolChange::MachineRemoved(pool, name) => {
-                if let Some(machines) = self.machines.get_mut(pool) {
-                    machines.remove(name);
-                    if machines.is_empty() {
-                        self.machines.remove(pool);
-                    }
-                }
-            }
-        }
-    }
-
     /// The changes that rebuild the table.
     pub(crate) fn changes(&self) -> impl Iterator<Item = Change> + '_ {
         let pools = self.pools.values().cloned().map(Change::from);

@@ -1,4 +1,8 @@
 //! Schedules, which submit a job at each due time.
 
+pub(crate) mod area;
+pub(crate) mod change;
+pub(crate) mod command;
 pub(crate) mod decide;
+mod key;
 pub(crate) mod record;

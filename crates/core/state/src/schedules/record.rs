@@ -11,7 +11,7 @@ use prism_types::{
 use serde::{Deserialize, Serialize};
 
 use crate::view::not_found;
-use crate::{Change, Job, OwnerRecord, Role, State, Submission, Visibility};
+use crate::{Change, Job, OwnerRecord, Role, ScheduleRecordChange, State, Submission, Visibility};
 
 /// The length of a schedule's history.
 pub const SCHEDULE_RUNS_KEPT: usize = 50;
@@ -214,16 +214,16 @@ impl State {
     }
 
     pub(crate) fn put_scheduled_spec(&mut self, id: ScheduleId, spec: &Arc<JobSpec>) {
-        self.index.footprints.add_scheduled(spec);
+        self.index.cluster.footprints.add_scheduled(spec);
         if let Some(old) = self.scheduled_specs.insert(id, Arc::clone(spec)) {
-            self.index.footprints.take_scheduled(&old);
+            self.index.cluster.footprints.take_scheduled(&old);
         }
     }
 
     pub(crate) fn take_schedule(&mut self, id: ScheduleId) {
         self.schedules.remove(&id);
         if let Some(spec) = self.scheduled_specs.remove(&id) {
-            self.index.footprints.take_scheduled(&spec);
+            self.index.cluster.footprints.take_scheduled(&spec);
         }
     }
 
@@ -233,9 +233,14 @@ impl State {
             .schedules()
             .cloned()
             .map(Box::new)
+            .map(ScheduleRecordChange::Put)
             .map(Change::Schedule);
         let specs = self.scheduled_specs.iter();
-        records.chain(specs.map(|(id, spec)| Change::ScheduledSpec(*id, Arc::clone(spec))))
+        records.chain(
+            specs.map(|(id, spec)| {
+                Change::Schedule(ScheduleRecordChange::Spec(*id, Arc::clone(spec)))
+            }),
+        )
     }
 
     /// A schedule that lacks its record or its spec.

@@ -49,7 +49,7 @@ pub struct StackRecord {
     pub updated: TimeMs,
 }
 
-/// The argument of [`crate::Command::ApplyStack`].
+/// The argument of [`crate::StackCommand::Apply`].
 #[derive(Clone, Debug)]
 pub struct StackRequest {
     /// The desired stack, with resolved images, volumes and secrets.

@@ -1,6 +1,10 @@
 //! Managed volumes: their records, their users, and the data that workloads have lost.
 
+pub(crate) mod area;
+pub(crate) mod change;
+pub(crate) mod command;
 pub(crate) mod decide;
+mod key;
 mod lost;
 mod owned;
 mod record;
@@ -17,20 +21,6 @@ pub use lost::{LostData, LostSlot, LostSource};
 pub use record::{VolumeRecord, VolumeState};
 pub(crate) use table::VolumeTable;
 pub use users::VolumeUser;
-
-/// A command on volume records. Nodes' registrations create and update the records.
-#[derive(Clone, Debug)]
-pub enum VolumeCommand {
-    /// Abandons lost data, so that empty data can take its place. Skips data that has come back.
-    Abandon(Vec<LostData>),
-    /// Sets [`VolumeRecord::removing`] before a node is asked to delete its copy.
-    SetRemoving {
-        /// The key and node of each copy.
-        copies: Vec<(String, NodeId)>,
-        /// `false` after the node has refused.
-        removing: bool,
-    },
-}
 
 /// The keys of the volumes for the image's `VOLUME` paths in one slot.
 pub(crate) fn image_volume_keys(workload: &Name, spec: &InstanceSpec, slot: u32) -> Vec<String> {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use prism_types::{Name, NodeId};
 
 use super::VolumeRecord;
-use crate::apply::remove_from;
-use crate::{Change, DataFormat, State};
+use crate::state::remove_from;
+use crate::{Change, DataFormat, State, VolumeChange};
 
 /// All records, including abandoned ones.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -109,6 +109,7 @@ impl State {
             .all()
             .cloned()
             .map(Box::new)
+            .map(VolumeChange::Put)
             .map(Change::Volume)
     }
 

@@ -19,7 +19,7 @@ pub struct AddressCursors {
 impl AddressCursors {
     pub(crate) fn next_workload(&mut self, state: &State) -> Result<Ipv4Addr, Rejection> {
         allocate(
-            &state.index.addresses,
+            &state.index.workloads.addresses,
             &mut self.workload,
             service_net::WORKLOAD_ADDRESSES,
         )
@@ -27,7 +27,7 @@ impl AddressCursors {
 
     pub(crate) fn next_instance(&mut self, state: &State) -> Result<Ipv4Addr, Rejection> {
         allocate(
-            &state.index.addresses,
+            &state.index.workloads.addresses,
             &mut self.instance,
             service_net::INSTANCE_ADDRESSES,
         )

@@ -27,6 +27,7 @@ impl State {
     ) -> impl Iterator<Item = &'a WorkloadRecord> + use<'a> {
         let ids = self
             .index
+            .workloads
             .colocated
             .get(&(namespace.clone(), group.clone()));
         ids.into_iter()

@@ -116,6 +116,6 @@ impl State {
         ports
             .iter()
             .copied()
-            .find(|port| self.index.service_ports.conflicts(port, listens))
+            .find(|port| self.index.workloads.service_ports.conflicts(port, listens))
     }
 }

@@ -6,7 +6,9 @@ use prism_types::{Name, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::impact::KeptMount;
-use crate::{Change, DataFormat, State, WorkloadRecord};
+use crate::{
+    AccessChange, Change, DataFormat, State, VolumeChange, WorkloadRecord, WorkloadRecordChange,
+};
 
 /// Beyond this many records, the oldest is dropped.
 const RECORDS_MAX: usize = 1_000;
@@ -22,7 +24,10 @@ pub struct KeptMountsRecord {
 
 impl KeptMountsRecord {
     fn removal(&self) -> Change {
-        Change::KeptMountsRemoved(self.namespace.clone(), self.name.clone())
+        Change::Workload(WorkloadRecordChange::KeptMountsRemoved(
+            self.namespace.clone(),
+            self.name.clone(),
+        ))
     }
 }
 
@@ -46,12 +51,14 @@ impl State {
             let oldest = self.kept_mounts.values().min_by_key(|it| it.removed);
             changes.extend(oldest.map(KeptMountsRecord::removal));
         }
-        changes.push(Change::KeptMounts(Box::new(KeptMountsRecord {
-            namespace: workload.namespace.clone(),
-            name: workload.name.clone(),
-            mounts,
-            removed: now,
-        })));
+        changes.push(Change::Workload(WorkloadRecordChange::KeptMounts(
+            Box::new(KeptMountsRecord {
+                namespace: workload.namespace.clone(),
+                name: workload.name.clone(),
+                mounts,
+                removed: now,
+            }),
+        )));
         changes
     }
 
@@ -65,14 +72,16 @@ impl State {
         let (mut volumes, mut namespaces) = (BTreeSet::new(), BTreeSet::new());
         for change in changes {
             match change {
-                Change::VolumeRemoved(key, node)
+                Change::Volume(VolumeChange::Removed(key, node))
                     if self
                         .volume(key)
                         .is_some_and(|it| it.node == *node && it.owner().is_none()) =>
                 {
                     volumes.insert(key.clone());
                 }
-                Change::NamespaceRemoved(name) => _ = namespaces.insert(name.clone()),
+                Change::Access(AccessChange::NamespaceRemoved(name)) => {
+                    _ = namespaces.insert(name.clone())
+                }
                 _ => {}
             }
         }
@@ -81,7 +90,7 @@ impl State {
         }
         // A volume that is stored again has only changed its node.
         for change in changes {
-            if let Change::Volume(volume) = change {
+            if let Change::Volume(VolumeChange::Put(volume)) = change {
                 volumes.remove(&volume.key);
             }
         }
@@ -94,7 +103,7 @@ impl State {
             if new.mounts.is_empty() || namespaces.contains(&old.namespace) {
                 return Some(old.removal());
             }
-            (new != *old).then(|| Change::KeptMounts(Box::new(new)))
+            (new != *old).then(|| Change::Workload(WorkloadRecordChange::KeptMounts(Box::new(new))))
         };
         self.kept_mounts.values().filter_map(prune).collect()
     }

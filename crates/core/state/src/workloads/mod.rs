@@ -1,12 +1,17 @@
 //! Workloads, with their revisions, rollouts and service addresses.
 
 pub(crate) mod address;
+pub(crate) mod area;
 pub(crate) mod arguments;
+pub(crate) mod change;
 mod colocation;
+pub(crate) mod command;
 pub(crate) mod decide;
 pub(crate) mod exposure;
+pub(crate) mod index;
 mod invariant;
 pub(crate) mod kept_mounts;
+pub(crate) mod key;
 mod migration;
 mod readiness;
 pub(crate) mod record;

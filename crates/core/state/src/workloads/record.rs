@@ -8,7 +8,7 @@ use prism_spec::{Attachments, InstanceSpec, WorkloadPolicy, WorkloadSpec};
 use prism_types::{Name, NodeId, PublishedPort, Reason, Rejection, TimeMs, WorkloadId, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::apply::remove_from;
+use crate::state::remove_from;
 use crate::{DataFormat, InstanceRecord, Rollout, State};
 
 /// A workload and one of its revision numbers.
@@ -160,7 +160,7 @@ impl State {
 
     /// A workload by namespace and name.
     pub fn workload_named(&self, namespace: &Name, name: &Name) -> Option<&WorkloadRecord> {
-        self.workload(*self.index.workload_by_name.get(name)?.get(namespace)?)
+        self.workload(*self.index.workloads.by_name.get(name)?.get(namespace)?)
     }
 
     /// The instance spec of a workload's target revision.
@@ -176,22 +176,24 @@ impl State {
     #[inline(never)]
     pub(crate) fn put_workload(&mut self, record: &WorkloadRecord) {
         self.take_workload(record.id);
-        self.index.addresses.extend(record.address);
+        self.index.workloads.addresses.extend(record.address);
         if record.deleting {
-            self.index.workloads_being_deleted.insert(record.id);
+            self.index.workloads.being_deleted.insert(record.id);
         } else {
             self.index
+                .workloads
                 .service_ports
                 .insert(record.id.0, &record.published);
         }
         if let Some(key) = record.colocation_key() {
             self.index
+                .workloads
                 .colocated
                 .entry(key)
                 .or_default()
                 .insert(record.id);
         }
-        let named = self.index.workload_by_name.entry(record.name.clone());
+        let named = self.index.workloads.by_name.entry(record.name.clone());
         named
             .or_default()
             .insert(record.namespace.clone(), record.id);
@@ -204,17 +206,20 @@ impl State {
             return;
         };
         if let Some(address) = old.address {
-            self.index.addresses.remove(&address);
+            self.index.workloads.addresses.remove(&address);
         }
-        self.index.workloads_being_deleted.remove(&id);
-        self.index.service_ports.remove(id.0, &old.published);
+        self.index.workloads.being_deleted.remove(&id);
+        self.index
+            .workloads
+            .service_ports
+            .remove(id.0, &old.published);
         if let Some(key) = old.colocation_key() {
-            remove_from(&mut self.index.colocated, &key, &id);
+            remove_from(&mut self.index.workloads.colocated, &key, &id);
         }
-        if let Some(named) = self.index.workload_by_name.get_mut(&old.name) {
+        if let Some(named) = self.index.workloads.by_name.get_mut(&old.name) {
             named.remove(&old.namespace);
             if named.is_empty() {
-                self.index.workload_by_name.remove(&old.name);
+                self.index.workloads.by_name.remove(&old.name);
             }
         }
     }

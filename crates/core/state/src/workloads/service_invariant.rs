@@ -11,7 +11,7 @@ impl State {
             .chain(of_instances)
             .collect();
         addresses.sort_unstable();
-        if !addresses.iter().eq(&self.index.addresses) {
+        if !addresses.iter().eq(&self.index.workloads.addresses) {
             return Err("a service address is used twice or wrongly indexed".to_owned());
         }
         for workload in self.workloads() {

@@ -6,7 +6,10 @@ use prism_services::{EndpointState, ServiceEndpoint, ServiceEntry};
 use prism_spec::ServiceSpec;
 use prism_types::{InstanceId, InstanceRole, InstanceState, WorkloadId};
 
-use crate::{Change, PortExposure, State, WorkloadRecord, wakes_on_request};
+use crate::{
+    Change, InstanceChange, PortExposure, State, WorkloadRecord, WorkloadRecordChange,
+    wakes_on_request,
+};
 
 /// The table entries that must be derived again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,14 +37,14 @@ impl ServiceChanges {
     pub fn observe(&mut self, state: &State, changes: &[Change]) {
         for change in changes {
             match change {
-                Change::Workload(workload) => {
+                Change::Workload(WorkloadRecordChange::Put(workload)) => {
                     self.services.insert(workload.id);
                 }
-                Change::WorkloadRemoved(id) => {
+                Change::Workload(WorkloadRecordChange::Removed(id)) => {
                     self.services.insert(*id);
                 }
                 // Only finished instances are removed, and those have no endpoint.
-                Change::Instance(instance) if instance.address.is_some() => {
+                Change::Instance(InstanceChange::Put(instance)) if instance.address.is_some() => {
                     self.services
                         .extend(state.workload_of(instance).map(|w| w.id));
                     self.endpoints.insert(instance.id);

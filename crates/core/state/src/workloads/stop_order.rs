@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prism_types::{InstanceRole, QualifiedName, StopOrder, WorkloadId};
 
 use super::record::RevisionKey;
-use crate::apply::remove_from;
+use crate::state::remove_from;
 use crate::{InstanceRecord, Node, RevisionRecord, State, WorkloadRecord};
 
 impl WorkloadRecord {
@@ -37,6 +37,7 @@ impl State {
             let key = (dependency.namespace.clone(), dependency.name.clone());
             for (id, revision) in self
                 .index
+                .workloads
                 .dependent_revisions
                 .get(&key)
                 .into_iter()
@@ -115,7 +116,8 @@ impl State {
     /// The workloads that are being deleted.
     pub fn workloads_being_deleted(&self) -> impl Iterator<Item = &WorkloadRecord> {
         self.index
-            .workloads_being_deleted
+            .workloads
+            .being_deleted
             .iter()
             .filter_map(|id| self.workload(*id))
     }
@@ -126,6 +128,7 @@ impl State {
         for dependency in &revision.spec.service.depends_on {
             let name = (revision.spec.namespace.clone(), dependency.workload.clone());
             self.index
+                .workloads
                 .dependent_revisions
                 .entry(name)
                 .or_default()
@@ -140,7 +143,7 @@ impl State {
         };
         for dependency in &old.spec.service.depends_on {
             let name = (old.spec.namespace.clone(), dependency.workload.clone());
-            remove_from(&mut self.index.dependent_revisions, &name, &key);
+            remove_from(&mut self.index.workloads.dependent_revisions, &name, &key);
         }
     }
 }

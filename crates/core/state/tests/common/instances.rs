@@ -38,22 +38,24 @@ pub fn workload_spec(n: u32, replicas: u32, mut instance: InstanceSpec) -> Workl
 }
 
 pub fn apply_spec(n: u32, spec: WorkloadSpec) -> Command {
-    Command::ApplyWorkload {
+    Command::Workload(WorkloadCommand::Apply {
         id: workload_id(n),
         spec: Arc::new(spec),
         expected: None,
         stopped: None,
-    }
+    })
 }
 
 impl World {
     /// A cluster in the named format, with one node of 2 CPUs and 2 GiB that runs processes.
     pub fn for_workloads() -> Self {
         let mut world = Self::new(0, 0);
-        world.ok(Command::UpgradeFormat);
+        world.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
         let mut node = registration(0, 2);
         node.offers.kinds.insert(ProcessSpec::KIND.to_owned());
-        world.ok(Command::RegisterNode(Box::new(node)));
+        world.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+            node,
+        ))));
         world
     }
 
@@ -64,10 +66,10 @@ impl World {
             role: InstanceRole::Replica,
             affinity: None,
         }];
-        self.ok(Command::CreateInstances {
+        self.ok(Command::Workload(WorkloadCommand::CreateInstances {
             workload,
             instances,
-        });
+        }));
         self.state
             .instances_of(workload)
             .map(|i| i.id)
@@ -77,10 +79,10 @@ impl World {
 
     /// Schedules a pending instance on node 0 and reports it as running.
     pub fn run_instance(&mut self, id: InstanceId) {
-        self.ok(Command::Assign(Plan {
+        self.ok(Command::Job(JobCommand::Assign(Plan {
             instances: vec![(id, node_id(0))],
             ..Plan::default()
-        }));
+        })));
         self.report_phase(id, 0, InstancePhase::Running { since: self.now });
     }
 
@@ -90,7 +92,11 @@ impl World {
 
     pub fn report_status(&mut self, id: InstanceId, status: InstanceStatus) {
         let node = node_id(0);
-        self.ok(Command::InstanceReport { node, id, status });
+        self.ok(Command::Instance(InstanceCommand::Report {
+            node,
+            id,
+            status,
+        }));
         self.check();
     }
 

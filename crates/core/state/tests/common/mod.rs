@@ -37,7 +37,9 @@ impl World {
             ..Self::default()
         };
         for n in 0..nodes {
-            world.ok(Command::RegisterNode(Box::new(registration(n, cpus))));
+            world.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
+                registration(n, cpus),
+            ))));
         }
         world
     }
@@ -87,11 +89,11 @@ impl World {
             lanes: u32::try_from(tasks.len()).unwrap(),
             tasks,
         };
-        let reply = self.ok(Command::Assign(Plan {
+        let reply = self.ok(Command::Job(JobCommand::Assign(Plan {
             placements: vec![placement],
             instances: Vec::new(),
             ..Plan::default()
-        }));
+        })));
         match reply {
             Reply::Assigned { accepted, .. } => accepted,
             other => panic!("{other:?}"),
@@ -112,27 +114,27 @@ impl World {
 
     pub fn start(&mut self, job: JobId, node: u32, index: u32) -> Reply {
         let task = self.task_ref(job, index);
-        self.ok(Command::Started {
+        self.ok(Command::Job(JobCommand::Started {
             node: node_id(node),
             tasks: vec![(task, self.now)],
-        })
+        }))
     }
 
     /// Reports the task's current attempt as finished on `node`.
     pub fn finish(&mut self, job: JobId, node: u32, index: u32, report: RunReport) -> Reply {
         let task = self.task_ref(job, index);
-        self.ok(Command::Finished {
+        self.ok(Command::Job(JobCommand::Finished {
             node: node_id(node),
             results: vec![result(task, report, None)],
-        })
+        }))
     }
 
     pub fn finish_with(&mut self, job: JobId, node: u32, index: u32, json: &str) -> Reply {
         let task = self.task_ref(job, index);
-        self.ok(Command::Finished {
+        self.ok(Command::Job(JobCommand::Finished {
             node: node_id(node),
             results: vec![result(task, success(), Some(json))],
-        })
+        }))
     }
 
     pub fn job(&self, job: JobId) -> &Job {
@@ -145,7 +147,7 @@ impl World {
 
     pub fn advance(&mut self, ms: u64) {
         self.now = TimeMs(self.now.0 + ms);
-        self.ok(Command::Tick);
+        self.ok(Command::Cluster(ClusterCommand::Tick));
     }
 
     /// Every stored result of a job.
@@ -177,7 +179,7 @@ impl World {
 
     /// Runs one retention pass with unlimited memory.
     pub fn expire(&mut self) {
-        self.ok(Command::Expire(expiry()));
+        self.ok(Command::Cluster(ClusterCommand::Expire(expiry())));
     }
 
     /// Verifies the audit chain of the stored events.
@@ -204,7 +206,7 @@ impl World {
         assert!(reloaded == self.state, "the indexes differ after a reload");
         if reloaded.data_format() == DataFormat::Legacy {
             let mut upgraded = reloaded;
-            upgraded.apply(&[Change::FormatUpgraded]);
+            upgraded.apply(&[Change::Cluster(ClusterChange::FormatUpgraded)]);
             let named = State::load(upgraded.entries()).unwrap();
             assert!(named == upgraded, "the named encoding loses data");
         }
@@ -347,12 +349,12 @@ pub fn sweep(beams: i64, halving: bool, aggregate: bool) -> JobSpec {
 }
 
 pub fn submission(n: u64, spec: JobSpec) -> Command {
-    Command::SubmitJob(Submission {
+    Command::Job(JobCommand::Submit(Submission {
         id: job_id(n),
         spec: Arc::new(spec),
         blobs: Vec::new(),
         seed: n * 31,
-    })
+    }))
 }
 
 pub fn sandbox_spec(label: Option<&str>) -> SandboxSpec {
@@ -435,10 +437,10 @@ pub fn in_namespace(namespace: &str, spec: JobSpec) -> JobSpec {
 
 /// The command that creates a namespace or updates its quota.
 pub fn namespace(text: &str, quota: Quota) -> Command {
-    Command::PutNamespace {
+    Command::Access(AccessCommand::PutNamespace {
         require_microvm: None,
         name: name(text),
         quota,
         new: None,
-    }
+    })
 }

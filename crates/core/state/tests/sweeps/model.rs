@@ -1,5 +1,7 @@
 //! Compares random sweeps with a reference model of the documented ranking and early stopping.
 
+use prism_state::JobCommand;
+
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
@@ -122,10 +124,10 @@ fn play(w: &mut World, job: JobId, model: &mut Model, index: u32, event: Event) 
         .last()
         .map(|last| serde_json::json!({"acc": last}).to_string());
     let results = vec![result(w.task_ref(job, index), end, text.as_deref())];
-    w.ok(Command::Finished {
+    w.ok(Command::Job(JobCommand::Finished {
         node: node_id(0),
         results,
-    });
+    }));
 }
 
 proptest! {

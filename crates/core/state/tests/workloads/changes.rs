@@ -25,11 +25,11 @@ fn an_outdated_precondition_is_a_conflict() {
         (1, Some(2), true),
         (1, None, true),
     ] {
-        let result = w.run(Command::ChangeWorkload {
+        let result = w.run(Command::Workload(WorkloadCommand::Change {
             id: workload_id(1),
             expected: Some(ExpectedVersion { revision, version }),
             change: WorkloadChange::Stop,
-        });
+        }));
         assert_eq!(
             result.err().map(|why| why.reason),
             (!holds).then_some(Reason::Conflict)
@@ -66,10 +66,12 @@ fn the_autoscaler_stays_in_range_and_keeps_the_version() {
         idle: Millis(0),
     };
     w.ok(apply_with("a", |s| s.policy.scale = Some(scale)));
-    let autoscale = |replicas| Command::AutoscaleWorkload {
-        id: workload_id(1),
-        replicas,
-        message: "busy".into(),
+    let autoscale = |replicas| {
+        Command::Workload(WorkloadCommand::Autoscale {
+            id: workload_id(1),
+            replicas,
+            message: "busy".into(),
+        })
     };
     assert_eq!(w.err(autoscale(5)).reason, Reason::Invalid);
     w.ok(autoscale(4));
@@ -92,13 +94,13 @@ fn a_restart_takes_up_a_changed_secret() {
         .secret_versions
         .insert("key".into(), TimeMs(1));
     let (mut w, _) = deployed(spec);
-    w.ok(Command::SetSecret(SecretRecord {
+    w.ok(Command::Access(AccessCommand::SetSecret(SecretRecord {
         namespace: name("default"),
         name: "key".into(),
         sealed: vec![1],
         updated: TimeMs(2),
         vault: None,
-    }));
+    })));
     assert_eq!(w.state.stale_secrets(workload_id(1)), ["key"]);
     let secret_versions = [("key".to_owned(), TimeMs(2))].into();
     w.ok(change(WorkloadChange::Restart { secret_versions }));

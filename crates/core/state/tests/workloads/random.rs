@@ -12,10 +12,12 @@ fn command(w: &World, draw: &mut impl FnMut(u32) -> u32) -> Command {
     let newest = w.state.instances().rev().take(1 + draw(3) as usize).last();
     let id = newest.map_or(sandbox_id(1), |i| i.id);
     let node = newest.and_then(|i| i.node).unwrap_or(node_id(n));
-    let report = |phase| Command::InstanceReport {
-        node,
-        id,
-        status: InstanceStatus::new(0, phase),
+    let report = |phase| {
+        Command::Instance(InstanceCommand::Report {
+            node,
+            id,
+            status: InstanceStatus::new(0, phase),
+        })
     };
     match draw(24) {
         0 => apply(&format!("v{n}")),
@@ -27,26 +29,26 @@ fn command(w: &World, draw: &mut impl FnMut(u32) -> u32) -> Command {
         6 => offline(n),
         7 | 8 => register(n),
         9 => drain(n),
-        10 => Command::Cordon {
+        10 => Command::Cluster(ClusterCommand::Cordon {
             id: node_id(n),
             on: false,
-        },
-        11 => Command::RemoveNode { id: node_id(n) },
-        12 | 13 => Command::CreateInstances {
+        }),
+        11 => Command::Cluster(ClusterCommand::RemoveNode { id: node_id(n) }),
+        12 | 13 => Command::Workload(WorkloadCommand::CreateInstances {
             workload: workload_id(1),
             instances: vec![NewInstance {
                 slot: n,
                 role: InstanceRole::Replica,
                 affinity: None,
             }],
-        },
+        }),
         14..=16 => assign(&[id], n),
         17 | 18 => report(InstancePhase::Running { since: w.now }),
         19 => report(InstancePhase::Exited(exit(1))),
         20 => set_desired(id, DesiredState::Stopped),
         21 => set_desired(id, DesiredState::Running),
         22 => delete(id),
-        _ => Command::TakeOver,
+        _ => Command::Cluster(ClusterCommand::TakeOver),
     }
 }
 

@@ -65,10 +65,10 @@ fn a_new_leader_assigns_missing_addresses() {
     let (mut record, mut instance) = (workload(&w).clone(), w.instance(id).clone());
     (record.address, instance.address) = (None, None);
     w.state.apply(&[
-        Change::Workload(Box::new(record)),
-        Change::Instance(instance),
+        Change::Workload(WorkloadRecordChange::Put(Box::new(record))),
+        Change::Instance(InstanceChange::Put(instance)),
     ]);
-    w.ok(Command::TakeOver);
+    w.ok(Command::Cluster(ClusterCommand::TakeOver));
     assert!(workload(&w).address.is_some() && w.instance(id).address.is_some());
     w.check();
 }
@@ -170,17 +170,20 @@ fn the_secret_of_a_route_must_exist_and_cannot_be_removed() {
     };
     let command = route(1, "default", "a.example", "/", tls);
     assert_eq!(w.err(command.clone()).reason, Reason::Invalid);
-    w.ok(Command::SetSecret(SecretRecord {
+    w.ok(Command::Access(AccessCommand::SetSecret(SecretRecord {
         namespace: name("default"),
         name: "PEM".into(),
         sealed: vec![1],
         updated: w.now,
         vault: None,
-    }));
+    })));
     w.ok(command);
     assert_eq!(
-        w.err(Command::RemoveSecret(name("default"), "PEM".into()))
-            .reason,
+        w.err(Command::Access(AccessCommand::RemoveSecret(
+            name("default"),
+            "PEM".into()
+        )))
+        .reason,
         Reason::Conflict
     );
 }

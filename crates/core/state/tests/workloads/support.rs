@@ -22,11 +22,11 @@ pub fn apply_with(program: &str, edit: impl FnOnce(&mut WorkloadSpec)) -> Comman
 }
 
 pub fn change(change: WorkloadChange) -> Command {
-    Command::ChangeWorkload {
+    Command::Workload(WorkloadCommand::Change {
         id: workload_id(1),
         expected: None,
         change,
-    }
+    })
 }
 
 pub fn restart() -> Command {
@@ -36,11 +36,11 @@ pub fn restart() -> Command {
 }
 
 pub fn step(w: &World, step: RolloutStep) -> Command {
-    Command::AdvanceRollout {
+    Command::Workload(WorkloadCommand::AdvanceRollout {
         workload: workload_id(1),
         revision: workload(w).revision,
         step,
-    }
+    })
 }
 
 pub fn complete(w: &World) -> Command {
@@ -58,35 +58,35 @@ pub fn fail(w: &World) -> Command {
 }
 
 pub fn set_desired(id: InstanceId, desired: DesiredState) -> Command {
-    Command::SetInstanceDesired { id, desired }
+    Command::Workload(WorkloadCommand::SetInstanceDesired { id, desired })
 }
 
 pub fn assign(ids: &[InstanceId], node: u32) -> Command {
-    Command::Assign(Plan {
+    Command::Job(JobCommand::Assign(Plan {
         instances: ids.iter().map(|id| (*id, node_id(node))).collect(),
         ..Plan::default()
-    })
+    }))
 }
 
 pub fn register(n: u32) -> Command {
     let mut node = registration(n, 4);
     node.offers.kinds.insert("process".into());
     node.allow_plain = true;
-    Command::RegisterNode(Box::new(node))
+    Command::Cluster(ClusterCommand::RegisterNode(Box::new(node)))
 }
 
 pub fn offline(n: u32) -> Command {
-    Command::SetNodeState {
+    Command::Cluster(ClusterCommand::SetNodeState {
         id: node_id(n),
         state: NodeState::Offline,
-    }
+    })
 }
 
 pub fn drain(n: u32) -> Command {
-    Command::Drain {
+    Command::Cluster(ClusterCommand::Drain {
         id: node_id(n),
         limit: None,
-    }
+    })
 }
 
 pub fn only_on(node: &str) -> Vec<Constraint> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prism_pki::Lifetime;
-use prism_state::{Command, DenyTarget};
+use prism_state::{ClusterCommand, Command, DenyTarget};
 use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType};
 use sha2::{Digest, Sha256};
 
@@ -488,7 +488,8 @@ async fn a_peer_denied_by_certificate_node_or_issuer_is_rejected() {
             "{target}"
         );
         let why = "stolen".to_owned();
-        c.propose(Command::Deny { target, why }).await;
+        c.propose(Command::Cluster(ClusterCommand::Deny { target, why }))
+            .await;
         // The listener applies the denylist asynchronously.
         let out = || async {
             try_connect(&c, Some(MEMBER_PROTOCOLS[1]), Some(&good)).await
@@ -504,7 +505,8 @@ async fn a_peer_denied_by_certificate_node_or_issuer_is_rejected() {
             .await;
             cases += 1;
         }
-        c.propose(Command::Allow { target }).await;
+        c.propose(Command::Cluster(ClusterCommand::Allow { target }))
+            .await;
         let back = || async {
             try_connect(&c, Some(MEMBER_PROTOCOLS[1]), Some(&good)).await
                 == ConnectOutcome::Accepted

@@ -14,7 +14,9 @@ use prism_cluster::{
 use prism_control::{Control, LeaderWatch};
 use prism_pki::{ClusterId, JoinSecret, JoinToken, Key, Role};
 use prism_protocol::{Hello, NodeRpc, Readings, ToControl, WorkerEnd, pair};
-use prism_state::{Command, JoinTokenRecord, MemberRecord, MemberRole};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, JoinTokenRecord, MemberRecord, MemberRole,
+};
 use prism_store_kit::FakeStore;
 use prism_transport::{WireError, relay_control, relay_worker};
 use prism_types::{Id, NodeId, TimeMs, TokenId};
@@ -86,7 +88,7 @@ pub async fn cluster_of(
         joined: TimeMs(0),
     };
     let address = "127.0.0.1:1".to_owned();
-    let found = Command::AddFirstServer { member, address };
+    let found = Command::Cluster(ClusterCommand::AddFirstServer { member, address });
     control.propose(found, None).await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     me.save(dir.path()).unwrap();
@@ -148,7 +150,8 @@ impl Cluster {
             secret,
             pin: self.pin,
         };
-        self.propose(Command::CreateJoinToken(record)).await;
+        self.propose(Command::Access(AccessCommand::CreateJoinToken(record)))
+            .await;
         token
     }
 
@@ -165,10 +168,10 @@ impl Cluster {
     pub async fn stop_leader(&self) {
         self.leader_stop.cancel();
         let rejected = || async {
-            let command = Command::Cordon {
+            let command = Command::Cluster(ClusterCommand::Cordon {
                 id: node(99),
                 on: true,
-            };
+            });
             let why = self.control.propose(command, None).await.unwrap_err();
             why.reason == prism_types::Reason::NotLeader
         };

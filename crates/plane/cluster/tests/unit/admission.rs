@@ -6,7 +6,7 @@ use prism_cluster::internals::JoinResponse;
 use prism_cluster::{ClusterListener, ListenerDeps, Membership, unix_now};
 use prism_control::{LeaderState, LeaderWatch};
 use prism_pki::{ClusterId, Key, Peer, Pin};
-use prism_state::{Command, MemberRecord, MemberRole};
+use prism_state::{ClusterCommand, Command, MemberRecord, MemberRole};
 use prism_types::{Id, NodeId, Reason, TimeMs};
 use tokio_util::sync::CancellationToken;
 
@@ -54,10 +54,10 @@ async fn a_certificate_is_renewed_for_the_key_that_joined_only() {
     assert!(matches!(redirect, JoinResponse::Elsewhere(to) if to == "10.0.0.2:4200"));
     leader_tx.send_replace(LeaderState::Local(control.clone()));
     assert_eq!(renewed(&own).await, Err(Reason::Forbidden), "no member");
-    let found = Command::AddFirstServer {
+    let found = Command::Cluster(ClusterCommand::AddFirstServer {
         member: founder(key),
         address: "10.0.0.1:4200".to_owned(),
-    };
+    });
     control.propose(found, None).await.unwrap();
     assert_eq!(renewed(&own).await, Ok(listener.cluster));
     let swapped = renewed(&other.request().unwrap()).await;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use prism_state::{Change, JobRecord, ResultRecord, State, Visibility};
+use prism_state::{AccessChange, Change, JobChange, JobRecord, ResultRecord, State, Visibility};
 use prism_types::{JobId, Millis, Name, TaskState, TimeMs};
 
 use crate::Control;
@@ -69,12 +69,12 @@ impl ActivityLog {
         let mut tasks: BTreeMap<&Name, TaskActivity> = BTreeMap::new();
         for change in changes {
             match change {
-                Change::Results { job, records, .. } => {
+                Change::Job(JobChange::Results { job, records, .. }) => {
                     if let Some(namespace) = namespace_of(*job) {
                         count_results(tasks.entry(namespace).or_default(), records);
                     }
                 }
-                Change::Job(record) => {
+                Change::Job(JobChange::Put(record)) => {
                     if let Some(waited) = self.queue_time(record, state.time())
                         && let Some(namespace) = namespace_of(record.id)
                     {
@@ -85,7 +85,7 @@ impl ActivityLog {
                             .record(waited);
                     }
                 }
-                Change::NamespaceRemoved(namespace) => {
+                Change::Access(AccessChange::NamespaceRemoved(namespace)) => {
                     for series in &mut self.series {
                         series.remove_namespace(namespace);
                     }

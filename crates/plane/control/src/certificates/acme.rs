@@ -2,7 +2,7 @@
 
 use prism_services::TableChange;
 use prism_spec::RouteTls;
-use prism_state::{Command, SecretRecord, State};
+use prism_state::{AccessCommand, Command, SecretRecord, State};
 use prism_types::{Millis, Name, Reason, Rejection};
 use serde::{Deserialize, Serialize};
 
@@ -186,10 +186,10 @@ impl Control {
                     .get(host)
                     .is_none_or(|known| !known.source.secrets(state, host).contains(&secret))
             {
-                commands.push(Command::RemoveSecret(
+                commands.push(Command::Access(AccessCommand::RemoveSecret(
                     secret.namespace.clone(),
                     secret.name.clone(),
-                ));
+                )));
             }
         }
         commands
@@ -209,7 +209,7 @@ impl Control {
             updated: self.now(),
             vault: None,
         };
-        self.propose(Command::SetSecret(secret), None)
+        self.propose(Command::Access(AccessCommand::SetSecret(secret)), None)
             .await
             .map(drop)
     }

@@ -8,7 +8,7 @@ mod notify;
 
 use std::time::Duration;
 
-use prism_state::Command;
+use prism_state::{ClusterCommand, Command};
 use prism_store::{BoxFuture, Leadership, StoreError};
 use prism_telemetry::{catalog, global};
 use prism_types::{Id, Millis, NodeId, NodeState};
@@ -197,7 +197,7 @@ async fn mark_late_nodes(control: Control, lease: Millis) {
                 .read(|s| control.sessions().record_loss(s, id))
                 .await;
         }
-        let command = Command::SetNodeState { id, state };
+        let command = Command::Cluster(ClusterCommand::SetNodeState { id, state });
         if let Err(e) = control.propose(command, None).await {
             tracing::warn!(node = %id, error = %e, "could not change a node's state");
         }

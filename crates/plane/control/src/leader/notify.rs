@@ -2,7 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use prism_state::{Change, Parent};
+use prism_state::{
+    AgentStateChange, Change, ClusterChange, InstanceChange, JobChange, Parent,
+    ScheduleRecordChange, WorkloadRecordChange,
+};
 
 use crate::Control;
 use crate::handle::Request;
@@ -30,7 +33,7 @@ impl Control {
             self.wake_waiters(&round.changes);
         }
         for change in &round.changes {
-            if let Change::MemberRemoved(node) = change {
+            if let Change::Cluster(ClusterChange::MemberRemoved(node)) = change {
                 self.dismiss_if_borrowed(*node);
             }
         }
@@ -48,35 +51,39 @@ impl Control {
         self.shared.changed.send_modify(|n| *n += 1);
         for change in changes {
             match change {
-                Change::Instance(record) => {
+                Change::Instance(InstanceChange::Put(record)) => {
                     self.shared.waits.changed(record.id.0);
                     if let Parent::Workload { id, .. } = record.parent {
                         self.shared.waits.changed(id.0);
                     }
                 }
-                Change::InstanceRemoved(id) => self.shared.waits.changed(id.0),
-                Change::Workload(record) => self.shared.waits.changed(record.id.0),
-                Change::WorkloadRemoved(id) => {
+                Change::Instance(InstanceChange::Removed(id)) => self.shared.waits.changed(id.0),
+                Change::Workload(WorkloadRecordChange::Put(record)) => {
+                    self.shared.waits.changed(record.id.0)
+                }
+                Change::Workload(WorkloadRecordChange::Removed(id)) => {
                     self.shared.waits.changed(id.0);
                     self.shared.revisions_changed.notify_one();
                 }
-                Change::Schedule(record) => self.hold_scheduled_run(record),
-                Change::Revision(..)
-                | Change::RevisionRemoved(..)
-                | Change::AgentProgram(..)
-                | Change::AgentProgramRemoved(_)
-                | Change::ScheduledSpec(..)
-                | Change::ScheduleRemoved(_) => {
+                Change::Schedule(ScheduleRecordChange::Put(record)) => {
+                    self.hold_scheduled_run(record)
+                }
+                Change::Workload(WorkloadRecordChange::Revision(..))
+                | Change::Workload(WorkloadRecordChange::RevisionRemoved(..))
+                | Change::Agent(AgentStateChange::Program(..))
+                | Change::Agent(AgentStateChange::ProgramRemoved(_))
+                | Change::Schedule(ScheduleRecordChange::Spec(..))
+                | Change::Schedule(ScheduleRecordChange::Removed(_)) => {
                     self.shared.revisions_changed.notify_one();
                 }
-                Change::Job(record) => self.shared.waits.changed(record.id.0),
-                Change::Denied(_)
-                | Change::DeniedRemoved(_)
-                | Change::Member(_)
-                | Change::MemberRemoved(_)
-                | Change::Server(_)
-                | Change::Rotation(_)
-                | Change::Gossip(_) => {
+                Change::Job(JobChange::Put(record)) => self.shared.waits.changed(record.id.0),
+                Change::Cluster(ClusterChange::Denied(_))
+                | Change::Cluster(ClusterChange::DeniedRemoved(_))
+                | Change::Cluster(ClusterChange::Member(_))
+                | Change::Cluster(ClusterChange::MemberRemoved(_))
+                | Change::Cluster(ClusterChange::Server(_))
+                | Change::Cluster(ClusterChange::Rotation(_))
+                | Change::Cluster(ClusterChange::Gossip(_)) => {
                     self.shared.admission.send_modify(|n| *n += 1);
                 }
                 _ => {}

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prism_services::{ServiceEndpoint, ServiceEntry, TableChange};
-use prism_state::{Action, Change, DenyTarget, ServiceChanges, State};
+use prism_state::{AccessChange, Action, Change, ClusterChange, DenyTarget, ServiceChanges, State};
 use prism_types::{InstanceId, NodeId, WorkloadId};
 
 use super::ServicePublisher;
@@ -23,7 +23,11 @@ impl ServicePublisher {
         for change in changes {
             if let Some(node) = affected_node(change) {
                 self.refresh_peer(state, node);
-            } else if matches!(change, Change::Secret(_) | Change::SecretRemoved(..)) {
+            } else if matches!(
+                change,
+                Change::Access(AccessChange::Secret(_))
+                    | Change::Access(AccessChange::SecretRemoved(..))
+            ) {
                 self.signals.certificates.notify_one();
             }
         }
@@ -95,13 +99,13 @@ impl ServicePublisher {
 
 fn affected_node(change: &Change) -> Option<NodeId> {
     match change {
-        Change::Node(record) => Some(record.id),
-        Change::Member(record) => Some(record.id),
-        Change::Server(record) => Some(record.id),
-        Change::NodeRemoved(id)
-        | Change::MemberRemoved(id)
-        | Change::DeniedRemoved(DenyTarget::Node(id)) => Some(*id),
-        Change::Denied(record) => match record.whom {
+        Change::Cluster(ClusterChange::Node(record)) => Some(record.id),
+        Change::Cluster(ClusterChange::Member(record)) => Some(record.id),
+        Change::Cluster(ClusterChange::Server(record)) => Some(record.id),
+        Change::Cluster(ClusterChange::NodeRemoved(id))
+        | Change::Cluster(ClusterChange::MemberRemoved(id))
+        | Change::Cluster(ClusterChange::DeniedRemoved(DenyTarget::Node(id))) => Some(*id),
+        Change::Cluster(ClusterChange::Denied(record)) => match record.whom {
             DenyTarget::Node(id) => Some(id),
             DenyTarget::Certificate(_) => None,
         },

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prism_protocol::{AgentResponder, Hello, Readings, ToControl, ToWorker};
-use prism_state::{Command, Reply, State};
+use prism_state::{ClusterCommand, Command, Reply, State};
 use prism_types::{NodeId, NodeState, Reason, Rejection, TaskRef};
 use tokio::sync::{mpsc, oneshot};
 
@@ -137,10 +137,10 @@ impl Control {
             None => {}
             Some(HeartbeatEffect::EndSession) => self.end_session(node),
             Some(HeartbeatEffect::MarkHealthy) => {
-                let mark_healthy = Command::SetNodeState {
+                let mark_healthy = Command::Cluster(ClusterCommand::SetNodeState {
                     id: node,
                     state: NodeState::Healthy,
-                };
+                });
                 if let Err(e) = self.propose(mark_healthy, None).await {
                     tracing::warn!(%node, error = %e, "could not mark a node healthy again");
                 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use prism_protocol::ToWorker;
 use prism_protocol::resume::{RunDigest, SyncItem, SyncPhase};
 use prism_spec::{HealthCheck, HealthProbe, InstanceOrder};
-use prism_state::{Command, InstanceRecord, State};
+use prism_state::{Command, InstanceCommand, InstanceRecord, State};
 use prism_types::{
     DesiredState, InstanceId, InstancePhase, InstanceState, InstanceStatus, Millis, NodeId,
 };
@@ -182,7 +182,11 @@ impl HeldInstances {
     pub fn reports(&self, state: &State, node: NodeId) -> Vec<Command> {
         let reports = active_on(state, node).filter_map(|record| {
             let (id, status) = (record.id, self.missed_status(record)?);
-            Some(Command::InstanceReport { node, id, status })
+            Some(Command::Instance(InstanceCommand::Report {
+                node,
+                id,
+                status,
+            }))
         });
         reports.collect()
     }

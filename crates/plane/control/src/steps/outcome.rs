@@ -1,6 +1,9 @@
 //! The result of a round, and the estimate that bounds its size.
 
-use prism_state::{Action, Change, Changes, Command, DataFormat, Reply, encode_batch};
+use prism_state::{
+    Action, AgentStateChange, Change, Changes, Command, DataFormat, JobChange, JobCommand, Reply,
+    encode_batch,
+};
 use prism_store::Batch;
 use prism_types::{JobId, Rejection};
 
@@ -51,11 +54,11 @@ impl RoundOutcome {
     pub(super) fn record(&mut self, decided: Changes) -> Reply {
         for change in &decided.changes {
             match change {
-                Change::Job(record) if record.state.is_final() => {
+                Change::Job(JobChange::Put(record)) if record.state.is_final() => {
                     self.finished_jobs.push(record.id)
                 }
-                Change::Agent(_) => self.bytes += AGENT_RECORD_BYTES,
-                Change::JobRemoved(job) => {
+                Change::Agent(AgentStateChange::Table(_)) => self.bytes += AGENT_RECORD_BYTES,
+                Change::Job(JobChange::Removed(job)) => {
                     self.bytes +=
                         usize::try_from(job.key_count() * KEY_BYTES).unwrap_or(ROUND_BYTES);
                 }
@@ -71,14 +74,15 @@ impl RoundOutcome {
 /// Estimates the bytes that a command adds to a commit.
 fn size_of(command: &Command) -> usize {
     match command {
-        Command::SubmitJob(s) | Command::ExtendSweep { to: s, .. } => {
+        Command::Job(JobCommand::Submit(s))
+        | Command::Job(JobCommand::ExtendSweep { to: s, .. }) => {
             4096 + s.blobs.iter().map(|(_, b)| b.len()).sum::<usize>() + spec_size(&s.spec)
         }
-        Command::Finished { results, .. } => results
+        Command::Job(JobCommand::Finished { results, .. }) => results
             .iter()
             .map(|r| 64 + r.result.as_ref().map_or(0, |t| t.len()) + r.stderr_tail.len())
             .sum(),
-        Command::RetryWith { spec, .. } => 4096 + spec_size(spec),
+        Command::Job(JobCommand::RetryWith { spec, .. }) => 4096 + spec_size(spec),
         _ => 256,
     }
 }

@@ -1,7 +1,9 @@
 //! Translates a worker's greeting and reports into commands.
 
 use prism_protocol::{Hello, ToControl};
-use prism_state::{Command, Metric, Registration, State, TaskResult};
+use prism_state::{
+    ClusterCommand, Command, InstanceCommand, JobCommand, Metric, Registration, State, TaskResult,
+};
 use prism_types::{NodeId, Reason, Rejection, Resources, TaskRef};
 
 /// Maximum number of a session's reports that are proposed together, so that they share a commit.
@@ -23,8 +25,8 @@ pub struct ReportCommand {
 pub fn report_command(node: NodeId, report: ToControl) -> Result<ReportCommand, Rejection> {
     let mut acknowledge = Vec::new();
     let command = match report {
-        ToControl::Started(tasks) => Command::Started { node, tasks },
-        ToControl::Returned(tasks) => Command::Recalled { node, tasks },
+        ToControl::Started(tasks) => Command::Job(JobCommand::Started { node, tasks }),
+        ToControl::Returned(tasks) => Command::Job(JobCommand::Recalled { node, tasks }),
         ToControl::Progress(metrics) => {
             let metrics = metrics
                 .into_iter()
@@ -35,15 +37,19 @@ pub fn report_command(node: NodeId, report: ToControl) -> Result<ReportCommand, 
                     line: m.line.into(),
                 })
                 .collect();
-            Command::Progress { node, metrics }
+            Command::Job(JobCommand::Progress { node, metrics })
         }
         ToControl::Finished(outcomes) => {
             acknowledge.extend(outcomes.iter().map(|o| o.task));
             let results = outcomes.into_iter().map(task_result).collect();
-            Command::Finished { node, results }
+            Command::Job(JobCommand::Finished { node, results })
         }
-        ToControl::Drift(report) => Command::RecordDrift { node, report },
-        ToControl::Status { id, status } => Command::InstanceReport { node, id, status },
+        ToControl::Drift(report) => {
+            Command::Instance(InstanceCommand::RecordDrift { node, report })
+        }
+        ToControl::Status { id, status } => {
+            Command::Instance(InstanceCommand::Report { node, id, status })
+        }
         _ => {
             let what = "unexpected message in an established session";
             return Err(Rejection::new(Reason::Invalid, what));
@@ -87,7 +93,7 @@ pub fn registration(state: &State, hello: &Hello) -> (Command, bool) {
         facts,
     };
     (
-        Command::RegisterNode(Box::new(registration)),
+        Command::Cluster(ClusterCommand::RegisterNode(Box::new(registration))),
         kept.is_some(),
     )
 }

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use prism_controllers::{ParentId, RETRY_DELAY, ReconcileQueue};
 use prism_scheduler::NodeView;
-use prism_state::{Command, DataFormat, Proposal, Reply, State};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, DataFormat, JobCommand, Proposal, Reply, State,
+    WorkloadCommand,
+};
 use prism_types::{Id, LEASE, Millis, NodeId, NodeState, Rejection, TimeMs};
 
 use super::leases::{LeaseTimer, require_expired};
@@ -35,9 +38,9 @@ impl Default for RoundConfig {
 
 /// The commands that a new leader proposes first. `cluster` is used only if there is no id yet.
 pub fn first_commands(state: &State, cluster: Id) -> Vec<Command> {
-    let mut commands = vec![Command::TakeOver];
+    let mut commands = vec![Command::Cluster(ClusterCommand::TakeOver)];
     if state.cluster().is_none() {
-        commands.push(Command::Init { cluster });
+        commands.push(Command::Cluster(ClusterCommand::Init { cluster }));
     }
     commands
 }
@@ -102,7 +105,10 @@ impl RoundRunner {
         if round.state.data_format() < DataFormat::CURRENT
             && round.host.can_upgrade_format(round.state)
         {
-            round.execute(RoundStage::Maintenance, &Command::UpgradeFormat);
+            round.execute(
+                RoundStage::Maintenance,
+                &Command::Cluster(ClusterCommand::UpgradeFormat),
+            );
         }
         for request in requests.iter().take(ROUND_PROPOSALS) {
             if round.outcome.is_full() {
@@ -112,7 +118,10 @@ impl RoundRunner {
             round.outcome.answers.push(answer);
         }
         if round.state.next_timer().is_some_and(|t| t <= now) {
-            round.execute(RoundStage::Maintenance, &Command::Tick);
+            round.execute(
+                RoundStage::Maintenance,
+                &Command::Cluster(ClusterCommand::Tick),
+            );
         }
         let queue = &mut self.reconcile_queue;
         queue.observe(round.state, &round.outcome.changes);
@@ -126,7 +135,10 @@ impl RoundRunner {
         // Last, because the deadlines in this round's requests were computed before the jump.
         if let Some(by) = round.host.follow_clock() {
             round.now = now.stepped(by);
-            round.execute(RoundStage::Maintenance, &Command::StepClock { by });
+            round.execute(
+                RoundStage::Maintenance,
+                &Command::Cluster(ClusterCommand::StepClock { by }),
+            );
             queue.visit_all(round.state);
         }
         queue.observe(round.state, &round.outcome.changes[observed..]);
@@ -145,16 +157,16 @@ impl<H: RoundHost> Round<'_, H> {
     fn propose(&mut self, request: &H::Request, node_lease: Millis) -> Result<Reply, Rejection> {
         let proposal: &Proposal = request.as_ref();
         let command = &proposal.command;
-        if let Command::SetNodeState {
+        if let Command::Cluster(ClusterCommand::SetNodeState {
             id,
             state: NodeState::Offline,
-        } = command
+        }) = command
         {
             require_expired(self.state, *id, node_lease, self.host.silence(*id))?;
         }
         let now = match command {
             // The time in ids separates a namespace's objects from those of an earlier namesake.
-            Command::PutNamespace { .. } => self.host.id_time(),
+            Command::Access(AccessCommand::PutNamespace { .. }) => self.host.id_time(),
             _ => self.now,
         };
         let stage = RoundStage::Proposal;
@@ -210,7 +222,10 @@ impl<H: RoundHost> Round<'_, H> {
             false => is_any_behind.then(|| self.host.steady_time().after(REPLAN_DELAY)),
         };
         if !plan.is_empty() {
-            self.execute(RoundStage::Placement, &Command::Assign(plan));
+            self.execute(
+                RoundStage::Placement,
+                &Command::Job(JobCommand::Assign(plan)),
+            );
         }
         replan_at
     }
@@ -218,5 +233,5 @@ impl<H: RoundHost> Round<'_, H> {
 
 /// Whether the host must remove data from nodes first, and then propose this command itself.
 fn awaits_volume_removal(state: &State, command: &Command) -> bool {
-    matches!(command, Command::RemoveWorkload { id } if state.workload(*id).is_some_and(|w| w.remove_volumes || state.has_stored_disks(*id)))
+    matches!(command, Command::Workload(WorkloadCommand::Remove { id }) if state.workload(*id).is_some_and(|w| w.remove_volumes || state.has_stored_disks(*id)))
 }

@@ -7,7 +7,7 @@ use prism_protocol::resume::{
     Comparison, InventoryDiff, Mismatch, SyncItem, SyncPhase, WorkerInventory,
 };
 use prism_protocol::{Hello, TaskPhase};
-use prism_state::{Command, State, TaskResult};
+use prism_state::{Command, JobCommand, State, TaskResult};
 use prism_types::{JobId, NodeId, RunReport, StopCause, TaskRef, TimeMs};
 
 use super::instance_resume::{HeldInstances, digest_items};
@@ -84,14 +84,14 @@ impl WorkerState {
         }
         let mut commands = Vec::new();
         if !tasks.is_empty() {
-            commands.push(Command::Returned { node, tasks });
+            commands.push(Command::Job(JobCommand::Returned { node, tasks }));
         }
         if !results.is_empty() {
-            commands.push(Command::Finished { node, results });
+            commands.push(Command::Job(JobCommand::Finished { node, results }));
         }
         if !self.started.is_empty() {
             let tasks = self.started.clone();
-            commands.push(Command::Started { node, tasks });
+            commands.push(Command::Job(JobCommand::Started { node, tasks }));
         }
         commands
     }

@@ -1,7 +1,7 @@
 //! Tests that an agent stays within its namespace and its owner's rights.
 
 use prism_api::Role;
-use prism_state::Command;
+use prism_state::{AccessCommand, Command};
 use prism_types::{Noun, Scope};
 use serde_json::json;
 
@@ -36,7 +36,7 @@ async fn job_steps_fail_between_a_revocation_and_a_takeover() {
     .await;
     server
         .control
-        .propose(Command::RevokeToken { id }, None)
+        .propose(Command::Access(AccessCommand::RevokeToken { id }), None)
         .await
         .unwrap();
     let admin = Client {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_agents::AgentCommand;
-use prism_state::Command;
+use prism_state::{AgentStateCommand, Command};
 use serde_json::json;
 
 use super::Client;
@@ -109,7 +109,10 @@ async fn an_archived_journal_is_readable_and_restored_for_the_next_run() {
         .unwrap();
     control
         .propose(
-            Command::Agent(AgentCommand::Archive(blob, Arc::new(archive))),
+            Command::Agent(AgentStateCommand::Table(AgentCommand::Archive(
+                blob,
+                Arc::new(archive),
+            ))),
             None,
         )
         .await

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use prism_api::{Op, Role};
 use prism_gateway::{GatewayConfig, Peer, Peers};
-use prism_state::{Command, DataFormat, GossipRecord, Join, MemberRole};
+use prism_state::{ClusterCommand, Command, DataFormat, GossipRecord, Join, MemberRole};
 use prism_types::NodeId;
 use serde_json::json;
 
@@ -46,11 +46,11 @@ pub async fn keys_and_certificates() -> Vec<Op> {
         ..config()
     })
     .await;
-    let first_key = Command::SetGossipKeys(GossipRecord {
+    let first_key = Command::Cluster(ClusterCommand::SetGossipKeys(GossipRecord {
         revision: 1,
         keys: vec![[1; 4]],
         sealed: vec![0],
-    });
+    }));
     a.server.control.propose(first_key, None).await.unwrap();
     a.check(Op::KeyInstall, "", r#"{"key": "hunter2"}"#).await;
     a.check(Op::KeyUse, "02020202", "").await;
@@ -84,7 +84,7 @@ async fn join(a: &Auditor, number: u8, role: MemberRole) {
         .read(|s| s.join_tokens().next().cloned())
         .await
         .unwrap();
-    let join = Command::Join(Join {
+    let join = Command::Cluster(ClusterCommand::Join(Join {
         token: token.id,
         hash: token.hash,
         node: NodeId::new(crate::harness::node::id().0.unix_ms(), number.into()),
@@ -94,7 +94,7 @@ async fn join(a: &Auditor, number: u8, role: MemberRole) {
         address: [127, 0, 0, 1].into(),
         server: (role == MemberRole::Server).then(|| format!("127.0.0.1:{number}")),
         data_format: DataFormat::CURRENT,
-    });
+    }));
     control.propose(join, None).await.unwrap();
     a.check(Op::JoinTokenRevoke, &id, "").await;
 }

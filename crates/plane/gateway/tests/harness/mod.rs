@@ -15,7 +15,7 @@ use std::time::Duration;
 use prism_api::Role;
 use prism_control::{Control, open};
 use prism_gateway::{Gateway, GatewayConfig, GatewayDeps, new_token, serve};
-use prism_state::Command;
+use prism_state::{AccessCommand, Command};
 use prism_store_kit::FakeStore;
 use prism_types::{Scope, TimeMs, TokenId};
 use tokio::net::TcpListener;
@@ -130,7 +130,7 @@ impl Server {
             Role::Operator => prism_state::Role::Operator,
             Role::Admin => prism_state::Role::Admin,
         };
-        let command = Command::CreateToken {
+        let command = Command::Access(AccessCommand::CreateToken {
             id,
             name: role_name(role),
             role,
@@ -139,19 +139,19 @@ impl Server {
             hash: token.hash,
             expires,
             plain: false,
-        };
+        });
         self.control.propose(command, None).await.unwrap();
         (id, token.text)
     }
 
     /// Creates a namespace without a quota.
     pub async fn namespace(&self, name: &str) {
-        let command = Command::PutNamespace {
+        let command = Command::Access(AccessCommand::PutNamespace {
             require_microvm: None,
             name: name.parse().unwrap(),
             quota: prism_state::Quota::default(),
             new: None,
-        };
+        });
         self.control.propose(command, None).await.unwrap();
     }
 

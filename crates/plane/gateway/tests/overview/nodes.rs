@@ -1,7 +1,7 @@
 //! Tests searching and sorting nodes, and listing their work.
 
 use prism_api::Role;
-use prism_state::{Command, Registration};
+use prism_state::{ClusterCommand, Command, Registration};
 use prism_types::{Bytes, MilliCpu, NodeId, Resources};
 use serde_json::json;
 
@@ -29,7 +29,10 @@ async fn cluster() -> (Server, String) {
         };
         server
             .control
-            .propose(Command::RegisterNode(Box::new(node)), None)
+            .propose(
+                Command::Cluster(ClusterCommand::RegisterNode(Box::new(node))),
+                None,
+            )
             .await
             .unwrap();
     }

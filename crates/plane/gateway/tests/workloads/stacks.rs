@@ -129,7 +129,10 @@ async fn a_restarted_server_deploys_an_unfinished_push() {
         vault: None,
     };
     old.control
-        .propose(prism_state::Command::SetSecret(marker), None)
+        .propose(
+            prism_state::Command::Access(prism_state::AccessCommand::SetSecret(marker)),
+            None,
+        )
         .await
         .unwrap();
     let node = old.node.clone();
@@ -219,7 +222,10 @@ async fn a_push_redeploys_until_the_author_is_revoked() {
     client
         .server
         .control
-        .propose(prism_state::Command::RevokeToken { id }, None)
+        .propose(
+            prism_state::Command::Access(prism_state::AccessCommand::RevokeToken { id }),
+            None,
+        )
         .await
         .unwrap();
     commit(repository.path(), quick);

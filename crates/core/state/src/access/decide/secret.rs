@@ -3,7 +3,7 @@
 use prism_types::{Millis, Name, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, Reply, SecretRecord, Subject, Visibility};
+use crate::{AccessChange, Change, Reply, SecretRecord, Subject, Visibility};
 
 /// Most of one namespace.
 const SECRETS_MAX: usize = 1_000;
@@ -34,7 +34,8 @@ pub(crate) fn set(d: &mut ChangeBuilder<'_>, new: &SecretRecord) -> Result<Reply
         None,
         format!("secret {name} set"),
     );
-    d.changes.push(Change::Secret(new.clone()));
+    d.changes
+        .push(Change::Access(AccessChange::Secret(new.clone())));
     Ok(Reply::Ok)
 }
 
@@ -69,7 +70,7 @@ pub(crate) fn refresh(
     }
     source.error = result.as_ref().err().cloned();
     if new != *seen {
-        d.changes.push(Change::Secret(new));
+        d.changes.push(Change::Access(AccessChange::Secret(new)));
     }
     Reply::Ok
 }
@@ -108,7 +109,9 @@ pub(crate) fn remove(
         None,
         format!("secret {name} removed"),
     );
-    d.changes
-        .push(Change::SecretRemoved(namespace.clone(), name.to_owned()));
+    d.changes.push(Change::Access(AccessChange::SecretRemoved(
+        namespace.clone(),
+        name.to_owned(),
+    )));
     Ok(Reply::Ok)
 }

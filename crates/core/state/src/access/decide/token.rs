@@ -8,7 +8,7 @@ use prism_spec::{
 use prism_types::{Millis, Reason, Rejection, TimeMs, TokenId};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, Reply, Role, Subject, TokenRecord, Visibility};
+use crate::{AccessChange, Change, Reply, Role, Subject, TokenRecord, Visibility};
 
 /// Maximum number of valid tokens.
 const TOKENS_MAX: usize = 10_000;
@@ -32,7 +32,7 @@ pub(crate) fn create(
             .find_namespace(name.as_str(), &Visibility::everything())?;
     }
     let taken = d.state.tokens.contains_key(&new.id);
-    if taken || d.state.index.token_by_hash.contains_key(&new.hash) {
+    if taken || d.state.index.access.token_by_hash.contains_key(&new.hash) {
         return Err(Rejection::new(
             Reason::Conflict,
             "this token already exists",
@@ -53,7 +53,7 @@ pub(crate) fn create(
         new.name,
         describe_permissions(&new, d.now)
     );
-    d.changes.push(Change::Token(new));
+    d.changes.push(Change::Access(AccessChange::Token(new)));
     d.event("token.created", Subject::Token(id), None, message);
     Ok(Reply::TokenCreated { id })
 }
@@ -64,7 +64,7 @@ pub(crate) fn remove_expired(d: &mut ChangeBuilder<'_>) {
     let expired = |t: &&TokenRecord| t.expires.is_some_and(|at| at.after(Millis::DAY) <= now);
     let expired = d.state.tokens.values().filter(expired);
     d.changes
-        .extend(expired.map(|t| Change::TokenRemoved(t.id)));
+        .extend(expired.map(|t| Change::Access(AccessChange::TokenRemoved(t.id))));
 }
 
 /// Rejects a job that needs host access unless the caller's token allows it.
@@ -242,7 +242,8 @@ pub(crate) fn revoke(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Re
         describe_permissions(token, d.now)
     );
     d.event("token.revoked", Subject::Token(id), None, message);
-    d.changes.push(Change::TokenRemoved(id));
+    d.changes
+        .push(Change::Access(AccessChange::TokenRemoved(id)));
     Ok(Reply::Ok)
 }
 

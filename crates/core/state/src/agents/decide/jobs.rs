@@ -7,7 +7,7 @@ use prism_types::{JobId, Millis, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::decide::{job, settle, submit};
-use crate::{Change, JobStep, Reply, State, Subject, TaskResult};
+use crate::{AgentStateChange, Change, JobStep, Reply, State, Subject, TaskResult};
 
 pub(crate) fn begin(d: &mut ChangeBuilder<'_>, request: &JobStep) -> Result<Reply, Rejection> {
     let call = ProgramCall::Begin(Box::new(request.step.clone()));
@@ -46,7 +46,7 @@ pub(crate) fn begin(d: &mut ChangeBuilder<'_>, request: &JobStep) -> Result<Repl
 /// The job that this decision must submit.
 pub(super) fn requested(d: &ChangeBuilder<'_>) -> Option<JobId> {
     d.changes.iter().find_map(|change| match change {
-        Change::Agent(AgentChange::SubmitJob(_, job)) => Some(*job),
+        Change::Agent(AgentStateChange::Table(AgentChange::SubmitJob(_, job))) => Some(*job),
         _ => None,
     })
 }
@@ -134,6 +134,6 @@ impl JobMeter {
     pub fn into_changes(self) -> impl Iterator<Item = Change> {
         self.0
             .into_iter()
-            .filter_map(|(job, total)| Some(Change::AgentJobUsage(job, total?)))
+            .filter_map(|(job, total)| Some(Change::Agent(AgentStateChange::JobUsage(job, total?))))
     }
 }

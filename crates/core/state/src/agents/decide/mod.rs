@@ -13,7 +13,7 @@ use prism_agents::{
 use prism_types::{AgentId, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Action, Change, Reply, State, Subject, Visibility};
+use crate::{AccessChange, Action, AgentStateChange, Change, Reply, State, Subject, Visibility};
 
 pub(crate) fn command(
     d: &mut ChangeBuilder<'_>,
@@ -41,7 +41,8 @@ pub(crate) fn command(
             }
         }
         AgentCommand::JobFinished(job, ..) if state.agent_job_usage.contains_key(job) => {
-            d.changes.push(Change::AgentJobUsageRemoved(*job));
+            d.changes
+                .push(Change::Agent(AgentStateChange::JobUsageRemoved(*job)));
         }
         _ => {}
     }
@@ -90,7 +91,8 @@ fn accept(d: &mut ChangeBuilder<'_>, decision: Decision) -> CommandReply {
             AgentChange::Remove(RecordKey::Agent(id)) => removed(d, *id),
             _ => {}
         }
-        d.changes.push(Change::Agent(change));
+        d.changes
+            .push(Change::Agent(AgentStateChange::Table(change)));
     }
     decision.reply
 }
@@ -116,7 +118,7 @@ fn created(d: &mut ChangeBuilder<'_>, agent: &AgentRecord) {
         None => d.actor.clone(),
     };
     d.changes
-        .extend(owner.map(|owner| Change::Owner(agent.id.0, owner)));
+        .extend(owner.map(|owner| Change::Access(AccessChange::Owner(agent.id.0, owner))));
     emit(d, agent, "agent.created", "was created");
 }
 
@@ -162,6 +164,9 @@ fn removed(d: &mut ChangeBuilder<'_>, id: AgentId) {
         .and_then(|agent| state.node_id(agent.last_node?));
     d.actions
         .extend(node.map(|node| Action::RemoveLogs { node, id: id.0 }));
-    d.changes
-        .extend(state.owner(id.0).map(|_| Change::OwnerRemoved(id.0)));
+    d.changes.extend(
+        state
+            .owner(id.0)
+            .map(|_| Change::Access(AccessChange::OwnerRemoved(id.0))),
+    );
 }

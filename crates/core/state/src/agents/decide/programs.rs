@@ -10,7 +10,7 @@ use prism_types::{AgentId, Reason, Rejection};
 use crate::access::decide::{namespace, token};
 use crate::agents::index::changed_agent;
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, Reply, State, Visibility};
+use crate::{AccessChange, AgentStateChange, Change, Reply, State, Visibility};
 
 /// Distinct programs in a cluster.
 const PROGRAMS_MAX: usize = 100_000;
@@ -44,8 +44,11 @@ pub(crate) fn upgrade(
     admit(d, to.program, program)?;
     // A program submits jobs with its owner's rights, which another token must not inherit.
     if d.actor.as_ref() != d.state.owner(id.0) {
-        d.changes
-            .extend(d.actor.clone().map(|owner| Change::Owner(id.0, owner)));
+        d.changes.extend(
+            d.actor
+                .clone()
+                .map(|owner| Change::Access(AccessChange::Owner(id.0, owner))),
+        );
     }
     super::run(d, &AgentCommand::Upgrade(id, Box::new(to.clone()))).map(Reply::Agent)
 }
@@ -78,8 +81,10 @@ fn admit(
         );
         return Err(Rejection::new(Reason::LimitReached, message));
     }
-    d.changes
-        .push(Change::AgentProgram(digest, Arc::clone(program)));
+    d.changes.push(Change::Agent(AgentStateChange::Program(
+        digest,
+        Arc::clone(program),
+    )));
     Ok(())
 }
 
@@ -88,8 +93,8 @@ pub(crate) fn unused(state: &State, changes: &[Change]) -> Vec<Change> {
     let (mut after, mut gained) = (BTreeMap::new(), BTreeMap::<Digest, isize>::new());
     for change in changes {
         match change {
-            Change::Agent(change) => after.extend(changed_agent(change)),
-            Change::AgentProgram(digest, _) => _ = gained.insert(*digest, 0),
+            Change::Agent(AgentStateChange::Table(change)) => after.extend(changed_agent(change)),
+            Change::Agent(AgentStateChange::Program(digest, _)) => _ = gained.insert(*digest, 0),
             _ => {}
         }
     }
@@ -113,6 +118,7 @@ pub(crate) fn unused(state: &State, changes: &[Change]) -> Vec<Change> {
     });
     gained
         .into_keys()
-        .map(Change::AgentProgramRemoved)
+        .map(AgentStateChange::ProgramRemoved)
+        .map(Change::Agent)
         .collect()
 }

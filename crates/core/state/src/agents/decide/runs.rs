@@ -12,7 +12,9 @@ use crate::decide::draft::ChangeBuilder;
 use crate::instances::decide::instance;
 use crate::jobs::decide::single::LossEvidence;
 use crate::workloads::decide::replica::derived_id;
-use crate::{Change, InstanceRecord, NodeAffinity, Parent, Reply, State};
+use crate::{
+    AgentStateChange, Change, InstanceChange, InstanceRecord, NodeAffinity, Parent, Reply, State,
+};
 
 /// A restore skips this many fences and key versions, which the old cluster may have used after the backup.
 const RESTORE_GAP: u64 = 1 << 32;
@@ -79,7 +81,8 @@ pub(crate) fn end(d: &mut ChangeBuilder<'_>, id: AgentId) -> Result<Reply, Rejec
     if !run.is_deleted() {
         instance::send_order(d, run);
     }
-    d.changes.push(Change::InstanceRemoved(run.id));
+    d.changes
+        .push(Change::Instance(InstanceChange::Removed(run.id)));
     super::run(d, &AgentCommand::EndRun(id, run.id, outcome))?;
     Ok(Reply::Ok)
 }
@@ -126,7 +129,9 @@ pub(crate) fn restart_lease_waits(d: &mut ChangeBuilder<'_>) {
 pub(crate) fn stop_meter(state: &State, id: AgentId) -> Option<Change> {
     let mut agent = Arc::clone(state.agents.agent(id)?);
     Arc::make_mut(&mut agent).run.as_mut()?.metered = None;
-    Some(Change::Agent(AgentChange::Put(Record::Agent(agent))))
+    Some(Change::Agent(AgentStateChange::Table(AgentChange::Put(
+        Record::Agent(agent),
+    ))))
 }
 
 /// Raises the fences and the key version of a restored state. `own` is the receiving cluster.
@@ -163,6 +168,7 @@ pub(crate) fn skip_fences(state: &State, own: &State) -> Vec<Change> {
     records
         .into_iter()
         .map(AgentChange::Put)
+        .map(AgentStateChange::Table)
         .map(Change::Agent)
         .collect()
 }

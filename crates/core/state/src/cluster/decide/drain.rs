@@ -99,7 +99,7 @@ pub(crate) fn after_registration(node: &Node) -> Option<Drain> {
 /// Advances every drain that is due.
 pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {
     let (state, now) = (d.state, d.now);
-    let draining = state.index.draining.iter();
+    let draining = state.index.cluster.draining.iter();
     for node in draining.filter_map(|id| state.nodes.get(id)) {
         if due(state, node).is_none_or(|at| at > now) {
             continue;

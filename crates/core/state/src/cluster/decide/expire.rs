@@ -14,8 +14,8 @@ use crate::cluster::retention::{Footprint, Footprints};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::decide::remove;
 use crate::{
-    Change, Expiry, Job, NamespaceRecord, RemovedRecord, Reply, Retention, RetentionRecord, State,
-    Subject, Visibility,
+    AccessChange, Change, ClusterChange, Expiry, Job, NamespaceRecord, RemovedRecord, Reply,
+    Retention, RetentionRecord, State, Subject, Visibility,
 };
 
 /// So long a job stays in any case, for those who have waited for its end.
@@ -35,7 +35,8 @@ pub(crate) fn set_default(d: &mut ChangeBuilder<'_>, said: Retention) -> Reply {
     let rule = said.or(old.rule);
     let new = RetentionRecord { rule, ..old };
     if state.retention != Some(new) {
-        d.changes.push(Change::Retention(new));
+        d.changes
+            .push(Change::Cluster(ClusterChange::Retention(new)));
     }
     if rule != old.rule {
         let message = format!("retention of finished work changed: {}", words(rule));
@@ -58,10 +59,11 @@ pub(crate) fn set(
         let message = format!("retention in namespace {name} changed: {new}; previously: {before}");
         let subject = Subject::Namespace(name.clone());
         d.event("namespace.changed", subject, None, message);
-        d.changes.push(Change::Namespace(NamespaceRecord {
-            retention: rule,
-            ..old.clone()
-        }));
+        d.changes
+            .push(Change::Access(AccessChange::Namespace(NamespaceRecord {
+                retention: rule,
+                ..old.clone()
+            })));
     }
     Ok(Reply::Ok)
 }
@@ -95,7 +97,8 @@ pub(crate) fn note(
     record: &RemovedRecord,
 ) -> Reply {
     if d.state.namespace(&record.namespace).is_some() {
-        d.changes.push(Change::Removed(record.clone()));
+        d.changes
+            .push(Change::Cluster(ClusterChange::Removed(record.clone())));
         let (subject, message) = (Subject::Sandbox(sandbox), record.rejection().message);
         d.event_in(
             &record.namespace,
@@ -110,7 +113,7 @@ pub(crate) fn note(
 /// One bounded step; the next goes on.
 pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     let (state, now) = (d.state, d.now);
-    let footprints = &state.index.footprints.of;
+    let footprints = &state.index.cluster.footprints.of;
     // Who keeps for ever has no part in this, so that it takes nothing from the others.
     let shares = |name: &Name| state.limits(Some(name), now).age.is_some();
     let sharing = footprints.iter().filter(|(name, _)| shares(name));
@@ -161,12 +164,12 @@ pub(crate) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
             }
         }
     }
-    for removed in state.index.removed.values() {
+    for removed in state.index.cluster.removed.values() {
         let surplus = removed.len().saturating_sub(REMEMBERED);
         let gone = removed.iter().enumerate().take_while(|(n, (at, _))| {
             *n < surplus || expiry.by_age && at.after(ADMINISTRATION_AGE_MIN) <= now
         });
-        let gone = gone.map(|(_, (_, id))| Change::RemovedForgotten(*id));
+        let gone = gone.map(|(_, (_, id))| Change::Cluster(ClusterChange::RemovedForgotten(*id)));
         d.changes.extend(gone);
     }
     if expiry.by_age {
@@ -238,7 +241,7 @@ struct RemainingJobs<'a> {
 impl<'a> RemainingJobs<'a> {
     fn of(state: &'a State, footprint: &'a Footprint) -> Self {
         Self {
-            all: &state.index.footprints,
+            all: &state.index.cluster.footprints,
             footprint,
             taken: BTreeSet::new(),
             removed: BTreeSet::new(),

@@ -5,8 +5,8 @@ use prism_types::{Millis, NodeId, Reason, Rejection, TokenId};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::{
-    Change, DeniedRecord, DenyTarget, Join, JoinTokenRecord, MemberRecord, MemberRole, Reply,
-    ServerRecord, Subject,
+    AccessChange, Change, ClusterChange, DeniedRecord, DenyTarget, Join, JoinTokenRecord,
+    MemberRecord, MemberRole, Reply, ServerRecord, Subject,
 };
 
 /// Maximum number of join tokens.
@@ -70,10 +70,11 @@ pub(crate) fn create_token(
             ),
         ));
     }
-    d.changes.push(Change::JoinToken(JoinTokenRecord {
-        created: d.now,
-        ..new.clone()
-    }));
+    d.changes
+        .push(Change::Access(AccessChange::JoinToken(JoinTokenRecord {
+            created: d.now,
+            ..new.clone()
+        })));
     let message = format!("join token created: uses {}, role {}", new.uses, new.role);
     d.event("join_token.created", Subject::Token(new.id), None, message);
     Ok(Reply::TokenCreated { id: new.id })
@@ -86,7 +87,8 @@ pub(crate) fn revoke_token(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Rep
     }
     let message = format!("join token {id} revoked");
     d.event("join_token.revoked", Subject::Token(id), None, message);
-    d.changes.push(Change::JoinTokenRemoved(id));
+    d.changes
+        .push(Change::Access(AccessChange::JoinTokenRemoved(id)));
     Ok(Reply::Ok)
 }
 
@@ -99,13 +101,19 @@ pub(crate) fn add_first_server(
     if let Some(existing) = d.state.members.get(&founder.id)
         && existing.key == founder.key
     {
-        let is_taken = d.state.index.member_by_name.contains_key(&founder.name);
+        let is_taken = d
+            .state
+            .index
+            .cluster
+            .member_by_name
+            .contains_key(&founder.name);
         if !is_taken {
             let name = founder.name.clone();
-            d.changes.push(Change::Member(MemberRecord {
-                name,
-                ..existing.clone()
-            }));
+            d.changes
+                .push(Change::Cluster(ClusterChange::Member(MemberRecord {
+                    name,
+                    ..existing.clone()
+                })));
         }
         set_server_address(d, founder.id, address)?;
         return Ok(Reply::Ok);
@@ -116,11 +124,12 @@ pub(crate) fn add_first_server(
             "this cluster already has members; join it with a token",
         ));
     }
-    d.changes.push(Change::Member(MemberRecord {
-        token: None,
-        joined: d.now,
-        ..founder.clone()
-    }));
+    d.changes
+        .push(Change::Cluster(ClusterChange::Member(MemberRecord {
+            token: None,
+            joined: d.now,
+            ..founder.clone()
+        })));
     set_server_address(d, founder.id, address)?;
     Ok(Reply::Ok)
 }
@@ -157,12 +166,13 @@ fn set_server_address(
     }
     let last = d.state.servers.values().map(|s| s.number).max();
     let number = existing.map_or(last.unwrap_or_default() + 1, |s| s.number);
-    d.changes.push(Change::Server(ServerRecord {
-        id,
-        number,
-        address: address.to_owned(),
-        gone: false,
-    }));
+    d.changes
+        .push(Change::Cluster(ClusterChange::Server(ServerRecord {
+            id,
+            number,
+            address: address.to_owned(),
+            gone: false,
+        })));
     Ok(())
 }
 
@@ -209,7 +219,7 @@ pub(crate) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Reje
             return Ok(Reply::Ok);
         }
     }
-    let taken = d.state.index.member_by_name.get(&join.name);
+    let taken = d.state.index.cluster.member_by_name.get(&join.name);
     let other = taken.filter(|other| **other != join.node);
     if let Some(other) = other.and_then(|id| d.state.members.get(id)) {
         super::forget::give_way(d, other)?;
@@ -232,23 +242,25 @@ pub(crate) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Reje
             ));
         }
     }
-    d.changes.push(Change::JoinToken(JoinTokenRecord {
-        uses: token.uses - 1,
-        ..token.clone()
-    }));
+    d.changes
+        .push(Change::Access(AccessChange::JoinToken(JoinTokenRecord {
+            uses: token.uses - 1,
+            ..token.clone()
+        })));
     let mut labels = existing
         .map(|existing| existing.labels.clone())
         .unwrap_or_default();
     labels.extend(token.labels.clone());
-    d.changes.push(Change::Member(MemberRecord {
-        id: join.node,
-        role: join.role,
-        name: join.name.clone(),
-        key: join.key,
-        labels,
-        token: Some(token.id),
-        joined: d.now,
-    }));
+    d.changes
+        .push(Change::Cluster(ClusterChange::Member(MemberRecord {
+            id: join.node,
+            role: join.role,
+            name: join.name.clone(),
+            key: join.key,
+            labels,
+            token: Some(token.id),
+            joined: d.now,
+        })));
     let message = format!("{} {} joined from {}", join.role, join.name, join.address);
     d.event("member.joined", Subject::Node(join.node), None, message);
     Ok(Reply::Ok)
@@ -340,15 +352,16 @@ pub(crate) fn remove_member(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Rep
             ));
         }
         d.changes.extend(server.map(|server| {
-            Change::Server(ServerRecord {
+            Change::Cluster(ClusterChange::Server(ServerRecord {
                 gone: true,
                 ..server.clone()
-            })
+            }))
         }));
     }
     let message = format!("{} {} removed", member.role, member.name);
     d.event("member.removed", Subject::Node(id), None, message);
-    d.changes.push(Change::MemberRemoved(id));
+    d.changes
+        .push(Change::Cluster(ClusterChange::MemberRemoved(id)));
     if member.role == MemberRole::Server {
         // A node that still has work is removed after its lease expires and the work is rescheduled.
         if d.state.nodes.get(&id).is_some_and(crate::Node::is_idle) {
@@ -391,11 +404,12 @@ pub(crate) fn deny(
             None,
             format!("{target} is blocked: {reason}"),
         );
-        d.changes.push(Change::Denied(DeniedRecord {
-            whom: target,
-            why: reason.to_owned(),
-            since: d.now,
-        }));
+        d.changes
+            .push(Change::Cluster(ClusterChange::Denied(DeniedRecord {
+                whom: target,
+                why: reason.to_owned(),
+                since: d.now,
+            })));
     }
     Ok(Reply::Ok)
 }
@@ -415,6 +429,7 @@ pub(crate) fn allow(d: &mut ChangeBuilder<'_>, target: DenyTarget) -> Result<Rep
         None,
         format!("{target} is no longer blocked"),
     );
-    d.changes.push(Change::DeniedRemoved(target));
+    d.changes
+        .push(Change::Cluster(ClusterChange::DeniedRemoved(target)));
     Ok(Reply::Ok)
 }

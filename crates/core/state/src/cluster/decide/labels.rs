@@ -4,7 +4,7 @@ use prism_types::{Labels, NodeId, Reason, Rejection};
 
 use super::join::LABELS_MAX;
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, Reply, Subject};
+use crate::{Change, ClusterChange, Reply, Subject};
 
 /// Longest key or value, in bytes.
 const TEXT_MAX: usize = 256;
@@ -65,7 +65,8 @@ pub(crate) fn change(
         None,
         format!("labels of node {name} changed"),
     );
-    d.changes.push(Change::Member(member));
+    d.changes
+        .push(Change::Cluster(ClusterChange::Member(member)));
     d.put_node(node);
     Ok(Reply::Ok)
 }

@@ -32,7 +32,7 @@ pub(crate) fn init(d: &mut ChangeBuilder<'_>, cluster: Id) -> Result<Reply, Reje
 
 /// Checks that the node's name is available. The node of a removed server is deleted to free its name.
 fn claim_name(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<(), Rejection> {
-    let taken = d.state.index.node_by_name.get(&r.name);
+    let taken = d.state.index.cluster.node_by_name.get(&r.name);
     let taken = taken.filter(|other| **other != r.id);
     if d.state.server(r.id).is_some_and(|server| server.gone) {
         return Err(Rejection::new(
@@ -301,6 +301,9 @@ pub(crate) fn remove(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rej
     crate::jobs::decide::job::cancel_for_lost_volumes(d, &node.record);
     let message = format!("node {} removed", node.record.name);
     d.event("node.removed", Subject::Node(id), None, message);
-    d.changes.push(crate::Change::NodeRemoved(id));
+    d.changes
+        .push(crate::Change::Cluster(crate::ClusterChange::NodeRemoved(
+            id,
+        )));
     Ok(Reply::Ok)
 }

@@ -8,7 +8,7 @@ use prism_spec::JobSpec;
 use prism_types::{Bytes, JobId, Name, TimeMs};
 use serde::Serialize;
 
-use crate::view::files_of;
+use crate::jobs::view::files_of;
 use crate::{Job, State};
 
 /// What a job takes beside its spec and results: its records in the state, the indexes and the store.
@@ -210,25 +210,25 @@ impl Footprints {
 impl State {
     /// How many finished jobs a namespace keeps, and what they take with their files.
     pub fn kept(&self, namespace: &Name) -> (usize, Bytes) {
-        let footprint = self.index.footprints.of.get(namespace);
+        let footprint = self.index.cluster.footprints.of.get(namespace);
         footprint.map_or((0, Bytes(0)), |f| (f.finished.len(), Bytes(f.kept)))
     }
 
     /// What all jobs take, over or not.
     pub fn footprint(&self) -> Bytes {
-        let all = self.index.footprints.of.values();
+        let all = self.index.cluster.footprints.of.values();
         Bytes(all.map(|f| f.kept + f.running).sum())
     }
 
     /// Whether a job of this namespace has a file with this SHA-256. Of other namespaces' files nothing is told.
     pub fn has_blob(&self, namespace: &Name, sha256: &str) -> bool {
-        let footprint = self.index.footprints.of.get(namespace);
+        let footprint = self.index.cluster.footprints.of.get(namespace);
         footprint.is_some_and(|f| f.files.contains_key(sha256))
     }
 
     /// How many jobs have one, in all namespaces.
     pub(crate) fn blob_users(&self, sha256: &str) -> u32 {
-        let all = self.index.footprints.of.values();
+        let all = self.index.cluster.footprints.of.values();
         all.filter_map(|f| f.files.get(sha256)).sum()
     }
 }

@@ -94,21 +94,25 @@ impl State {
 
     /// The newest removed job of a group.
     pub(crate) fn removed_of_group(&self, namespace: &Name, group: &str) -> Option<&RemovedRecord> {
-        let all = self.index.removed.get(namespace)?.iter().rev();
+        let all = self.index.cluster.removed.get(namespace)?.iter().rev();
         all.filter_map(|(_, id)| self.removed.get(id))
             .find(|r| r.group.as_ref().is_some_and(|g| g.as_str() == group))
     }
 
     pub(crate) fn put_removed(&mut self, record: &RemovedRecord) {
         self.take_removed(record.id);
-        let of_namespace = self.index.removed.entry(record.namespace.clone());
+        let of_namespace = self.index.cluster.removed.entry(record.namespace.clone());
         of_namespace.or_default().insert((record.at, record.id));
         self.removed.insert(record.id, record.clone());
     }
 
     pub(crate) fn take_removed(&mut self, id: Id) {
         if let Some(old) = self.removed.remove(&id) {
-            crate::apply::remove_from(&mut self.index.removed, &old.namespace, &(old.at, id));
+            crate::state::remove_from(
+                &mut self.index.cluster.removed,
+                &old.namespace,
+                &(old.at, id),
+            );
         }
     }
 }

@@ -11,7 +11,8 @@ use prism_types::{
 use super::instance;
 use crate::decide::draft::ChangeBuilder;
 use crate::{
-    Change, DataFormat, INSTANCES_MAX, InstanceRecord, NodeRecord, Parent, Reply, Subject,
+    Change, DataFormat, INSTANCES_MAX, InstanceChange, InstanceRecord, NodeRecord, Parent, Reply,
+    Subject,
 };
 
 /// The message of a deleted sandbox.
@@ -205,13 +206,14 @@ pub(crate) fn leave_with(d: &mut ChangeBuilder<'_>, node: &NodeRecord) -> Result
             Some(Reason::Lost),
             message.clone(),
         );
-        d.changes.push(Change::Instance(InstanceRecord {
-            node: None,
-            reason: sandbox.reason.or(Some(Reason::Lost)),
-            message,
-            finished: Some(d.now),
-            ..sandbox.clone()
-        }));
+        d.changes
+            .push(Change::Instance(InstanceChange::Put(InstanceRecord {
+                node: None,
+                reason: sandbox.reason.or(Some(Reason::Lost)),
+                message,
+                finished: Some(d.now),
+                ..sandbox.clone()
+            })));
     }
     Ok(())
 }
@@ -238,7 +240,8 @@ pub(crate) fn delete(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply,
             ..instance::with_desired(d, sandbox, DesiredState::Deleted)
         };
         instance::send_order(d, &record);
-        d.changes.push(Change::Instance(record));
+        d.changes
+            .push(Change::Instance(InstanceChange::Put(record)));
     } else if !sandbox.state.is_final() && !sandbox.is_deleted() {
         instance::delete(d, sandbox, Some(Reason::Cancelled), DELETED);
     }
@@ -263,7 +266,8 @@ pub(crate) fn set_timeout(
         super::pause::stop_lifetime(&mut record, d.now);
     }
     if record != *sandbox {
-        d.changes.push(Change::Instance(record));
+        d.changes
+            .push(Change::Instance(InstanceChange::Put(record)));
     }
     Ok(Reply::Ok)
 }

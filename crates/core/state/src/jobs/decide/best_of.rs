@@ -9,7 +9,7 @@ use prism_types::{JobId, Reason, Rejection};
 
 use super::settle;
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, Job, State};
+use crate::{Change, Job, JobChange, State};
 
 /// The sweep that a placeholder of a job means: the one of that name which it waits for, else what the name means now.
 fn meant<'a>(state: &'a State, spec: &JobSpec, job: JobId, of: &BestRef) -> Option<&'a Job> {
@@ -121,7 +121,9 @@ pub(crate) fn when_released(d: &mut ChangeBuilder<'_>, id: JobId) {
         return;
     }
     match filled(d, &known.spec, id) {
-        Ok(spec) => d.changes.extend(spec.map(|spec| Change::Spec(id, spec))),
+        Ok(spec) => d
+            .changes
+            .extend(spec.map(|spec| Change::Job(JobChange::Spec(id, spec)))),
         Err(why) => settle::cancel(d, id, Reason::DependencyFailed, why),
     }
 }

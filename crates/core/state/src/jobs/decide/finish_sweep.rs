@@ -26,7 +26,13 @@ pub(crate) fn finish(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Reje
 /// Finishes the sweeps whose budget is used up.
 pub(crate) fn tick(d: &mut ChangeBuilder<'_>) {
     let (state, now) = (d.state, d.now);
-    for (_, id) in state.index.budgets.iter().take_while(|(at, _)| *at <= now) {
+    for (_, id) in state
+        .index
+        .jobs
+        .budgets
+        .iter()
+        .take_while(|(at, _)| *at <= now)
+    {
         if let Some(budget) = state.jobs.get(id).and_then(|job| job.spec.budget) {
             end_beams(
                 d,

@@ -9,7 +9,7 @@ use super::job_draft::JobDraft;
 use super::{settle, single, some_tasks, submit};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::job::aggregate_of;
-use crate::{Action, Change, EarlyFinish, Job, RemovedKind, Reply, State, Subject};
+use crate::{Action, Change, EarlyFinish, Job, JobChange, RemovedKind, Reply, State, Subject};
 
 fn already_finished(job: &Job, verb: &str) -> Rejection {
     Rejection::new(
@@ -321,7 +321,7 @@ fn check_none_stopping(job: &Job, only: Option<&[u32]>) -> Result<(), Rejection>
 fn transitive_dependents(state: &State, id: JobId) -> BTreeSet<JobId> {
     let (mut found, mut todo) = (BTreeSet::from([id]), vec![id]);
     while let Some(id) = todo.pop() {
-        let dependents = state.index.dependents.get(&id).into_iter().flatten();
+        let dependents = state.index.jobs.dependents.get(&id).into_iter().flatten();
         todo.extend(dependents.copied().filter(|other| found.insert(*other)));
     }
     found
@@ -378,10 +378,12 @@ pub(crate) fn cancelled_on_submit(job: &Job, reason: Reason) -> Vec<Change> {
     let cancelled = crate::Cell::UNTOUCHED.ended(TaskState::Cancelled, Some(reason));
     let blocks = 0..job.record.tasks.div_ceil(crate::BLOCK);
     blocks
-        .map(|number| Change::Block {
-            job: job.id(),
-            number,
-            block: crate::Block::new(&vec![cancelled; job.block_len(number)], 0),
+        .map(|number| {
+            Change::Job(JobChange::Block {
+                job: job.id(),
+                number,
+                block: crate::Block::new(&vec![cancelled; job.block_len(number)], 0),
+            })
         })
         .collect()
 }

@@ -8,7 +8,7 @@ use crate::jobs::job::{beams_finished, locate, unblocked_tasks};
 use crate::jobs::sweep::rung_at;
 use crate::{
     ATTEMPT_HISTORIES_MAX, ATTEMPTS_KEPT, AttemptRecord, BLOCK, BeamRecord, Block, Cell, Change,
-    Counts, FirstRun, Job, JobRecord, ResultRecord, SweepRecord,
+    Counts, FirstRun, Job, JobChange, JobRecord, ResultRecord, SweepRecord,
 };
 
 struct BlockDraft {
@@ -284,46 +284,46 @@ impl<'a> JobDraft<'a> {
         if let Some(record) = self.record
             && *record != self.job.record
         {
-            out.push(Change::Job(*record));
+            out.push(Change::Job(JobChange::Put(*record)));
         }
         for (number, draft) in self.blocks {
             let new_batches = u32::from(!draft.records.is_empty());
             let block = Block::new(&draft.cells, draft.results + new_batches);
             if self.job.blocks.get(&number) != Some(&block) {
-                out.push(Change::Block {
+                out.push(Change::Job(JobChange::Block {
                     job: id,
                     number,
                     block,
-                });
+                }));
             }
             if new_batches > 0 {
-                out.push(Change::Results {
+                out.push(Change::Job(JobChange::Results {
                     job: id,
                     block: number,
                     seq: draft.results,
                     records: draft.records,
-                });
+                }));
             }
         }
         for (index, attempts) in self.attempts {
-            out.push(Change::Attempts(id, index, attempts));
+            out.push(Change::Job(JobChange::Attempts(id, index, attempts)));
         }
         for (index, run) in self.first_runs {
-            out.push(Change::Verification(id, index, run));
+            out.push(Change::Job(JobChange::Verification(id, index, run)));
         }
         for (node, slots) in self.slots {
             if self.job.lanes_on(node) != slots {
-                out.push(Change::Slots {
+                out.push(Change::Job(JobChange::Slots {
                     job: id,
                     node,
                     slots,
-                });
+                }));
             }
         }
         if let Some(sweep) = self.sweep {
-            out.push(Change::Sweep(id, sweep));
+            out.push(Change::Job(JobChange::Sweep(id, sweep)));
         }
         let beams = self.beams.into_iter();
-        out.extend(beams.map(|(beam, record)| Change::Beam(id, beam, record)));
+        out.extend(beams.map(|(beam, record)| Change::Job(JobChange::Beam(id, beam, record))));
     }
 }

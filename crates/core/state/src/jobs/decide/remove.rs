@@ -7,7 +7,10 @@ use prism_types::{JobId, NodeNo, Reason, Rejection};
 use super::submit;
 use crate::cluster::retention::Footprints;
 use crate::decide::draft::ChangeBuilder;
-use crate::{Action, Change, Job, RemovedKind, RemovedRecord, Reply, State, StoredJob, Subject};
+use crate::{
+    Action, Change, ClusterChange, Job, JobChange, RemovedKind, RemovedRecord, Reply,
+    ScheduleRecordChange, State, StoredJob, Subject,
+};
 
 /// Keys after which one decision takes no more jobs, so that no commit is long.
 pub(crate) const KEYS_AT_ONCE: u64 = 20_000;
@@ -51,15 +54,16 @@ pub(crate) fn needed(state: &State) -> BTreeMap<JobId, &Job> {
 pub(crate) fn told(d: &mut ChangeBuilder<'_>, job: &Job, why: String) -> u64 {
     let message = format!("{} was removed {why}", job.spec.name);
     d.event("job.removed", Subject::Job(job.id()), None, message);
-    d.changes.push(Change::Removed(RemovedRecord {
-        id: job.id().0,
-        kind: RemovedKind::Job(job.record.state),
-        name: Some(job.spec.name.clone()),
-        group: job.spec.group.clone(),
-        namespace: job.spec.namespace.clone(),
-        at: d.now,
-        why,
-    }));
+    d.changes
+        .push(Change::Cluster(ClusterChange::Removed(RemovedRecord {
+            id: job.id().0,
+            kind: RemovedKind::Job(job.record.state),
+            name: Some(job.spec.name.clone()),
+            group: job.spec.group.clone(),
+            namespace: job.spec.namespace.clone(),
+            at: d.now,
+            why,
+        })));
     untold(d, job) + 2
 }
 
@@ -86,7 +90,7 @@ pub(crate) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
             .map(|node| Action::RemoveLogs { node, id }),
     );
     let keys = stored.key_count();
-    d.changes.push(Change::JobRemoved(stored));
+    d.changes.push(Change::Job(JobChange::Removed(stored)));
     keys
 }
 
@@ -95,13 +99,13 @@ pub(crate) fn unused_files(state: &State, changes: &[Change]) -> Vec<Change> {
     let (mut released, mut wanted) = (BTreeMap::<&str, u32>::new(), BTreeSet::new());
     for change in changes {
         let old = match change {
-            Change::JobRemoved(job) => state.job(job.id).map(|job| &job.spec),
-            Change::Spec(id, spec) => {
+            Change::Job(JobChange::Removed(job)) => state.job(job.id).map(|job| &job.spec),
+            Change::Job(JobChange::Spec(id, spec)) => {
                 wanted.extend(Footprints::contents(spec).into_keys());
                 state.job(*id).map(|job| &job.spec)
             }
-            Change::ScheduleRemoved(id) => state.scheduled_spec(*id),
-            Change::ScheduledSpec(id, spec) => {
+            Change::Schedule(ScheduleRecordChange::Removed(id)) => state.scheduled_spec(*id),
+            Change::Schedule(ScheduleRecordChange::Spec(id, spec)) => {
                 wanted.extend(Footprints::contents(spec).into_keys());
                 state.scheduled_spec(*id)
             }
@@ -114,5 +118,7 @@ pub(crate) fn unused_files(state: &State, changes: &[Change]) -> Vec<Change> {
     }
     released.retain(|sha, times| !wanted.contains(sha) && *times >= state.blob_users(sha));
     let unused = released.into_keys();
-    unused.map(|sha| Change::BlobRemoved(sha.into())).collect()
+    unused
+        .map(|sha| Change::Job(JobChange::BlobRemoved(sha.into())))
+        .collect()
 }

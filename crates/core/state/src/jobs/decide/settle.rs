@@ -144,7 +144,7 @@ pub(crate) fn dependency_failure_message(record: &JobRecord, name: &Name) -> Str
 
 /// Unblocks or cancels the jobs that waited for this one.
 fn release_dependents(d: &mut ChangeBuilder<'_>, id: JobId, state: JobState) -> Vec<JobId> {
-    let waiting = d.state.index.dependents.get(&id);
+    let waiting = d.state.index.jobs.dependents.get(&id);
     let waiting: Vec<JobId> = waiting.into_iter().flatten().copied().collect();
     let Some(ended) = d.job(id) else {
         return waiting;

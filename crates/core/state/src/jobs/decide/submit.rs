@@ -8,10 +8,11 @@ use prism_types::{JobId, JobNotes, JobState, Reason, Rejection};
 
 use super::{best_of, group, settle};
 use crate::decide::draft::ChangeBuilder;
-use crate::view::{files_of, not_found};
+use crate::jobs::view::files_of;
+use crate::view::not_found;
 use crate::{
-    Change, DataFormat, Job, JobRecord, RemovedRecord, Reply, ResolvedAfter, SelectedJob, State,
-    Subject, Submission, Visibility,
+    Change, DataFormat, Job, JobChange, JobRecord, RemovedRecord, Reply, ResolvedAfter,
+    SelectedJob, State, Subject, Submission, Visibility,
 };
 
 /// Maximum number of active jobs.
@@ -85,7 +86,7 @@ pub(crate) fn submit_behind(
     let message = format!("{} accepted with {} tasks", s.spec.name, record.tasks);
     d.event("job.submitted", Subject::Job(s.id), None, message);
     match failed_dependency {
-        None => d.changes.push(Change::JobAdded(record, spec)),
+        None => d.changes.push(Change::Job(JobChange::Added(record, spec))),
         Some(dep) => add_cancelled(d, s, record, dep),
     }
     Ok(Reply::JobCreated { id: s.id })
@@ -95,7 +96,7 @@ pub(crate) fn store_blobs(d: &mut ChangeBuilder<'_>, s: &Submission) {
     let referenced = crate::cluster::retention::Footprints::contents(&s.spec);
     for (sha, content) in &s.blobs {
         if referenced.contains_key(sha.as_str()) && d.state.blob_users(sha) == 0 {
-            let change = Change::Blob(sha.as_str().into(), Arc::clone(content));
+            let change = Change::Job(JobChange::Blob(sha.as_str().into(), Arc::clone(content)));
             d.changes.push(change);
         }
     }
@@ -133,8 +134,10 @@ fn add_cancelled(d: &mut ChangeBuilder<'_>, s: &Submission, record: JobRecord, d
         notes: JobNotes::default(),
         ..record
     };
-    d.changes
-        .push(Change::JobAdded(record.clone(), Arc::clone(&s.spec)));
+    d.changes.push(Change::Job(JobChange::Added(
+        record.clone(),
+        Arc::clone(&s.spec),
+    )));
     let job = Job::new(record, Arc::clone(&s.spec));
     d.changes
         .extend(super::job::cancelled_on_submit(&job, reason));
@@ -147,7 +150,7 @@ fn check(state: &State, s: &Submission) -> Result<(), Rejection> {
             format!("job {} already exists", s.id),
         ));
     }
-    if state.index.unfinished >= UNFINISHED_MAX {
+    if state.index.jobs.unfinished >= UNFINISHED_MAX {
         return Err(Rejection::retryable(
             Reason::Overloaded,
             format!(

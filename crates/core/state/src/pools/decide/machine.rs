@@ -5,8 +5,8 @@ use prism_types::{Millis, Name, Reason, Rejection, TokenId};
 use super::{ChangeBuilder, PoolMachine, event, node, store};
 use crate::cluster::decide::{drain, join};
 use crate::{
-    CREATE_DEADLINE, Change, JoinTokenRecord, MachinePhase, MachineRecord, MemberRole, PoolChange,
-    PoolRecord,
+    AccessChange, CREATE_DEADLINE, Change, JoinTokenRecord, MachinePhase, MachineRecord,
+    MemberRole, PoolChange, PoolRecord,
 };
 
 /// Leaves room in a 63-character name for the creation time and the counter.
@@ -152,7 +152,11 @@ pub(super) fn revoke_token(d: &mut ChangeBuilder<'_>, machine: &MachineRecord) {
     let token = machine
         .token
         .filter(|id| d.state.join_tokens.contains_key(id));
-    d.changes.extend(token.map(Change::JoinTokenRemoved));
+    d.changes.extend(
+        token
+            .map(AccessChange::JoinTokenRemoved)
+            .map(Change::Access),
+    );
 }
 
 /// Deletes the record, so that the machine no longer counts against the maximum.

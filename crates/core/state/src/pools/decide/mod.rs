@@ -9,8 +9,8 @@ use prism_types::{Name, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::{
-    Change, MachineRecord, NodeRecord, PoolChange, PoolCommand, PoolPause, PoolRecord, Reply,
-    State, Subject,
+    Change, ClusterChange, MachineRecord, NodeRecord, PoolChange, PoolCommand, PoolPause,
+    PoolRecord, Reply, State, Subject,
 };
 
 pub(crate) use node::{registration, step_clock};
@@ -243,7 +243,12 @@ fn delete(d: &mut ChangeBuilder<'_>, pool: &PoolRecord, force: bool) {
     }
     for machine in state.machines(name) {
         if !node::detach(d, machine) {
-            d.changes.extend(machine.node.map(Change::NodeRemoved));
+            d.changes.extend(
+                machine
+                    .node
+                    .map(ClusterChange::NodeRemoved)
+                    .map(Change::Cluster),
+            );
         }
         machine::forget(d, machine);
         let message = format!(

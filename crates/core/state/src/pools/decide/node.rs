@@ -6,7 +6,9 @@ use super::{ChangeBuilder, event, machine, store};
 use crate::cluster::decide::node;
 use crate::instances::decide::disconnect;
 use crate::jobs::decide::task::{UnassignReason, unassign};
-use crate::{Change, MachinePhase, MachineRecord, Node, NodeRecord, PoolRecord, Subject};
+use crate::{
+    Change, ClusterChange, MachinePhase, MachineRecord, Node, NodeRecord, PoolRecord, Subject,
+};
 
 /// A worker that leaves this close to its deadline has reached the end of its life.
 const END_OF_LIFE: Millis = Millis(300_000);
@@ -56,10 +58,11 @@ pub(crate) fn registration(
 /// Removes the machine's member and node. Returns false if the node first had to lose its tasks.
 pub(super) fn detach(d: &mut ChangeBuilder<'_>, machine: &MachineRecord) -> bool {
     let state = d.state;
-    let member = state.index.member_by_name.get(&machine.name);
+    let member = state.index.cluster.member_by_name.get(&machine.name);
     // The deny list would grow without bound, and a node without a member record gets no session.
     if let Some(id) = member.filter(|id| state.machine_of(**id) == Some(machine)) {
-        d.changes.push(Change::MemberRemoved(*id));
+        d.changes
+            .push(Change::Cluster(ClusterChange::MemberRemoved(*id)));
     }
     let Some(node) = machine.node.and_then(|id| state.node(id)) else {
         return true;

@@ -9,7 +9,10 @@ use super::schedule_run;
 use crate::access::decide::token;
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::decide::submit;
-use crate::{Change, NewSchedule, Reply, ScheduleChange, ScheduleRecord, State, Subject};
+use crate::{
+    Change, NewSchedule, Reply, ScheduleChange, ScheduleRecord, ScheduleRecordChange, State,
+    Subject,
+};
 
 /// The limit for one namespace.
 const SCHEDULES_MAX: usize = 1_000;
@@ -32,7 +35,10 @@ pub(crate) fn apply(d: &mut ChangeBuilder<'_>, new: &NewSchedule) -> Result<Repl
     let id = record.id;
     if state.scheduled_spec(id) != Some(spec) {
         submit::store_blobs(d, &new.job);
-        d.changes.push(Change::ScheduledSpec(id, Arc::clone(spec)));
+        d.changes.push(Change::Schedule(ScheduleRecordChange::Spec(
+            id,
+            Arc::clone(spec),
+        )));
     } else if old == Some(&record) {
         return Ok(Reply::ScheduleApplied { id });
     }
@@ -44,7 +50,10 @@ pub(crate) fn apply(d: &mut ChangeBuilder<'_>, new: &NewSchedule) -> Result<Repl
         &format!("set to {:?} in {}", new.timing.cron, new.timing.time_zone),
     );
     record.updated = d.now;
-    d.changes.push(Change::Schedule(Box::new(record)));
+    d.changes
+        .push(Change::Schedule(ScheduleRecordChange::Put(Box::new(
+            record,
+        ))));
     Ok(Reply::ScheduleApplied { id })
 }
 
@@ -94,7 +103,8 @@ pub(crate) fn change(
         }
         ScheduleChange::Remove => {
             event(d, old, "schedule.removed", &format!("removed {by}"));
-            d.changes.push(Change::ScheduleRemoved(id));
+            d.changes
+                .push(Change::Schedule(ScheduleRecordChange::Removed(id)));
             return Ok(Reply::Ok);
         }
         ScheduleChange::Pause => {
@@ -120,7 +130,10 @@ pub(crate) fn change(
     if record != *old {
         event(d, old, kind, &format!("{verb} {by}"));
         record.updated = d.now;
-        d.changes.push(Change::Schedule(Box::new(record)));
+        d.changes
+            .push(Change::Schedule(ScheduleRecordChange::Put(Box::new(
+                record,
+            ))));
     }
     Ok(Reply::Ok)
 }

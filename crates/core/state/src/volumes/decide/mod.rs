@@ -9,8 +9,8 @@ use prism_types::{InstanceId, NodeId, Reason, Rejection, WorkloadId};
 use super::image_volume_keys;
 use crate::decide::draft::ChangeBuilder;
 use crate::{
-    Change, InstanceRecord, LostData, LostSource, Reply, State, Subject, VolumeCommand,
-    VolumeRecord, VolumeState,
+    Change, InstanceChange, InstanceRecord, JobChange, LostData, LostSource, Reply, State, Subject,
+    VolumeChange, VolumeCommand, VolumeRecord, VolumeState,
 };
 
 pub(crate) use report::{former_number, node_registered};
@@ -114,8 +114,10 @@ pub(crate) fn node_removed(d: &mut ChangeBuilder<'_>, node: NodeId) {
 /// Removes the lost volumes of the jobs and sandboxes that `changes` remove.
 pub(crate) fn of_removed_owners(state: &State, changes: &[Change]) -> Vec<Change> {
     let mounts = changes.iter().filter_map(|change| match change {
-        Change::JobRemoved(job) => Some(&state.job(job.id)?.spec().attached.volumes),
-        Change::InstanceRemoved(id) => Some(&state.instance(*id)?.spec.attached.volumes),
+        Change::Job(JobChange::Removed(job)) => Some(&state.job(job.id)?.spec().attached.volumes),
+        Change::Instance(InstanceChange::Removed(id)) => {
+            Some(&state.instance(*id)?.spec.attached.volumes)
+        }
         _ => None,
     });
     mounts
@@ -123,7 +125,7 @@ pub(crate) fn of_removed_owners(state: &State, changes: &[Change]) -> Vec<Change
         .filter_map(|mount| mount.managed.as_deref())
         .flat_map(|key| state.volumes.copies(key))
         .filter(|volume| volume.owner().is_some() && !volume.is_present())
-        .map(|volume| Change::VolumeRemoved(volume.key.clone(), volume.node))
+        .map(|volume| Change::Volume(VolumeChange::Removed(volume.key.clone(), volume.node)))
         .collect()
 }
 
@@ -143,12 +145,15 @@ fn enter(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, state: VolumeState) {
 }
 
 fn store(d: &mut ChangeBuilder<'_>, volume: VolumeRecord) {
-    d.changes.push(Change::Volume(Box::new(volume)));
+    d.changes
+        .push(Change::Volume(VolumeChange::Put(Box::new(volume))));
 }
 
 pub(crate) fn forget(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord) {
-    d.changes
-        .push(Change::VolumeRemoved(volume.key.clone(), volume.node));
+    d.changes.push(Change::Volume(VolumeChange::Removed(
+        volume.key.clone(),
+        volume.node,
+    )));
 }
 
 fn emit(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, kind: &str, what: &str) {

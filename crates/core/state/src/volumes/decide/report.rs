@@ -7,7 +7,7 @@ use prism_types::{Id, InstanceId, JobId, NodeId, NodeNo};
 
 use super::{emit, enter, forget, image_volume_users, lose, store};
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, NodeRecord, Registration, State, VolumeRecord, VolumeState};
+use crate::{Change, ClusterChange, NodeRecord, Registration, State, VolumeRecord, VolumeState};
 
 /// Updates the records, and leaves only the available volumes in the node's offers.
 pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, node: &mut NodeRecord) {
@@ -17,7 +17,7 @@ pub(crate) fn node_registered(d: &mut ChangeBuilder<'_>, node: &mut NodeRecord) 
     if state.stores_volumes() && node.pool.is_none() {
         // A node that takes the name of a removed server removes its node in the same decision.
         let leaving = d.changes.iter().find_map(|change| match change {
-            Change::NodeRemoved(id) => Some(*id),
+            Change::Cluster(ClusterChange::NodeRemoved(id)) => Some(*id),
             _ => None,
         });
         record_missing(d, node);

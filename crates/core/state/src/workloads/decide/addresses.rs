@@ -6,7 +6,7 @@ use prism_types::InstanceRole;
 
 use super::WorkloadOverlay;
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, InstanceRecord};
+use crate::{Change, InstanceChange, InstanceRecord};
 
 pub(crate) fn assign_missing_addresses(d: &mut ChangeBuilder<'_>) {
     let state = d.state;
@@ -23,7 +23,7 @@ pub(crate) fn assign_missing_addresses(d: &mut ChangeBuilder<'_>) {
         super::store(d, workload);
     }
     let written = d.changes.iter().filter_map(|change| match change {
-        Change::Instance(record) => Some(record),
+        Change::Instance(InstanceChange::Put(record)) => Some(record),
         _ => None,
     });
     let mut instances = BTreeMap::new();
@@ -36,7 +36,8 @@ pub(crate) fn assign_missing_addresses(d: &mut ChangeBuilder<'_>) {
     }
     for mut instance in instances.into_values() {
         instance.address = d.meta.next_addresses.next_instance(state).ok();
-        d.changes.push(Change::Instance(instance));
+        d.changes
+            .push(Change::Instance(InstanceChange::Put(instance)));
     }
 }
 

@@ -65,6 +65,7 @@ fn port_holder(
     let state = after.state;
     let stored = state
         .index
+        .workloads
         .service_ports
         .holders(*port)
         .filter_map(|id| after.get(WorkloadId(id)));

@@ -91,7 +91,11 @@ pub(crate) fn node_registered(
 /// The same decision may already have changed the workload, by removing another node.
 fn latest<'a>(d: &'a ChangeBuilder<'_>, stored: &'a WorkloadRecord) -> &'a WorkloadRecord {
     let changed = d.changes.iter().rev().find_map(|change| match change {
-        crate::Change::Workload(record) if record.id == stored.id => Some(&**record),
+        crate::Change::Workload(crate::WorkloadRecordChange::Put(record))
+            if record.id == stored.id =>
+        {
+            Some(&**record)
+        }
         _ => None,
     });
     changed.unwrap_or(stored)

@@ -20,7 +20,7 @@ use prism_spec::InstanceSpec;
 use prism_types::{InstanceState, NodeState, Reason, Rejection, WorkloadId};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, Reply, RevisionRecord, State, Subject, WorkloadRecord};
+use crate::{Change, Reply, RevisionRecord, State, Subject, WorkloadRecord, WorkloadRecordChange};
 
 pub(crate) use addresses::assign_missing_addresses;
 pub(crate) use apply::{apply, apply_service};
@@ -72,7 +72,10 @@ pub(crate) fn settle_relations(d: &mut ChangeBuilder<'_>) -> Result<(), Rejectio
 }
 
 pub(crate) fn store(d: &mut ChangeBuilder<'_>, record: WorkloadRecord) {
-    d.changes.push(Change::Workload(Box::new(record)));
+    d.changes
+        .push(Change::Workload(WorkloadRecordChange::Put(Box::new(
+            record,
+        ))));
 }
 
 fn emit(d: &mut ChangeBuilder<'_>, workload: &WorkloadRecord, kind: &str, message: &str) {
@@ -165,7 +168,8 @@ pub(crate) fn remove(d: &mut ChangeBuilder<'_>, id: WorkloadId) -> Result<Reply,
             crate::instances::decide::instance::forget(d, instance);
         }
     }
-    d.changes.push(Change::WorkloadRemoved(id));
+    d.changes
+        .push(Change::Workload(WorkloadRecordChange::Removed(id)));
     let message = format!("workload {} deleted", workload.name);
     d.event("workload.deleted", Subject::Workload(id), None, message);
     crate::stacks::decide::workload_removed(d, workload);

@@ -7,7 +7,7 @@ use prism_types::{Name, WorkloadId};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::workloads::record::RevisionKey;
-use crate::{Change, RevisionRecord, State, WorkloadRecord};
+use crate::{Change, RevisionRecord, State, WorkloadRecord, WorkloadRecordChange};
 
 pub(crate) struct WorkloadOverlay<'a> {
     pub state: &'a State,
@@ -20,10 +20,10 @@ impl<'a> WorkloadOverlay<'a> {
         let (mut changed, mut revisions) = (BTreeMap::new(), BTreeMap::new());
         for change in &d.changes {
             match change {
-                Change::Workload(record) => {
+                Change::Workload(WorkloadRecordChange::Put(record)) => {
                     changed.insert(record.id, &**record);
                 }
-                Change::Revision(id, revision) => {
+                Change::Workload(WorkloadRecordChange::Revision(id, revision)) => {
                     revisions.insert((*id, revision.number), &**revision);
                 }
                 _ => {}

@@ -7,7 +7,7 @@ use prism_types::{PublishedPort, Reason, Rejection};
 
 use super::{WorkloadOverlay, conflicts};
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, PortExposure, WorkloadRecord};
+use crate::{Change, PortExposure, WorkloadRecord, WorkloadRecordChange};
 
 /// Fills each port 0 of `requested` with a port that the workload was allocated earlier, preferably
 /// for the same inside port.
@@ -57,7 +57,7 @@ pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
         .collect();
     let mut free = ALLOCATED_PORTS.filter(|number| !used.contains(number));
     for change in &mut d.changes {
-        let Change::Workload(workload) = change else {
+        let Change::Workload(WorkloadRecordChange::Put(workload)) = change else {
             continue;
         };
         for port in workload

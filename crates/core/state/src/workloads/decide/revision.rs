@@ -8,7 +8,10 @@ use prism_types::{InstanceRole, RevisionCause, RolloutPhase, WorkloadId, is_ephe
 
 use crate::decide::draft::ChangeBuilder;
 use crate::workloads::record::RevisionKey;
-use crate::{Change, InstanceRecord, PortExposure, RevisionRecord, Rollout, State, WorkloadRecord};
+use crate::{
+    Change, InstanceChange, InstanceRecord, PortExposure, RevisionRecord, Rollout, State,
+    WorkloadRecord, WorkloadRecordChange,
+};
 
 pub(super) fn new(
     d: &ChangeBuilder<'_>,
@@ -35,7 +38,11 @@ pub(super) fn new(
 
 pub(super) fn store(d: &mut ChangeBuilder<'_>, id: WorkloadId, revision: RevisionRecord) {
     if d.state.revision(id, revision.number) != Some(&revision) {
-        d.changes.push(Change::Revision(id, Box::new(revision)));
+        d.changes
+            .push(Change::Workload(WorkloadRecordChange::Revision(
+                id,
+                Box::new(revision),
+            )));
     }
 }
 
@@ -167,7 +174,7 @@ pub(crate) fn unused_revisions(state: &State, changes: &[Change]) -> Vec<Change>
     let mut workloads: BTreeMap<WorkloadId, Option<&WorkloadRecord>> = BTreeMap::new();
     for change in changes {
         match change {
-            Change::InstanceRemoved(id) => {
+            Change::Instance(InstanceChange::Removed(id)) => {
                 if let Some(key) = state.instance(*id).and_then(|i| i.parent.revision_key()) {
                     *removed.entry(key).or_default() += 1;
                     workloads
@@ -175,10 +182,10 @@ pub(crate) fn unused_revisions(state: &State, changes: &[Change]) -> Vec<Change>
                         .or_insert_with(|| state.workload(key.0));
                 }
             }
-            Change::Workload(record) => {
+            Change::Workload(WorkloadRecordChange::Put(record)) => {
                 workloads.insert(record.id, Some(&**record));
             }
-            Change::WorkloadRemoved(id) => {
+            Change::Workload(WorkloadRecordChange::Removed(id)) => {
                 workloads.insert(*id, None);
             }
             _ => {}
@@ -195,7 +202,9 @@ pub(crate) fn unused_revisions(state: &State, changes: &[Change]) -> Vec<Change>
                 .map_or(0, BTreeSet::len);
             let is_used = instances > removed.get(&(id, number)).copied().unwrap_or(0);
             if !is_used && workload.is_none_or(|workload| !workload.retains(number)) {
-                unused.push(Change::RevisionRemoved(id, number));
+                unused.push(Change::Workload(WorkloadRecordChange::RevisionRemoved(
+                    id, number,
+                )));
             }
         }
     }

@@ -1,0 +1,71 @@
+//! The stored records of namespaces, tokens, secrets and webhooks. Field names and order are part of the stored formats.
+
+use prism_types::{IpRange, Labels, Name, Scope, TimeMs, TokenId};
+use serde::{Deserialize, Serialize};
+
+use crate::MemberRole;
+
+/// What a token may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// Read-only access.
+    Viewer,
+    /// Run jobs, sweeps and sandboxes.
+    Submitter,
+    /// Also manage nodes and images.
+    Operator,
+    /// Everything, tokens and nodes included.
+    Admin,
+}
+
+/// `tokens/ID`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenRecord {
+    /// The public part of the token.
+    pub id: TokenId,
+    /// Display name.
+    pub name: String,
+    /// The permitted operations.
+    pub role: Role,
+    /// Restricts what the role applies to.
+    pub scope: Scope,
+    /// SHA-256 of the secret.
+    #[serde(with = "crate::codec::binary")]
+    pub hash: [u8; 32],
+    /// Creation time.
+    pub created: TimeMs,
+    /// Expiry time, if any.
+    pub expires: Option<TimeMs>,
+    /// Dashboard sessions and login links, oldest first.
+    #[serde(default, with = "prism_types::named::only")]
+    pub logins: Vec<crate::LoginRecord>,
+    /// Whether the token may use unsandboxed tasks and volumes; see [`crate::State::may_run_plain`].
+    #[serde(default)]
+    pub plain: bool,
+}
+
+/// `joins/ID`: a join token. It is retained until it expires, even with no uses left, so that a
+/// node that missed the join response can retry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinTokenRecord {
+    /// The public part of the token.
+    pub id: TokenId,
+    /// SHA-256 of the secret.
+    #[serde(with = "crate::codec::binary")]
+    pub hash: [u8; 32],
+    /// The role of nodes that join with this token.
+    pub role: MemberRole,
+    /// If set, the name that the joining node must have.
+    pub name: Option<Name>,
+    /// Labels for the joining node, which override the node's own.
+    pub labels: Labels,
+    /// Allowed source addresses. Empty allows all.
+    pub from: Vec<IpRange>,
+    /// Remaining uses.
+    pub uses: u32,
+    /// Creation time.
+    pub created: TimeMs,
+    /// Expiry time.
+    pub expires: TimeMs,
+}

@@ -1,0 +1,146 @@
+//! Loading, restoring, clock steps and namespace removal for agents.
+
+use prism_agents::{AgentChange, AgentCommand, Record};
+use prism_types::{Name, Reason, Rejection};
+
+use crate::area::Area;
+use crate::codec::corrupt;
+use crate::decide::clock::ClockStep;
+use crate::decide::draft::ChangeBuilder;
+use crate::decide::restore::{RestoreBuilder, RestoreConflicts};
+use crate::load::StoredRecord;
+use crate::prefix::Prefix;
+use crate::{AgentStateCommand, Change, Command, CorruptRecord, DataFormat, InstanceChange, State};
+
+pub(crate) struct Agents;
+
+impl Agents {
+    pub const PREFIXES: &[Prefix] = &[
+        Prefix::staged("agents/"),
+        Prefix::staged("agent-programs/"),
+        Prefix::staged("agent-jobs/"),
+    ];
+}
+
+impl Area for Agents {
+    fn load(&self, state: &mut State, records: &[StoredRecord<'_>]) -> Result<(), CorruptRecord> {
+        let mut table = Vec::new();
+        for record in records {
+            match record.kind {
+                "agents" => table.push(record.named()?),
+                "agent-programs" => state.put_agent_program(record.id()?, &record.named()?),
+                "agent-jobs" => _ = state.agent_job_usage.insert(record.id()?, record.named()?),
+                _ => return Err(record.unknown()),
+            }
+        }
+        state.load_agents(table)
+    }
+
+    fn dump(&self, state: &State, out: &mut Vec<Change>) {
+        out.extend(state.agent_changes());
+    }
+
+    fn restore_conflicts(&self, state: &State, conflicts: &mut RestoreConflicts) {
+        let first = state.agents.agents().next().map(|it| it.name.to_string());
+        conflicts.add("agent", state.agents.agents().len(), first);
+        let namespaces = || state.namespaces.0.keys();
+        let keys = || namespaces().flat_map(|name| state.agents.keys(name, ""));
+        let first = keys().next().map(|it| it.key.to_string());
+        conflicts.add("shared key", keys().count(), first);
+    }
+
+    fn restore(&self, builder: &mut RestoreBuilder, target: &State) -> Result<(), Rejection> {
+        builder.end_agent_runs()?;
+        builder.hold_agents()?;
+        builder.apply(super::decide::runs::skip_fences(&builder.state, target));
+        Ok(())
+    }
+
+    fn step_clock(&self, d: &mut ChangeBuilder<'_>, step: ClockStep) {
+        if let ClockStep::By(by) = step {
+            super::decide::notify(d, &AgentCommand::ClockStepped(by));
+        }
+    }
+
+    fn check_namespace_unused(&self, d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
+        super::decide::removal::check_finished(d.state, name)
+    }
+
+    fn remove_namespace(&self, d: &mut ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
+        if d.state.agents.namespace_bytes(name) > 0 {
+            let why = format!(
+                "namespace {name} has finished agents or shared keys that must be removed first"
+            );
+            return Err(Rejection::retryable(Reason::Overloaded, why));
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    /// Adds the agents and then their other records, once the programs are loaded.
+    fn load_agents(&mut self, mut records: Vec<Record>) -> Result<(), CorruptRecord> {
+        records.sort_by_key(|record| !matches!(record, Record::Agent(_)));
+        for record in records {
+            let key = record.key();
+            let is_complete = match &record {
+                Record::Agent(agent) => self.agent_program(agent).is_some(),
+                _ => key.agent().is_none_or(|id| self.agents.agent(id).is_some()),
+            };
+            if !is_complete {
+                return Err(corrupt(
+                    key.to_string().as_bytes(),
+                    "its agent or its program is missing",
+                ));
+            }
+            self.apply_agent_change(&AgentChange::Put(record));
+        }
+        Ok(())
+    }
+}
+
+impl RestoreBuilder {
+    /// Also ends pending runs, because their specs hold fences from before the restore.
+    fn end_agent_runs(&mut self) -> Result<(), Rejection> {
+        let runs = self
+            .state
+            .instances()
+            .filter_map(|run| Some((run.parent.agent()?, run.clone())));
+        for (agent, mut run) in runs.collect::<Vec<_>>() {
+            run.expires = None;
+            self.apply(vec![Change::Instance(InstanceChange::Put(run))]);
+            self.apply(Vec::from_iter(super::decide::runs::stop_meter(
+                &self.state,
+                agent,
+            )));
+            for command in [
+                Command::Agent(AgentStateCommand::StopRun(agent)),
+                Command::Agent(AgentStateCommand::EndRun(agent)),
+            ] {
+                self.apply(crate::decide::decide(&self.state, &command, self.now)?.changes);
+            }
+        }
+        Ok(())
+    }
+
+    /// Pauses the agents' jobs here, because the scheduler could otherwise start them first.
+    fn hold_agents(&mut self) -> Result<(), Rejection> {
+        let table = &self.state.agents;
+        let agents = table.agents().map(|agent| {
+            Command::Agent(AgentStateCommand::Table(AgentCommand::MarkRestored(
+                agent.id,
+            )))
+        });
+        let jobs = table.job_steps().filter_map(|step| step.job());
+        let commands =
+            Vec::from_iter(agents.chain(jobs.map(AgentStateCommand::SyncJob).map(Command::Agent)));
+        if !commands.is_empty() {
+            // An older server would ignore the marks, and this server is the only one so far.
+            self.state.meta.data_format = self.state.data_format().max(DataFormat::Volumes);
+        }
+        for command in commands {
+            self.apply(crate::decide::decide(&self.state, &command, self.now)?.changes);
+        }
+        Ok(())
+    }
+}

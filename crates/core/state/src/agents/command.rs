@@ -1,0 +1,100 @@
+//! Commands on agents.
+
+use std::sync::Arc;
+
+use prism_agents::{AgentCommand, AgentId, NewAgent, Upgrade};
+use prism_spec::AgentProgram;
+use prism_types::{JobId, Rejection};
+
+use super::decide;
+use crate::access::audit::{AuditSubject, with_namespace};
+use crate::area::AreaCommand;
+use crate::decide::draft::ChangeBuilder;
+use crate::{Reply, State, Subject, Submission};
+
+/// A command on agents.
+#[derive(Clone, Debug)]
+pub enum AgentStateCommand {
+    /// A command for the agent table. Those that need a program, job or instance have their own variants.
+    Table(AgentCommand),
+    /// Creates an agent with a pinned program, or attaches to the agent that the same request created.
+    Create(Box<NewAgent>, Arc<AgentProgram>),
+    /// Replaces an agent's program. The caller becomes its owner.
+    Upgrade(AgentId, Box<Upgrade>, Arc<AgentProgram>),
+    /// Adds the pending instance of an agent's next run.
+    StartRun(AgentId),
+    /// Stops an agent's instance.
+    StopRun(AgentId),
+    /// Ends a run whose process has certainly stopped, and removes its instance.
+    EndRun(AgentId),
+    /// Begins a step and submits its job in one commit. A repeated step submits nothing.
+    BeginJobStep(Box<JobStep>),
+    /// Pauses, resumes or cancels a step's job, as [`crate::State::agent_job_change`] requires.
+    SyncJob(JobId),
+}
+
+/// An agent's step that runs a job or sweep.
+#[derive(Clone, Debug)]
+pub struct JobStep {
+    /// The run that requests the step.
+    pub caller: prism_agents::Caller,
+    /// The step, whose action names `job`.
+    pub step: prism_agents::BeginStep,
+    /// The job.
+    pub job: Submission,
+    /// The token of an outside caller. `None` submits as the agent's owner.
+    pub token: Option<crate::OwnerRecord>,
+}
+
+impl AreaCommand for AgentStateCommand {
+    fn decide(&self, d: &mut ChangeBuilder<'_>) -> Result<Reply, Rejection> {
+        match self {
+            Self::Table(command) => decide::command(d, command),
+            Self::Create(new, program) => decide::programs::create(d, new, program),
+            Self::Upgrade(id, to, program) => decide::programs::upgrade(d, *id, to, program),
+            Self::StartRun(id) => decide::runs::start(d, *id),
+            Self::StopRun(id) => decide::runs::stop(d, *id),
+            Self::EndRun(id) => decide::runs::end(d, *id),
+            Self::BeginJobStep(step) => decide::jobs::begin(d, step),
+            Self::SyncJob(id) => Ok(decide::jobs::sync(d, *id)),
+        }
+    }
+
+    fn audit_subject(&self, state: &State) -> AuditSubject {
+        use prism_agents::AgentCommand::{
+            Answer, Call, Cancel, Delete, Pause, Program, Publish, ReleaseRestored, Resume, Send,
+            SetKey,
+        };
+        let named = |namespace, name| Some(state.agents.named(namespace, name)?.id);
+        let subject = match self {
+            Self::Create(new, _) => {
+                let id = named(&new.namespace, &new.name).unwrap_or(new.id);
+                return (Subject::Agent(id), Some(new.namespace.clone()));
+            }
+            Self::Upgrade(id, ..)
+            | Self::Table(
+                Pause(id)
+                | Resume(id, _)
+                | Cancel(id)
+                | ReleaseRestored(id)
+                | Delete(id)
+                | Answer(id, _)
+                | Call { agent: id, .. },
+            ) => Subject::Agent(*id),
+            Self::Table(Program(caller, _)) => Subject::Agent(caller.agent),
+            Self::BeginJobStep(step) => Subject::Agent(step.caller.agent),
+            Self::Table(Send(namespace, message)) => named(namespace, &message.to)
+                .map_or(Subject::Namespace(namespace.clone()), Subject::Agent),
+            Self::Table(Publish { namespace, .. } | SetKey(namespace, _)) => {
+                Subject::Namespace(namespace.clone())
+            }
+            // The remaining commands do not come from the API.
+            Self::Table(_)
+            | Self::StartRun(_)
+            | Self::StopRun(_)
+            | Self::EndRun(_)
+            | Self::SyncJob(_) => Subject::Cluster,
+        };
+        with_namespace(state, subject)
+    }
+}

@@ -1,0 +1,188 @@
+//! The stored records of nodes, members and the whole cluster. Field names and order are part of the stored formats.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use prism_types::{
+    Bytes, Id, InstanceId, JobId, Labels, Name, NodeId, NodeNo, NodeOffers, NodeState, Reason,
+    Resources, ScheduleId, TimeMs, TokenId, WorkloadId,
+};
+use serde::{Deserialize, Serialize};
+
+/// `meta`: cluster-wide metadata.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetaRecord {
+    /// The cluster's ID, once it is initialised.
+    pub cluster: Option<Id>,
+    /// When the cluster was initialised.
+    pub created: TimeMs,
+    /// Number of the next node that registers.
+    pub next_node: u32,
+    /// Events are contiguous from this sequence number on. Older ones are retained while their rings have capacity.
+    pub events_first: u64,
+    /// Sequence number of the next event.
+    pub events_next: u64,
+    /// The encoding in which records are written.
+    #[serde(default, with = "prism_types::named::only")]
+    pub data_format: crate::DataFormat,
+    /// The positions at which address allocation continues.
+    #[serde(default, with = "prism_types::named::only")]
+    pub next_addresses: crate::AddressCursors,
+    /// SHA-256 of the stored bytes of the last audit event; zeros before the first.
+    #[serde(default, with = "crate::codec::binary")]
+    pub audit_head: [u8; 32],
+}
+
+/// Facts that a node reports about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeFacts {
+    /// Operating system, such as `linux`.
+    pub os: String,
+    /// Kernel release.
+    pub kernel: String,
+    /// CPU architecture, such as `x86_64`.
+    pub arch: String,
+    /// The number of CPUs.
+    pub cpus: u32,
+    /// Total memory.
+    pub memory: Bytes,
+    /// Disk under the data directory.
+    pub disk: Bytes,
+    /// Version of `prismd`.
+    pub version: String,
+    /// Whether it can run isolated sandboxes.
+    pub isolation: bool,
+    /// Images loaded on the node, excluding `host`.
+    pub images: BTreeSet<String>,
+    /// The node's [`prism_types::DATA_FORMAT`], or 0 if unknown. Postcard records omit it, so it is
+    /// 0 after loading one until the node registers again.
+    #[serde(default, with = "prism_types::named::only")]
+    pub data_format: u32,
+}
+
+/// `nodes/ID`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeRecord {
+    /// The node's ID.
+    pub id: NodeId,
+    /// A compact node number, never reused.
+    pub no: NodeNo,
+    /// The node's unique name.
+    pub name: Name,
+    /// The node's labels.
+    pub labels: Labels,
+    /// GPUs, volumes, devices and instance kinds.
+    #[serde(default, with = "prism_types::named::only")]
+    pub offers: NodeOffers,
+    /// Total schedulable resources.
+    pub capacity: Resources,
+    /// Whether the node runs unsandboxed tasks.
+    pub allow_plain: bool,
+    /// Self-reported facts.
+    pub facts: NodeFacts,
+    /// Health, derived from the node's lease.
+    pub state: NodeState,
+    /// When `state` last changed.
+    pub since: TimeMs,
+    /// Whether scheduling new work on the node is disabled.
+    pub cordoned: bool,
+    /// Time of the first registration.
+    pub registered: TimeMs,
+    /// The pool that borrowed this node. Only jobs that opt in run here.
+    #[serde(default, with = "prism_types::named::only")]
+    pub pool: Option<Name>,
+    /// The namespaces that the pool accepts. Empty: all.
+    #[serde(default, with = "prism_types::named::only")]
+    pub pool_namespaces: Vec<Name>,
+    /// When a pool's node reaches its maximum lifetime.
+    #[serde(default, with = "prism_types::named::only")]
+    pub leaves: Option<TimeMs>,
+    /// The current or completed drain.
+    #[serde(default)]
+    pub drain: Option<Drain>,
+}
+
+/// Progress of a node drain. The node stays cordoned until it is explicitly uncordoned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Drain {
+    /// When the drain was requested.
+    pub since: TimeMs,
+    /// When the remaining work is stopped. `None` waits for it to finish.
+    pub deadline: Option<TimeMs>,
+    /// The current phase.
+    pub phase: DrainStage,
+}
+
+/// A draining node's phase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DrainStage {
+    /// Running work is allowed to finish.
+    Waiting,
+    /// Past the deadline: everything is being stopped.
+    Stopping,
+    /// No work remains on the node.
+    Done,
+}
+
+/// `keys/KEY`: the cached response for an idempotency key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyRecord {
+    /// Digest of the request.
+    #[serde(with = "crate::codec::binary")]
+    pub digest: [u8; 32],
+    /// The response to replay.
+    pub reply: crate::Reply,
+    /// Expiry time.
+    pub expires: TimeMs,
+}
+
+/// What an event is about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Subject {
+    /// The cluster as a whole.
+    Cluster,
+    /// A node.
+    Node(NodeId),
+    /// A job or sweep.
+    Job(JobId),
+    /// A task of a job.
+    Task(JobId, u32),
+    /// A sandbox.
+    Sandbox(InstanceId),
+    /// A token.
+    Token(TokenId),
+    /// A namespace.
+    Namespace(Name),
+    /// A workload or one of its instances.
+    Workload(WorkloadId),
+    /// A schedule.
+    Schedule(ScheduleId),
+    /// An agent.
+    Agent(prism_types::AgentId),
+}
+
+/// `events/SEQ`: an entry in the event log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventRecord {
+    /// The sequence number.
+    pub seq: u64,
+    /// When the event occurred.
+    pub at: TimeMs,
+    /// A stable event type, such as `job.completed`.
+    pub kind: Arc<str>,
+    /// The affected object.
+    pub subject: Subject,
+    /// The reason for a failure or stop.
+    pub reason: Option<Reason>,
+    /// A human-readable description.
+    pub message: String,
+    /// The attempt that failed, if the event reports one.
+    #[serde(default, with = "prism_types::named::only")]
+    pub attempt: Option<crate::FailedAttempt>,
+    /// The event's namespace, if any. Absent from events written by older versions.
+    #[serde(default)]
+    pub namespace: Option<Name>,
+    /// Audit details, if the change was made through the API.
+    #[serde(default)]
+    pub audit: Option<Box<crate::Audit>>,
+}

@@ -48,15 +48,24 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
         "prism-stack",
         &["prism-types", "prism-spec", "prism-compose"],
     ),
-    ("prism-checkpoint", &["prism-sys"]),
+    (
+        "prism-checkpoint",
+        &["prism-fs", "prism-objects", "prism-sys"],
+    ),
     ("prism-router", &["prism-sys"]),
     (
         "prism-proxy",
-        &["prism-dns", "prism-sys", "prism-router", "prism-tunnel"],
+        &[
+            "prism-fs",
+            "prism-dns",
+            "prism-sys",
+            "prism-router",
+            "prism-tunnel",
+        ],
     ),
     ("prism-history", &["prism-control"]),
     ("prism-acme", &["prism-control"]),
-    ("prism-providers", &["prism-http"]),
+    ("prism-providers", &["prism-fs", "prism-http"]),
     ("prism-pools", &["prism-control", "prism-pki"]),
     (
         "prism-federation",
@@ -70,15 +79,30 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-driver", &["prism-runtime"]),
     ("prism-driver-kit", &["prism-driver", "prism-test-kit"]),
     ("prism-store-kit", &["prism-store"]),
-    ("prism-image", &["prism-sys", "prism-faults"]),
+    ("prism-image", &["prism-fs", "prism-sys", "prism-faults"]),
     (
         "prism-sandbox",
-        &["prism-sys", "prism-faults", "prism-image", "prism-router"],
+        &[
+            "prism-fs",
+            "prism-sys",
+            "prism-faults",
+            "prism-image",
+            "prism-router",
+        ],
     ),
-    ("prism-content", &["prism-http", "prism-image"]),
+    (
+        "prism-content",
+        &["prism-fs", "prism-objects", "prism-http", "prism-image"],
+    ),
     (
         "prism-network",
-        &["prism-dns", "prism-http", "prism-sys", "prism-router"],
+        &[
+            "prism-fs",
+            "prism-dns",
+            "prism-http",
+            "prism-sys",
+            "prism-router",
+        ],
     ),
     ("prism-guest", &["prism-vm-protocol"]),
     (
@@ -111,6 +135,9 @@ const SAME_RING_ALLOWED: &[(&str, &[&str])] = &[
     ("prism-etcd", &["prism-http"]),
     ("prism-vault", &["prism-http"]),
     ("prism-telemetry", &["prism-http"]),
+    ("prism-fs", &["prism-faults"]),
+    ("prism-objects", &["prism-fs", "prism-sys"]),
+    ("prism-checkout", &["prism-fs"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-agent-service", &["prism-control"]),
     (

@@ -1,0 +1,14 @@
+//! Blocking file system mechanisms: atomic writes, file locks and bounded subprocesses.
+
+#![forbid(unsafe_code)]
+
+mod atomic;
+mod lock;
+mod paths;
+pub mod process;
+#[cfg(test)]
+mod tests;
+
+pub use atomic::{AtomicWrite, Durability, PendingFile, WriteStep, replace};
+pub use lock::{FileLock, is_locked, open_lock_file};
+pub use paths::{TempPath, entries, if_found, private_dir, sync, sync_batch};

@@ -16,19 +16,24 @@ use prism_telemetry::trace;
 use prism_types::{Outcome, Reason, Rejection, TimeMs};
 use tokio_util::sync::CancellationToken;
 
-use crate::api_error::ApiResult;
-use crate::api_request::ApiRequest;
-use crate::idempotency::ReplayCache;
-use crate::leader_router::{self, LeaderRouter};
-use crate::memory_budget::MemoryBudget;
-use crate::metrics::Metrics;
-use crate::remote::{NoRemoteClusters, RemoteClusters};
-use crate::stream::StreamCounter;
-use crate::{
-    GatewayConfig, agents, backups, ca, cluster, events, execs, explain, files, gossip_keys,
-    health, images, jobs, join_tokens, namespaces, nodes, peers, pipeline, response, results,
-    sandboxes, snapshots, stacks, submit, sweeps, tasks, tokens, workloads,
+use crate::GatewayConfig;
+use crate::api_cluster::metrics::Metrics;
+use crate::api_cluster::{
+    backups, ca, cluster, explain, gossip_keys, join_tokens, namespaces, nodes, peers, tokens,
 };
+use crate::api_data::{events, images};
+use crate::api_instances::{agents, execs, files, sandboxes, snapshots, stacks, workloads};
+use crate::api_jobs::{jobs, results, submit, sweeps, tasks};
+use crate::handler::api_error::ApiResult;
+use crate::handler::api_request::ApiRequest;
+use crate::handler::memory_budget::MemoryBudget;
+use crate::handler::response;
+use crate::handler::stream::StreamCounter;
+use crate::listener::health;
+use crate::listener::leader_router::{self, LeaderRouter};
+use crate::middleware::idempotency::ReplayCache;
+use crate::middleware::pipeline;
+use crate::remote::{NoRemoteClusters, RemoteClusters};
 
 /// State shared by all requests, across leadership terms.
 #[derive(Debug)]
@@ -36,8 +41,9 @@ pub(crate) struct GatewayShared {
     pub(crate) config: GatewayConfig,
     pub(crate) metrics: Metrics,
     pub(crate) replays: ReplayCache,
-    pub(crate) removed_jobs: crate::webhooks::RemovedViews<prism_api::JobView>,
-    pub(crate) removed_workloads: crate::webhooks::RemovedViews<prism_api::WorkloadView>,
+    pub(crate) removed_jobs: crate::api_cluster::webhooks::RemovedViews<prism_api::JobView>,
+    pub(crate) removed_workloads:
+        crate::api_cluster::webhooks::RemovedViews<prism_api::WorkloadView>,
     pub(crate) image_lookups: workloads::SuspendedLookups,
     pub(crate) stack_loads: stacks::BackgroundLoads,
     pub(crate) pushes: stacks::PushQueue,
@@ -57,8 +63,8 @@ pub(crate) struct GatewayShared {
     /// Slots for clients that follow a stream. There are fewer than connections, so other requests are still served.
     pub(crate) followers: Arc<tokio::sync::Semaphore>,
     /// Per-object locks for read-modify-write operations.
-    pub(crate) locks: crate::locks::Locks,
-    pub(crate) sandbox_key: crate::sandbox_credential::keys::KeyCache,
+    pub(crate) locks: crate::handler::locks::Locks,
+    pub(crate) sandbox_key: crate::middleware::sandbox_credential::keys::KeyCache,
     /// Disk budget for spooled request bodies.
     pub(crate) spooled: MemoryBudget,
     /// The backup being uploaded.
@@ -136,8 +142,8 @@ impl GatewayShared {
             submission_lock: tokio::sync::Mutex::default(),
             responses: MemoryBudget::new("answers", config.responses_max, config.budget_timeout),
             streams: StreamCounter::default(),
-            locks: crate::locks::Locks::default(),
-            sandbox_key: crate::sandbox_credential::keys::KeyCache::default(),
+            locks: crate::handler::locks::Locks::default(),
+            sandbox_key: crate::middleware::sandbox_credential::keys::KeyCache::default(),
             spooled: MemoryBudget::new("uploads", config.spool_max, config.budget_timeout),
             followers: Arc::new(tokio::sync::Semaphore::new(
                 config.connections_max - config.connections_max / 8,
@@ -329,7 +335,7 @@ pub(crate) async fn dispatch(
 ) -> ApiResult<Response<Body>> {
     match route.op {
         Op::Health => boxed(|| health::get(app, &request)).await,
-        Op::Metrics => boxed(|| crate::metrics::get(app)).await,
+        Op::Metrics => boxed(|| crate::api_cluster::metrics::get(app)).await,
         Op::OpenApi | Op::OpenApiVersioned => Ok(openapi(app)),
         Op::ClusterGet => boxed(|| cluster::get(app, &request)).await,
         Op::ClusterMembers => boxed(|| cluster::members(app, &request)).await,
@@ -340,8 +346,8 @@ pub(crate) async fn dispatch(
         }
         Op::ClusterResources => boxed(|| cluster::resources(app)).await,
         Op::ClusterBackup | Op::ClusterRestore => boxed(|| backups::handle(app, &request)).await,
-        Op::OverviewGet => boxed(|| crate::overview::get(app, &request)).await,
-        Op::ChangeFeed => Ok(crate::changes::serve(app, &request)),
+        Op::OverviewGet => boxed(|| crate::api_cluster::overview::get(app, &request)).await,
+        Op::ChangeFeed => Ok(crate::api_cluster::changes::serve(app, &request)),
         Op::NodeList => boxed(|| nodes::list_nodes(app, &request)).await,
         Op::NodeWorkList => boxed(|| nodes::list_work(app, &request)).await,
         Op::NodeGet => boxed(|| nodes::get(app, &request)).await,
@@ -354,11 +360,11 @@ pub(crate) async fn dispatch(
         Op::JobSubmit => boxed(|| submit::job(app, request)).await,
         Op::JobList => boxed(|| jobs::list(app, &request)).await,
         Op::JobGet => boxed(|| jobs::get(app, &request)).await,
-        Op::JobProgress => boxed(|| crate::job_progress::get(app, &request)).await,
+        Op::JobProgress => boxed(|| crate::api_jobs::job_progress::get(app, &request)).await,
         Op::JobTasks => boxed(|| tasks::list(app, &request)).await,
         Op::JobResults => boxed(|| results::stream(app, &request)).await,
         Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs | Op::AgentLogs => {
-            boxed(|| crate::log_events::serve(app, request)).await
+            boxed(|| crate::api_instances::log_events::serve(app, request)).await
         }
         Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => {
             boxed(|| jobs::handle_change(app, request)).await
@@ -393,7 +399,8 @@ pub(crate) async fn dispatch(
             boxed(|| run_to_completion(sandboxes::pause::set_paused(app.clone(), request))).await
         }
         Op::SandboxFork => {
-            boxed(|| run_to_completion(crate::forks::fork(app.clone(), request))).await
+            boxed(|| run_to_completion(crate::api_instances::forks::fork(app.clone(), request)))
+                .await
         }
         Op::SandboxUpdate => {
             boxed(|| run_to_completion(sandboxes::settings::update(app.clone(), request))).await
@@ -404,22 +411,24 @@ pub(crate) async fn dispatch(
         Op::ExecEvents | Op::WorkloadExecEvents => boxed(|| execs::events(app, request)).await,
         Op::ArchiveGet => boxed(|| files::pack(app, &request)).await,
         Op::ArchivePut => boxed(|| files::unpack(app, &request)).await,
-        Op::ChannelOpen => boxed(|| crate::channels::open(app, &request)).await,
+        Op::ChannelOpen => boxed(|| crate::api_instances::channels::open(app, &request)).await,
         Op::ChannelRead | Op::WorkloadConsoleRead => {
-            boxed(|| crate::channels::read(app, &request)).await
+            boxed(|| crate::api_instances::channels::read(app, &request)).await
         }
         Op::ChannelWrite | Op::WorkloadConsoleWrite => {
-            boxed(|| crate::channels::write(app, &request)).await
+            boxed(|| crate::api_instances::channels::write(app, &request)).await
         }
         Op::ChannelClose | Op::WorkloadConsoleClose => {
-            boxed(|| crate::channels::close(app, &request)).await
+            boxed(|| crate::api_instances::channels::close(app, &request)).await
         }
         Op::SnapshotListAll => boxed(|| snapshots::list_all(app, &request)).await,
         Op::SnapshotDelete => {
             boxed(|| run_to_completion(snapshots::delete(app.clone(), request))).await
         }
         Op::SnapshotList => boxed(|| snapshots::list(app, &request)).await,
-        Op::WorkloadConsoleOpen => boxed(|| crate::channels::open_console(app, &request)).await,
+        Op::WorkloadConsoleOpen => {
+            boxed(|| crate::api_instances::channels::open_console(app, &request)).await
+        }
         Op::WorkloadSnapshotList => boxed(|| workloads::snapshots::list(app, &request)).await,
         Op::WorkloadSnapshotCreate | Op::WorkloadSnapshotRestore | Op::WorkloadSnapshotDelete => {
             boxed(|| run_to_completion(workloads::snapshots::change(app.clone(), request))).await
@@ -483,12 +492,18 @@ pub(crate) async fn dispatch(
         Op::TokenList => boxed(|| tokens::list(app, &request)).await,
         Op::TokenRevoke => boxed(|| tokens::revoke(app, request)).await,
         Op::SandboxKeyGet => {
-            boxed(|| crate::sandbox_credential::keys::get_key(app, &request)).await
+            boxed(|| crate::middleware::sandbox_credential::keys::get_key(app, &request)).await
         }
-        Op::CallerGet => crate::logins::get_caller(&request),
-        Op::LoginLinkCreate => boxed(|| crate::logins::create_link(app, &request)).await,
-        Op::SessionCreate => boxed(|| crate::logins::create_session(app, &request)).await,
-        Op::SessionDelete => boxed(|| crate::logins::end_sessions(app, &request)).await,
+        Op::CallerGet => crate::api_cluster::logins::get_caller(&request),
+        Op::LoginLinkCreate => {
+            boxed(|| crate::api_cluster::logins::create_link(app, &request)).await
+        }
+        Op::SessionCreate => {
+            boxed(|| crate::api_cluster::logins::create_session(app, &request)).await
+        }
+        Op::SessionDelete => {
+            boxed(|| crate::api_cluster::logins::end_sessions(app, &request)).await
+        }
         Op::NamespaceList => boxed(|| namespaces::list(app, &request)).await,
         Op::NamespaceGet => boxed(|| namespaces::get(app, &request)).await,
         Op::NamespacePut => boxed(|| namespaces::put(app, request)).await,
@@ -503,49 +518,55 @@ pub(crate) async fn dispatch(
         Op::JoinTokenRevoke => boxed(|| join_tokens::revoke(app, request)).await,
         Op::EventList => boxed(|| events::list(app, &request)).await,
         Op::EventVerify => boxed(|| events::verify(app)).await,
-        Op::DataImpactGet => boxed(|| crate::impact::preview::get(app, request)).await,
+        Op::DataImpactGet => {
+            boxed(|| crate::api_instances::impact::preview::get(app, request)).await
+        }
         Op::Explain => boxed(|| explain::get(app, &request)).await,
         Op::ImageLoad => boxed(|| images::load(app, &request)).await,
-        Op::ContentMissing => boxed(|| crate::contents::missing(app, &request)).await,
-        Op::ContentWrite => boxed(|| crate::contents::write(app, &request)).await,
-        Op::JobFiles => boxed(|| crate::outputs::list(app, &request)).await,
-        Op::JobFile => boxed(|| crate::outputs::get(app, &request)).await,
-        Op::SecretList => boxed(|| crate::secrets::list(app, &request)).await,
-        Op::SecretGet => boxed(|| crate::secrets::get(app, &request)).await,
-        Op::ScheduleList => boxed(|| crate::schedules::list(app, &request)).await,
-        Op::ScheduleGet => boxed(|| crate::schedules::get(app, &request)).await,
-        Op::ScheduleApply => boxed(|| crate::schedules::apply(app, &request)).await,
+        Op::ContentMissing => boxed(|| crate::api_data::contents::missing(app, &request)).await,
+        Op::ContentWrite => boxed(|| crate::api_data::contents::write(app, &request)).await,
+        Op::JobFiles => boxed(|| crate::api_jobs::outputs::list(app, &request)).await,
+        Op::JobFile => boxed(|| crate::api_jobs::outputs::get(app, &request)).await,
+        Op::SecretList => boxed(|| crate::api_data::secrets::list(app, &request)).await,
+        Op::SecretGet => boxed(|| crate::api_data::secrets::get(app, &request)).await,
+        Op::ScheduleList => boxed(|| crate::api_jobs::schedules::list(app, &request)).await,
+        Op::ScheduleGet => boxed(|| crate::api_jobs::schedules::get(app, &request)).await,
+        Op::ScheduleApply => boxed(|| crate::api_jobs::schedules::apply(app, &request)).await,
         Op::SchedulePause | Op::ScheduleResume | Op::ScheduleRun | Op::ScheduleRemove => {
-            boxed(|| crate::schedules::change(app, &request)).await
+            boxed(|| crate::api_jobs::schedules::change(app, &request)).await
         }
-        Op::SecretLink => boxed(|| crate::vault_secrets::link(app, &request)).await,
-        Op::SecretSet => boxed(|| crate::secrets::set(app, &request)).await,
-        Op::SecretRemove => boxed(|| crate::secrets::remove(app, &request)).await,
-        Op::VolumeList => boxed(|| crate::volumes::list(app, &request)).await,
-        Op::VolumeGet => boxed(|| crate::volumes::get(app, &request)).await,
-        Op::VolumePut => boxed(|| crate::volumes::put(app, &request)).await,
-        Op::VolumeRemove => boxed(|| crate::volumes::remove(app, &request)).await,
-        Op::ImagePull => boxed(|| crate::pulls::pull(app, &request)).await,
-        Op::PullList => boxed(|| crate::pulls::list(app, &request)).await,
-        Op::ImageGet => boxed(|| crate::pulls::get(app, &request)).await,
-        Op::ImageRemove => boxed(|| crate::pulls::remove(app, &request)).await,
+        Op::SecretLink => boxed(|| crate::api_data::vault_secrets::link(app, &request)).await,
+        Op::SecretSet => boxed(|| crate::api_data::secrets::set(app, &request)).await,
+        Op::SecretRemove => boxed(|| crate::api_data::secrets::remove(app, &request)).await,
+        Op::VolumeList => boxed(|| crate::api_data::volumes::list(app, &request)).await,
+        Op::VolumeGet => boxed(|| crate::api_data::volumes::get(app, &request)).await,
+        Op::VolumePut => boxed(|| crate::api_data::volumes::put(app, &request)).await,
+        Op::VolumeRemove => boxed(|| crate::api_data::volumes::remove(app, &request)).await,
+        Op::ImagePull => boxed(|| crate::api_data::pulls::pull(app, &request)).await,
+        Op::PullList => boxed(|| crate::api_data::pulls::list(app, &request)).await,
+        Op::ImageGet => boxed(|| crate::api_data::pulls::get(app, &request)).await,
+        Op::ImageRemove => boxed(|| crate::api_data::pulls::remove(app, &request)).await,
         Op::JobSubmissionGet | Op::SweepSubmissionGet => {
-            boxed(|| crate::resubmit::get(app, &request)).await
+            boxed(|| crate::api_jobs::resubmit::get(app, &request)).await
         }
-        Op::TemplateList => boxed(|| crate::templates::list(app, &request)).await,
-        Op::TemplateGet => boxed(|| crate::templates::get(app, &request)).await,
-        Op::TemplatePut => boxed(|| crate::templates::put(app, &request)).await,
-        Op::TemplateDelete => boxed(|| crate::templates::delete(app, &request)).await,
-        Op::WebhookList => boxed(|| crate::webhooks::list(app, &request)).await,
-        Op::WebhookGet => boxed(|| crate::webhooks::get(app, &request)).await,
-        Op::WebhookPut => boxed(|| crate::webhooks::put(app, &request)).await,
-        Op::WebhookRemove => boxed(|| crate::webhooks::remove(app, &request)).await,
-        Op::WebhookTest => boxed(|| crate::webhooks::test(app, &request)).await,
-        Op::PoolList => boxed(|| crate::pools::list(app, &request)).await,
-        Op::PoolGet => boxed(|| crate::pools::get(app, &request)).await,
-        Op::PoolApply => boxed(|| crate::pools::apply(app, &request)).await,
-        Op::PoolPause | Op::PoolResume => boxed(|| crate::pools::change(app, &request)).await,
-        Op::PoolRemove => boxed(|| crate::pools::remove(app, &request)).await,
+        Op::TemplateList => boxed(|| crate::api_instances::templates::list(app, &request)).await,
+        Op::TemplateGet => boxed(|| crate::api_instances::templates::get(app, &request)).await,
+        Op::TemplatePut => boxed(|| crate::api_instances::templates::put(app, &request)).await,
+        Op::TemplateDelete => {
+            boxed(|| crate::api_instances::templates::delete(app, &request)).await
+        }
+        Op::WebhookList => boxed(|| crate::api_cluster::webhooks::list(app, &request)).await,
+        Op::WebhookGet => boxed(|| crate::api_cluster::webhooks::get(app, &request)).await,
+        Op::WebhookPut => boxed(|| crate::api_cluster::webhooks::put(app, &request)).await,
+        Op::WebhookRemove => boxed(|| crate::api_cluster::webhooks::remove(app, &request)).await,
+        Op::WebhookTest => boxed(|| crate::api_cluster::webhooks::test(app, &request)).await,
+        Op::PoolList => boxed(|| crate::api_cluster::pools::list(app, &request)).await,
+        Op::PoolGet => boxed(|| crate::api_cluster::pools::get(app, &request)).await,
+        Op::PoolApply => boxed(|| crate::api_cluster::pools::apply(app, &request)).await,
+        Op::PoolPause | Op::PoolResume => {
+            boxed(|| crate::api_cluster::pools::change(app, &request)).await
+        }
+        Op::PoolRemove => boxed(|| crate::api_cluster::pools::remove(app, &request)).await,
         Op::RemoteClusterList
         | Op::RemoteClusterGet
         | Op::RemoteClusterPut
@@ -553,7 +574,7 @@ pub(crate) async fn dispatch(
         | Op::RemoteForwardGet
         | Op::RemoteForwardPost
         | Op::RemoteForwardPut
-        | Op::RemoteForwardDelete => boxed(|| crate::clusters::serve(app, request)).await,
+        | Op::RemoteForwardDelete => boxed(|| crate::api_jobs::clusters::serve(app, request)).await,
         Op::ImageList => boxed(|| images::list(app, &request)).await,
         _ => unreachable!("every route has a handler"),
     }

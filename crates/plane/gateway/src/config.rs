@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use prism_pki::{Pin, certificate_pins};
 
-use crate::certificates::Authority;
-use crate::gossip_keys::Gossip;
-use crate::join_tokens::JoinEndpoint;
+use crate::api_cluster::certificates::Authority;
+use crate::api_cluster::gossip_keys::Gossip;
+use crate::api_cluster::join_tokens::JoinEndpoint;
 
 /// The free-space status of the server's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,0 +1,205 @@
+//! Handlers for `/ca/certificates` and `/ca/rotate`: client certificates and root rotation.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{CaIssue, CaIssued, CaRotate, RotationView};
+use prism_pki::{Pin, certificate_pins, chain_to_pem, parse_pem_request, request_pin};
+use prism_state::{Command, Reply, RootRecord, RotationRecord, State};
+use prism_store::BoxFuture;
+use prism_types::{Millis, Reason, Rejection, Scope, TokenId, parse_duration};
+
+use crate::api_cluster::ca;
+use crate::api_cluster::tokens::{check_name, check_storable, scope_entries};
+use crate::api_jobs::submit::unexpected;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::response;
+use crate::middleware::auth;
+
+/// Maximum lifetime of a client certificate.
+const LIFETIME_MAX: Millis = Millis(90 * 24 * 3_600_000);
+
+/// This server's access to the cluster's certificate authority.
+pub trait Authority: Debug + Send + Sync {
+    /// The currently trusted root certificates (DER), newest first.
+    fn roots(&self) -> Vec<Vec<u8>>;
+
+    /// The root certificate (DER) that this server's certificates chain to.
+    ///
+    /// # Errors
+    /// Fails if this server has no root certificate.
+    fn root(&self) -> Result<Vec<u8>, Rejection>;
+
+    /// Signs an API client's CSR (PKCS #10, DER) and returns the chain (DER). The certificate
+    /// represents token `id` and expires at `until` (Unix seconds).
+    ///
+    /// # Errors
+    /// Fails if the CSR is malformed or this server cannot issue certificates.
+    fn sign_client(
+        &self,
+        request: &[u8],
+        id: TokenId,
+        until: i64,
+    ) -> Result<Vec<Vec<u8>>, Rejection>;
+
+    /// Creates the next root CA and persists its key, or fetches the root from the external issuer.
+    /// Returns its certificate (DER).
+    ///
+    /// # Errors
+    /// Fails if the root cannot be saved or the issuer has no new one.
+    fn next_root(&self) -> BoxFuture<'_, Result<Vec<u8>, Rejection>>;
+
+    /// Describes the external issuer for display. Returns `None` for the built-in CA.
+    fn issuer(&self) -> Option<String>;
+
+    /// The pin for this server's clients, if it is not the root's.
+    fn api_pin(&self) -> Option<Pin>;
+
+    /// Checks that the CA rotation may be finished manually.
+    ///
+    /// # Errors
+    /// Returns the reason that it may not.
+    fn check_can_finish_rotation(&self) -> Result<(), Rejection>;
+
+    /// Connections rejected by the cluster listener since startup, by reason.
+    fn rejected_connections(&self) -> BTreeMap<&'static str, u64>;
+}
+
+fn authority(app: &App) -> ApiResult<Arc<dyn Authority>> {
+    app.config.authority.clone().ok_or_else(|| {
+        ApiError::new(
+            Reason::Unsupported,
+            "this server has no certificate authority yet: start it with --serf, or with a non-loopback API address",
+        )
+    })
+}
+
+pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
+    let body: CaIssue = api_request.json()?;
+    check_name(&body.name)?;
+    let authority = authority(app)?;
+    let scope = Scope {
+        namespaces: scope_entries("namespaces", body.namespaces.as_ref())?,
+        nouns: scope_entries("resources", body.resources.as_ref())?,
+        verbs: scope_entries("verbs", body.verbs.as_ref())?,
+    };
+    app.control
+        .read(|s| check_storable(s.data_format(), &scope))
+        .await?;
+    let lifetime = parse_duration(&body.expires_in)
+        .map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
+    if lifetime.0 < 1_000 || lifetime.0 > LIFETIME_MAX.0 {
+        let what = "a certificate's lifetime must be between 1 second and 90 days";
+        return Err(ApiError::invalid(what).detail("field", "expires_in"));
+    }
+    let expires = app.control.now().after(lifetime);
+    let invalid_csr = |why: prism_pki::IdentityError| {
+        ApiError::invalid(why.to_string()).detail("field", "request")
+    };
+    let request = parse_pem_request(body.request.as_bytes()).map_err(invalid_csr)?;
+    let key = request_pin(&request).map_err(invalid_csr)?;
+    let (ms, entropy) = app.control.new_id_parts();
+    let minted = TokenId::new(ms, entropy);
+    let until = i64::try_from(expires.0 / 1000).unwrap_or(i64::MAX);
+    // Sign before creating the token. Neither is usable without the other.
+    let mut chain = authority.sign_client(&request, minted, until)?;
+    let command = Command::CreateToken {
+        id: minted,
+        name: body.name.clone(),
+        role: auth::state_role(body.role),
+        scope: Box::new(scope),
+        by: api_request.caller.as_ref().map(|caller| caller.token),
+        hash: key.0,
+        expires: Some(expires),
+        plain: body.allow_plain == Some(true),
+    };
+    let id = match app.propose(&api_request, command).await? {
+        Reply::TokenCreated { id } => id,
+        other => return Err(unexpected(&other)),
+    };
+    if id != minted {
+        // An idempotent retry with the same key: sign for the existing token.
+        chain = authority.sign_client(&request, id, until)?;
+    }
+    let stored = app
+        .control
+        .read(|s| s.token(id).and_then(|t| t.expires))
+        .await;
+    response::json(&CaIssued {
+        id,
+        certificate: chain_to_pem(&chain),
+        authority: chain_to_pem(&authority.roots()),
+        name: body.name,
+        role: body.role,
+        expires: stored.unwrap_or(expires),
+    })
+}
+
+/// Builds the progress view of a CA rotation.
+pub(crate) fn rotation(state: &State, rotation: &RotationRecord) -> RotationView {
+    RotationView {
+        root: hex::encode(rotation.new.pin),
+        old_root: hex::encode(rotation.old.pin),
+        started: rotation.started,
+        latest: rotation.deadline(),
+        ended: rotation.ended,
+        moved: u32::try_from(rotation.moved.len()).unwrap_or(u32::MAX),
+        waiting: state.unrenewed_member_names(),
+    }
+}
+
+fn record(certificate: Vec<u8>) -> ApiResult<Box<RootRecord>> {
+    let pins = certificate_pins(std::slice::from_ref(&certificate));
+    let pin = pins.ok().and_then(|pins| pins.into_iter().next());
+    let pin =
+        pin.ok_or_else(|| ApiError::new(Reason::Internal, "the root certificate is invalid"))?;
+    Ok(Box::new(RootRecord {
+        certificate,
+        pin: pin.0,
+    }))
+}
+
+pub(crate) async fn rotate(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
+    let body = match api_request.body.is_empty() {
+        true => CaRotate {
+            finish: None,
+            again: None,
+        },
+        false => api_request.json()?,
+    };
+    let (finish, again) = (body.finish == Some(true), body.again == Some(true));
+    if finish && again {
+        return Err(ApiError::invalid(
+            "`finish` and `again` cannot be used together",
+        ));
+    }
+    if finish {
+        if let Some(authority) = &app.config.authority {
+            authority.check_can_finish_rotation()?;
+        }
+        let end = Command::EndRotation { force: true };
+        app.propose(&api_request, end).await?;
+        return ca::get(app).await;
+    }
+    let in_progress = app.control.read(|s| s.active_rotation().is_some()).await;
+    if in_progress && !again {
+        return Err(ApiError::new(
+            Reason::Conflict,
+            "a root certificate rotation is already in progress; nothing was changed: check its progress with prismctl ca status",
+        ));
+    }
+    let authority = authority(app)?;
+    let (old, new) = (authority.root()?, authority.next_root().await?);
+    let start = Command::Rotate {
+        old: record(old)?,
+        new: record(new)?,
+        restart: again,
+    };
+    app.propose(&api_request, start).await?;
+    ca::get(app).await
+}

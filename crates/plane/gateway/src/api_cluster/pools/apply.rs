@@ -1,0 +1,97 @@
+//! `PUT /pools/{name}`. Refuses a pool that could never start a machine.
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::Op;
+use prism_spec::{PoolSpec, parse_pool_request};
+use prism_state::{Command, PoolCommand, State};
+use prism_types::Reason;
+
+use crate::GatewayConfig;
+use crate::api_instances::workloads;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::middleware::idempotency;
+
+pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    if !idempotency::is_repeat(app, request).await? {
+        let (name, spec) = (request.param("name")?, parse_pool_request(&request.body)?);
+        if spec.name.as_str() != name {
+            let message = format!(
+                "the path names the pool {name:?}, but the body names {}",
+                spec.name
+            );
+            return Err(ApiError::invalid(message).detail("field", "pool"));
+        }
+        check_server(&app.config, &spec)?;
+        app.control
+            .read(|s| check_rights(s, request, &spec))
+            .await?;
+        app.control.read(|s| check_references(s, &spec)).await?;
+        app.propose(request, Command::Pool(PoolCommand::Apply(Box::new(spec))))
+            .await?;
+    }
+    super::get(app, request).await
+}
+
+fn check_server(config: &GatewayConfig, spec: &PoolSpec) -> ApiResult<()> {
+    if config.joining.is_none() {
+        let message =
+            "a pool's machines could not join this server because it was started without --serf";
+        return Err(ApiError::new(Reason::Unsupported, message));
+    }
+    if spec.provider.runs_programs() && !config.allow_plain {
+        let message = format!(
+            "the {} provider runs programs as the server's user account, which server {} does not allow; start every server with --allow-plain",
+            spec.provider.name(),
+            config.server
+        );
+        return Err(ApiError::invalid(message).detail("field", "provider"));
+    }
+    Ok(())
+}
+
+/// A pool hands join tokens and secrets to a program or URL of the caller's choice.
+fn check_rights(state: &State, request: &ApiRequest, spec: &PoolSpec) -> ApiResult<()> {
+    let refusal = |what: &str| {
+        let message = format!("this token may not {what}, so it may not apply this pool");
+        Err(ApiError::new(Reason::Forbidden, message))
+    };
+    if !request.may_call(Op::JoinTokenCreate) {
+        return refusal("create join tokens");
+    }
+    if !spec.provider.secrets().is_empty() && !request.may_call(Op::SecretSet) {
+        return refusal("manage secrets");
+    }
+    if spec.provider.runs_programs() && !request.may_run_plain(state) {
+        let why = format!(
+            "the {} provider runs programs on the server",
+            spec.provider.name()
+        );
+        return Err(workloads::needs_allow_plain(&why));
+    }
+    Ok(())
+}
+
+fn check_references(state: &State, spec: &PoolSpec) -> ApiResult<()> {
+    let (namespace, section) = (&spec.secret_namespace, spec.provider.name());
+    let is_missing = |name: &&str| {
+        prism_control::is_internal_secret(name) || state.secret(namespace, name).is_none()
+    };
+    if let Some(name) = spec.provider.secrets().into_iter().find(is_missing) {
+        let message = format!(
+            "{section}: namespace {namespace} has no secret {name}; create it with: prismctl secret set {name} --namespace {namespace}"
+        );
+        return Err(ApiError::invalid(message).detail("field", section));
+    }
+    if let Some(name) = spec
+        .namespaces
+        .iter()
+        .find(|name| state.namespace(name).is_none())
+    {
+        let message = format!("namespaces: there is no namespace {name}");
+        return Err(ApiError::invalid(message).detail("field", "namespaces"));
+    }
+    Ok(())
+}

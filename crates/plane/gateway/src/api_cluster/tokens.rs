@@ -1,0 +1,189 @@
+//! Handlers for `/tokens`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{TokenCreate, TokenCreated, TokenView};
+use prism_state::{Command, DataFormat, Reply, State, TokenRecord};
+use prism_types::{Noun, Reason, Scope, TokenId, parse_duration};
+
+use crate::api_jobs::submit::unexpected;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::list::{cursor, limit, page};
+use crate::handler::response;
+use crate::middleware::auth;
+
+/// Maximum length of a token name, in characters.
+const NAME_MAX: usize = 100;
+/// Maximum number of entries in each list of a token's scope.
+const SCOPE_ENTRIES_MAX: usize = 64;
+
+fn view(state: &State, record: &TokenRecord) -> TokenView {
+    TokenView {
+        id: record.id,
+        name: record.name.clone(),
+        role: auth::wire_role(record.role),
+        namespaces: to_list(record.scope.namespaces.as_ref()),
+        resources: to_list(record.scope.nouns.as_ref()),
+        verbs: to_list(record.scope.verbs.as_ref()),
+        owner: state.owner(record.id.0).map(|owner| owner.name.to_string()),
+        owner_token: state.owner(record.id.0).map(|owner| owner.token),
+        allow_plain: Some(state.may_run_plain(record)),
+        created: record.created,
+        expires: record.expires,
+    }
+}
+
+pub(crate) fn to_list<T: Clone>(entries: Option<&BTreeSet<T>>) -> Option<Vec<T>> {
+    entries.map(|entries| entries.iter().cloned().collect())
+}
+
+/// Validates one list of a requested scope. An empty list is rejected, because it would permit nothing.
+pub(crate) fn scope_entries<T: Ord + Clone>(
+    field: &str,
+    entries: Option<&Vec<T>>,
+) -> ApiResult<Option<BTreeSet<T>>> {
+    let entries: Option<BTreeSet<T>> = entries.map(|entries| entries.iter().cloned().collect());
+    if entries
+        .as_ref()
+        .is_some_and(|s| s.is_empty() || s.len() > SCOPE_ENTRIES_MAX)
+    {
+        return Err(ApiError::invalid(format!(
+            "{field} must have 1 to {SCOPE_ENTRIES_MAX} entries; omit it for no limit"
+        ))
+        .detail("field", field));
+    }
+    Ok(entries)
+}
+
+fn scope_of(body: &TokenCreate) -> ApiResult<Scope> {
+    Ok(Scope {
+        namespaces: scope_entries("namespaces", body.namespaces.as_ref())?,
+        nouns: scope_entries("resources", body.resources.as_ref())?,
+        verbs: scope_entries("verbs", body.verbs.as_ref())?,
+    })
+}
+
+/// Refuses a scope that would prevent a server of an earlier release from loading the state.
+pub fn check_storable(format: DataFormat, scope: &Scope) -> ApiResult<()> {
+    let names_new_noun = scope
+        .nouns
+        .iter()
+        .flatten()
+        .any(|noun| matches!(noun, Noun::Workloads | Noun::Schedules | Noun::Agents));
+    if names_new_noun && format == DataFormat::Legacy {
+        let message = "older servers cannot read a token for workloads, schedules or agents; upgrade all servers first";
+        return Err(ApiError::new(Reason::WrongState, message)
+            .retryable()
+            .detail("field", "resources"));
+    }
+    Ok(())
+}
+
+/// Whether the caller may see a token, which requires that the caller's scope covers it.
+fn is_visible(request: &ApiRequest, record: &TokenRecord) -> bool {
+    let caller = request.caller.as_ref();
+    caller.is_none_or(|caller| caller.scope.covers(&record.scope))
+}
+
+/// Validates a token name.
+pub(crate) fn check_name(name: &str) -> ApiResult<()> {
+    let fits = (1..=NAME_MAX).contains(&name.chars().count());
+    if !fits || name.chars().any(char::is_control) {
+        return Err(ApiError::invalid(format!(
+            "name must be 1 to {NAME_MAX} characters without control characters"
+        ))
+        .detail("field", "name"));
+    }
+    Ok(())
+}
+
+pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let body: TokenCreate = request.json()?;
+    check_name(&body.name)?;
+    let scope = scope_of(&body)?;
+    app.control
+        .read(|s| check_storable(s.data_format(), &scope))
+        .await?;
+    let lifetime = body.expires_in.as_deref().map(parse_duration).transpose();
+    let lifetime = lifetime.map_err(|why| ApiError::invalid(why).detail("field", "expires_in"))?;
+    if lifetime.is_some_and(|lifetime| lifetime.0 == 0) {
+        return Err(
+            ApiError::invalid("expires_in must be greater than zero").detail("field", "expires_in")
+        );
+    }
+    let expires = lifetime.map(|lifetime| app.control.now().after(lifetime));
+    let (ms, entropy) = app.control.new_id_parts();
+    let minted = TokenId::new(ms, entropy);
+    let token = auth::random_token(minted)?;
+    let command = Command::CreateToken {
+        id: minted,
+        name: body.name.clone(),
+        role: auth::state_role(body.role),
+        scope: Box::new(scope),
+        by: request.caller.as_ref().map(|caller| caller.token),
+        hash: token.hash,
+        expires,
+        plain: body.allow_plain == Some(true),
+    };
+    let id = match app.propose(&request, command).await? {
+        Reply::TokenCreated { id } => id,
+        other => return Err(unexpected(&other)),
+    };
+    let stored = app.control.read(|s| s.token(id).map(|t| t.expires)).await;
+    response::json(&TokenCreated {
+        id,
+        // A retried request gets the original token's ID, but the secret is no longer available.
+        token: (id == minted).then_some(token.text),
+        name: body.name,
+        role: body.role,
+        namespaces: body.namespaces,
+        resources: body.resources,
+        verbs: body.verbs,
+        expires: stored.unwrap_or(expires),
+    })
+}
+
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let limit = limit(request)?;
+    let after: Option<TokenId> = cursor(request, "k")?;
+    let items = app
+        .control
+        .read(|s| {
+            s.tokens()
+                .filter(|t| after.is_none_or(|id| t.id > id) && is_visible(request, t))
+                .take(limit + 1)
+                .map(|t| view(s, t))
+                .collect()
+        })
+        .await;
+    response::json(&page(items, limit, "k", |t: &TokenView| t.id.to_string()))
+}
+
+pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let text = prism_api::without_secret(request.param("id")?);
+    let id: TokenId = text
+        .parse()
+        .map_err(|e| ApiError::not_found(format!("there is no token {text:?}: {e}")))?;
+    let hidden = |s: &State| s.token(id).is_some_and(|t| !is_visible(&request, t));
+    if app.control.read(hidden).await {
+        return Err(ApiError::not_found(format!("there is no token {id}")));
+    }
+    // All tokens descend from the server's root token, which administrators often revoke once they
+    // have their own. So its descendants are kept by default.
+    let is_root = |s: &State| s.token(id).is_some_and(|t| s.is_root_token(t));
+    let keep_descendants = match request.query.text("made") {
+        Some(choice) => choice == "keep",
+        None => app.control.read(is_root).await,
+    };
+    let command = match keep_descendants {
+        true => Command::RevokeToken { id },
+        false => Command::RevokeTokenTree { id },
+    };
+    app.propose(&request, command).await?;
+    Ok(response::no_content())
+}

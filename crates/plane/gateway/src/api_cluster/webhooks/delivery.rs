@@ -1,0 +1,278 @@
+//! Delivers webhooks from the event log, saving progress after each attempt. Delivery is at least
+//! once, and a failing message does not block the others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use prism_api::EventView;
+use prism_state::{Command, Delivery, State, WebhookProgress, WebhookRecord};
+use prism_types::{Backoff, Id, InstanceId, JobId, Millis, WorkloadId};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::message;
+use crate::api_data::events::{self, EventSelector};
+use crate::app::App;
+use crate::handler::api_error::ApiResult;
+use crate::listener::leader_router::{LeaderRouter, RouteTarget};
+
+/// Messages that are tried side by side; later ones wait in the log.
+const PENDING_MAX: usize = 100;
+/// Delays after failed deliveries.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(1_000, 300_000);
+/// The longest `Retry-After` that is kept to.
+const ASKED_MAX: Millis = Millis(3_600_000);
+/// A message is given up when its event is so old, and it has failed so often.
+const GIVE_UP: (Millis, u32) = (Millis(3 * Millis::DAY.0), 10);
+/// Commits come by the thousand; the log is not read for each.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often it is stored that events were only passed over.
+const STORE_EVERY: Duration = Duration::from_secs(60);
+
+/// Whenever this server leads, resumes received pushes and delivers outgoing webhooks.
+pub(crate) async fn deliver(router: Arc<LeaderRouter>) {
+    let mut seats = router.deps.leader_watch.clone();
+    loop {
+        if matches!(seats.observe(), prism_control::LeaderState::Local(_))
+            && let Ok(RouteTarget::Local(app)) = router.target().await
+        {
+            crate::api_instances::stacks::resume_pushes(&app).await;
+            app.stop.run_until_cancelled(supervise(&app)).await;
+        }
+        seats.changed().await;
+    }
+}
+
+/// Keeps a task for each webhook.
+async fn supervise(app: &Arc<App>) {
+    let (mut changed, mut tasks, mut known) =
+        (app.control.changed(), JoinSet::new(), BTreeSet::new());
+    loop {
+        let all: BTreeSet<Id> = app
+            .control
+            .read(|s| s.webhooks().map(|hook| hook.id).collect())
+            .await;
+        for id in all.difference(&known) {
+            tasks.spawn(serve(app.clone(), *id));
+        }
+        known = all;
+        while tasks.try_join_next().is_some() {}
+        if changed.changed().await.is_err() {
+            return;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn serve(app: Arc<App>, id: Id) {
+    let (mut changed, mut next, mut stored) = (app.control.changed(), 0, Instant::now());
+    loop {
+        changed.mark_unchanged();
+        let Some(hook) = app
+            .control
+            .read(|s| s.webhooks().find(|hook| hook.id == id).cloned())
+            .await
+        else {
+            return;
+        };
+        let before = WebhookProgress {
+            next: next.max(hook.progress.next),
+            ..hook.progress.clone()
+        };
+        let step = async {
+            let mut progress = before.clone();
+            take_new(&app, &hook, &mut progress).await?;
+            let has_tried = attempt(&app, &hook, &mut progress).await?;
+            if has_tried
+                || progress.pending != before.pending
+                || progress != hook.progress && stored.elapsed() >= STORE_EVERY
+            {
+                app.control
+                    .propose_for(Command::AdvanceWebhook(id, progress.clone()), None, None)
+                    .await?;
+                stored = Instant::now();
+            }
+            next = progress.next;
+            ApiResult::Ok(progress.pending.iter().map(|delivery| delivery.due).min())
+        };
+        match step.await.map(|due| {
+            due.map_or(STORE_EVERY, |at| {
+                Duration::from_millis(at.since(app.control.now()).0)
+            })
+        }) {
+            Ok(Duration::ZERO) => {}
+            Ok(wait) => {
+                let _or_due = timeout(wait, changed.changed()).await;
+                sleep(LOOK_EVERY).await;
+            }
+            Err(why) => {
+                tracing::warn!(webhook = %hook.name, why = why.rejection.message, "webhook delivery is stalled; retrying");
+                sleep(50 * LOOK_EVERY).await;
+            }
+        }
+    }
+}
+
+/// `None` of work that is forgotten by now.
+fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView) -> Option<bool> {
+    let Some(id) = message::subject_of(event).filter(|_| !hook.labels.is_empty()) else {
+        return Some(true);
+    };
+    let of = |id| {
+        state
+            .job(JobId(id))
+            .map(|job| &job.spec().labels)
+            .or_else(|| Some(&state.sandbox(InstanceId(id))?.spec.labels))
+            .or_else(|| Some(&state.workload_spec(WorkloadId(id))?.labels))
+            .or_else(|| {
+                let agent = state.agents().agent(prism_types::AgentId(id))?;
+                Some(&state.agent_program(agent)?.instance.labels)
+            })
+            .or_else(|| Some(&state.scheduled_spec(prism_types::ScheduleId(id))?.labels))
+    };
+    let own = of(id)
+        .cloned()
+        .or_else(|| Some(app.removed_jobs.get(id)?.labels))
+        .or_else(|| Some(app.removed_workloads.get(id)?.labels));
+    let has_all = own.map(|own| {
+        hook.labels
+            .iter()
+            .all(|(key, value)| own.get(key) == Some(value))
+    });
+    has_all.or(event.kind.ends_with("removed").then_some(false))
+}
+
+async fn take_new(
+    app: &App,
+    hook: &WebhookRecord,
+    progress: &mut WebhookProgress,
+) -> ApiResult<()> {
+    let wanted = EventSelector::in_namespace(&hook.namespace, hook.events.clone());
+    let due = app.control.now().max(progress.quiet_until);
+    while let room @ 1.. = PENDING_MAX.saturating_sub(progress.pending.len()) {
+        let read = events::read(app, &wanted, progress.next, room).await?;
+        let gap = events::gap(app, &wanted, progress.next.max(progress.gap + 1))
+            .await
+            .map(|removed| removed.last);
+        let judged: Vec<_> = app
+            .control
+            .read(|s| {
+                read.matching
+                    .iter()
+                    .map(|event| (event.seq, has_labels(app, s, hook, event)))
+                    .collect()
+            })
+            .await;
+        let with = |verdict| {
+            judged
+                .iter()
+                .filter(move |(_, has)| *has == verdict)
+                .map(|(seq, _)| *seq)
+        };
+        let new = gap
+            .max(with(None).max())
+            .map(|seq| (seq, true))
+            .into_iter()
+            .chain(with(Some(true)).map(|seq| (seq, false)));
+        progress.pending.extend(new.map(|(seq, is_gap)| Delivery {
+            seq,
+            is_gap,
+            since: due,
+            failures: 0,
+            due,
+        }));
+        (progress.next, progress.gap) = (read.next, gap.unwrap_or(progress.gap));
+        if !read.is_full {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Sends one message, if one is due.
+async fn attempt(
+    app: &App,
+    hook: &WebhookRecord,
+    progress: &mut WebhookProgress,
+) -> ApiResult<bool> {
+    let first = progress
+        .pending
+        .iter()
+        .copied()
+        .enumerate()
+        .min_by_key(|(_, delivery)| delivery.due);
+    let Some((
+        at,
+        Delivery {
+            seq, is_gap, since, ..
+        },
+    )) = first.filter(|(_, delivery)| delivery.due <= app.control.now())
+    else {
+        return Ok(false);
+    };
+    let found = events::read(
+        app,
+        &EventSelector::in_namespace(&hook.namespace, Vec::new()),
+        seq,
+        1,
+    )
+    .await?
+    .matching
+    .pop();
+    let event = found
+        .filter(|event| event.seq == seq && !is_gap)
+        .unwrap_or_else(|| events::removed_event(seq, seq, since));
+    let is_old = app.control.now().since(event.at) >= GIVE_UP.0;
+    let Err(failure) = message::send(app, hook, event).await else {
+        progress.pending.remove(at);
+        progress.delivered += 1;
+        progress.last_error.take_if(|_| progress.pending.is_empty());
+        return Ok(true);
+    };
+    // It was set anew meanwhile, and this was the old receiver's answer.
+    let set_anew = |s: &State| {
+        s.webhook(&hook.namespace, &hook.name)
+            .filter(|now| now.updated != hook.updated)
+            .map(|now| now.updated)
+    };
+    if let Some(at) = app.control.read(set_anew).await {
+        progress
+            .pending
+            .iter_mut()
+            .for_each(|delivery| delivery.due = at);
+        return Ok(true);
+    }
+    let now = app.control.now();
+    note_failure(progress, at, &failure, is_old, now);
+    Ok(true)
+}
+
+/// Puts the message at a place of `pending` off, or gives it up.
+fn note_failure(
+    progress: &mut WebhookProgress,
+    at: usize,
+    failure: &message::Failure,
+    is_old: bool,
+    now: prism_types::TimeMs,
+) {
+    let Delivery { seq, failures, .. } = progress.pending[at];
+    progress.last_error = Some(format!("event {seq}: {:.300}", failure.why));
+    let pause = RETRY_BACKOFF.delay_ms(failures);
+    progress.pending[at] = Delivery {
+        failures: failures + 1,
+        due: now.after(pause),
+        ..progress.pending[at]
+    };
+    if failure.is_final || is_old && failures >= GIVE_UP.1 {
+        progress.pending.remove(at);
+        progress.dropped += 1;
+    }
+    if let Some(asked) = failure.pause {
+        progress.quiet_until = now.after(asked.min(ASKED_MAX));
+        progress
+            .pending
+            .iter_mut()
+            .for_each(|other| other.due = other.due.max(progress.quiet_until));
+    }
+}

@@ -1,0 +1,157 @@
+//! Signs and sends one message in the Standard Webhooks format, so existing libraries can verify
+//! it.
+
+use aws_lc_rs::hmac;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prism_api::{EventView, WebhookMessage};
+use prism_http::{Destination, PostResponse};
+use prism_state::{State, WebhookRecord};
+use prism_types::{JobId, Millis, Name};
+
+use crate::app::App;
+
+const PREFIX: &str = "whsec_";
+
+pub(super) fn secret_of(key: &[u8]) -> String {
+    format!("{PREFIX}{}", STANDARD.encode(key))
+}
+
+pub(super) fn key_of(secret: &str) -> Option<Vec<u8>> {
+    STANDARD
+        .decode(secret.strip_prefix(PREFIX)?)
+        .ok()
+        .filter(|key| (24..=64).contains(&key.len()))
+}
+
+/// No secret of a job can have such a name.
+pub(super) fn sealed_as(name: &Name) -> String {
+    format!("of webhook {name}")
+}
+
+/// Why a message has not arrived.
+pub(super) struct Failure {
+    pub(super) why: String,
+    /// How long the receiver wants to be left alone.
+    pub(super) pause: Option<Millis>,
+    /// Whether it wants this message never.
+    pub(super) is_final: bool,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self {
+            why,
+            pause: None,
+            is_final: false,
+        }
+    }
+}
+
+pub(super) async fn destination(url: &str, allow_private: bool) -> Result<Destination, String> {
+    let url = url::Url::parse(url).map_err(|e| e.to_string())?;
+    prism_spawn::blocking(move || Destination::find(url, allow_private))
+        .await
+        .map_err(|e| e.to_string())?
+}
+
+/// The id of the job or sandbox that an event is about.
+pub(super) fn subject_of(event: &EventView) -> Option<prism_types::Id> {
+    event.subject.split('.').next()?.parse().ok()
+}
+
+pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> Result<(), Failure> {
+    let key = app
+        .control
+        .unseal(&hook.namespace, &sealed_as(&hook.name), &hook.sealed)
+        .await?;
+    let (id, body) = compose(app, hook, event).await?;
+    let time = (crate::listener::leader_router::now().0 / 1000).to_string();
+    let signed = [format!("{id}.{time}.").as_bytes(), &body].concat();
+    let signature = STANDARD.encode(hmac::sign(
+        &hmac::Key::new(hmac::HMAC_SHA256, &key),
+        &signed,
+    ));
+    let headers = [
+        ("content-type", "application/json".to_owned()),
+        ("webhook-id", id),
+        ("webhook-timestamp", time),
+        ("webhook-signature", format!("v1,{signature}")),
+    ];
+    let to = destination(&hook.url, hook.allow_private).await?;
+    // Not one of the runtime's threads, for which a server that stops would wait.
+    let (tell, posted) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new()
+        .spawn(move || tell.send(to.post(&headers, &body)))
+        .map_err(|e| e.to_string())?;
+    let PostResponse {
+        status,
+        retry_after,
+    } = posted.await.map_err(|e| e.to_string())??;
+    let why = match status {
+        200..300 => return Ok(()),
+        300..400 => format!("the endpoint returned {status}, and redirects are not followed"),
+        _ => format!("the endpoint returned {status}"),
+    };
+    let pause =
+        retry_after.and_then(|said| prism_api::retry_after(&said, std::time::SystemTime::now()));
+    Err(Failure {
+        why,
+        pause: pause.map(|pause| Millis(pause.as_secs().saturating_mul(1000))),
+        is_final: status == 410,
+    })
+}
+
+/// The id and the body of the message of an event.
+async fn compose(
+    app: &App,
+    hook: &WebhookRecord,
+    event: EventView,
+) -> Result<(String, Vec<u8>), String> {
+    let job = |s: &State| {
+        Some(crate::api_jobs::jobs::view(
+            s,
+            s.job(JobId(subject_of(&event)?))?,
+            false,
+        ))
+    };
+    let job = match app.control.read(job).await {
+        Some(job) => Some(
+            crate::api_jobs::jobs::with_cause(app, job.clone())
+                .await
+                .unwrap_or(job),
+        ),
+        None => subject_of(&event).and_then(|id| app.removed_jobs.get(id)),
+    };
+    let sandbox = |s: &State| {
+        Some(crate::api_instances::sandboxes::view(
+            s,
+            s.sandbox(prism_types::InstanceId(subject_of(&event)?))?,
+        ))
+    };
+    let sandbox = app.control.read(sandbox).await;
+    let workload = |s: &State| {
+        let id = subject_of(&event)?;
+        crate::api_instances::workloads::view(s, prism_types::WorkloadId(id))
+            .or_else(|| app.removed_workloads.get(id))
+    };
+    let workload = app.control.read(workload).await;
+    let name = job
+        .as_ref()
+        .map(|job| &job.name)
+        .or_else(|| sandbox.as_ref()?.name.as_ref())
+        .or(workload.as_ref().map(|workload| &workload.name));
+    // With its time, since a restore gives numbers out again.
+    let id = format!("msg_{}_{}_{}", hook.id, event.seq, event.at.0);
+    // Chat services show it, and read markup in it; so it has nothing that a task has printed.
+    let text = format!("{}: {}", name.unwrap_or(&event.subject), event.kind);
+    let body = serde_json::to_vec(&WebhookMessage {
+        event,
+        job,
+        sandbox,
+        workload,
+        text,
+    })
+    .map_err(|e| e.to_string())?;
+    Ok((id, body))
+}

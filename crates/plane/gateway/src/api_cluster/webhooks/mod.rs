@@ -1,0 +1,289 @@
+//! Handlers for `/webhooks`: URLs that receive a namespace's events.
+
+mod delivery;
+mod message;
+mod removed;
+
+use axum::body::Body;
+use axum::http::Response;
+pub(crate) use delivery::deliver;
+use prism_api::{EventView, Role, WebhookBody, WebhookTested, WebhookView};
+use prism_state::{Command, Subject, WebhookRecord};
+use prism_types::{Id, Name, Noun, Reason, Verb};
+pub(crate) use removed::RemovedViews;
+
+use crate::api_data::events;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::{list, response};
+
+const USUAL_EVENTS: [&str; 5] = [
+    "job.completed",
+    "job.partially_completed",
+    "job.failed",
+    "job.cancelled",
+    "sandbox.failed",
+];
+/// Those that happen in a namespace.
+const FAMILIES: [&str; 8] = [
+    "job",
+    "task",
+    "sweep",
+    "sandbox",
+    "workload",
+    "instance",
+    "secret",
+    "namespace",
+];
+const ONLY_IN_ANSWERS: &[&str] = &[
+    "name",
+    "namespace",
+    "owner",
+    "updated",
+    "delivered",
+    "pending",
+    "dropped",
+    "last_error",
+];
+/// The record is written again with each message.
+const BODY_MAX: usize = 8 << 10;
+
+fn view(hook: &WebhookRecord) -> WebhookView {
+    let WebhookRecord {
+        name,
+        namespace,
+        url,
+        events,
+        labels,
+        owner,
+        updated,
+        progress,
+        ..
+    } = hook.clone();
+    WebhookView {
+        name,
+        namespace,
+        url,
+        events,
+        labels,
+        owner,
+        updated,
+        secret: None,
+        delivered: progress.delivered,
+        pending: progress.pending.len() as u64,
+        dropped: progress.dropped,
+        last_error: progress.last_error,
+    }
+}
+
+fn wrong(field: &str, why: impl std::fmt::Display) -> ApiError {
+    ApiError::invalid(format!("{field}: {why}")).detail("field", field)
+}
+
+async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, Name)> {
+    Ok((
+        app.namespace(request).await?,
+        request
+            .param("name")?
+            .parse()
+            .map_err(|why| wrong("name", why))?,
+    ))
+}
+
+async fn find(app: &App, request: &ApiRequest) -> ApiResult<WebhookRecord> {
+    let (namespace, name) = named(app, request).await?;
+    let found = app
+        .control
+        .read(|s| s.webhook(&namespace, &name).cloned())
+        .await;
+    found.ok_or_else(|| {
+        ApiError::not_found(format!(
+            "there is no webhook {name} in namespace {namespace}"
+        ))
+    })
+}
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let filter = list::Filter::from_request(request)?;
+    let mut all: Vec<_> = app
+        .control
+        .read(|s| {
+            s.webhooks()
+                .filter(|hook| filter.matches(&hook.labels, &hook.namespace))
+                .map(view)
+                .collect()
+        })
+        .await;
+    let key = |hook: &WebhookView| format!("{}.{}", hook.namespace, hook.name);
+    all.sort_by_key(key);
+    response::json(&list::paginate(request, all, "w", key)?)
+}
+
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    response::json(&view(&find(app, request).await?))
+}
+
+fn kinds(said: Option<Vec<String>>) -> ApiResult<Vec<String>> {
+    let said = said.unwrap_or_else(|| USUAL_EVENTS.map(str::to_owned).into());
+    let kinds: Vec<_> = said
+        .iter()
+        .map(|kind| events::check_kind(kind).map_err(|why| why.detail("field", "events")))
+        .collect::<ApiResult<_>>()?;
+    if kinds == ["sweep"] {
+        return Err(wrong(
+            "events",
+            "sweeps report completion as job events: use job, job.completed, or a specific kind such as sweep.extended",
+        ));
+    }
+    match !kinds.is_empty()
+        && kinds
+            .iter()
+            .all(|kind| FAMILIES.contains(&kind.split('.').next().unwrap_or_default()))
+    {
+        true => Ok(kinds),
+        false => Err(wrong(
+            "events",
+            format!(
+                "expected one or more namespaced event kinds: {}",
+                FAMILIES.join(", ")
+            ),
+        )),
+    }
+}
+
+/// Checks that whoever asks may have the server call there; answers whether at private addresses too.
+async fn admit(app: &App, request: &ApiRequest, url: &str) -> ApiResult<bool> {
+    let reads = |by: &&crate::middleware::auth::Caller| {
+        [Noun::Events, Noun::Jobs]
+            .iter()
+            .all(|noun| by.scope.allows(*noun, Verb::Read))
+    };
+    let caller = request.caller.as_ref().filter(reads);
+    let caller = caller.ok_or_else(|| {
+        ApiError::new(
+            Reason::Forbidden,
+            "webhooks send event and job data, which this token may not read",
+        )
+    })?;
+    if !url::Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https")) {
+        return Err(wrong(
+            "url",
+            "expected a URL that starts with https:// or http://",
+        ));
+    }
+    let allow_private = caller.role >= Role::Operator && caller.scope.allows_all_namespaces()
+        || app.control.read(|s| request.may_run_plain(s)).await;
+    if !allow_private && let Err(why) = message::destination(url, false).await {
+        let why = format!(
+            "url: {why}; this destination requires an operator's token for all namespaces, or a token created with --allow-plain"
+        );
+        return Err(ApiError::new(Reason::Forbidden, why).detail("field", "url"));
+    }
+    Ok(allow_private)
+}
+
+pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    if request.body.len() > BODY_MAX {
+        return Err(ApiError::invalid(format!(
+            "a webhook definition must be at most {BODY_MAX} bytes"
+        )));
+    }
+    let ((namespace, name), body) = (
+        named(app, request).await?,
+        request.json_without::<WebhookBody>(ONLY_IN_ANSWERS)?,
+    );
+    if let Some(said) = request.json::<serde_json::Value>()?["namespace"].as_str()
+        && said != namespace.as_str()
+        && request.query.text("namespace").is_none()
+    {
+        return Err(wrong(
+            "namespace",
+            "pass it in the query string, as ?namespace=NAME",
+        ));
+    }
+    // One that no work can have would hide all.
+    prism_spec::parse_sandbox_wire(&response::line(&serde_json::json!({"labels": body.labels})))?;
+    let (events, allow_private) = (kinds(body.events)?, admit(app, request, &body.url).await?);
+
+    let sealed_as = message::sealed_as(&name);
+    let key = match (&body.secret, find(app, request).await) {
+        (Some(secret), _) => message::key_of(secret).ok_or_else(|| {
+            wrong(
+                "secret",
+                "expected whsec_ followed by 24 to 64 bytes in base64; omit it to generate a secret",
+            )
+        })?,
+        (None, Ok(old)) => app
+            .control
+            .unseal(&namespace, &sealed_as, &old.sealed)
+            .await
+            .map_err(|why| {
+                wrong(
+                    "secret",
+                    format!("{why}, in this field or with --secret-file"),
+                )
+            })?,
+        (None, Err(_)) => [(); 2]
+            .map(|()| app.control.new_id_parts().1.to_le_bytes())
+            .concat(),
+    };
+    let sealed = app.control.seal(&namespace, &sealed_as, &key).await?;
+    let (ms, entropy) = app.control.new_id_parts();
+    let record = WebhookRecord {
+        namespace,
+        name,
+        id: Id::new(ms, entropy),
+        url: body.url,
+        events,
+        labels: body.labels.unwrap_or_default(),
+        sealed,
+        allow_private,
+        owner: request
+            .caller
+            .as_ref()
+            .map(|by| by.name.clone())
+            .unwrap_or_default(),
+        updated: app.control.now(),
+        progress: Default::default(),
+    };
+
+    app.propose(request, Command::SetWebhook(Box::new(record)))
+        .await?;
+    response::json(&WebhookView {
+        secret: Some(message::secret_of(&key)),
+        ..view(&find(app, request).await?)
+    })
+}
+
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (namespace, name) = named(app, request).await?;
+    app.propose(request, Command::RemoveWebhook(namespace, name))
+        .await?;
+    Ok(response::no_content())
+}
+
+pub(crate) async fn test(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let hook = find(app, request).await?;
+    // Each holds a thread.
+    let _turn = app.locks.turn(format!("test {}", hook.id)).await;
+    let event = EventView {
+        seq: 0,
+        at: app.control.now(),
+        kind: "webhook.test".to_owned(),
+        subject: hook.name.to_string(),
+        message: "test event".to_owned(),
+        reason: None,
+        namespace: Some(hook.namespace.clone()),
+        audit: None,
+    };
+    // Even a failed delivery may have reached the endpoint, so every attempt is audited.
+    let attempt = async { Ok(message::send(app, &hook, event).await) };
+    let subject = Subject::Namespace(hook.namespace.clone());
+    let sent = app.on_node(request, subject, attempt).await?;
+    let error = sent.err().map(|failure| failure.why);
+    response::json(&WebhookTested {
+        delivered: error.is_none(),
+        error,
+    })
+}

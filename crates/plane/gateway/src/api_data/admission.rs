@@ -1,0 +1,380 @@
+//! Admission checks for jobs, sandboxes and workloads: resolves the image digest, finds or creates
+//! volumes, and rejects work that no node could ever run.
+
+use std::collections::BTreeMap;
+
+use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, NamedVolume};
+use prism_state::{
+    NodeMisfit, NodeRecord, State, instance_misfit, lacks_attached, lacks_isolation_or_image,
+    lacks_shared_volumes, unmet_constraint,
+};
+use prism_types::{Bytes, FailureCause, Id, Name, NodeId, Rejection, Resources};
+
+use crate::api_data::{pulls, secrets, volumes};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+
+/// A job, sandbox or workload.
+pub(crate) struct AdmissionRequest<'a> {
+    /// `job`, `sandbox` or `workload`, for messages.
+    pub noun: &'static str,
+    pub id: Id,
+    pub namespace: &'a Name,
+    pub image: &'a mut ImageRef,
+    pub attached: &'a mut Attachments,
+    pub paths: &'a [prism_spec::VolumeSpec],
+    pub isolation: IsolationSpec,
+    /// A workload's spec, whose kind a node must offer.
+    pub instance: Option<&'a InstanceSpec>,
+    /// The node for new volumes. Default: the eligible node with the most free disk.
+    pub volume_node: Option<NodeId>,
+    pub resources: Resources,
+    pub may_run_plain: bool,
+}
+
+/// Whether admission creates and grows volumes, or only checks that it could.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AdmissionMode {
+    Apply,
+    DryRun,
+    /// A dry run that counts lost volumes as new. The caller gets consent before it applies.
+    DryRunReplacingLost,
+}
+
+/// A managed volume that admission creates or grows.
+pub(crate) struct VolumeChange {
+    pub name: Name,
+    pub node: NodeId,
+    pub size: Bytes,
+    pub is_new: bool,
+}
+
+/// A node's refusal as one of a field.
+pub(crate) fn about(field: &str, e: Rejection) -> ApiError {
+    ApiError::from(Rejection {
+        message: format!("{field}: {}", e.message),
+        ..e
+    })
+    .detail("field", field)
+}
+
+/// Removes the volumes that were made for work that the state has refused for certain.
+pub(crate) async fn undo(app: &App, attached: &Attachments, refusal: &Rejection) {
+    let is_certain = refusal.outcome == prism_types::Outcome::NotApplied;
+    let own = attached
+        .volumes
+        .iter()
+        .filter(|volume| is_certain && volume.size.is_some() && !volume.keep);
+    for key in Vec::from_iter(own.filter_map(|volume| volume.managed.as_deref())) {
+        if let Some((node, _)) = app.control.read(|s| volumes::find(s, key)).await {
+            let _else_as_of_unknown_work = volumes::change(app, node, key, None).await;
+        }
+    }
+}
+
+impl AdmissionRequest<'_> {
+    /// `fit` is the parameter of that name.
+    pub(crate) async fn admit(self, app: &App, fit: Option<bool>) -> ApiResult<()> {
+        self.run(app, fit, AdmissionMode::Apply).await.map(drop)
+    }
+
+    pub(crate) async fn run(
+        mut self,
+        app: &App,
+        fit: Option<bool>,
+        mode: AdmissionMode,
+    ) -> ApiResult<Vec<VolumeChange>> {
+        // The state refuses it, and nothing is to be made for it first.
+        if !self.may_run_plain
+            && prism_state::reaches_node(self.isolation, self.paths, self.attached).is_some()
+        {
+            return Ok(Vec::new());
+        }
+        // A workload has checked its secrets, some of which its stack may be about to store.
+        if self.instance.is_none() && !self.attached.secrets.is_empty() {
+            app.control
+                .read(|s| secrets::versions(s, self.namespace, self.attached))
+                .await?;
+        }
+        if let ImageRef::Named(name) = &*self.image
+            && !app
+                .control
+                .read(|s| {
+                    s.nodes()
+                        .any(|node| prism_state::has_image(&node.record().facts.images, name))
+                })
+                .await
+        {
+            match pulls::resolve(app, name, false).await {
+                Ok(pinned) => *self.image = ImageRef::Named(pinned),
+                Err(e) if fit == Some(true) || self.image.digest().is_some() => {
+                    return Err(about("image", e));
+                }
+                // It may be loaded later.
+                Err(_) => {}
+            }
+        }
+        let fit = fit.unwrap_or(
+            !self.resources.gpu.is_none()
+                || self.isolation == IsolationSpec::MicroVm
+                || !self.attached.volumes.is_empty()
+                || !self.attached.devices.is_empty()
+                || !self.attached.inputs.is_empty()
+                || !self.attached.placement.constraints.is_empty(),
+        );
+        self.check_verified_volumes()?;
+        let mut changes = Vec::new();
+        if !self.attached.volumes.is_empty() {
+            changes = self.find_volumes(app, mode).await.map_err(|mut error| {
+                if self.instance.is_some() {
+                    error.details.entry("field").or_insert("volumes".into());
+                }
+                error
+            })?;
+        }
+        if fit {
+            app.control.read(|s| self.check_fit(s)).await?;
+        }
+        Ok(changes)
+    }
+
+    /// Refuses work that no node could run, and a verified job that only one could.
+    fn check_fit(&self, state: &State) -> ApiResult<()> {
+        let nodes = self.nodes(state, 1 + usize::from(self.attached.verify))?;
+        let only = match nodes[..] {
+            [only] if self.attached.verify => state.node(only),
+            _ => None,
+        };
+        only.map_or(Ok(()), |node| {
+            let message = format!(
+                "`verify: 2` needs two nodes, and only {} can run this job; add a worker or use a pool; nothing was submitted",
+                node.record().name
+            );
+            Err(ApiError::invalid(message).with_cause(FailureCause::NoSuitableNode))
+        })
+    }
+
+    /// Refuses a verified job with a managed volume, before that volume is created.
+    fn check_verified_volumes(&self) -> ApiResult<()> {
+        let mut volumes = self.attached.volumes.iter();
+        match volumes.find(|volume| self.attached.verify && volume.size.is_some()) {
+            Some(volume) => Err(ApiError::invalid(format!(
+                "`verify: 2` needs two nodes, but the managed volume {} would exist on only one; remove `verify` or the volume",
+                volume.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// The key of a managed volume, unless its name is taken by another type of volume.
+    async fn volume_key(
+        app: &App,
+        (namespace, owner): (&Name, Id),
+        volume: &NamedVolume,
+    ) -> ApiResult<String> {
+        let key = NamedVolume::key(
+            namespace,
+            &volume.name,
+            (volume.size.is_some() && !volume.keep).then_some(owner),
+        );
+        volumes::refuse_offered(app, &key)
+            .await
+            .or_else(|e| volume.size.map_or(Ok(()), |_| Err(e)))?;
+        let kept = NamedVolume::key(namespace, &volume.name, None);
+        if kept != key
+            && app
+                .control
+                .read(|s| volumes::find(s, &kept))
+                .await
+                .is_some()
+        {
+            return Err(ApiError::invalid(format!(
+                "volumes: a persistent volume named {} already exists; set `keep: true` to use it, or choose another name",
+                volume.name
+            )));
+        }
+        Ok(key)
+    }
+
+    async fn find_volumes(
+        &mut self,
+        app: &App,
+        mode: AdmissionMode,
+    ) -> ApiResult<Vec<VolumeChange>> {
+        let _turn = app.volumes.lock().await;
+        let (mut new, mut changes) = (BTreeMap::new(), Vec::new());
+        for volume in &mut self.attached.volumes {
+            let key = Self::volume_key(app, (self.namespace, self.id), volume).await?;
+            if mode != AdmissionMode::DryRunReplacingLost || volume.size.is_none() {
+                app.control.read(|s| volumes::refuse_lost(s, &key)).await?;
+            }
+            let known = app.control.read(|s| volumes::find(s, &key)).await;
+            if let Some(((node, has), wanted)) = known
+                .zip(volume.size)
+                .filter(|((_, has), wanted)| wanted > has)
+            {
+                app.control
+                    .read(|s| volumes::place(s, &[node], self.namespace, wanted.0 - has.0))
+                    .await?;
+                if mode == AdmissionMode::Apply {
+                    volumes::change(app, node, &key, Some(wanted)).await?;
+                }
+                changes.push(VolumeChange {
+                    name: volume.name.clone(),
+                    node,
+                    size: wanted,
+                    is_new: false,
+                });
+            }
+            let is_known = known.is_some();
+            volume.managed = is_known.then(|| key.clone());
+            // A volume can be mounted several times.
+            new.extend(
+                volume
+                    .size
+                    .filter(|_| !is_known)
+                    .map(|size| (key, (volume.name.clone(), size))),
+            );
+        }
+        if new.is_empty() {
+            return Ok(changes);
+        }
+        let node = app.control.read(|s| self.node_for_new(s, &new)).await?;
+        for (key, (name, size)) in new {
+            if mode == AdmissionMode::Apply {
+                volumes::change(app, node, &key, Some(size)).await?;
+                for volume in &mut self.attached.volumes {
+                    if volume.name == name && volume.size.is_some() {
+                        volume.managed = Some(key.clone());
+                    }
+                }
+            }
+            changes.push(VolumeChange {
+                name,
+                node,
+                size,
+                is_new: true,
+            });
+        }
+        Ok(changes)
+    }
+
+    fn node_for_new(
+        &self,
+        state: &State,
+        new: &BTreeMap<String, (Name, Bytes)>,
+    ) -> ApiResult<NodeId> {
+        let mut nodes = self.nodes(state, usize::MAX)?;
+        nodes.retain(|node| self.volume_node.is_none_or(|only| only == *node));
+        let mut bytes = 0_u64;
+        for (key, (_, size)) in new {
+            volumes::prefer_users_node(state, key, &mut nodes);
+            bytes = bytes.saturating_add(size.0);
+        }
+        volumes::place(state, &nodes, self.namespace, bytes)
+    }
+
+    /// So many of the nodes that could run it, whether or not they are there now.
+    pub(crate) fn nodes(&self, state: &State, most: usize) -> ApiResult<Vec<NodeId>> {
+        let mut attached = self.attached.clone();
+        attached.paths.extend_from_slice(self.paths);
+        attached
+            .volumes
+            .retain(|volume| volume.size.is_none() || volume.managed.is_some());
+        let instance = self.instance.map(|spec| InstanceSpec {
+            attached: attached.clone(),
+            ..spec.clone()
+        });
+        let infeasible_reason = |node: &NodeRecord| {
+            // Room can be made on a disk, and a node that offers nothing now may later.
+            let has = Resources {
+                disk: node.facts.disk.max(node.capacity.disk),
+                ..node.capacity
+            };
+            let size = (has.cpu.0 > 0 && !self.resources.fits(&has)).then(|| {
+                let message = format!(
+                    "has only {} in total, but the {} requests {} (`resources`)",
+                    prism_scheduler::lacking(&self.resources, &has),
+                    self.noun,
+                    prism_scheduler::exceeding(&self.resources, &has)
+                );
+                NodeMisfit::new(FailureCause::NodeTooSmall, message)
+            });
+            let misfit = match &instance {
+                Some(spec) => instance_misfit(node, spec),
+                None => lacks_isolation_or_image(node, self.image, self.isolation)
+                    .or_else(|| lacks_attached(node, &attached)),
+            };
+            misfit.or_else(|| self.mount_misfit(state, node)).or(size)
+        };
+        // A pool's nodes are temporary, so `pools::reconsider` checks the pool instead.
+        let all = || {
+            state
+                .nodes()
+                .map(|node| node.record())
+                .filter(|node| node.pool.is_none())
+        };
+        let fitting: Vec<NodeId> = all()
+            .filter(|node| infeasible_reason(node).is_none())
+            .take(most)
+            .map(|node| node.id)
+            .collect();
+        if !fitting.is_empty() || all().next().is_none() {
+            return Ok(fitting);
+        }
+        let reasons: Vec<String> = all()
+            .take(3)
+            .filter_map(|node| Some(format!("{} {}", node.name, infeasible_reason(node)?)))
+            .collect();
+        let cause = all()
+            .take(3)
+            .filter_map(|node| infeasible_reason(node)?.cause)
+            .find(|cause| *cause == FailureCause::NodeTooSmall)
+            .unwrap_or(FailureCause::NoSuitableNode);
+        let message = format!(
+            "no node can run this {}: {}; nothing was submitted",
+            self.noun,
+            reasons.join("; ")
+        );
+        let field = match all().find(|node| unmet_constraint(node, &attached).is_none()) {
+            Some(node) => infeasible_reason(node).and_then(|misfit| self.field_of(&misfit)),
+            None => Some("constraints"),
+        };
+        let mut error = ApiError::invalid(message).with_cause(cause);
+        error
+            .details
+            .extend(field.map(|field| ("field".to_owned(), field.into())));
+        Err(error)
+    }
+
+    /// Includes the volumes that do not exist yet, because they would pin the work to their node.
+    fn mount_misfit(&self, state: &State, node: &NodeRecord) -> Option<NodeMisfit> {
+        for volume in self.attached.volumes.iter().filter(|it| it.keep) {
+            let key = NamedVolume::key(self.namespace, &volume.name, None);
+            if let Some(misfit) = volumes::replacement_misfit(state, &key, node.id) {
+                return Some(misfit);
+            }
+        }
+        let kind = match self.instance {
+            Some(spec) => spec.kind.name(),
+            None => self.isolation.guest_kind()?,
+        };
+        lacks_shared_volumes(node, kind, self.paths, self.attached)
+    }
+
+    /// The field of a workload that rules out a node.
+    fn field_of(&self, misfit: &NodeMisfit) -> Option<&'static str> {
+        let spec = self.instance?;
+        Some(match misfit.cause {
+            Some(FailureCause::NodeTooSmall) => "resources",
+            Some(FailureCause::ImageMissing) => "image",
+            Some(FailureCause::DeviceMissing) => "devices",
+            Some(FailureCause::NodePolicy) if spec.is_privileged() => "privileged",
+            Some(FailureCause::NodePolicy) if spec.vm().is_some() => {
+                spec.vm()?.host_access_field().unwrap_or("volumes")
+            }
+            Some(FailureCause::NodePolicy | FailureCause::VolumeMissing) => "volumes",
+            _ => "kind",
+        })
+    }
+}

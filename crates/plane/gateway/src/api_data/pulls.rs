@@ -1,0 +1,198 @@
+//! Handlers for `/pulls`: images from registries. A name is resolved to a digest once, so all nodes
+//! run the same image.
+
+use axum::body::Body;
+use axum::http::Response;
+use futures::future::join_all;
+use prism_api::{ImagePull, ImageView, PullView};
+use prism_protocol::{DataAnswer, DataCall, NodeError};
+use prism_state::Subject;
+use prism_types::{Reason, Rejection};
+
+use crate::api_data::images::{NODE_TIMEOUT, nodes};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::{list, response};
+
+/// The name with its digest.
+pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String, NodeError> {
+    let mut first = None;
+    for node in app.control.pullers().await {
+        match node
+            .service
+            .data(DataCall::Resolve(name.to_owned(), anew))
+            .await
+        {
+            Ok(DataAnswer::Image(pinned)) => return Ok(pinned),
+            other => first = first.or(other.err()),
+        }
+    }
+    let Some(Rejection { message: why, .. }) = first.filter(|e| e.reason != Reason::Lost) else {
+        return Err(Rejection::retryable(
+            Reason::Lost,
+            format!("no connected node can pull {name}; try again"),
+        ));
+    };
+    Err(Rejection::new(
+        Reason::Invalid,
+        format!(
+            "no node has or can pull {name}: {why}; to load it from an archive, run: prismctl image load FILE"
+        ),
+    ))
+}
+
+/// What work that is submitted now would run on.
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let asked = request.param("name")?;
+    let having = |s: &prism_state::State| {
+        let all = s
+            .nodes()
+            .map(|node| node.record())
+            .filter(|node| prism_state::has_image(&node.facts.images, asked));
+        all.map(|node| (node.id, node.name.to_string())).unzip()
+    };
+    let (ids, nodes): (Vec<_>, Vec<_>) = app.control.read(having).await;
+    let name = match ids.iter().find_map(|id| app.control.node(*id)) {
+        Some(node) => match node
+            .data(DataCall::Resolve(asked.to_owned(), false))
+            .await?
+        {
+            DataAnswer::Image(name) => name,
+            _ => asked.to_owned(),
+        },
+        None if ids.is_empty() => resolve(app, asked, false).await.map_err(|e| {
+            if e.retryable {
+                e.into()
+            } else {
+                ApiError::not_found(e.message)
+            }
+        })?,
+        None => asked.to_owned(),
+    };
+    response::json(&ImageView { name, nodes })
+}
+
+pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let body: ImagePull = request.json()?;
+    let nodes = nodes(app, body.node.as_deref()).await?;
+    let name = resolve(app, &body.name, true).await?;
+    // The others get it from the first that can; if none can, each says why below.
+    for first in app
+        .control
+        .pullers()
+        .await
+        .iter()
+        .filter(|_| nodes.len() > 1)
+    {
+        if first
+            .service
+            .data(DataCall::Pull(name.clone()))
+            .await
+            .is_ok()
+        {
+            break;
+        }
+    }
+    for turn in nodes.chunks(4) {
+        let pulls: Vec<_> = turn
+            .iter()
+            .map(|node| {
+                app.on_node(
+                    request,
+                    Subject::Cluster,
+                    node.service.data(DataCall::Pull(name.clone())),
+                )
+            })
+            .collect();
+        for (node, done) in turn.iter().zip(join_all(pulls).await) {
+            done.map_err(|e| Rejection {
+                message: format!(
+                    "image {} on {}: {}",
+                    body.name, node.name, e.rejection.message
+                ),
+                ..e.rejection
+            })?;
+        }
+    }
+    response::json(&ImageView {
+        name,
+        nodes: nodes.into_iter().map(|node| node.name).collect(),
+    })
+}
+
+/// What the nodes say in time to a call that is answered with usage, each with its node's name.
+pub(crate) async fn usage(app: &App, call: DataCall) -> Vec<PullView> {
+    let (nodes, mut all) = (nodes(app, None).await.unwrap_or_default(), Vec::new());
+    let asked: Vec<_> = nodes
+        .iter()
+        .map(|node| tokio::time::timeout(NODE_TIMEOUT, node.service.data(call.clone())))
+        .collect();
+    for (node, answer) in nodes.iter().zip(join_all(asked).await) {
+        if let Ok(Ok(DataAnswer::Usage(each))) = answer {
+            all.extend(each.into_iter().map(|(name, done, total)| PullView {
+                name,
+                node: node.name.clone(),
+                done,
+                total,
+            }));
+        }
+    }
+    all
+}
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (mut all, key) = (usage(app, DataCall::Pulls).await, |pull: &PullView| {
+        format!("{}.{}", pull.node, pull.name)
+    });
+    all.sort_by_key(key);
+    response::json(&list::paginate(request, all, "u", key)?)
+}
+
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let name = request.param("name")?;
+    let short = |name: &str| {
+        name.trim_start_matches("docker.io/")
+            .trim_start_matches("library/")
+            .trim_end_matches(":latest")
+            .to_owned()
+    };
+    let uses = |job: &prism_state::Job| {
+        !job.record().state.is_final()
+            && matches!(&job.spec().image, prism_spec::ImageRef::Named(own) if short(own) == short(name))
+    };
+    if app.control.read(|s| s.jobs().any(uses)).await {
+        return Err(ApiError::new(
+            Reason::Conflict,
+            format!("an active job uses {name}"),
+        ));
+    }
+    let user = |s: &prism_state::State| {
+        let is_meant = |own: &str| short(own) == short(name);
+        crate::api_instances::workloads::in_use::image_user(s, is_meant)
+            .or_else(|| crate::api_jobs::schedules::image_user(s, is_meant))
+    };
+    if let Some(user) = app.control.read(user).await {
+        return Err(ApiError::new(
+            Reason::Conflict,
+            format!("the image is in use by {user}"),
+        ));
+    }
+    let mut answer = Err(ApiError::not_found(format!(
+        "no connected node has the image {name}"
+    )));
+    for node in nodes(app, None).await? {
+        match app
+            .on_node(
+                request,
+                Subject::Cluster,
+                node.service.data(DataCall::RemoveImage(name.to_owned())),
+            )
+            .await
+        {
+            Err(e) if e.rejection.reason == Reason::NotFound => {}
+            done => answer = Ok(done.map(|_| response::no_content())?),
+        }
+    }
+    answer
+}

@@ -1,0 +1,146 @@
+//! Copies secrets from Vault into encrypted secret records, and refreshes them while this server leads.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use futures::future::{BoxFuture, join_all};
+use prism_api::VaultSecretBody;
+use prism_spec::limits::SECRET_MAX;
+use prism_state::{Command, SecretRecord, VaultSource};
+use prism_types::{Reason, Rejection};
+
+use crate::api_data::secrets;
+use crate::app::App;
+use crate::handler::api_error::ApiResult;
+use crate::handler::api_request::ApiRequest;
+use crate::listener::leader_router::{LeaderRouter, RouteTarget};
+
+const CONCURRENT_READS: usize = 8;
+
+/// Reads values from Vault's KV store with the server's identity.
+pub trait SecretReader: std::fmt::Debug + Send + Sync {
+    /// Reads `MOUNT/PATH#FIELD` within a bounded time. An error must not contain a value.
+    fn read<'a>(&'a self, reference: &'a str) -> BoxFuture<'a, Result<Vec<u8>, Rejection>>;
+}
+
+async fn read(app: &App, reference: &str) -> Result<Vec<u8>, Rejection> {
+    let Some(reader) = &app.config.secret_reader else {
+        let message = format!(
+            "server {} has no Vault settings; start every server with --vault-address and --vault-token-file",
+            app.config.server
+        );
+        return Err(Rejection::new(Reason::WrongState, message));
+    };
+    let value = reader.read(reference).await?;
+    if !(1..=SECRET_MAX).contains(&value.len()) {
+        let message = format!(
+            "{reference:?} has {} bytes; a secret must have 1 to {SECRET_MAX}",
+            value.len()
+        );
+        return Err(Rejection::new(Reason::Invalid, message));
+    }
+    Ok(value)
+}
+
+async fn has_value(app: &App, secret: &SecretRecord, value: &[u8]) -> Result<bool, String> {
+    let stored = app
+        .control
+        .unseal(&secret.namespace, &secret.name, &secret.sealed)
+        .await?;
+    Ok(stored == value)
+}
+
+pub(crate) async fn link(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (namespace, name) = secrets::named(app, request).await?;
+    let reference = request.json::<VaultSecretBody>()?.vault;
+    let value = read(app, &reference).await?;
+    let old = app
+        .control
+        .read(|s| s.secret(&namespace, &name).cloned())
+        .await;
+    let (sealed, updated) = if let Some(old) = old
+        && has_value(app, &old, &value).await == Ok(true)
+    {
+        (old.sealed, old.updated)
+    } else {
+        (
+            app.control.seal(&namespace, &name, &value).await?,
+            app.control.now(),
+        )
+    };
+    let vault = Some(Box::new(VaultSource {
+        reference,
+        error: None,
+    }));
+    let secret = SecretRecord {
+        namespace,
+        name,
+        sealed,
+        updated,
+        vault,
+    };
+    app.propose(request, Command::SetSecret(secret)).await?;
+    secrets::get(app, request).await
+}
+
+pub(crate) async fn refresh_while_leading(router: Arc<LeaderRouter>) {
+    let mut seats = router.deps.leader_watch.clone();
+    loop {
+        if matches!(seats.observe(), prism_control::LeaderState::Local(_))
+            && let Ok(RouteTarget::Local(app)) = router.target().await
+        {
+            app.stop
+                .run_until_cancelled(refresh_periodically(&app))
+                .await;
+        }
+        seats.changed().await;
+    }
+}
+
+async fn refresh_periodically(app: &App) {
+    loop {
+        tokio::time::sleep(app.config.secret_refresh).await;
+        let linked: Vec<SecretRecord> = app
+            .control
+            .read(|s| {
+                s.secrets()
+                    .filter(|it| it.vault.is_some())
+                    .cloned()
+                    .collect()
+            })
+            .await;
+        for batch in linked.chunks(CONCURRENT_READS) {
+            let reads: Vec<_> = batch.iter().map(|secret| refresh(app, secret)).collect();
+            join_all(reads).await;
+        }
+    }
+}
+
+async fn refresh(app: &App, secret: &SecretRecord) {
+    let Some(source) = &secret.vault else { return };
+    let result = latest_sealed(app, secret, &source.reference).await;
+    let command = Command::RefreshSecret {
+        seen: Box::new(secret.clone()),
+        result,
+    };
+    if let Err(error) = app.control.propose_for(command, None, None).await {
+        tracing::warn!(secret = %secret.name, %error, "could not store a refresh from Vault");
+    }
+}
+
+async fn latest_sealed(
+    app: &App,
+    secret: &SecretRecord,
+    reference: &str,
+) -> Result<Vec<u8>, String> {
+    let value = read(app, reference).await.map_err(|why| why.message)?;
+    if has_value(app, secret, &value).await? {
+        return Ok(secret.sealed.clone());
+    }
+    let sealed = app
+        .control
+        .seal(&secret.namespace, &secret.name, &value)
+        .await;
+    sealed.map_err(|why| why.message)
+}

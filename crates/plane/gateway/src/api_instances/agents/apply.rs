@@ -1,0 +1,252 @@
+//! Creates and upgrades agents. Both pin the program's image and files.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_agents::{AgentCommand, CommandReply, Payload};
+use prism_api::agent::{AgentApplied, Json};
+use prism_spec::{AgentSpec, ImageRef, IsolationSpec, WorkloadSpec, parse_agent_request};
+use prism_state::{Command, Proposal, State, instance_reaches_node};
+use prism_types::{AgentId, Name, Reason};
+
+use super::{agent_reply, check_owner, find, first_reply, path_text, read, unexpected};
+use crate::api_data::admission::{AdmissionMode, AdmissionRequest};
+use crate::api_data::{contents, secrets};
+use crate::api_instances::workloads;
+use crate::api_jobs::submit;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::response;
+
+pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let reply = match first_reply(app, request).await? {
+        Some(reply) => reply,
+        None => create(app, request).await?,
+    };
+    let (id, created) = match reply {
+        CommandReply::Created(id) => (id, true),
+        CommandReply::Attached(id) => (id, false),
+        other => return Err(unexpected(other)),
+    };
+    response::json(&AgentApplied {
+        created,
+        agent: read::view(app, id).await?,
+    })
+}
+
+async fn create(app: &App, request: &ApiRequest) -> ApiResult<CommandReply> {
+    let spec = parse(app, request, path_text(request, "name"), None).await?;
+    let (ms, entropy) = app.control.new_id_parts();
+    let (id, digest) = (AgentId::new(ms, entropy), spec.request_digest());
+    let mut new = Box::new(prism_state::new_agent(&spec, id, digest));
+    // Attaching must work without the registry and the uploads.
+    let preview = |s: &State| {
+        prism_agents::decide(
+            s.agents(),
+            &AgentCommand::Create(new.clone()),
+            app.control.now(),
+        )
+    };
+    if let attached @ CommandReply::Attached(_) = app.control.read(preview).await?.reply {
+        return Ok(attached);
+    }
+    let spec = pin(app, request, spec).await?;
+    new.input = app
+        .agents
+        .payloads(&new.namespace)
+        .store_optional(input(&spec)?.as_ref())
+        .await?;
+    new.methods = store_methods(app, &spec).await?;
+    let command = |spec: &AgentSpec| {
+        let mut new = new.clone();
+        new.program = spec.program.digest();
+        Command::CreateAgent(new, Arc::new(spec.program.clone()))
+    };
+    admit_and_propose(app, request, id, spec, command).await
+}
+
+/// The budget stays as it is, because `resume` may have raised it.
+pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let agent = find(app, request).await?;
+    if first_reply(app, request).await?.is_none() {
+        let spec = parse(app, request, agent.name.as_str(), Some(&agent.namespace)).await?;
+        check_owner(app, request, &agent, true).await?;
+        if let Some(new) = input(&spec)? {
+            let old = app
+                .agents
+                .payloads(&agent.namespace)
+                .load_optional(agent.input.as_deref())
+                .await?;
+            if new.canonical() != old.unwrap_or_default().canonical() {
+                let message =
+                    "an upgrade cannot change `input`; remove the field, or create a new agent";
+                return Err(ApiError::invalid(message).detail("field", "input"));
+            }
+        }
+        let digest = spec.request_digest();
+        let spec = pin(app, request, spec).await?;
+        let methods = store_methods(app, &spec).await?;
+        let command = |spec: &AgentSpec| {
+            let mut upgrade = Box::new(prism_state::agent_upgrade(spec, digest));
+            upgrade.methods.clone_from(&methods);
+            Command::UpgradeAgent(agent.id, upgrade, Arc::new(spec.program.clone()))
+        };
+        admit_and_propose(app, request, agent.id, spec, command).await?;
+    }
+    response::json(&read::view(app, agent.id).await?)
+}
+
+async fn parse(
+    app: &App,
+    request: &ApiRequest,
+    name: &str,
+    existing: Option<&Name>,
+) -> ApiResult<AgentSpec> {
+    let body = request.body.clone();
+    let mut spec = if body.len() <= submit::INLINE_PARSE_BYTES_MAX {
+        parse_agent_request(&body)?
+    } else {
+        let _turn = app.submission_lock.lock().await;
+        let parsed = prism_spawn::blocking(move || parse_agent_request(&body)).await;
+        parsed.map_err(|e| {
+            ApiError::new(Reason::Internal, format!("the spec could not be read: {e}"))
+        })??
+    };
+    if spec.name.as_str() != name {
+        let message = format!(
+            "the body specifies agent {}, but the path specifies another",
+            spec.name
+        );
+        return Err(ApiError::invalid(message).detail("field", "agent"));
+    }
+    let (namespace, visibility) = (
+        &mut Arc::make_mut(&mut spec.program.instance).namespace,
+        request.visibility(),
+    );
+    if namespace.as_str() == "default" {
+        *namespace = match existing {
+            Some(namespace) => namespace.clone(),
+            None => app.namespace(request).await?,
+        };
+    }
+    submit::apply_query_namespace(&visibility, namespace)?;
+    app.control
+        .read(|s| s.find_namespace(namespace.as_str(), &visibility).map(drop))
+        .await?;
+    Ok(spec)
+}
+
+fn input(spec: &AgentSpec) -> ApiResult<Option<Json>> {
+    let input = spec.input.clone().map(Json::new).transpose();
+    input.map_err(|why| ApiError::invalid(format!("input: {why}")).detail("field", "input"))
+}
+
+async fn store_methods(app: &App, spec: &AgentSpec) -> ApiResult<Option<Payload>> {
+    let methods = spec
+        .methods
+        .as_deref()
+        .map(serde_json::from_str)
+        .transpose();
+    let methods = methods.map_err(|why| ApiError::invalid(format!("methods: {why}")))?;
+    let stored = app
+        .agents
+        .payloads(&spec.program.instance.namespace)
+        .store_methods(methods.as_ref())
+        .await;
+    stored.map_err(|why| ApiError::from(why).detail("field", "methods"))
+}
+
+/// Resolves the secrets, disk size and image, and copies the files to every server.
+async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<AgentSpec> {
+    if spec.program.external {
+        return Ok(spec);
+    }
+    let written = spec.program.instance.clone();
+    let (namespace, trees) = (&written.namespace, written.tree_digests());
+    if let Some(why) = instance_reaches_node(&written)
+        && !app.control.read(|s| request.may_run_plain(s)).await
+    {
+        return Err(workloads::needs_allow_plain(&why));
+    }
+    let instance = Arc::make_mut(&mut spec.program.instance);
+    instance.resolved.secret_versions = app
+        .control
+        .read(|s| secrets::versions(s, namespace, &written.attached))
+        .await?;
+    let quota = app
+        .control
+        .read(|s| s.namespace(namespace)?.quota.disk)
+        .await;
+    if let Some(quota) = quota.filter(|_| instance.resources.disk.0 == 0) {
+        instance.resources.disk = submit::default_disk(quota, None, 0);
+        instance.requests.disk = instance.resources.disk;
+    }
+    contents::check(app, namespace, &trees).await?;
+    if let Some(image) = written.written_image() {
+        let mut replica =
+            WorkloadSpec::new(super::jobs::last_segment(&spec.name), 1, written.clone());
+        instance.set_resolved_image(workloads::image::resolve(app, &replica, image).await?);
+        replica.instance = Arc::new(instance.clone());
+        replica
+            .check_resolved()
+            .map_err(|why| ApiError::invalid(why).detail("field", "image"))?;
+    }
+    contents::replicate(app, &request.effect, namespace, &trees, contents::COPY_WAIT).await?;
+    let is_on_etcd = app.config.store.is_some();
+    if is_on_etcd && app.control.read(|s| s.servers().count() <= 1).await {
+        request.effect.warn("agents' directories and programs are not in etcd, so this server's disk has the only copy; join a second server before you replace it");
+    }
+    Ok(spec)
+}
+
+async fn admit_and_propose(
+    app: &App,
+    request: &ApiRequest,
+    id: AgentId,
+    mut spec: AgentSpec,
+    command: impl Fn(&AgentSpec) -> Command,
+) -> ApiResult<CommandReply> {
+    if !spec.program.external && admit(app, request, id, &mut spec, AdmissionMode::DryRun).await? {
+        // The volumes are persistent, so nothing would remove them after a refusal.
+        let proposal = Proposal {
+            command: command(&spec),
+            key: None,
+            origin: request.origin(),
+        };
+        app.control
+            .read(|s| prism_state::propose(s, &proposal, app.control.now()))
+            .await?;
+        admit(app, request, id, &mut spec, AdmissionMode::Apply).await?;
+    }
+    agent_reply(app.propose(request, command(&spec)).await?)
+}
+
+/// Returns whether the spec creates or grows a volume.
+async fn admit(
+    app: &App,
+    request: &ApiRequest,
+    id: AgentId,
+    spec: &mut AgentSpec,
+    mode: AdmissionMode,
+) -> ApiResult<bool> {
+    let instance = spec.program.instance.clone();
+    let work = AdmissionRequest {
+        noun: "agent",
+        id: id.0,
+        namespace: &instance.namespace,
+        image: &mut ImageRef::Host,
+        attached: &mut Arc::make_mut(&mut spec.program.instance).attached,
+        paths: &[],
+        isolation: IsolationSpec::Sandbox,
+        instance: Some(&instance),
+        volume_node: None,
+        resources: instance.charged(),
+        may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
+    };
+    Ok(!work
+        .run(app, request.query.optional_flag("fit"), mode)
+        .await?
+        .is_empty())
+}

@@ -1,0 +1,137 @@
+//! Handlers for agents, approvals, topics and shared keys. A name refers to the request's namespace.
+
+pub(crate) mod apply;
+pub(crate) mod approvals;
+pub(crate) mod attention;
+pub(crate) mod directory;
+mod jobs;
+pub(crate) mod keys;
+pub(crate) mod lifecycle;
+pub(crate) mod messages;
+pub(crate) mod output;
+pub(crate) mod program;
+pub(crate) mod read;
+pub(crate) mod step_stream;
+
+use std::sync::Arc;
+
+use prism_agents::{AgentCommand, AgentRecord, CommandReply};
+use prism_api::Role;
+use prism_state::{Command, Reply, State};
+use prism_types::{AgentId, Id, Reason};
+
+use crate::api_jobs::submit;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+
+/// A path parameter. Names of sub-agents, keys and topics can be longer than [`ApiRequest::param`] allows.
+fn path_text<'a>(request: &'a ApiRequest, name: &str) -> &'a str {
+    let found = request.params.iter().rfind(|(key, _)| key == name);
+    found.map_or("", |(_, text)| text)
+}
+
+/// The ID of the call or approval in the path.
+fn path_id(request: &ApiRequest, noun: &str) -> ApiResult<Id> {
+    let text = path_text(request, "id");
+    text.parse().map_err(|_| missing(noun, text))
+}
+
+fn required<'a>(request: &'a ApiRequest, name: &str) -> ApiResult<&'a str> {
+    request.query.text(name).ok_or_else(|| {
+        ApiError::invalid(format!("query parameter {name} is required")).detail("field", name)
+    })
+}
+
+fn missing(noun: &str, name: &str) -> ApiError {
+    ApiError::not_found(format!(
+        "there is no {noun} {:?}",
+        &name[..name.floor_char_boundary(600)]
+    ))
+}
+
+/// The agent in the path.
+pub(crate) async fn find(app: &App, request: &ApiRequest) -> ApiResult<Arc<AgentRecord>> {
+    resolve(app, request, path_text(request, "name")).await
+}
+
+async fn resolve(app: &App, request: &ApiRequest, text: &str) -> ApiResult<Arc<AgentRecord>> {
+    if let Ok(id) = text.parse::<AgentId>()
+        && let Ok(agent) = app.agents.agent(id).await
+        && request.can_see(&agent.namespace)
+    {
+        return Ok(agent);
+    }
+    let namespace = app.namespace(request).await?;
+    let named = |s: &State| s.agents().named(&namespace, &text.parse().ok()?).cloned();
+    app.control.read(named).await.ok_or_else(|| {
+        let mut error = missing("agent", text);
+        error.rejection.message += &format!(" in namespace {namespace}");
+        error
+    })
+}
+
+/// Requires the owner's token. With `allow_takeover`, an operator also passes, and so does any
+/// token once the owner's is no longer valid.
+async fn check_owner(
+    app: &App,
+    request: &ApiRequest,
+    agent: &AgentRecord,
+    allow_takeover: bool,
+) -> ApiResult<()> {
+    let now = app.control.now();
+    let other_owner = |s: &State| {
+        let (caller, owner) = (request.caller.as_ref()?, s.owner(agent.id.0));
+        let token = owner
+            .and_then(|owner| s.token(owner.token))
+            .filter(|token| token.expires.is_none_or(|at| at > now));
+        let is_owner = token.is_some_and(|token| token.id == caller.token);
+        let takes_over = allow_takeover && (token.is_none() || caller.role >= Role::Operator);
+        (!is_owner && !takes_over)
+            .then(|| owner.map_or_else(String::new, |owner| format!(" ({:?})", owner.name)))
+    };
+    let Some(name) = app.control.read(other_owner).await else {
+        return Ok(());
+    };
+    let alternative = if allow_takeover {
+        " or an operator's"
+    } else {
+        ""
+    };
+    let message = format!(
+        "agent {} belongs to another token{name}; use that token{alternative}",
+        agent.name
+    );
+    Err(ApiError::new(Reason::Forbidden, message))
+}
+
+/// The stored reply to a repeated request.
+async fn first_reply(app: &App, request: &ApiRequest) -> ApiResult<Option<CommandReply>> {
+    let Some(key) = &request.key else {
+        return Ok(None);
+    };
+    let reply = app
+        .control
+        .read(|s| prism_state::stored_reply(s, key, app.control.now()))
+        .await?;
+    reply.map(agent_reply).transpose()
+}
+
+async fn propose(
+    app: &App,
+    request: &ApiRequest,
+    command: AgentCommand,
+) -> ApiResult<CommandReply> {
+    agent_reply(app.propose(request, Command::Agent(command)).await?)
+}
+
+fn agent_reply(reply: Reply) -> ApiResult<CommandReply> {
+    match reply {
+        Reply::Agent(reply) => Ok(reply),
+        other => Err(submit::unexpected(&other)),
+    }
+}
+
+fn unexpected(reply: CommandReply) -> ApiError {
+    submit::unexpected(&Reply::Agent(reply))
+}

@@ -1,0 +1,235 @@
+//! Handlers for `/sandboxes/{id}/channels`: byte streams to ports and files in a sandbox, and to
+//! consoles. They use ordinary HTTP requests so that they work through any proxy.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::Response;
+use bytes::Bytes;
+use prism_api::{ChannelOpen, ChannelTaken, ChannelView, ConsoleView, FileSessionKind, Op, Route};
+use prism_protocol::{ChannelAnswer, ChannelCall, NodeError};
+use prism_state::Subject;
+use prism_types::file_session::SessionKind;
+use prism_types::{Endpoint, Noun, Reason, Rejection};
+
+use crate::api_instances::files::absolute;
+use crate::api_instances::sandboxes::{LocatedInstance, place};
+use crate::api_instances::workloads::locate;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::response;
+use crate::handler::stream::{self, Sink};
+use crate::middleware::pipeline;
+
+/// How often the node is told that a slow reader is still there.
+const REMIND: Duration = Duration::from_secs(10);
+
+/// A channel on its node.
+pub(crate) struct Channel {
+    place: LocatedInstance,
+    number: u64,
+}
+
+pub(crate) fn unexpected() -> NodeError {
+    Rejection::new(Reason::Internal, "the node sent an unexpected response")
+}
+
+impl Channel {
+    pub(crate) async fn open(place: &LocatedInstance, to: Endpoint) -> Result<Self, NodeError> {
+        match place.node.channel(place.id, ChannelCall::Open(to)).await? {
+            ChannelAnswer::Opened(number) => Ok(Self {
+                place: place.clone(),
+                number,
+            }),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn named(app: &Arc<App>, request: &ApiRequest, id: &str) -> ApiResult<Self> {
+        let place = match request.route.noun {
+            Noun::Workloads => locate::for_exec(app, request, true).await?,
+            _ => place(app, request, true).await?,
+        };
+        let number = u64::from_str_radix(id, 16)
+            .map_err(|_| ApiError::not_found("there is no such channel"))?;
+        Ok(Self { place, number })
+    }
+
+    async fn call(&self, call: ChannelCall) -> Result<ChannelAnswer, NodeError> {
+        self.place.node.channel(self.place.id, call).await
+    }
+
+    /// Answers how many of the bytes it took.
+    pub(crate) async fn write(&self, data: Bytes, last: bool) -> Result<usize, NodeError> {
+        let most = data.len();
+        match self
+            .call(ChannelCall::Write(self.number, data, last))
+            .await?
+        {
+            ChannelAnswer::Taken(bytes) => usize::try_from(bytes)
+                .ok()
+                .filter(|n| *n <= most)
+                .ok_or_else(unexpected),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(crate) async fn close(&self) -> Result<(), NodeError> {
+        self.call(ChannelCall::Close(self.number)).await.map(drop)
+    }
+
+    /// All that comes out of it as an answer. One that `closes` it at the end breaks off if the far end failed.
+    pub(crate) fn answer(self, app: &App, closes: bool) -> Response<Body> {
+        self.stream(app, closes, false)
+    }
+
+    /// With `once`, the response ends after the first bytes.
+    fn stream(self, app: &App, closes: bool, once: bool) -> Response<Body> {
+        let stop = app.stop.clone();
+        stream::response(app, "application/octet-stream", move |sink| async move {
+            let mut sent = tokio::select! {
+                () = stop.cancelled() => Err("the server is shutting down".to_owned()),
+                () = sink.closed() => Err("the client disconnected".to_owned()),
+                sent = self.send(&sink, once) => sent.map_err(|e| e.message),
+            };
+            if closes || sent.is_err() {
+                sent = sent.and(self.close().await.map_err(|e| e.message));
+            }
+            if let Err(why) = sent {
+                sink.abort(&why).await;
+            }
+        })
+    }
+
+    async fn send(&self, sink: &Sink, once: bool) -> Result<(), NodeError> {
+        loop {
+            let most = u32::try_from(sink.chunk_size()).unwrap_or(u32::MAX);
+            let data = match self.call(ChannelCall::Read(self.number, most)).await? {
+                ChannelAnswer::Data(data) => data,
+                ChannelAnswer::NotYet => continue,
+                ChannelAnswer::End => return Ok(()),
+                _ => return Err(unexpected()),
+            };
+            let mut sent = std::pin::pin!(sink.send(data));
+            while tokio::time::timeout(REMIND, &mut sent).await.is_err() {
+                self.call(ChannelCall::Read(self.number, 0)).await?;
+            }
+            if once {
+                return Ok(());
+            }
+        }
+    }
+}
+
+fn view(number: Option<u64>) -> ApiResult<Response<Body>> {
+    response::json(&ChannelView {
+        id: number.map(|n| format!("{n:016x}")),
+    })
+}
+
+pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let ChannelOpen {
+        connect,
+        listen,
+        accept,
+        pack,
+        unpack,
+        files,
+    } = request.json()?;
+    let to = match (connect, listen, accept, pack, unpack, files) {
+        (Some(port @ 1..), None, None, None, None, None) => Endpoint::Connect(port),
+        (None, Some(port @ 1..), None, None, None, None) => Endpoint::Listen(port),
+        (None, None, Some(id), None, None, None) => {
+            let listener = Channel::named(app, request, &id).await?;
+            return view(
+                match listener.call(ChannelCall::Accept(listener.number)).await? {
+                    ChannelAnswer::Opened(number) => Some(number),
+                    _ => None,
+                },
+            );
+        }
+        (None, None, None, Some(paths), None, None) => {
+            Endpoint::Pack(paths.iter().map(|path| absolute(path)).collect())
+        }
+        (None, None, None, None, Some(path), None) => {
+            pipeline::check_disk_space(app, Route::of(Op::ArchivePut))?;
+            Endpoint::Unpack(absolute(&path))
+        }
+        (None, None, None, None, None, Some(kind)) => Endpoint::Files(match kind {
+            FileSessionKind::Basic => SessionKind::Basic,
+            FileSessionKind::Watch => SessionKind::Watch,
+            FileSessionKind::Write => {
+                pipeline::check_disk_space(app, Route::of(Op::ArchivePut))?;
+                SessionKind::Write
+            }
+        }),
+        _ => {
+            return Err(ApiError::invalid(
+                "expected exactly one of connect, listen, accept, pack, unpack and files; ports are 1 to 65535",
+            ));
+        }
+    };
+    let place = place(app, request, false).await?;
+    let channel = app
+        .on_node(
+            request,
+            Subject::Sandbox(place.id),
+            Channel::open(&place, to),
+        )
+        .await?;
+    view(Some(channel.number))
+}
+
+pub(crate) async fn open_console(
+    app: &Arc<App>,
+    request: &ApiRequest,
+) -> ApiResult<Response<Body>> {
+    let LocatedInstance {
+        id, node, subject, ..
+    } = locate::for_exec(app, request, false).await?;
+    let call = node.channel(id, ChannelCall::OpenConsole);
+    let ChannelAnswer::Opened(number) = app.on_node(request, subject, call).await? else {
+        return Err(unexpected().into());
+    };
+    response::json(&ConsoleView {
+        id: format!("{number:016x}"),
+        instance: id,
+    })
+}
+
+pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let channel = Channel::named(app, request, request.param("channel")?).await?;
+    channel.call(ChannelCall::Read(channel.number, 0)).await?;
+    let mut answer = channel.stream(app, false, request.query.flag("once"));
+    answer.headers_mut().insert(
+        "x-accel-buffering",
+        axum::http::HeaderValue::from_static("no"),
+    );
+    Ok(answer)
+}
+
+pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let channel = Channel::named(app, request, request.param("channel")?).await?;
+    let bytes = channel
+        .write(request.body.clone(), request.query.flag("eof"))
+        .await? as u64;
+    response::json(&ChannelTaken { bytes })
+}
+
+pub(crate) async fn close(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    Channel::named(app, request, request.param("channel")?)
+        .await?
+        .close()
+        .await
+        .map_err(|why| {
+            let mut refusal = ApiError::from(why);
+            // What was unpacked before it failed stays.
+            if refusal.rejection.reason != Reason::NotFound {
+                refusal.rejection.outcome = prism_types::Outcome::Unknown;
+            }
+            refusal
+        })?;
+    Ok(response::no_content())
+}

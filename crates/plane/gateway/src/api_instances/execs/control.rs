@@ -1,0 +1,113 @@
+//! Sends input, signals and terminal sizes to running execs.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{SignalBody, TtySize};
+use prism_types::Reason;
+
+use super::{legacy, place};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::response;
+
+pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
+    let place = place(app, &api_request, false).await?;
+    let exec = api_request.param("exec")?.to_owned();
+    let eof = api_request.query.flag("eof");
+    place
+        .node
+        .exec_input(place.id, exec, api_request.body.clone(), eof)
+        .await
+        .map_err(|why| legacy::with_exec_label(why, place.id))?;
+    Ok(response::no_content())
+}
+
+fn signal_number(api_request: &ApiRequest) -> ApiResult<i32> {
+    let body: SignalBody = api_request.json()?;
+    const NAMES: &[(&str, i32)] = &[
+        ("HUP", 1),
+        ("INT", 2),
+        ("QUIT", 3),
+        ("ABRT", 6),
+        ("KILL", 9),
+        ("USR1", 10),
+        ("USR2", 12),
+        ("TERM", 15),
+        ("CONT", 18),
+        ("STOP", 19),
+        ("TSTP", 20),
+        ("WINCH", 28),
+    ];
+    let upper = body.signal.to_ascii_uppercase();
+    let name = upper.strip_prefix("SIG").unwrap_or(&upper);
+    let by_name = NAMES
+        .iter()
+        .find(|(n, _)| *n == name)
+        .map(|(_, number)| *number);
+    let by_number = || name.parse().ok().filter(|n| (1..=64).contains(n));
+    by_name.or_else(by_number).ok_or_else(|| {
+        let shown: String = body.signal.chars().take(20).collect();
+        let names: Vec<&str> = NAMES.iter().map(|(n, _)| *n).collect();
+        ApiError::invalid(format!(
+            "{shown:?} is not a signal: expected 1 to 64 or {}",
+            names.join(", ")
+        ))
+        .detail("field", "signal")
+    })
+}
+
+pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let number = signal_number(api_request)?;
+    let place = place(app, api_request, false).await?;
+    let exec = api_request.param("exec")?.to_owned();
+    let work = async {
+        place
+            .node
+            .exec_signal(place.id, exec, number)
+            .await
+            .map_err(|why| legacy::with_exec_label(why, place.id))
+    };
+    app.on_node(api_request, place.subject.clone(), work)
+        .await?;
+    Ok(response::no_content())
+}
+
+pub(crate) async fn signal_all(
+    app: &Arc<App>,
+    api_request: &ApiRequest,
+) -> ApiResult<Response<Body>> {
+    let number = signal_number(api_request)?;
+    let place = place(app, api_request, false).await?;
+    let running = place.node.execs(place.id).await?;
+    for exec in running.into_iter().filter(|e| e.report.is_none()) {
+        let work = place.node.exec_signal(place.id, exec.id, number);
+        match app.on_node(api_request, place.subject.clone(), work).await {
+            Ok(()) => {}
+            // It ended in between.
+            Err(e) if matches!(e.rejection.reason, Reason::WrongState | Reason::NotFound) => {}
+            Err(e) => return Err(e),
+        }
+    }
+    Ok(response::no_content())
+}
+
+pub(crate) async fn resize(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let size: TtySize = api_request.json()?;
+    if size.rows == 0 || size.columns == 0 {
+        return Err(ApiError::invalid(
+            "a terminal must have at least one row and one column",
+        ));
+    }
+    let place = place(app, api_request, false).await?;
+    let exec = api_request.param("exec")?.to_owned();
+    let (rows, columns) = (size.rows, size.columns);
+    place
+        .node
+        .exec_resize(place.id, exec, rows, columns)
+        .await
+        .map_err(|why| legacy::with_exec_label(why, place.id))?;
+    Ok(response::no_content())
+}

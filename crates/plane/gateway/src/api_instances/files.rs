@@ -1,0 +1,200 @@
+//! Handlers for `/sandboxes/{id}/files`. Paths are validated here; the node performs the file
+//! operations.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{FileList, Page, Written};
+use prism_protocol::FileEntry;
+use prism_spec::TASK_DIR;
+use prism_state::Subject;
+use prism_types::{Endpoint, Reason};
+
+use crate::api_instances::channels::Channel;
+use crate::api_instances::sandboxes::place;
+use crate::api_jobs::output;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::{list, response, stream};
+
+/// Maximum path length, in bytes.
+const PATH_MAX: usize = 4096;
+
+/// Returns the request's `path`, resolved against the working directory. The node confines paths to
+/// the sandbox's root regardless; rejecting `..` here gives an early, clear error.
+pub(crate) fn path_of(request: &ApiRequest) -> ApiResult<String> {
+    let bad = |why: &str| {
+        ApiError::invalid(format!("query parameter path {why}")).detail("field", "path")
+    };
+    let path = request
+        .query
+        .text("path")
+        .ok_or_else(|| bad("is missing; specify a path in the sandbox"))?;
+    if path.is_empty() || path.len() > PATH_MAX {
+        return Err(bad(&format!("must be 1 to {PATH_MAX} bytes long")));
+    }
+    if path.split('/').any(|part| part == "..") {
+        return Err(bad("must not contain `..`"));
+    }
+    if path.split('/').any(|part| part.len() > 255) {
+        return Err(bad("has a component longer than 255 bytes"));
+    }
+    Ok(absolute(path))
+}
+
+/// Makes a sandbox path absolute. Relative paths start at the working directory, and `~` is root's home.
+pub(crate) fn absolute(path: &str) -> String {
+    match path.strip_prefix('~') {
+        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("/root{rest}"),
+        _ if path.starts_with('/') => path.to_owned(),
+        _ => format!("{TASK_DIR}/{path}"),
+    }
+}
+
+pub(crate) async fn pack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let to = Endpoint::Pack(vec![path_of(request)?]);
+    Ok(Channel::open(&place(app, request, false).await?, to)
+        .await?
+        .answer(app, true))
+}
+
+pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let path = path_of(request)?;
+    let sandbox = place(app, request, false).await?;
+    let is_empty = request
+        .body
+        .get(..1024)
+        .is_some_and(|end| end.iter().all(|byte| *byte == 0));
+    if !is_empty && request.body.get(257..262) != Some(b"ustar") {
+        return Err(ApiError::invalid(
+            "the body must be a tar archive, either uncompressed or sent with Content-Encoding: gzip",
+        ));
+    }
+    let work = async {
+        let channel = Channel::open(&sandbox, Endpoint::Unpack(format!("{path}/"))).await?;
+        let mut rest = request.body.clone();
+        // Ignore a write error here, because closing the channel reports its cause.
+        while !rest.is_empty()
+            && let Ok(written) = channel.write(rest.clone(), false).await
+        {
+            rest = rest.slice(written..);
+        }
+        // Files that were already extracted remain even if this fails.
+        Ok(channel.close().await)
+    };
+    app.on_node(request, Subject::Sandbox(sandbox.id), work)
+        .await??;
+    response::json(&Written {
+        path,
+        bytes: request.body.len() as u64,
+    })
+}
+
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let path = path_of(request)?;
+    let sandbox = place(app, request, false).await?;
+    let listed = if request.query.flag("stat") {
+        vec![sandbox.node.file_stat(sandbox.id, path.clone()).await?]
+    } else if request.query.flag("list") || request.route.op == prism_api::Op::FileEntries {
+        sandbox.node.file_list(sandbox.id, path.clone()).await?
+    } else {
+        let offset = request.query.number("offset").unwrap_or(0);
+        let first = sandbox
+            .node
+            .file_read(sandbox.id, path.clone(), offset, app.streams.chunk_size())
+            .await?;
+        if !first.end {
+            // Hold the file open so that all chunks come from one version. Older nodes reopen it by
+            // name for each chunk.
+            match Channel::open(&sandbox, Endpoint::File(path.clone(), offset)).await {
+                Err(e) if e.reason == Reason::Unsupported => {}
+                opened => return Ok(opened?.answer(app, true)),
+            }
+        }
+        let copy = move |sink: stream::Sink| async move {
+            let mut chunk = first;
+            loop {
+                let next = chunk.offset + chunk.data.len() as u64;
+                let is_last = chunk.end || chunk.data.is_empty();
+                if sink.send(chunk.data).await.is_err() || is_last {
+                    return;
+                }
+                chunk = match sandbox
+                    .node
+                    .file_read(sandbox.id, path.clone(), next, sink.chunk_size())
+                    .await
+                {
+                    Ok(chunk) => chunk,
+                    Err(e) => return sink.abort(&e.message).await,
+                };
+            }
+        };
+        return Ok(stream::response(app, "application/octet-stream", copy));
+    };
+    let Page { items, next } = requested_page(request, listed)?;
+    let entries = items.into_iter().map(output::file).collect();
+    response::json(&FileList {
+        path,
+        entries,
+        next,
+    })
+}
+
+/// Unlike other lists, a directory is returned whole unless the request asks for a page.
+fn requested_page(request: &ApiRequest, mut items: Vec<FileEntry>) -> ApiResult<Page<FileEntry>> {
+    if request.query.number("limit").is_none() && request.query.text("cursor").is_none() {
+        return Ok(Page { items, next: None });
+    }
+    // The node sorts by bytes, which differs for names that are not UTF-8.
+    items.sort_by(|a, b| a.name.cmp(&b.name));
+    list::paginate(request, items, "dir", |entry| entry.name.clone())
+}
+
+pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let path = path_of(&request)?;
+    let mode = mode_of(&request)?;
+    let sandbox = place(app, &request, false).await?;
+    let bytes = request.body.len() as u64;
+    if request.query.flag("mkdir") {
+        if bytes > 0 {
+            return Err(ApiError::invalid(
+                "a request that creates a directory must have no body",
+            ));
+        }
+        let work = sandbox.node.file_mkdir(sandbox.id, path.clone());
+        app.on_node(&request, Subject::Sandbox(sandbox.id), work)
+            .await?;
+    } else {
+        let work = sandbox
+            .node
+            .file_write(sandbox.id, path.clone(), request.body.clone(), mode);
+        app.on_node(&request, Subject::Sandbox(sandbox.id), work)
+            .await?;
+    }
+    response::json(&Written { path, bytes })
+}
+
+pub(crate) async fn delete(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let path = path_of(request)?;
+    let sandbox = place(app, request, false).await?;
+    let work = sandbox.node.file_remove(sandbox.id, path);
+    app.on_node(request, Subject::Sandbox(sandbox.id), work)
+        .await?;
+    Ok(response::no_content())
+}
+
+pub(crate) fn mode_of(request: &ApiRequest) -> ApiResult<u32> {
+    let mode = match request.query.text("mode") {
+        None => 0o644,
+        Some(text) => u32::from_str_radix(text, 8)
+            .ok()
+            .filter(|mode| *mode <= 0o777)
+            .ok_or_else(|| {
+                ApiError::invalid("query parameter mode must be octal permission bits from 0 to 777, like mode_octal in a listing")
+                    .detail("field", "mode")
+            })?,
+    };
+    Ok(mode)
+}

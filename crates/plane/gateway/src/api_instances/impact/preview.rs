@@ -1,0 +1,172 @@
+//! Handler for `GET /data-impact`. It resolves names as the previewed operation does.
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{DataImpactPreview, DataImpactView, Op};
+use prism_spec::NamedVolume;
+use prism_state::{DataAction, State, WorkloadChange, data_impact};
+use prism_types::{Name, Reason};
+
+use crate::api_cluster::{peers, pools};
+use crate::api_instances::stacks::request::StackKey;
+use crate::api_instances::{agents, sandboxes, snapshots, workloads};
+use crate::api_jobs::jobs;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::response;
+
+type Entries = ApiResult<Vec<DataImpactView>>;
+
+pub(crate) async fn get(app: &App, mut request: ApiRequest) -> ApiResult<Response<Body>> {
+    let operation = request.query.text("operation");
+    let op = prism_api::ROUTES
+        .iter()
+        .map(|route| &route.op)
+        .find(|op| Some(op.name()) == operation);
+    let op = *op.ok_or_else(|| missing("operation"))?;
+    let name = request
+        .query
+        .text("name")
+        .ok_or_else(|| missing("name"))?
+        .to_owned();
+    if !request.may_call(op) {
+        let message = format!(
+            "previewing {} requires a token that may perform it",
+            op.name()
+        );
+        return Err(ApiError::new(Reason::Forbidden, message));
+    }
+    request.params = vec![("id".to_owned(), name.clone()), ("name".to_owned(), name)];
+    let data_impact = match op {
+        Op::WorkloadDelete | Op::WorkloadScale | Op::WorkloadRollback => {
+            of_workload(app, &request, op).await?
+        }
+        Op::NodeDrain | Op::NodeRemove | Op::PeerRemove => of_node(app, &request, op).await?,
+        Op::VolumeRemove => of_volume(app, &request).await?,
+        _ => of_removal(app, &request, op).await?,
+    };
+    response::json(&DataImpactPreview { data_impact })
+}
+
+fn missing(parameter: &str) -> ApiError {
+    ApiError::invalid(format!("the query parameter {parameter} is required"))
+        .detail("field", parameter)
+}
+
+async fn visible(app: &App, request: &ApiRequest, action: DataAction<'_>) -> Entries {
+    let read = |s: &State| {
+        let mut entries = data_impact(s, &action);
+        entries.retain(|it| {
+            it.namespace
+                .as_ref()
+                .is_none_or(|name| request.can_see(name))
+        });
+        super::views(s, entries)
+    };
+    Ok(app.control.read(read).await)
+}
+
+async fn of_workload(app: &App, request: &ApiRequest, op: Op) -> Entries {
+    let (id, query) = (workloads::id_of(app, request).await?, &request.query);
+    let change = match op {
+        Op::WorkloadScale => WorkloadChange::Scale(
+            query
+                .number("replicas")
+                .ok_or_else(|| missing("replicas"))? as u32,
+        ),
+        Op::WorkloadRollback => WorkloadChange::Rollback {
+            to: query.number("revision"),
+        },
+        _ => {
+            let volumes = workloads::deletes_volumes(request)?;
+            return visible(app, request, DataAction::RemoveWorkload { id, volumes }).await;
+        }
+    };
+    let read = |s: &State| workloads::impact_of_change(s, id, &change);
+    Ok(app.control.read(read).await.unwrap_or_default())
+}
+
+async fn of_node(app: &App, request: &ApiRequest, op: Op) -> Entries {
+    let text = request.param("id")?;
+    let server = match op {
+        Op::PeerRemove => peers::id_of(app, text).await,
+        _ => None,
+    };
+    let find = |s: &State| s.find_node(text).map(|node| node.record().id);
+    let id = match server {
+        Some(id) => id,
+        None => app.control.read(find).await?,
+    };
+    let snapshots = snapshots::known_on(app, id).await.unwrap_or_else(|| {
+        request.effect.warn(&format!(
+            "node {text} is not responding, so any snapshots on it are not listed"
+        ));
+        Vec::new()
+    });
+    let action = match op {
+        Op::NodeDrain => DataAction::DrainNode(id, &snapshots),
+        _ => DataAction::RemoveNode(id, &snapshots),
+    };
+    visible(app, request, action).await
+}
+
+async fn of_volume(app: &App, request: &ApiRequest) -> Entries {
+    let name = request.param("name")?.parse::<Name>();
+    let name = name.map_err(|why| ApiError::invalid(why.to_string()))?;
+    let key = NamedVolume::key(&app.namespace(request).await?, &name, None);
+    let copy = app
+        .control
+        .read(|s| crate::api_data::volumes::select(s, request, &key))
+        .await?;
+    visible(
+        app,
+        request,
+        DataAction::RemoveVolume(&key, Some(copy.node)),
+    )
+    .await
+}
+
+async fn of_removal(app: &App, request: &ApiRequest, op: Op) -> Entries {
+    let visibility = request.visibility();
+    let (name, stack, snapshot, snapshots);
+    let action = match op {
+        Op::StackDelete => {
+            let key = StackKey::of(app, request).await?;
+            stack = app.control.read(|s| key.find(s).cloned()).await?;
+            DataAction::RemoveStack {
+                stack: &stack,
+                volumes: workloads::deletes_volumes(request)?,
+            }
+        }
+        Op::PoolRemove => {
+            name = pools::name_of(app, request).await?;
+            DataAction::RemovePool(&name)
+        }
+        Op::NamespaceRemove => {
+            let text = request.param("name")?;
+            let find = |s: &State| {
+                s.find_namespace(text, &visibility)
+                    .map(|it| it.name.clone())
+            };
+            name = app.control.read(find).await?;
+            snapshots = snapshots::all_known(app, request).await;
+            DataAction::RemoveNamespace(&name, &snapshots)
+        }
+        Op::SnapshotDelete => {
+            snapshot = snapshots::find_known(app, request).await?;
+            DataAction::RemoveSnapshot(&snapshot)
+        }
+        Op::JobRemove | Op::SweepRemove => {
+            let (text, is_sweep) = (request.param("id")?, op == Op::SweepRemove);
+            let find = |s: &State| jobs::find(s, text, &visibility, is_sweep).map(|job| job.id());
+            DataAction::RemoveJob(app.control.read(find).await?)
+        }
+        Op::SandboxDelete => {
+            DataAction::RemoveSandbox(sandboxes::with_files(app, request).await?.id)
+        }
+        Op::AgentDelete => DataAction::RemoveAgent(agents::find(app, request).await?.id),
+        _ => return Err(ApiError::invalid(format!("{} has no preview", op.name()))),
+    };
+    visible(app, request, action).await
+}

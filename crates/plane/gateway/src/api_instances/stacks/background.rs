@@ -1,0 +1,216 @@
+//! Loads that outlive their request. A client that repeats the request joins the same load.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use prism_api::{Op, StackBody};
+use prism_types::{Name, Reason};
+use sha2::{Digest, Sha256};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::load::LoadedStack;
+use super::{StackKey, internal};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+
+/// After this long, a request tells its client to repeat it.
+const REQUEST_BUDGET: Duration = Duration::from_secs(10);
+/// How long a result waits for the repeated request.
+const RESULT_KEPT: Duration = Duration::from_secs(60);
+const LOAD_HOURS_MAX: u64 = 2;
+const LOADS_MAX: usize = 32;
+const NAMESPACE_LOADS_MAX: usize = 8;
+
+/// The namespace, and a digest of the request, its caller and the stack's version.
+type LoadKey = (Name, [u8; 32]);
+
+/// The inputs of a load, and its link to the waiting requests.
+pub(super) struct LoadTask {
+    pub app: Arc<App>,
+    pub key: StackKey,
+    pub body: StackBody,
+    /// Whether the caller's token has `--allow-plain`.
+    pub host_access: bool,
+    /// Stops `git` and `docker`.
+    pub cancel: Arc<AtomicBool>,
+    progress: watch::Sender<LoadProgress>,
+}
+
+struct LoadProgress {
+    step: String,
+    result: Option<ApiResult<LoadedStack>>,
+}
+
+struct PendingLoad {
+    progress: watch::Receiver<LoadProgress>,
+    /// When a request last timed out. `None` while one waits, or if its client hung up.
+    paused: Option<Instant>,
+    was_abandoned: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct BackgroundLoads(Mutex<BTreeMap<LoadKey, PendingLoad>>);
+
+impl std::fmt::Debug for BackgroundLoads {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("BackgroundLoads")
+    }
+}
+
+impl BackgroundLoads {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<LoadKey, PendingLoad>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn join_or_start(
+        &self,
+        id: &LoadKey,
+        task: LoadTask,
+    ) -> ApiResult<watch::Receiver<LoadProgress>> {
+        let mut all = self.lock();
+        if let Some(load) = all.get_mut(id) {
+            load.was_abandoned |= load
+                .paused
+                .take()
+                .is_none_or(|at| at.elapsed() > REQUEST_BUDGET);
+            return Ok(load.progress.clone());
+        }
+        if all.len() >= LOADS_MAX
+            || all.keys().filter(|other| other.0 == id.0).count() >= NAMESPACE_LOADS_MAX
+        {
+            let message = "too many stacks are being prepared; nothing was changed, so try again";
+            return Err(ApiError::new(Reason::Overloaded, message).retryable());
+        }
+        let progress = task.progress.subscribe();
+        all.insert(
+            id.clone(),
+            PendingLoad {
+                progress: progress.clone(),
+                paused: None,
+                was_abandoned: false,
+            },
+        );
+        prism_spawn::task(run(Arc::new(task), id.clone()));
+        Ok(progress)
+    }
+
+    fn remove(
+        &self,
+        id: &LoadKey,
+        progress: &watch::Receiver<LoadProgress>,
+    ) -> Option<PendingLoad> {
+        let mut all = self.lock();
+        all.get(id)
+            .filter(|load| load.progress.same_channel(progress))?;
+        all.remove(id)
+    }
+}
+
+fn interrupted() -> ApiError {
+    ApiError::new(
+        Reason::NotLeader,
+        "the server stopped leading; nothing was changed, so try again",
+    )
+    .retryable()
+}
+
+impl LoadTask {
+    pub(super) fn new(app: &Arc<App>, key: &StackKey, body: &StackBody, host_access: bool) -> Self {
+        let step = "reading the Compose files".to_owned();
+        Self {
+            app: app.clone(),
+            key: key.clone(),
+            body: body.clone(),
+            host_access,
+            cancel: Arc::default(),
+            progress: watch::channel(LoadProgress { step, result: None }).0,
+        }
+    }
+
+    /// Runs `work` from a blocking thread, without holding up the server's shutdown.
+    pub(super) fn block_on<T>(
+        &self,
+        runtime: &tokio::runtime::Handle,
+        work: impl Future<Output = ApiResult<T>>,
+    ) -> ApiResult<T> {
+        runtime
+            .block_on(self.app.stop.run_until_cancelled(work))
+            .ok_or_else(interrupted)?
+    }
+
+    /// `step` continues the word "still".
+    pub(super) fn report(&self, step: String) {
+        self.progress.send_modify(|progress| progress.step = step);
+    }
+}
+
+async fn run(task: Arc<LoadTask>, id: LoadKey) {
+    // In a task of its own, a panic becomes an error for the waiting requests.
+    let mut work = prism_spawn::task(super::load::load(task.clone()));
+    let limited = timeout(Duration::from_secs(LOAD_HOURS_MAX * 3600), &mut work);
+    let result = match task.app.stop.run_until_cancelled(limited).await {
+        Some(Ok(joined)) => joined.map_err(internal).flatten(),
+        Some(Err(_)) => Err(ApiError::new(
+            Reason::Timeout,
+            format!(
+                "still {} after {LOAD_HOURS_MAX} hours; nothing was changed",
+                task.progress.borrow().step
+            ),
+        )),
+        None => Err(interrupted()),
+    };
+    work.abort();
+    task.cancel.store(true, Ordering::Relaxed);
+    task.progress
+        .send_modify(|progress| progress.result = Some(result));
+    task.app
+        .stop
+        .run_until_cancelled(timeout(RESULT_KEPT, task.progress.closed()))
+        .await;
+    task.app.stack_loads.remove(&id, &task.progress.subscribe());
+}
+
+/// Returns the loaded project, or asks the client to repeat the request. A push waits to the end.
+pub(super) async fn load(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    key: &StackKey,
+    body: &StackBody,
+) -> ApiResult<LoadedStack> {
+    let (host_access, version) = app
+        .control
+        .read(|s| (request.may_run_plain(s), key.version(s)))
+        .await;
+    let token = request.caller.as_ref().map(|caller| caller.token);
+    let identity =
+        crate::handler::response::line(&(request.route.op.name(), &key.name, version, token, body));
+    let id: LoadKey = (key.namespace.clone(), Sha256::digest(identity).into());
+    let task = LoadTask::new(app, key, body, host_access);
+    let mut progress = app.stack_loads.join_or_start(&id, task)?;
+    let budget = if request.route.op == Op::StackPush {
+        Duration::MAX
+    } else {
+        REQUEST_BUDGET
+    };
+    drop(timeout(budget, progress.wait_for(|it| it.result.is_some())).await);
+    let result = progress.borrow().result.clone();
+    let Some(result) = result else {
+        if let Some(load) = app.stack_loads.lock().get_mut(&id) {
+            load.paused = Some(Instant::now());
+        }
+        return Err(prism_api::stack_preparing(&progress.borrow().step).into());
+    };
+    let was_abandoned = app
+        .stack_loads
+        .remove(&id, &progress)
+        .is_some_and(|load| load.was_abandoned);
+    let mut loaded = result?;
+    if was_abandoned && body.git.is_some() {
+        loaded.warnings.push("The commit was fetched for an earlier, identical request. Repeat the command to deploy later pushes.".to_owned());
+    }
+    Ok(loaded)
+}

@@ -1,0 +1,122 @@
+//! Builds the images of a stack from Git on the leader's Docker engine. The checkout has already
+//! required `--allow-plain`.
+
+use std::time::Duration;
+
+use prism_checkout::{DiskFiles, ImageBuilder};
+use prism_spec::StackEngine;
+use prism_stack::BuildInput;
+use prism_state::{State, has_image};
+use tokio::runtime::Handle;
+
+use super::background::LoadTask;
+use super::internal;
+use crate::api_data::contents;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+
+/// How long the node may take to report a loaded image.
+const REPORT_WAIT: Duration = Duration::from_secs(10);
+
+fn builder(task: &LoadTask) -> ApiResult<ImageBuilder> {
+    let host = task.app.config.docker_host.clone();
+    let host = host.ok_or_else(|| {
+        ApiError::invalid(
+            "the server has no Docker engine; set `--docker-host`, or name an `image`",
+        )
+    })?;
+    let mut builder = ImageBuilder::new(Some(host));
+    builder.limits.cancel = task.cancel.clone();
+    builder.check()?;
+    Ok(builder)
+}
+
+/// The builds to run. If the server cannot build, a service's `image` is pulled instead.
+pub(super) fn select<'a>(
+    task: &LoadTask,
+    all: &'a [BuildInput],
+    warnings: &mut Vec<String>,
+) -> ApiResult<Vec<&'a BuildInput>> {
+    let is_built = |input: &BuildInput| {
+        task.body
+            .built_images
+            .as_ref()
+            .is_some_and(|images| images.contains_key(&input.service))
+    };
+    let wanted: Vec<_> = all
+        .iter()
+        .filter(|input| task.body.git.is_some() && !is_built(input))
+        .collect();
+    let Some(Err(mut error)) = wanted.first().map(|_| builder(task)) else {
+        return Ok(wanted);
+    };
+    if let Some(input) = wanted.iter().find(|input| input.image.is_none()) {
+        error.rejection.message.insert_str(
+            0,
+            &format!(
+                "{}: cannot build service {}: ",
+                input.location, input.service
+            ),
+        );
+        return Err(error);
+    }
+    warnings.push(format!("No image was built: {}", error.rejection.message));
+    Ok(Vec::new())
+}
+
+pub(super) fn repository(task: &LoadTask, input: &BuildInput) -> String {
+    prism_stack::stack_name(&format!("{}-{}", task.key.name, input.service)).to_string()
+}
+
+/// Returns the image's name. Blocks.
+pub(super) fn run(
+    task: &LoadTask,
+    input: &BuildInput,
+    files: &DiskFiles,
+    engine: StackEngine,
+    runtime: &Handle,
+) -> ApiResult<String> {
+    task.report(format!("building service {}", input.service));
+    let builder = builder(task)?;
+    let mut progress = |line: &str| {
+        task.report(format!(
+            "building service {} ({:.200})",
+            input.service,
+            line.trim()
+        ))
+    };
+    let image = builder.build(input, files, &repository(task, input), &mut progress)?;
+    let (app, name) = (&*task.app, &image.reference);
+    if engine == StackEngine::Prism && !runtime.block_on(is_loaded(app, name)) {
+        task.report(format!("loading image {name}"));
+        let directory = tempfile::tempdir_in(&app.config.checkout_dir).map_err(internal)?;
+        let archive = directory.path().join("image.tar");
+        builder.save(&image, &archive)?;
+        task.block_on(
+            runtime,
+            load(app, archive.to_string_lossy().into_owned(), name),
+        )?;
+    }
+    Ok(image.reference)
+}
+
+async fn is_loaded(app: &App, name: &str) -> bool {
+    let has = |s: &State| {
+        s.nodes()
+            .any(|node| has_image(&node.record().facts.images, name))
+    };
+    app.control.read(has).await
+}
+
+async fn load(app: &App, archive: String, name: &str) -> ApiResult<()> {
+    let mut commits = app.control.changed();
+    let node = contents::own_node(app).await?;
+    node.service
+        .image_load(archive, Some(name.to_owned()))
+        .await?;
+    let reported =
+        async { while !is_loaded(app, name).await && commits.changed().await.is_ok() {} };
+    tokio::time::timeout(REPORT_WAIT, reported)
+        .await
+        .map_err(|_| internal(format!("the node did not report image {name}")))
+}

@@ -1,0 +1,187 @@
+//! Turns a request into translated workloads with pinned images. It changes no cluster state.
+
+use std::sync::Arc;
+
+use prism_compose::{ComposeError, ComposeProject};
+use prism_spec::{StackEngine, StackSource};
+use prism_stack::{KeyNote, StackPermission, TranslateOptions, Translation};
+use prism_state::State;
+use prism_types::Reason;
+use serde_json::{Value, json};
+
+use super::background::LoadTask;
+use super::binds::{self, BindChoice, BindContext};
+use super::{about_service, blocking, build, git, images, sources, trees};
+use crate::api_data::volumes;
+use crate::handler::api_error::{ApiError, ApiResult};
+
+const PROBLEMS_SHOWN: usize = 100;
+
+#[derive(Clone)]
+pub(super) struct LoadedStack {
+    pub translation: Translation,
+    pub warnings: Vec<String>,
+    pub binds: BindChoice,
+    /// The full name of the Git ref, as webhooks report it.
+    pub followed_ref: Option<String>,
+}
+
+pub(super) async fn load(task: Arc<LoadTask>) -> ApiResult<LoadedStack> {
+    let options = task.app.control.read(|s| options(s, &task)).await?;
+    // One thread owns the checkout, so that a cancelled load removes it only after its last use.
+    let (shared, runtime) = (task.clone(), tokio::runtime::Handle::current());
+    let mut loaded = blocking(move || load_project(&shared, options, &runtime)).await?;
+    images::resolve(&task, &mut loaded.translation).await?;
+    binds::preview(&task, &loaded.translation, &mut loaded.binds).await;
+    Ok(loaded)
+}
+
+pub(super) fn options(state: &State, task: &LoadTask) -> ApiResult<TranslateOptions> {
+    let (key, body) = (&task.key, &task.body);
+    // Builds run on the server's kernel, so the refusal must come before them.
+    state.check_shared_kernel(
+        &key.namespace,
+        "stacks run containers, so use another namespace",
+    )?;
+    let node = body
+        .node
+        .as_ref()
+        .map(|node| state.find_node(node))
+        .transpose()?;
+    let prefix = format!("{}.", key.namespace);
+    Ok(TranslateOptions {
+        engine: body.engine,
+        node: node.map(|node| node.record().id),
+        host_access: task.host_access,
+        built_images: body.built_images.clone().unwrap_or_default(),
+        existing_volumes: volumes::managed(state)
+            .filter_map(|(key, ..)| key.strip_prefix(&prefix)?.parse().ok())
+            .collect(),
+        ..TranslateOptions::new(key.name.clone(), key.namespace.clone())
+    })
+}
+
+pub(super) fn prefer_engine(
+    task: &LoadTask,
+    project: &ComposeProject,
+    options: &mut TranslateOptions,
+) {
+    if task.body.prefer_docker == Some(true)
+        && project.root.get_path(&["x-prism", "engine"]).is_none()
+    {
+        options.engine.get_or_insert(StackEngine::Docker);
+    }
+}
+
+fn load_project(
+    task: &LoadTask,
+    mut options: TranslateOptions,
+    runtime: &tokio::runtime::Handle,
+) -> ApiResult<LoadedStack> {
+    let fetched = task
+        .body
+        .git
+        .as_ref()
+        .map(|it| git::fetch(task, it))
+        .transpose()?;
+    let checkout = fetched.as_ref().map(|(checkout, _)| checkout);
+    let mut files = sources::SourceFiles::new(&task.body, checkout)?;
+    let project = files.load(task)?;
+    prefer_engine(task, &project, &mut options);
+    let inputs = prism_stack::inputs(&project);
+    let contents = files.read_inputs(&task.body, &project, &inputs, &mut options)?;
+    let context = BindContext::new(task, &project, &files, &options);
+    let binds = task.block_on(runtime, context.resolve(&mut options))?;
+    let mut warnings: Vec<String> = project.warnings.iter().map(ToString::to_string).collect();
+    let builds = build::select(task, &inputs.builds, &mut warnings)?;
+    // Stand-in names let a refusal come before a long build.
+    options.built_images.extend(
+        builds
+            .iter()
+            .map(|it| (it.service.clone(), build::repository(task, it))),
+    );
+    let mut translation = translate(task, &project, &options)?;
+    if let Some(checkout) = checkout.filter(|_| !builds.is_empty()) {
+        let files = checkout.files().in_directory(&project.directory);
+        for input in builds {
+            let image = build::run(task, input, &files, translation.spec.engine, runtime);
+            options.built_images.insert(
+                input.service.clone(),
+                image.map_err(|e| about_service(&input.service, e))?,
+            );
+        }
+        translation = translate(task, &project, &options)?;
+    }
+    trees::store(task, &contents, runtime)?;
+    if let Some((_, source)) = &fetched {
+        let source = prism_spec::GitSource {
+            files: project.files,
+            profiles: project.profiles,
+            ..source.clone()
+        };
+        translation
+            .spec
+            .secrets
+            .extend([source.request_secret.clone(), source.webhook_secret.clone()]);
+        translation.spec.source = StackSource::Git(source);
+    }
+    warnings.extend(translation.warnings.iter().map(ToString::to_string));
+    Ok(LoadedStack {
+        translation,
+        warnings,
+        binds,
+        followed_ref: checkout.and_then(|it| it.reference.clone()),
+    })
+}
+
+pub(super) fn translate(
+    task: &LoadTask,
+    project: &ComposeProject,
+    options: &TranslateOptions,
+) -> ApiResult<Translation> {
+    let mut translation =
+        prism_stack::translate(project, options).map_err(|all| refusal(Reason::Invalid, &all))?;
+    let needs = translation
+        .permissions
+        .iter()
+        .filter(|need| need.permission == StackPermission::HostAccess);
+    let needs: Vec<_> = needs.map(|need| need.note.clone()).collect();
+    if !task.host_access && !needs.is_empty() {
+        let mut error = refusal(Reason::Forbidden, &needs);
+        error.rejection.message +=
+            "; this needs a token created with `prismctl token create --allow-plain`";
+        return Err(error);
+    }
+    translation
+        .spec
+        .revision_id
+        .clone_from(&task.body.revision_id);
+    if let Some(labels) = &task.body.labels {
+        for service in &mut translation.spec.services {
+            Arc::make_mut(&mut service.workload.instance)
+                .labels
+                .extend(labels.clone());
+            service.workload.validate()?;
+        }
+    }
+    Ok(translation)
+}
+
+/// An error that lists the notes in its one-line message and in `details.problems`.
+fn refusal(reason: Reason, notes: &[KeyNote]) -> ApiError {
+    let shown = || notes.iter().take(PROBLEMS_SHOWN);
+    let mut lines: Vec<String> = shown().map(ToString::to_string).collect();
+    if notes.len() > PROBLEMS_SHOWN {
+        lines.push(format!("and {} more", notes.len() - PROBLEMS_SHOWN));
+    }
+    let problems = shown().map(|it| json!({"file": &*it.location.file, "line": it.location.line, "key": it.key, "message": it.message}));
+    ApiError::new(reason, lines.join(" | ")).detail("problems", Value::from_iter(problems))
+}
+
+impl From<ComposeError> for ApiError {
+    fn from(error: ComposeError) -> Self {
+        Self::invalid(error.to_string())
+            .detail("file", &*error.location.file)
+            .detail("line", error.location.line)
+    }
+}

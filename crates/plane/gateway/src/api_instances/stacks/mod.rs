@@ -1,0 +1,173 @@
+//! Handlers for `/stacks`. An apply first loads the project in a background task, which can take
+//! minutes. It then admits each service as a workload, and commits all of them in one command.
+
+mod apply;
+mod background;
+mod binds;
+mod build;
+mod git;
+mod images;
+mod load;
+mod plan;
+mod prepare;
+pub(crate) mod push;
+mod quota;
+pub(crate) mod request;
+mod secrets;
+mod sources;
+pub(crate) mod trees;
+pub(crate) mod view;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{INLINE_ITEMS_MAX, StackView, WorkloadState};
+use prism_state::{Command, StackRecord, State};
+use prism_types::Reason;
+
+use crate::api_instances::workloads;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::{list, response, watch};
+use crate::middleware::{conditions, idempotency};
+pub(crate) use apply::{apply, redeploy};
+pub(crate) use background::BackgroundLoads;
+pub(crate) use binds::locate_binds;
+pub(crate) use plan::plan;
+pub(crate) use push::{PushQueue, receive_push, resume_pushes, webhook};
+use request::StackKey;
+
+/// Minimum time between two checks of a long poll.
+const POLL_PAUSE: Duration = Duration::from_millis(25);
+/// Maximum time between them, because a push can start and end without a commit.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let filter = list::Filter::from_request(request)?;
+    let position = |stack: &StackRecord| format!("{}.{}", stack.namespace, stack.name);
+    let read = |s: &State| {
+        let mut all: Vec<_> = s
+            .stacks()
+            .filter(|it| filter.matches(&view::labels(s, it), &it.namespace))
+            .collect();
+        all.sort_by_cached_key(|it| position(it));
+        let page = list::paginate(request, all, "stack", |it| position(it))?;
+        let items = page
+            .items
+            .into_iter()
+            .map(|it| view::view(app, s, it, 0))
+            .collect();
+        ApiResult::Ok(prism_api::Page {
+            items,
+            next: page.next,
+        })
+    };
+    response::json(&app.control.read(read).await?)
+}
+
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let key = StackKey::of(app, request).await?;
+    app.control
+        .read(|s| request::check_conditions(request, Some(key.find(s)?)))
+        .await?;
+    if let Some(limit) = workloads::wait::requested_limit(request)? {
+        let change = await_change(app, &key, request.query.text("changed_since"));
+        watch::bounded(app, request, limit, change).await?;
+    }
+    let stack = detailed_view(app, &key).await?;
+    tagged_json(&stack, stack.version)
+}
+
+async fn await_change(app: &App, key: &StackKey, known: Option<&str>) {
+    let mut commits = app.control.changed();
+    let is_done = |s: &State| {
+        key.get(s).is_none_or(|stack| match known {
+            Some(known) => view::change_token(app, s, stack) != known,
+            None => view::is_settled(app, s, stack),
+        })
+    };
+    while !app.control.read(is_done).await {
+        tokio::time::sleep(POLL_PAUSE).await;
+        let _check_either_way = tokio::time::timeout(POLL_INTERVAL, commits.changed()).await;
+    }
+}
+
+pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let volumes = workloads::deletes_volumes(request)?;
+    let key = StackKey::of(app, request).await?;
+    let _lock = key.lock(app).await;
+    let mut last = detailed_view(app, &key).await?;
+    if !idempotency::is_repeat(app, request).await? {
+        app.control
+            .read(|s| request::check_conditions(request, key.get(s)))
+            .await?;
+    } else if last.status != WorkloadState::Deleting {
+        return Err(ApiError::not_found(format!(
+            "stack {} was deleted, and a new one has its name",
+            key.name
+        )));
+    }
+    // The stack can be gone before the response is built.
+    (last.status, last.services_ready, last.message) = (WorkloadState::Deleting, 0, None);
+    for service in &mut last.services {
+        service.status = WorkloadState::Deleting;
+        workloads::keep_last_view(app, &mut service.workload);
+    }
+    let StackKey { namespace, name } = key.clone();
+    app.propose(
+        request,
+        Command::DeleteStack {
+            namespace,
+            name,
+            volumes,
+        },
+    )
+    .await?;
+    let last = detailed_view(app, &key).await.unwrap_or(last);
+    tagged_json(&last, last.version)
+}
+
+/// The view with instances, and with the scheduler's reasons for pending ones.
+async fn detailed_view(app: &App, key: &StackKey) -> ApiResult<StackView> {
+    let read = |s: &State| {
+        key.find(s)
+            .map(|it| view::view(app, s, it, INLINE_ITEMS_MAX))
+    };
+    let mut stack = app.control.read(read).await?;
+    for service in &mut stack.services {
+        workloads::explain_pending(app, &mut service.workload).await;
+    }
+    stack.message = view::message(&stack.services);
+    Ok(stack)
+}
+
+fn tagged_json(body: &impl serde::Serialize, version: u64) -> ApiResult<Response<Body>> {
+    Ok(conditions::tagged(
+        response::json(body)?,
+        Some(&request::etag(version)),
+    ))
+}
+
+fn about_service(service: &str, mut error: ApiError) -> ApiError {
+    error
+        .rejection
+        .message
+        .insert_str(0, &format!("service {service}: "));
+    error.detail("service", service)
+}
+
+fn internal(error: impl std::fmt::Display) -> ApiError {
+    ApiError::new(
+        Reason::Internal,
+        format!("cannot prepare the stack: {error}"),
+    )
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> ApiResult<T> + Send + 'static,
+) -> ApiResult<T> {
+    prism_spawn::blocking(work).await.map_err(internal)?
+}

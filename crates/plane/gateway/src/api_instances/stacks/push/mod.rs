@@ -1,0 +1,62 @@
+//! Handlers for `/stacks/{name}/webhook`: push to deploy.
+
+pub(crate) mod delivery;
+pub(crate) mod queue;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{PREFIX, PushReceipt, StackWebhook};
+use prism_types::Reason;
+pub(crate) use queue::{PushQueue, resume_pushes};
+
+use super::StackKey;
+use super::secrets::{SavedRequest, webhook_secret};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::response;
+
+pub(crate) async fn webhook(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let key = StackKey::of(app, request).await?;
+    let secret = webhook_secret(app, &key).await?;
+    response::json(&StackWebhook {
+        path: format!(
+            "{PREFIX}/stacks/{}/webhook?namespace={}",
+            key.name, key.namespace
+        ),
+        secret: String::from_utf8_lossy(&secret).into_owned(),
+    })
+}
+
+/// The payload only triggers the saved request, so a replayed delivery cannot deploy an old commit.
+pub(crate) async fn receive_push(
+    app: &Arc<App>,
+    request: &ApiRequest,
+) -> ApiResult<Response<Body>> {
+    // One error for every cause, which hides the names of stacks and namespaces.
+    let key = authenticate(app, request).await.ok_or_else(|| {
+        ApiError::new(Reason::Unauthenticated, "the request is not signed with the secret of a stack from Git; check the webhook's URL and secret")
+    })?;
+    let saved = SavedRequest::read(app, &key).await?;
+    let ignored = delivery::reason_to_ignore(
+        &request.headers,
+        &request.body,
+        saved.followed_ref.as_deref(),
+    )?;
+    let queued = ignored.is_none();
+    if queued {
+        queue::enqueue(app, key, request).await?;
+    }
+    response::json(&PushReceipt {
+        queued,
+        message: ignored.unwrap_or_else(|| "a redeploy is queued".to_owned()),
+    })
+}
+
+async fn authenticate(app: &App, request: &ApiRequest) -> Option<StackKey> {
+    let key = StackKey::of(app, request).await.ok()?;
+    let secret = webhook_secret(app, &key).await.ok()?;
+    delivery::is_authentic(&request.headers, &request.body, &secret).then_some(key)
+}

@@ -1,0 +1,212 @@
+//! The secrets that a stack owns. A write restarts their users, so only changed values are written.
+
+use std::collections::BTreeMap;
+
+use prism_api::StackBody;
+use prism_spec::limits::SECRET_MAX;
+use prism_spec::{GitSource, StackSource};
+use prism_state::{Command, SecretRecord, State};
+use prism_types::{Millis, Name, Reason, TimeMs, TokenId};
+use serde::{Deserialize, Serialize};
+
+use super::{StackKey, internal};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+
+/// The request that a redeploy repeats.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SavedRequest {
+    pub body: StackBody,
+    /// The token whose rights a push uses.
+    pub author: TokenId,
+    /// The client certificate that stood for the token.
+    pub certificate: Option<String>,
+    pub followed_ref: Option<String>,
+}
+
+/// Encryption binds a value to a name. No secret can have this one, so users can neither mount a
+/// saved request to read its credentials, nor set one with another author.
+const REQUEST_LABEL: &str = "stack request";
+
+impl SavedRequest {
+    pub(super) async fn read(app: &App, key: &StackKey) -> ApiResult<Self> {
+        let name = git_source(app, key).await?.request_secret;
+        let value = read(app, &key.namespace, &name, REQUEST_LABEL).await?;
+        serde_json::from_slice(&value).map_err(|_| unreadable(&name, "its format is unknown"))
+    }
+}
+
+pub(super) async fn webhook_secret(app: &App, key: &StackKey) -> ApiResult<Vec<u8>> {
+    let name = git_source(app, key).await?.webhook_secret;
+    match read(app, &key.namespace, &name, &name).await?.trim_ascii() {
+        [] => Err(unreadable(&name, "it is blank")),
+        value => Ok(value.to_vec()),
+    }
+}
+
+async fn git_source(app: &App, key: &StackKey) -> ApiResult<GitSource> {
+    match app
+        .control
+        .read(|s| key.find(s).map(|it| it.source.clone()))
+        .await?
+    {
+        StackSource::Git(source) => Ok(source),
+        StackSource::Files => Err(ApiError::new(
+            Reason::WrongState,
+            format!(
+                "stack {} did not come from Git; deploy it with `prismctl stack up --git URL`",
+                key.name
+            ),
+        )),
+    }
+}
+
+async fn read(app: &App, namespace: &Name, name: &str, label: &str) -> ApiResult<Vec<u8>> {
+    let sealed = app
+        .control
+        .read(|s| s.secret(namespace, name).map(|it| it.sealed.clone()))
+        .await;
+    let sealed = sealed.ok_or_else(|| unreadable(name, "it was removed"))?;
+    match app.control.unseal(namespace, label, &sealed).await {
+        Ok(value) => Ok(value),
+        Err(why) => {
+            // The key is on the server's node, so the error is temporary until that has connected.
+            crate::api_data::contents::own_node(app).await?;
+            Err(unreadable(name, &why))
+        }
+    }
+}
+
+fn unreadable(name: &str, why: &str) -> ApiError {
+    ApiError::new(
+        Reason::WrongState,
+        format!("cannot read secret {name}: {why}; run `prismctl stack up` again"),
+    )
+}
+
+struct SecretWrite {
+    label: String,
+    value: Vec<u8>,
+    version: TimeMs,
+}
+
+/// The values that differ from the stored ones, by name.
+#[derive(Default)]
+pub(super) struct SecretWrites(BTreeMap<String, SecretWrite>);
+
+impl SecretWrites {
+    pub(super) async fn add(
+        &mut self,
+        app: &App,
+        namespace: &Name,
+        name: &str,
+        value: Vec<u8>,
+    ) -> ApiResult<()> {
+        self.add_labelled(app, namespace, name, name, value).await
+    }
+
+    async fn add_labelled(
+        &mut self,
+        app: &App,
+        namespace: &Name,
+        name: &str,
+        label: &str,
+        value: Vec<u8>,
+    ) -> ApiResult<()> {
+        if value.len() > SECRET_MAX {
+            return Err(ApiError::invalid(format!(
+                "secret {name} would have {} bytes; the limit is {SECRET_MAX}",
+                value.len()
+            )));
+        }
+        if !read(app, namespace, name, label)
+            .await
+            .is_ok_and(|old| old == value)
+        {
+            // Workloads detect a new value by its time, so that must differ whatever the clock says.
+            let next = |s: &State| {
+                s.secret(namespace, name)
+                    .map(|old| old.updated.after(Millis(1)))
+            };
+            let version = app
+                .control
+                .read(next)
+                .await
+                .unwrap_or_default()
+                .max(app.control.now());
+            self.0.insert(
+                name.to_owned(),
+                SecretWrite {
+                    label: label.to_owned(),
+                    value,
+                    version,
+                },
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) async fn add_git(
+        &mut self,
+        app: &App,
+        namespace: &Name,
+        source: &GitSource,
+        mut saved: SavedRequest,
+    ) -> ApiResult<()> {
+        let mut secret = saved
+            .body
+            .git
+            .as_mut()
+            .and_then(|git| git.webhook_secret.take());
+        if secret.is_none()
+            && app
+                .control
+                .read(|s| s.secret(namespace, &source.webhook_secret).is_none())
+                .await
+        {
+            let mut random = [0; 32];
+            getrandom::fill(&mut random).map_err(internal)?;
+            secret = Some(hex::encode(random));
+        }
+        if let Some(secret) = secret {
+            self.add(app, namespace, &source.webhook_secret, secret.into_bytes())
+                .await?;
+        }
+        // With its `revision_id`, every redeploy would be skipped.
+        saved.body.revision_id = None;
+        let value = serde_json::to_vec(&saved).map_err(internal)?;
+        self.add_labelled(app, namespace, &source.request_secret, REQUEST_LABEL, value)
+            .await
+    }
+
+    pub(super) fn versions(&self) -> BTreeMap<String, TimeMs> {
+        self.0
+            .iter()
+            .map(|(name, write)| (name.clone(), write.version))
+            .collect()
+    }
+
+    pub(super) async fn write(
+        &self,
+        app: &App,
+        request: &ApiRequest,
+        namespace: &Name,
+    ) -> ApiResult<()> {
+        for (name, write) in &self.0 {
+            let secret = SecretRecord {
+                sealed: app
+                    .control
+                    .seal(namespace, &write.label, &write.value)
+                    .await?,
+                namespace: namespace.clone(),
+                name: name.clone(),
+                updated: write.version,
+                vault: None,
+            };
+            app.propose_step(request, Command::SetSecret(secret))
+                .await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,85 @@
+//! Handlers for `/templates`: the stored records of sandbox templates.
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{TemplateBody, TemplateView};
+use prism_state::{Command, State, TemplateRecord};
+use prism_types::Name;
+
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::{list, response};
+
+const CURSOR_TAG: &str = "template";
+
+fn view(record: &TemplateRecord) -> TemplateView {
+    TemplateView {
+        name: record.name.to_string(),
+        version: record.version,
+        snapshots: record.snapshots.clone(),
+        document: record.document.to_string(),
+    }
+}
+
+async fn key(app: &App, request: &ApiRequest) -> ApiResult<(Name, Name)> {
+    let name = request.param("name")?.parse::<Name>();
+    let name =
+        name.map_err(|error| ApiError::invalid(format!("name: {error}")).detail("field", "name"))?;
+    Ok((app.namespace(request).await?, name))
+}
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (namespace, limit) = (app.namespace(request).await?, list::limit(request)?);
+    let after: Option<Name> = list::cursor(request, CURSOR_TAG)?;
+    let select = |state: &State| -> Vec<TemplateRecord> {
+        let rest = state
+            .templates(&namespace)
+            .filter(|record| Some(&record.name) > after.as_ref());
+        rest.take(limit + 1).cloned().collect()
+    };
+    let items = app.control.read(select).await.iter().map(view).collect();
+    response::json(&list::page(
+        items,
+        limit,
+        CURSOR_TAG,
+        |item: &TemplateView| item.name.clone(),
+    ))
+}
+
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (namespace, name) = key(app, request).await?;
+    match app
+        .control
+        .read(|state| state.template(&namespace, &name).cloned())
+        .await
+    {
+        Some(record) => response::json(&view(&record)),
+        None => Err(ApiError::not_found(format!(
+            "there is no template {name} in namespace {namespace}"
+        ))),
+    }
+}
+
+pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (namespace, name) = key(app, request).await?;
+    let body: TemplateBody = request.json()?;
+    let record = TemplateRecord {
+        namespace,
+        name,
+        version: body.if_version,
+        snapshots: body.snapshots,
+        document: body.document.into(),
+    };
+    app.propose(request, Command::SetTemplate(Box::new(record)))
+        .await?;
+    Ok(response::no_content())
+}
+
+pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (namespace, name) = key(app, request).await?;
+    let version = request.query.number("if_version");
+    app.propose(request, Command::RemoveTemplate(namespace, name, version))
+        .await?;
+    Ok(response::no_content())
+}

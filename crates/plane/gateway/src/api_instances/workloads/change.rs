@@ -1,0 +1,207 @@
+//! Handlers that scale, stop, start, restart, roll back and delete a workload.
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{DataImpactView, Op, ROUTES, RollbackBody, ScaleBody, WorkloadState, WorkloadView};
+use prism_state::{Command, DataAction, RevisionRecord, State, WorkloadChange, WorkloadRecord};
+use prism_types::{Reason, WorkloadId};
+use tokio::sync::OwnedMutexGuard;
+
+use super::{apply, preconditions, removed, revisions, view};
+use crate::api_data::secrets;
+use crate::api_instances::impact;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::middleware::idempotency;
+
+async fn find_and_lock(
+    app: &App,
+    request: &ApiRequest,
+) -> ApiResult<(WorkloadId, OwnedMutexGuard<()>)> {
+    let id = super::id_of(app, request).await?;
+    let names = |s: &State| {
+        s.workload(id)
+            .map(|w| (w.namespace.clone(), w.name.clone()))
+    };
+    let (namespace, name) = app.control.read(names).await.ok_or_else(|| removed(id))?;
+    Ok((id, preconditions::lock(app, &namespace, &name).await))
+}
+
+pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (id, _lock) = find_and_lock(app, request).await?;
+    if let Some(applied) = apply::replay(app, request).await? {
+        return apply::respond(&applied);
+    }
+    let mut change = requested_change(request)?;
+    let check = |s: &State| {
+        let workload = s.workload(id).ok_or_else(|| removed(id))?;
+        let expected = preconditions::check(request, Some(workload))?;
+        let warnings = resolve(s, workload, &mut change)?;
+        let entries = impact_of_change(s, id, &change).unwrap_or_default();
+        impact::require_consent(request, &entries)?;
+        let checked = || preconditions::checked_version(s, workload);
+        ApiResult::Ok((expected.or_else(checked), warnings, entries))
+    };
+    let (expected, warnings, data_impact) = app.control.read(check).await?;
+    let reply = app
+        .propose(
+            request,
+            Command::ChangeWorkload {
+                id,
+                expected,
+                change,
+            },
+        )
+        .await;
+    let reply = reply.map_err(|why| preconditions::command_error(request, why))?;
+    let mut applied = apply::outcome(app, request, reply).await?;
+    applied.warnings = [warnings, DataImpactView::lines(&data_impact)].concat();
+    applied.data_impact = data_impact;
+    apply::respond(&applied)
+}
+
+/// `None` if the change cannot affect data, or if the state will refuse it.
+pub(crate) fn impact_of_change(
+    state: &State,
+    id: WorkloadId,
+    change: &WorkloadChange,
+) -> Option<Vec<DataImpactView>> {
+    let workload = state.workload(id)?;
+    let target = match change {
+        WorkloadChange::Stop | WorkloadChange::Start => return None,
+        WorkloadChange::Rollback { to: None } => state.previous_revision(workload)?,
+        WorkloadChange::Rollback { to: Some(number) } => state.revision(id, *number)?,
+        WorkloadChange::Scale(_) | WorkloadChange::Restart { .. } => {
+            state.revision(id, workload.revision)?
+        }
+    };
+    let mut spec = revisions::spec_of(workload, target);
+    if let WorkloadChange::Scale(replicas) = change {
+        spec.replicas = Some(*replicas);
+    }
+    let action = match matches!(change, WorkloadChange::Restart { .. })
+        || target.number != workload.revision
+    {
+        true => DataAction::Replace(&spec),
+        false => DataAction::Scale(&spec),
+    };
+    Some(impact::of(state, &action))
+}
+
+fn requested_change(request: &ApiRequest) -> ApiResult<WorkloadChange> {
+    Ok(match request.route.op {
+        Op::WorkloadScale => WorkloadChange::Scale(request.json::<ScaleBody>()?.replicas),
+        Op::WorkloadStop => WorkloadChange::Stop,
+        Op::WorkloadStart => WorkloadChange::Start,
+        Op::WorkloadRestart => WorkloadChange::Restart {
+            secret_versions: Default::default(),
+        },
+        _ if request.no_body().is_ok() => WorkloadChange::Rollback { to: None },
+        _ => WorkloadChange::Rollback {
+            to: request.json::<RollbackBody>()?.revision,
+        },
+    })
+}
+
+/// Completes and checks the inputs of a change, and returns its warnings.
+fn resolve(
+    state: &State,
+    workload: &WorkloadRecord,
+    change: &mut WorkloadChange,
+) -> ApiResult<Vec<String>> {
+    let versions = |revision: &RevisionRecord| {
+        secrets::versions(state, &workload.namespace, &revision.spec.attached)
+    };
+    let mut warnings = Vec::new();
+    match change {
+        WorkloadChange::Restart { secret_versions } => {
+            if let Some(target) = state.revision(workload.id, workload.revision) {
+                *secret_versions = versions(target)?;
+            }
+            warnings.extend(state.replacement_warning(workload, None));
+        }
+        WorkloadChange::Rollback { to } => {
+            let target = match to {
+                Some(number) => state.revision(workload.id, *number),
+                None => state.previous_revision(workload),
+            };
+            if let Some(target) = target.filter(|target| target.number != workload.revision) {
+                if versions(target)? != target.spec.resolved.secret_versions {
+                    warnings.push("Secrets have changed since that revision; new instances get the current values.".to_owned());
+                }
+                let preview =
+                    prism_controllers::preview(state, &revisions::spec_of(workload, target));
+                warnings.extend(preview.gap.into_iter().chain(preview.warnings));
+                // The preview omits this warning for a stack's service.
+                if target.spec.service.stack.is_some() {
+                    warnings.extend(state.replacement_warning(workload, Some(target.number)));
+                }
+            }
+        }
+        WorkloadChange::Scale(_) if workload.stopped => {
+            warnings
+                .push("The workload is stopped; changes take effect when it starts.".to_owned());
+        }
+        WorkloadChange::Scale(_) if workload.policy.scale.is_some() => {
+            warnings.push("Autoscaling can change the count again after its cool-down.".to_owned());
+        }
+        WorkloadChange::Scale(_) | WorkloadChange::Stop | WorkloadChange::Start => {}
+    }
+    Ok(warnings)
+}
+
+fn may_delete_volumes(request: &ApiRequest) -> bool {
+    request.caller.as_ref().is_none_or(|caller| {
+        ROUTES.iter().any(|route| {
+            route.op == Op::VolumeRemove && route.authorize(caller.role, &caller.scope).is_ok()
+        })
+    })
+}
+
+/// The parameter `volumes`, if the caller has the right to it.
+pub(crate) fn deletes_volumes(request: &ApiRequest) -> ApiResult<bool> {
+    let volumes = request.query.flag("volumes");
+    if volumes && !may_delete_volumes(request) {
+        let message =
+            "deleting a workload's volumes requires a token with delete access to volumes";
+        return Err(ApiError::new(Reason::Forbidden, message));
+    }
+    Ok(volumes)
+}
+
+/// A deleted workload can be gone before the response or a webhook message is built.
+pub(crate) fn keep_last_view(app: &App, last: &mut WorkloadView) {
+    last.status = WorkloadState::Deleting;
+    (last.ready, last.up_to_date, last.instances_total) = (0, 0, 0);
+    (last.reason, last.cause, last.message) = (None, None, None);
+    last.instances = Vec::new();
+    app.removed_workloads.keep(last.id.0, last.clone());
+}
+
+/// The leader removes the volumes once the instances have stopped.
+pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let volumes = deletes_volumes(request)?;
+    let (id, _lock) = find_and_lock(app, request).await?;
+    let mut last = app
+        .control
+        .read(|s| view(s, id))
+        .await
+        .ok_or_else(|| removed(id))?;
+    if !idempotency::is_repeat(app, request).await? {
+        app.control
+            .read(|s| preconditions::check(request, s.workload(id)))
+            .await?;
+    } else if last.status != WorkloadState::Deleting {
+        let message = format!(
+            "workload {} was deleted, and a new one has its name",
+            last.name
+        );
+        return Err(ApiError::not_found(message));
+    }
+    keep_last_view(app, &mut last);
+    app.propose(request, Command::DeleteWorkload { id, volumes })
+        .await?;
+    let last = app.control.read(|s| view(s, id)).await.unwrap_or(last);
+    super::tagged_json(&last, &last)
+}

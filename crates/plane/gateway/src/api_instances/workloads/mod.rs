@@ -1,0 +1,180 @@
+//! Handlers for `/workloads`. A name refers to the request's namespace, as for secrets and volumes.
+
+mod apply;
+mod change;
+mod explain;
+pub(crate) mod image;
+pub(crate) mod in_use;
+pub(crate) mod instances;
+pub(crate) mod locate;
+pub(crate) mod logs;
+pub(crate) mod network;
+pub(crate) mod plan;
+mod preconditions;
+pub(crate) mod prepare;
+pub(crate) mod revisions;
+pub(crate) mod snapshots;
+mod status;
+mod view;
+pub(crate) mod wait;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{Role, WorkloadState, WorkloadView};
+use prism_spec::InstanceSpec;
+use prism_state::{State, Visibility, WorkloadRecord};
+use prism_types::{Reason, Rejection, WorkloadId, nearest};
+
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::list::{Filter, cursor, limit, page, tag};
+use crate::handler::response;
+use crate::middleware::conditions;
+
+pub(crate) use apply::apply;
+pub(crate) use change::{change, delete, deletes_volumes, impact_of_change, keep_last_view};
+pub(crate) use explain::{explain, explanation, instance_explanation};
+pub(crate) use image::SuspendedLookups;
+pub(crate) use plan::plan;
+pub(crate) use preconditions::{checked_version, lock, needs_allow_plain};
+pub(crate) use view::{live_view, pinned_image, view};
+
+/// Every workload with the spec of its current revision.
+pub(crate) fn with_specs(state: &State) -> impl Iterator<Item = (&WorkloadRecord, &InstanceSpec)> {
+    state
+        .workloads()
+        .filter_map(|record| Some((record, &**state.workload_spec(record.id)?)))
+}
+
+pub(crate) fn state_of(state: &State, workload: &WorkloadRecord) -> WorkloadState {
+    status::summarize(state, workload).state
+}
+
+fn with_id(state: &State, text: &str, visibility: &Visibility) -> Option<WorkloadId> {
+    let record = state.workload(text.parse().ok()?)?;
+    visibility
+        .can_access(&record.namespace)
+        .then_some(record.id)
+}
+
+/// Looks up an ID or name in all visible namespaces, for routes that take any type of resource.
+pub(crate) fn search(
+    state: &State,
+    text: &str,
+    visibility: &Visibility,
+) -> Result<Option<WorkloadId>, Rejection> {
+    match state.find_workload(text, visibility) {
+        Err(error) if error.reason == Reason::NotFound => Ok(None),
+        found => found.map(|record| Some(record.id)),
+    }
+}
+
+/// The workload in the request's path.
+pub(crate) async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<WorkloadId> {
+    // A wait that outlives its leader is pinned to an `id`.
+    let text = request.param("id").or_else(|_| request.param("name"))?;
+    let visibility = request.visibility();
+    if let Some(id) = app.control.read(|s| with_id(s, text, &visibility)).await {
+        return Ok(id);
+    }
+    let namespace = app.namespace(request).await?;
+    let find = |s: &State| {
+        let name = text.parse::<prism_types::Name>().ok();
+        if let Some(record) = name.and_then(|name| s.workload_named(&namespace, &name)) {
+            return Ok(record.id);
+        }
+        let message = format!("there is no workload {text:?} in namespace {namespace}");
+        let mut visible = s
+            .workloads()
+            .filter(|w| visibility.can_access(&w.namespace));
+        if let Some(other) = visible.find(|w| w.name.as_str() == text) {
+            let hint = format!("did you mean --namespace {}?", other.namespace);
+            return Err(ApiError::not_found(format!("{message}; {hint}")));
+        }
+        let others = s.workloads().filter(|w| w.namespace == namespace);
+        Err(ApiError::not_found(message).nearest(nearest(text, others.map(|w| w.name.as_str()))))
+    };
+    app.control.read(find).await
+}
+
+fn removed(id: WorkloadId) -> ApiError {
+    ApiError::not_found(format!("workload {id} no longer exists"))
+}
+
+pub(crate) fn count(length: usize) -> u32 {
+    u32::try_from(length).unwrap_or(u32::MAX)
+}
+
+/// Specs contain the environment, which viewers must not see.
+fn may_read_spec(request: &ApiRequest) -> bool {
+    let caller = request.caller.as_ref();
+    caller.is_some_and(|caller| caller.role.satisfies(Role::Submitter))
+}
+
+fn tagged_json(body: &impl serde::Serialize, workload: &WorkloadView) -> ApiResult<Response<Body>> {
+    Ok(conditions::tagged(
+        response::json(body)?,
+        Some(&workload.tag().to_string()),
+    ))
+}
+
+/// The view with the spec, if the caller may read it, and the scheduler's reason for a pending instance.
+async fn detailed_view(app: &App, request: &ApiRequest, id: WorkloadId) -> ApiResult<WorkloadView> {
+    let read = |s: &State| {
+        live_view(app, s, id, prism_api::INLINE_ITEMS_MAX).zip(revisions::current_spec(s, id))
+    };
+    let (mut found, spec) = app.control.read(read).await.ok_or_else(|| removed(id))?;
+    found.spec = may_read_spec(request).then(|| spec.to_request());
+    explain_pending(app, &mut found).await;
+    Ok(found)
+}
+
+pub(crate) async fn explain_pending(app: &App, found: &mut WorkloadView) {
+    if let Some(why) = explain::add_wait_reason(app, &mut found.instances).await
+        && found.status == WorkloadState::Pending
+    {
+        found.message = Some(why.sentence);
+    }
+}
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (filter, limit) = (Filter::from_request(request)?, limit(request)?);
+    let tag = tag(request, "wl", "asc");
+    let last: Option<WorkloadId> = cursor(request, &tag)?;
+    let name = request.query.text("name");
+    let is_ascending = request.query.text("order") == Some("asc");
+    let read = |s: &State| {
+        let mut ids: Vec<WorkloadId> = with_specs(s)
+            .filter(|(w, spec)| filter.matches(&spec.labels, &w.namespace))
+            .filter(|(w, _)| {
+                filter.created.contains(Some(w.created)) && filter.matches_owner(s, w.id.0)
+            })
+            .filter(|(w, _)| name.is_none_or(|name| name == w.name.as_str()))
+            .map(|(w, _)| w.id)
+            .filter(|id| last.is_none_or(|last| if is_ascending { *id > last } else { *id < last }))
+            .collect();
+        if !is_ascending {
+            ids.reverse();
+        }
+        ids.into_iter()
+            .filter_map(|id| live_view(app, s, id, 0))
+            .filter(|w| request.query.matches_state(w.status.as_str()))
+            .take(limit + 1)
+            .collect()
+    };
+    let items: Vec<WorkloadView> = app.control.read(read).await;
+    response::json(&page(items, limit, &tag, |w| w.id.to_string()))
+}
+
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let id = id_of(app, request).await?;
+    app.control
+        .read(|s| preconditions::check(request, s.workload(id)))
+        .await?;
+    wait::as_requested(app, request, id).await?;
+    let found = detailed_view(app, request, id).await?;
+    tagged_json(&found, &found)
+}

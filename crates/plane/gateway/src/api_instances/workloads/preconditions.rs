@@ -1,0 +1,109 @@
+//! Rights and `If-Match` conditions of workload requests. Both are checked before any side effect.
+
+use prism_api::WorkloadTag;
+use prism_spec::WorkloadSpec;
+use prism_state::{ExpectedVersion, State, WorkloadRecord, workload_reaches_node};
+use prism_types::{Name, Reason, Rejection};
+use tokio::sync::OwnedMutexGuard;
+
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::middleware::conditions::failed;
+
+/// Serialises the changes to one name. Commands carry no condition for creating or deleting, so
+/// this lock makes those checks atomic. It is never held during a pull.
+pub(crate) async fn lock(app: &App, namespace: &Name, name: &Name) -> OwnedMutexGuard<()> {
+    app.locks.turn(format!("workload {namespace} {name}")).await
+}
+
+pub(super) fn tag_of(workload: &WorkloadRecord) -> WorkloadTag {
+    WorkloadTag {
+        revision: workload.revision,
+        version: Some(workload.version),
+    }
+}
+
+fn matching_tag(header: &str, workload: &WorkloadRecord) -> Option<WorkloadTag> {
+    let mut tags = header
+        .split(',')
+        .filter_map(|tag| tag.parse::<WorkloadTag>().ok());
+    tags.find(|tag| tag.matches(workload.revision, workload.version))
+}
+
+/// Evaluates `If-Match` and `If-None-Match`, and returns the condition for the command.
+pub(super) fn check(
+    request: &ApiRequest,
+    workload: Option<&WorkloadRecord>,
+) -> ApiResult<Option<ExpectedVersion>> {
+    if let Some((header, workload)) = request.header("if-none-match").zip(workload)
+        && request.route.is_mutating()
+        && (header == "*" || matching_tag(&header, workload).is_some())
+    {
+        return Err(failed(&format!(
+            "If-None-Match failed: workload {} already exists",
+            workload.name
+        )));
+    }
+    let Some(header) = request.header("if-match") else {
+        return Ok(None);
+    };
+    let workload =
+        workload.ok_or_else(|| failed("If-Match failed: the workload does not exist"))?;
+    match matching_tag(&header, workload) {
+        Some(WorkloadTag { revision, version }) => Ok(Some(ExpectedVersion { revision, version })),
+        None if header == "*" => Ok(None),
+        None => {
+            let (name, tag) = (&workload.name, tag_of(workload));
+            let problem = format!(
+                "If-Match failed: workload {name} has the ETag {tag}, not {header:.60}, so get it again"
+            );
+            Err(failed(&problem).detail("etag", tag.to_string()))
+        }
+    }
+}
+
+/// Ties a command to the version whose effects on data were checked, because an automatic rollback
+/// does not take the lock.
+pub(crate) fn checked_version(state: &State, workload: &WorkloadRecord) -> Option<ExpectedVersion> {
+    let has_data = state
+        .revisions_of(workload.id)
+        .any(|revision| revision.spec.has_node_data());
+    has_data.then_some(ExpectedVersion {
+        revision: workload.revision,
+        version: Some(workload.version),
+    })
+}
+
+/// Converts the rejection of a command. A version conflict is a 412 only if the client asked for
+/// the condition.
+pub(super) fn command_error(request: &ApiRequest, rejection: Rejection) -> ApiError {
+    let is_mismatch = rejection.reason == Reason::Conflict && !rejection.retryable;
+    let error = ApiError::from(rejection);
+    match (is_mismatch, request.headers.contains_key("if-match")) {
+        (true, true) => error.with_status(412),
+        (true, false) => error.retryable(),
+        (false, _) => error,
+    }
+}
+
+/// Refuses a spec with access to its node, unless the token has `--allow-plain`.
+pub(super) fn check_host_access(
+    state: &State,
+    request: &ApiRequest,
+    spec: &WorkloadSpec,
+) -> ApiResult<()> {
+    match workload_reaches_node(spec).filter(|_| !request.may_run_plain(state)) {
+        Some(why) => Err(needs_allow_plain(&why)),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn needs_allow_plain(why: &str) -> ApiError {
+    ApiError::new(
+        Reason::Forbidden,
+        format!(
+            "{why}, which this token does not allow: use a token created with `prismctl token create --allow-plain`"
+        ),
+    )
+}

@@ -1,0 +1,66 @@
+//! Handlers for `/workloads/{name}/snapshots`. The snapshots are stored with an instance's disks.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{DiskSnapshotView, Op};
+use prism_protocol::{DiskSnapshotCall, InstanceAnswer, InstanceCall, NodeError};
+use prism_types::Name;
+
+use super::{instances, locate};
+use crate::api_instances::channels::unexpected;
+use crate::api_instances::sandboxes::LocatedInstance;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::response;
+
+async fn call_node(
+    instance: &LocatedInstance,
+    call: DiskSnapshotCall,
+) -> Result<Vec<DiskSnapshotView>, NodeError> {
+    let call = InstanceCall::DiskSnapshots(call);
+    let answer = instance.node.instance_call(instance.id, call).await?;
+    let InstanceAnswer::DiskSnapshots(all) = answer else {
+        return Err(unexpected());
+    };
+    let views = all.into_iter().map(|snapshot| DiskSnapshotView {
+        name: snapshot.name.to_string(),
+        created: snapshot.created,
+    });
+    Ok(views.collect())
+}
+
+fn sort_key(snapshot: &DiskSnapshotView) -> String {
+    format!("{:020}{}", snapshot.created.0, snapshot.name)
+}
+
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (workload, instance) = instances::select(app, request).await?;
+    let instance = locate::connect(app, workload, &instance).await?;
+    let mut all = call_node(&instance, DiskSnapshotCall::List).await?;
+    all.sort_by_key(sort_key);
+    response::json(&crate::handler::list::paginate(
+        request, all, "ds", sort_key,
+    )?)
+}
+
+pub(crate) async fn change(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let instance = locate::for_exec(&app, &request, true).await?;
+    let name = request.param("snapshot")?.parse::<Name>();
+    let name = name
+        .map_err(|why| ApiError::invalid(format!("snapshot: {why}")).detail("field", "snapshot"))?;
+    let call = match request.route.op {
+        Op::WorkloadSnapshotCreate => DiskSnapshotCall::Create(name),
+        Op::WorkloadSnapshotRestore => DiskSnapshotCall::Restore(name),
+        _ => DiskSnapshotCall::Remove(name),
+    };
+    // The node checks the name and then acts on it.
+    let _turn = app.locks.turn(format!("disks {}", instance.id)).await;
+    let work = call_node(&instance, call);
+    let affected = app
+        .on_node(&request, instance.subject.clone(), work)
+        .await?;
+    response::json(affected.first().ok_or_else(unexpected)?)
+}

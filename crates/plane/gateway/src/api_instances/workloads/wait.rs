@@ -1,0 +1,107 @@
+//! Long polls on a workload. Checking one reads all its instances, so the checks of a large
+//! workload are spaced out instead of following every commit.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_state::{State, WorkloadRecord};
+use prism_types::WorkloadId;
+
+use super::status::{listed_instances, summarize};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::watch;
+
+/// Each millisecond between two checks pays for reading this many instance records.
+const RECORDS_PER_MS: usize = 100;
+
+/// The pause between checks of a workload with this many records.
+pub fn scan_interval(records: usize) -> Duration {
+    Duration::from_millis((records / RECORDS_PER_MS) as u64)
+}
+
+/// The result of a check that has read all instances, for [`watch::until_paced`].
+pub(super) fn after_scan(
+    state: &State,
+    id: WorkloadId,
+    is_done: bool,
+) -> ControlFlow<(), Duration> {
+    match is_done {
+        true => ControlFlow::Break(()),
+        false => ControlFlow::Continue(scan_interval(state.instances_of(id).count())),
+    }
+}
+
+/// A hash of what clients watch. It has no seed and no times, so that it survives a change of leader.
+pub(crate) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
+    let (mut hasher, rollout) = (DefaultHasher::new(), &workload.rollout);
+    (
+        workload.id,
+        workload.version,
+        workload.replicas,
+        workload.deleting,
+        &workload.removal_error,
+    )
+        .hash(&mut hasher);
+    (rollout.phase as u8, rollout.hook_done, &rollout.waiting).hash(&mut hasher);
+    for instance in listed_instances(state, workload.id) {
+        let record = instance.record;
+        (record.id, instance.state(), record.generation, record.node).hash(&mut hasher);
+        (record.health as u8, record.restarts, &record.message).hash(&mut hasher);
+        record.guest.hash(&mut hasher);
+        state.silent_ports(record).hash(&mut hasher);
+        instance.driver_outage(state).hash(&mut hasher);
+    }
+    format!("{:016x}", hasher.finish())
+}
+
+/// Breaks once the rollout has ended and the state has settled.
+pub(crate) fn settling(state: &State, workload: &WorkloadRecord) -> ControlFlow<(), Duration> {
+    // The rollout of a stopped workload does not advance.
+    let is_rolling = workload.rollout.is_active() && !workload.stopped;
+    if workload.removal_error.is_some() {
+        ControlFlow::Break(())
+    } else if workload.deleting || is_rolling {
+        ControlFlow::Continue(Duration::ZERO)
+    } else {
+        after_scan(
+            state,
+            workload.id,
+            summarize(state, workload).state.is_settled(),
+        )
+    }
+}
+
+pub(crate) fn requested_limit(request: &ApiRequest) -> ApiResult<Option<Duration>> {
+    match (
+        request.query.duration("wait"),
+        request.query.text("changed_since"),
+    ) {
+        (None, Some(_)) => Err(ApiError::invalid(
+            "query parameter changed_since needs wait, such as wait=30s",
+        )
+        .detail("field", "changed_since")),
+        (limit, _) => Ok(limit),
+    }
+}
+
+/// Waits as the query parameters `wait` and `changed_since` ask.
+pub(super) async fn as_requested(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    id: WorkloadId,
+) -> ApiResult<()> {
+    let known = request.query.text("changed_since");
+    let Some(limit) = requested_limit(request)? else {
+        return Ok(());
+    };
+    let check = |s: &State| match (s.workload(id), known) {
+        (None, _) => ControlFlow::Break(()),
+        (Some(w), Some(known)) => after_scan(s, id, change_token(s, w) != known),
+        (Some(w), None) => settling(s, w),
+    };
+    watch::until_paced(app, request, (id.0, limit), check).await
+}

@@ -1,0 +1,76 @@
+//! Forwards `/clusters/{name}/…` to another cluster, after checking the caller here.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{PREFIX, ROUTES, Route};
+use prism_state::{State, Subject};
+use prism_types::Reason;
+
+use super::relay::{relay, relay_change, request_for};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+
+/// The route that decides a request's query, body and permissions.
+///
+/// That is `outer` itself, unless it forwards.
+pub(crate) fn inner_route(
+    outer: &'static Route,
+    params: &[(String, String)],
+) -> ApiResult<&'static Route> {
+    let path = params.iter().find(|(name, _)| name == "path");
+    let Some((_, path)) = path.filter(|_| outer.policy.forwards) else {
+        return Ok(outer);
+    };
+    let full = format!("{PREFIX}/{path}");
+    let candidates = ROUTES.iter().filter(|route| {
+        route.method == outer.method
+            && !route.path.starts_with("/api/v1/clusters")
+            && crate::middleware::pipeline::matches(route.path, &full)
+    });
+    // As in the router, a fixed segment wins over a parameter.
+    let found = candidates.min_by_key(|route| {
+        Vec::from_iter(route.path.split('/').map(|part| part.starts_with('{')))
+    });
+    let is_plain = path.split('/').all(|part| part != "." && part != "..");
+    found.filter(|_| is_plain).ok_or_else(|| {
+        let (method, shown) = (outer.method, String::from_iter(full.chars().take(120)));
+        ApiError::not_found(format!(
+            "{method} {shown} is not a route that can be forwarded"
+        ))
+    })
+}
+
+pub(super) async fn serve(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (name, path) = (request.param("name")?, request.param("path")?);
+    let inner = inner_route(request.route, &request.params)?;
+    if !request.may_call(inner.op) {
+        let (method, path) = (inner.method, inner.path);
+        let why = format!("this token may not call {method} {path}, here or on another cluster");
+        return Err(ApiError::new(Reason::Forbidden, why));
+    }
+    let read = |state: &State| {
+        let cluster = state.find_cluster(name)?.name.clone();
+        Ok::<_, ApiError>((cluster, request.may_run_plain(state)))
+    };
+    let (cluster, may_run_plain) = app.control.read(read).await?;
+    // The body is not inspected, and the stored token may have this right.
+    if inner.is_mutating() && !may_run_plain {
+        let why = "changes on another cluster need an administrator token with --allow-plain";
+        return Err(ApiError::new(Reason::Forbidden, why));
+    }
+    let encode = |part: &str| {
+        String::from_iter(url::form_urlencoded::byte_serialize(part.as_bytes())).replace('+', "%20")
+    };
+    let encoded: String = path
+        .split('/')
+        .map(|part| format!("/{}", encode(part)))
+        .collect();
+    let remote = request_for(request, &encoded, &[]);
+    if !inner.is_mutating() {
+        return relay(app, &cluster, &remote).await;
+    }
+    relay_change(app, request, Subject::Cluster, (&cluster, &remote)).await
+}

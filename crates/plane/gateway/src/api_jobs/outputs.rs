@@ -1,0 +1,277 @@
+//! Handlers for `/jobs/{id}/files`. Output files come from the node that ran the task, or from the
+//! bucket through another node.
+
+use axum::body::Body;
+use axum::http::Response;
+use axum::http::{HeaderValue, StatusCode, header};
+use prism_api::{OutputFile, Page, TaskFiles};
+use prism_control::DataNode;
+use prism_protocol::DataCall;
+use prism_spec::{ContentRange, Manifest};
+use prism_state::State;
+use prism_types::{JobId, Reason, TaskRef, TaskState};
+
+use crate::api_jobs::jobs;
+use crate::api_jobs::tasks::{self, TaskRow};
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+use crate::handler::{list, response, stream};
+
+/// Nodes that are asked for one task's files.
+const ASKED_MAX: usize = 4;
+/// A page ends with the task that brings it to so many files.
+const FILES_MAX: usize = 5_000;
+
+/// The job, and its number of tasks.
+async fn job(app: &App, request: &ApiRequest) -> ApiResult<(JobId, u32)> {
+    let text = request.param("id")?;
+    let (id, spec) = app
+        .control
+        .read(|s| {
+            jobs::find(s, text, &request.visibility(), false)
+                .map(|job| (job.id(), job.spec().clone()))
+        })
+        .await?;
+    match request.query.number("task") {
+        _ if !spec.has_outputs() => Err(ApiError::invalid(format!(
+            "{} has no `outputs`, so its tasks' files are not saved",
+            spec.name
+        ))),
+        Some(task) if task >= spec.task_count().into() => Err(ApiError::not_found(format!(
+            "{} has no task {task}",
+            spec.name
+        ))),
+        _ => Ok((id, spec.task_count())),
+    }
+}
+
+/// A task's files and who has them; `None` if none were to be kept.
+async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifest, DataNode)>> {
+    // A borrowed node's files are on the servers.
+    let own = app
+        .control
+        .read(|s| row.task.node.filter(|node| s.pool_of(*node).is_none()))
+        .await;
+    if !row.task.state.is_final() || row.task.attempt == 0 {
+        return Ok(None);
+    }
+    // The node saved these files because the run succeeded, but the task has failed.
+    let keeps_failed = |s: &State| {
+        s.job(job)
+            .is_some_and(|job| job.spec().project.outputs.on_failure)
+    };
+    if row.task.reason == Some(Reason::VerificationFailed)
+        && row.task.state == TaskState::Failed
+        && !app.control.read(keeps_failed).await
+    {
+        return Ok(None);
+    }
+    if let Some(own) = own {
+        app.await_node(own).await;
+    }
+    let (mut nodes, task) = (
+        app.control.data_nodes().await,
+        TaskRef {
+            job,
+            index: row.task.index,
+            attempt: row.task.attempt,
+        },
+    );
+    nodes.sort_by_key(|node| Some(node.id) != own);
+    let mut why = "the files are not in a bucket".to_owned();
+    let mut none_were_kept = false;
+    for node in nodes.into_iter().take(ASKED_MAX) {
+        match node.service.data(DataCall::Outputs(task)).await {
+            Ok(answer) => {
+                return Ok(Some((
+                    Manifest::parse(&answer.into_bytes())
+                        .map_err(|why| ApiError::new(Reason::Lost, why))?,
+                    node,
+                )));
+            }
+            Err(e) if e.reason != Reason::NotFound => why = e.message,
+            Err(_) if row.task.state == TaskState::Completed => {}
+            Err(_) if own == Some(node.id) => return Ok(None),
+            Err(_) => none_were_kept |= own.is_none(),
+        }
+    }
+    if none_were_kept {
+        return Ok(None);
+    }
+    let node = row.node.as_deref().unwrap_or("(unknown)");
+    Err(
+        match row.node.is_some() && own.is_some_and(|own| app.control.node(own).is_none()) {
+            true => ApiError::new(
+                Reason::Lost,
+                format!("its node {node} is not connected, and {why}"),
+            )
+            .retryable(),
+            false => ApiError::new(
+                Reason::Lost,
+                format!("its node {node} was removed or has lost the files, and {why}"),
+            ),
+        },
+    )
+}
+
+/// The file of a request, and who has it.
+async fn find_file(
+    app: &App,
+    request: &ApiRequest,
+    job: JobId,
+) -> ApiResult<(String, u64, DataNode)> {
+    let (task, said) = (
+        request.query.number("task").unwrap_or(0) as u32,
+        request.query.text("path").unwrap_or_default(),
+    );
+    let path = std::path::Path::new(prism_spec::TASK_DIR).join(said);
+    let absent =
+        |why: &str| ApiError::not_found(format!("task {task} has no output file {said:?}{why}"));
+    let row = tasks::rows(app, job, task, 1)
+        .await
+        .pop()
+        .ok_or_else(|| absent(""))?;
+    let state = row.task.state;
+    let (manifest, node) = find(app, job, &row).await?.ok_or_else(|| {
+        match state.is_final() {
+            true => absent(&format!(
+                ": it is {state}, and files from failed attempts are saved only with outputs.on_failure"
+            )),
+            false => absent(&format!(
+                " yet: it is {state}, and outputs are saved when it finishes"
+            ))
+            .retryable(),
+        }
+        .detail("status", state.as_str())
+    })?;
+    let found = manifest
+        .files()
+        .find(|(_, file)| path.strip_prefix(prism_spec::TASK_DIR) == Ok(file.path.as_ref()));
+    let (sha256, file) = found.ok_or_else(|| {
+        let refused: String = manifest
+            .refused
+            .iter()
+            .map(|why| format!("; {why}"))
+            .collect();
+        absent(&refused).nearest(prism_types::nearest(
+            said,
+            manifest
+                .files()
+                .take(FILES_MAX)
+                .map(|(_, file)| &*file.path),
+        ))
+    })?;
+    Ok((sha256.to_owned(), file.size, node))
+}
+
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (id, count) = job(app, request).await?;
+    let only = request.query.number("task").map(|task| task as u32);
+    let mut next = only.or(list::cursor(request, "f")?).unwrap_or(0);
+    let (mut items, mut listed) = (Vec::new(), 0);
+    for row in tasks::rows(app, id, next, only.map_or(list::limit(request)?, |_| 1)).await {
+        next = row.task.index + 1;
+        let found = find(app, id, &row).await;
+        let retryable = found.as_ref().err().map(|why| why.rejection.retryable);
+        let manifest = match found {
+            Ok(None) => continue,
+            Ok(Some((manifest, _))) => manifest,
+            Err(why) => Manifest {
+                refused: vec![why.rejection.message],
+                ..Manifest::default()
+            },
+        };
+        let files = manifest
+            .files()
+            .map(|(sha256, file)| OutputFile {
+                path: file.path.clone(),
+                size: file.size,
+                sha256: sha256.to_owned(),
+                executable: file.executable,
+            })
+            .collect();
+        items.push(TaskFiles {
+            task: row.task.index,
+            files,
+            missing: manifest.missing,
+            retryable,
+            problem: jobs::non_empty(&manifest.refused.join("; ")),
+        });
+        listed += manifest.entries.len();
+        if listed >= FILES_MAX {
+            break;
+        }
+    }
+    response::json(&Page {
+        items,
+        next: (only.is_none() && next < count).then(|| format!("f.{next}")),
+    })
+}
+
+/// The bytes that a `Range` of one part names; empty if the file has none of them. Any other is ignored, as HTTP allows.
+fn part(range: &str, size: u64) -> Option<std::ops::Range<u64>> {
+    Some(
+        match range.strip_prefix("bytes=")?.trim().split_once('-')? {
+            ("", last) => size.saturating_sub(last.parse().ok()?)..size,
+            (first, "") => first.parse().ok()?..size,
+            (first, last) => {
+                first.parse().ok()?..last.parse::<u64>().ok()?.saturating_add(1).min(size)
+            }
+        },
+    )
+}
+
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (id, _) = job(app, request).await?;
+    let (sha256, size, node) = find_file(app, request, id).await?;
+    let tag = format!("\"{sha256}\"");
+    if let Some(unchanged) = crate::middleware::conditions::check(request, Some(&tag))? {
+        return Ok(unchanged);
+    }
+    let asked = request
+        .header("range")
+        .filter(|_| request.header("if-range").is_none_or(|of| of == tag))
+        .and_then(|range| part(&range, size));
+    if asked.as_ref().is_some_and(std::ops::Range::is_empty) {
+        let why = format!("the range is outside the file's {size} bytes");
+        return Err(ApiError::invalid(why).with_status(416).detail("size", size));
+    }
+    let std::ops::Range { start, end } = asked.clone().unwrap_or(0..size);
+    let mut piece = ContentRange::rest(&sha256, size, start);
+    let mut response = stream::response(app, "application/octet-stream", |sink| async move {
+        while piece.offset < end {
+            piece.length = (end - piece.offset).min(4 * sink.chunk_size() as u64);
+            let data = node
+                .service
+                .data(DataCall::Output(id, piece.clone()))
+                .await
+                .map(|answer| answer.into_bytes())
+                .unwrap_or_default();
+            piece.offset += piece.length;
+            if data.len() as u64 != piece.length || sink.send(data).await.is_err() {
+                return sink
+                    .abort("the node did not send the rest of the file")
+                    .await;
+            }
+        }
+    });
+    let mut headers = vec![
+        (header::ETAG, tag),
+        (header::ACCEPT_RANGES, "bytes".to_owned()),
+        (header::CONTENT_LENGTH, (end - start).to_string()),
+    ];
+    if asked.is_some() {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+        headers.push((
+            header::CONTENT_RANGE,
+            format!("bytes {start}-{}/{size}", end - 1),
+        ));
+    }
+    response.headers_mut().extend(
+        headers
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, HeaderValue::try_from(value).ok()?))),
+    );
+    Ok(response)
+}

@@ -1,0 +1,76 @@
+//! Handler for `POST /jobs/{id}/retry`, optionally with new limits.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use prism_spec::NewLimits;
+use prism_state::Command;
+use prism_types::{JobId, parse_duration};
+
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+
+pub(crate) async fn command(
+    app: &App,
+    request: &ApiRequest,
+    id: JobId,
+    tasks: Option<Vec<u32>>,
+) -> ApiResult<Command> {
+    let label = |text: &str| {
+        text.split_once('=')
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .ok_or("expected KEY=VALUE")
+    };
+    let limits = NewLimits {
+        cpu: parameter(request, "cpu", str::parse)?,
+        memory: parameter(request, "memory", str::parse)?,
+        disk: parameter(request, "disk", str::parse)?,
+        timeout: parameter(request, "timeout", |text| {
+            (text != "none").then(|| parse_duration(text)).transpose()
+        })?,
+        concurrency: parameter(request, "concurrency", |text| {
+            (text != "none").then(|| text.parse()).transpose()
+        })?,
+        retries: parameter(request, "retries", str::parse)?,
+        priority: parameter(request, "priority", str::parse)?,
+        labels: request
+            .query
+            .values("label")
+            .map(label)
+            .collect::<Result<_, _>>()
+            .map_err(|why| wrong("label", why))?,
+    };
+    if limits == NewLimits::default() {
+        return Ok(
+            tasks.map_or(Command::RetryJob { id }, |tasks| Command::RetryTasks {
+                id,
+                tasks,
+            }),
+        );
+    }
+    let old = app
+        .control
+        .read(|s| s.job(id).map(|job| job.spec().clone()))
+        .await;
+    let old = old.ok_or_else(|| ApiError::not_found(format!("job {id} no longer exists")))?;
+    let spec = Arc::new(old.with_limits(limits).map_err(ApiError::invalid)?);
+    Ok(Command::RetryWith { id, spec, tasks })
+}
+
+fn parameter<T, E: Display>(
+    request: &ApiRequest,
+    name: &str,
+    read: impl Fn(&str) -> Result<T, E>,
+) -> ApiResult<Option<T>> {
+    request
+        .query
+        .text(name)
+        .map(read)
+        .transpose()
+        .map_err(|why| wrong(name, why))
+}
+
+fn wrong(name: &str, why: impl Display) -> ApiError {
+    ApiError::invalid(format!("query parameter {name}: {why}")).detail("field", name)
+}

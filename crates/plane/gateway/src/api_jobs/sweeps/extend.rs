@@ -1,0 +1,136 @@
+//! Handler for `POST /sweeps/{id}/extend`. The new spec is computed here because enumerating points
+//! could block the leader loop for too long.
+
+use std::sync::Arc;
+
+use prism_spec::{ExtendError, ExtendPolicy, JobSpec, SpecChange, WireKind};
+use prism_state::{Command, IncompleteBeams, Submission};
+use prism_types::{FailureCause, JobId, Reason};
+
+use crate::api_jobs::submit;
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+
+pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<JobId> {
+    let id = super::id_of(app, request).await?;
+    let points = request
+        .query
+        .number("points")
+        .and_then(|n| u32::try_from(n).ok());
+    if points.is_some() != request.body.is_empty() {
+        let why = "expected either ?points=N or a sweep as the body";
+        return Err(ApiError::invalid(why));
+    }
+    let _turn = app.submission_lock.lock().await;
+    // A repeat would be worked out from what the first has made of the sweep.
+    if crate::middleware::idempotency::is_repeat(app, request).await? {
+        return Ok(id);
+    }
+    let mut has_best = false;
+    let (file, blobs) = match points {
+        Some(_) => (None, Vec::new()),
+        None => {
+            let sent = submit::read(WireKind::Sweep, request.body.clone()).await?;
+            // The sweep has the best of those before it put in, once it has begun.
+            let filled = app.control.read(|s| {
+                s.job(id)
+                    .filter(|job| job.record().waiting_for.is_empty())
+                    .and_then(|_| s.with_best(&sent.spec))
+            });
+            let filled = filled.await;
+            has_best = filled.is_some();
+            let spec = filled.unwrap_or_else(|| Arc::new(sent.spec));
+            (Some(spec), sent.blobs.into_iter().collect())
+        }
+    };
+    let retry = request.query.flag("exact");
+    let old = app.control.read(|s| {
+        s.job(id).map(|job| {
+            let chosen = (0..job.record().tasks)
+                .filter_map(|index| Some(job.chosen(index)?.point.to_string()));
+            (
+                job.spec().clone(),
+                job.record().seed,
+                chosen.collect::<Vec<_>>(),
+            )
+        })
+    });
+    let (old, seed, chosen) = old.await.ok_or_else(|| super::removed_error(id))?;
+    let next = prism_spawn::blocking(move || {
+        let moved = file
+            .as_ref()
+            .filter(|_| !retry)
+            .and_then(|file| file.counted_within(&chosen));
+        let next = revised(
+            &old,
+            moved.as_ref().or(file.as_deref()),
+            points.unwrap_or_default(),
+            retry,
+        );
+        next.map_err(|why| refused(&old, &why, has_best))
+    });
+    let next = next
+        .await
+        .map_err(|e| ApiError::new(Reason::Internal, format!("{e}; nothing was changed")))?;
+    let (incomplete, next) = next?;
+    let to = Submission {
+        id,
+        spec: Arc::new(next),
+        blobs,
+        seed,
+    };
+    app.propose(request, Command::ExtendSweep { to, incomplete })
+        .await?;
+    Ok(id)
+}
+
+/// The next spec, by a file or with so many more points.
+fn revised(
+    old: &JobSpec,
+    file: Option<&JobSpec>,
+    points: u32,
+    retry: bool,
+) -> Result<(IncompleteBeams, JobSpec), ExtendError> {
+    let Some(file) = file else {
+        return Ok((
+            IncompleteBeams {
+                retry,
+                ..IncompleteBeams::default()
+            },
+            old.with_more(points)?,
+        ));
+    };
+    let keep = if retry {
+        ExtendPolicy::OnlyItsOwn
+    } else {
+        ExtendPolicy::Others
+    };
+    let next = old.extended(file, keep)?;
+    let (wanted, mut dropped) = (next.beams_of_file(), old.beams_of_file());
+    dropped.retain(|beam| wanted.binary_search(beam).is_err());
+    Ok((
+        IncompleteBeams {
+            retry,
+            wanted,
+            dropped,
+        },
+        next,
+    ))
+}
+
+/// Specs are compared with the best of earlier sweeps put in, so an unchanged file can differ.
+fn refused(old: &JobSpec, why: &ExtendError, has_best: bool) -> ApiError {
+    let hint = match has_best && matches!(why.change, SpecChange::Command | SpecChange::Env) {
+        true => ", or the best beam of an earlier sweep that it refers to has changed",
+        false => "",
+    };
+    let refusal = ApiError::new(
+        Reason::Conflict,
+        format!("{} cannot be extended: {why}{hint}", old.name),
+    );
+    match why.change {
+        SpecChange::Project => refusal.with_cause(FailureCause::ProjectChanged),
+        _ => refusal,
+    }
+}

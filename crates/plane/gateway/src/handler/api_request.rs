@@ -1,0 +1,235 @@
+//! The request type passed to handlers: authenticated, with a validated query and a size-limited
+//! body.
+
+use bytes::Bytes;
+use prism_api::{Role, Route};
+use prism_state::{Actor, IdempotencyKey, Origin, Visibility};
+use prism_types::{Name, Reason, nearest};
+use serde::de::DeserializeOwned;
+
+use crate::handler::accept;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::effect::EffectTracker;
+use crate::handler::memory_budget::MemoryPermit;
+use crate::handler::query::Query;
+use crate::middleware::auth::Caller;
+
+/// A validated request.
+#[derive(Debug)]
+pub(crate) struct ApiRequest {
+    pub(crate) route: &'static Route,
+    pub(crate) params: Vec<(String, String)>,
+    pub(crate) query: Query,
+    pub(crate) body: Bytes,
+    /// The memory reserved for the body.
+    pub(crate) memory: MemoryPermit,
+    pub(crate) key: Option<IdempotencyKey>,
+    pub(crate) effect: EffectTracker,
+    /// The authenticated caller, or `None` on a public route.
+    pub(crate) caller: Option<Caller>,
+    /// The client's address.
+    pub(crate) from: String,
+    pub(crate) request_id: String,
+    /// The digest that earlier releases stored with the idempotency key.
+    pub(crate) legacy_digest: Option<[u8; 32]>,
+    pub(crate) headers: axum::http::HeaderMap,
+}
+
+impl ApiRequest {
+    /// The namespaces that the caller can see, and the one in which names are resolved.
+    pub(crate) fn visibility(&self) -> Visibility {
+        let scope = self.caller.as_ref().map(|caller| &caller.scope);
+        Visibility {
+            allowed: scope.and_then(|scope| scope.namespaces.clone()),
+            within: self.query.text("namespace").and_then(|n| n.parse().ok()),
+        }
+    }
+
+    /// Whether the caller can see objects in `namespace`.
+    pub(crate) fn can_see(&self, namespace: &Name) -> bool {
+        let caller = self.caller.as_ref();
+        caller.is_none_or(|caller| caller.scope.allows_namespace(namespace))
+    }
+
+    /// Whether the caller's role and scope allow another operation.
+    pub(crate) fn may_call(&self, op: prism_api::Op) -> bool {
+        self.caller
+            .as_ref()
+            .is_some_and(|caller| Route::of(op).authorize(caller.role, &caller.scope).is_ok())
+    }
+
+    pub(crate) fn is_admin_everywhere(&self) -> bool {
+        let is_global_admin =
+            |caller: &Caller| caller.role == Role::Admin && caller.scope.allows_all_namespaces();
+        self.caller.as_ref().is_some_and(is_global_admin)
+    }
+
+    /// Rejects a change that selects an object outside `default` by name alone, because it may be
+    /// another team's. Passes if the request gives the ID or a namespace, or the token cannot see
+    /// `default`.
+    pub(crate) fn check_namespace(&self, id: &str, namespace: &str) -> ApiResult<()> {
+        let (text, default) = (self.param("id")?, "default".parse().expect("it is a name"));
+        let is_explicit = text.eq_ignore_ascii_case(id) || self.query.text("namespace").is_some();
+        if is_explicit
+            || !self.route.is_mutating()
+            || namespace == "default"
+            || !self.can_see(&default)
+        {
+            return Ok(());
+        }
+        let why = format!(
+            "{text:?} is in namespace {namespace}, not in the default namespace: pass --namespace {namespace}, or use its id, {id}"
+        );
+        Err(ApiError::new(Reason::Conflict, why))
+    }
+
+    /// Whether the caller may run work with direct access to the host.
+    pub(crate) fn may_run_plain(&self, state: &prism_state::State) -> bool {
+        self.caller.as_ref().is_none_or(|caller| {
+            state
+                .token(caller.token)
+                .is_some_and(|token| state.may_run_plain(token))
+        })
+    }
+
+    /// Identifies the caller for audit events.
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        let caller = self.caller.as_ref()?;
+        Some(Origin {
+            actor: Actor::Token {
+                id: caller.token,
+                name: caller.name.as_str().into(),
+            },
+            op: snake(self.route.op.name()).into(),
+            from: self.from.as_str().into(),
+            request_id: self.request_id.as_str().into(),
+        })
+    }
+
+    /// Returns a path parameter, such as `id`.
+    pub(crate) fn param(&self, name: &str) -> ApiResult<&str> {
+        let found = self.params.iter().find(|(n, _)| n == name);
+        let text = found.map(|(_, v)| v.as_str()).unwrap_or_default();
+        if text.is_empty() || text.len() > 200 || text.chars().any(char::is_control) {
+            return Err(ApiError::not_found(format!(
+                "{:?} is not an id or name",
+                text.chars().take(80).collect::<String>()
+            )));
+        }
+        Ok(text)
+    }
+
+    /// Deserializes the JSON body.
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> ApiResult<T> {
+        self.json_of(&self.body)
+    }
+
+    /// Deserializes the JSON body without the response-only fields in `ignored`, so that clients
+    /// can send a response back.
+    pub(crate) fn json_without<T: DeserializeOwned>(&self, ignored: &[&str]) -> ApiResult<T> {
+        let mut fields: serde_json::Map<String, serde_json::Value> = self.json()?;
+        fields.retain(|name, _| !ignored.contains(&name.as_str()));
+        self.json_of(&crate::handler::response::line(&fields))
+    }
+
+    fn json_of<T: DeserializeOwned>(&self, body: &[u8]) -> ApiResult<T> {
+        if body.is_empty() {
+            return Err(ApiError::invalid(format!(
+                "{} {} needs a JSON body",
+                self.route.method, self.route.path
+            )));
+        }
+        // serde would accept an array as the struct's fields in order.
+        if body.trim_ascii_start().starts_with(b"[") {
+            return Err(ApiError::invalid(
+                "the request body is a list; expected a JSON object",
+            ));
+        }
+        serde_json::from_slice(body).map_err(|e| {
+            let text = e.to_string();
+            let near = near_miss(&text);
+            let hint = near.map_or_else(String::new, |n| format!("; did you mean {n}"));
+            let error = ApiError::invalid(format!("invalid request body: {text}{hint}"))
+                .detail("line", e.line())
+                .detail("column", e.column());
+            match near {
+                Some(near) => error.detail("nearest", near),
+                None => error,
+            }
+        })
+    }
+
+    /// Rejects a body on a route that takes none.
+    pub(crate) fn no_body(&self) -> ApiResult<()> {
+        let blank = self.body.iter().all(u8::is_ascii_whitespace);
+        if blank || matches!(self.body.trim_ascii(), b"{}" | b"null") {
+            Ok(())
+        } else {
+            let names: Vec<_> = self.route.query.iter().map(|param| param.name).collect();
+            let hint = if names.is_empty() {
+                String::new()
+            } else {
+                format!("; its query parameters are {}", names.join(", "))
+            };
+            Err(ApiError::new(
+                Reason::Invalid,
+                format!(
+                    "{} {} takes no body{hint}",
+                    self.route.method, self.route.path
+                ),
+            ))
+        }
+    }
+
+    /// All values of a header, joined with commas.
+    pub(crate) fn header(&self, name: &str) -> Option<String> {
+        let lines: Vec<_> = self
+            .headers
+            .get_all(name)
+            .iter()
+            .map(|line| String::from_utf8_lossy(line.as_bytes()))
+            .collect();
+        (!lines.is_empty()).then(|| lines.join(","))
+    }
+
+    /// The client's preferred content type, from the `format` parameter or else the `Accept` header.
+    pub(crate) fn preferred_type(&self, offers: &[&'static str]) -> &'static str {
+        match self.query.text("format") {
+            Some("json") => accept::JSON,
+            Some("ndjson") => accept::LINES,
+            Some("sse") => accept::EVENTS,
+            Some("raw") => accept::BYTES,
+            Some("csv") => "text/csv",
+            _ => accept::best(&self.header("accept").unwrap_or_default(), offers),
+        }
+    }
+
+    /// The position at which a stream resumes. The header wins, because a client that reconnects
+    /// automatically resends the original URL.
+    pub(crate) fn last_event_id(&self) -> Option<String> {
+        let header = self.header("last-event-id").filter(|id| !id.is_empty());
+        header.or_else(|| Some(self.query.text("last_event_id")?.to_owned()))
+    }
+}
+
+/// Converts `JobSubmit` to `job_submit`.
+pub(crate) fn snake(name: &str) -> String {
+    let mut text = String::with_capacity(name.len() + 4);
+    for (i, letter) in name.char_indices() {
+        if letter.is_ascii_uppercase() && i > 0 {
+            text.push('_');
+        }
+        text.push(letter.to_ascii_lowercase());
+    }
+    text
+}
+
+/// Picks the closest expected name from a serde "unknown field" or "unknown variant" error.
+fn near_miss(error: &str) -> Option<&str> {
+    if !error.starts_with("unknown ") {
+        return None;
+    }
+    let mut words = error.split('`').skip(1).step_by(2);
+    let unknown = words.next()?;
+    nearest(unknown, words)
+}

@@ -1,0 +1,299 @@
+//! Paging and filters shared by all list routes: limit, cursor, labels and namespace.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::str::FromStr;
+
+use prism_api::{LIMIT_DEFAULT, LIMIT_MAX, Op, Page, Reach};
+use prism_state::{State, Visibility};
+use prism_types::{Id, Labels, Name, TimeMs, nearest};
+
+use crate::app::App;
+use crate::handler::api_error::{ApiError, ApiResult};
+use crate::handler::api_request::ApiRequest;
+
+/// Maximum length of a cursor, in bytes.
+const CURSOR_MAX: usize = 1024;
+
+/// Returns the requested page size.
+pub(crate) fn limit(request: &ApiRequest) -> ApiResult<usize> {
+    match request.query.number("limit") {
+        None => Ok(LIMIT_DEFAULT as usize),
+        Some(0) => Err(ApiError::invalid(format!(
+            "query parameter limit is 0; expected 1 to {LIMIT_MAX}"
+        ))
+        .detail("field", "limit")),
+        Some(n) => Ok(usize::try_from(n).unwrap_or(LIMIT_MAX as usize)),
+    }
+}
+
+/// Returns the cursor tag for the requested sort order.
+pub(crate) fn tag(request: &ApiRequest, default_tag: &str, other_order: &str) -> String {
+    match request.query.text("order") == Some(other_order) {
+        true => format!("{default_tag}r"),
+        false => default_tag.to_owned(),
+    }
+}
+
+/// Parses the cursor, which marks the end of the previous page. `tag` prevents using one list's
+/// cursor on another list.
+pub(crate) fn cursor<T: FromStr>(request: &ApiRequest, tag: &str) -> ApiResult<Option<T>> {
+    let Some(text) = request.query.text("cursor") else {
+        return Ok(None);
+    };
+    let value = (text.len() <= CURSOR_MAX)
+        .then(|| text.strip_prefix(tag)?.strip_prefix('.')?.parse().ok())
+        .flatten();
+    match value {
+        Some(value) => Ok(Some(value)),
+        None => Err(ApiError::invalid(
+            "the cursor is not valid for this list; start again without it",
+        )
+        .detail("field", "cursor")),
+    }
+}
+
+/// Builds a page from up to `limit + 1` items. The extra item shows that there is a next page.
+/// `cursor_key` returns an item's position for the cursor.
+pub(crate) fn page<T>(
+    mut items: Vec<T>,
+    limit: usize,
+    tag: &str,
+    cursor_key: impl Fn(&T) -> String,
+) -> Page<T> {
+    let more = items.len() > limit;
+    items.truncate(limit);
+    let next = items
+        .last()
+        .filter(|_| more)
+        .map(|last| format!("{tag}.{}", cursor_key(last)));
+    Page { items, next }
+}
+
+/// Pages a short list that is fully in memory and sorted by name.
+pub(crate) fn paginate<T>(
+    request: &ApiRequest,
+    items: Vec<T>,
+    tag: &str,
+    cursor_key: impl Fn(&T) -> String,
+) -> ApiResult<Page<T>> {
+    let limit = limit(request)?;
+    let after: Option<String> = cursor(request, tag)?;
+    let rest = items
+        .into_iter()
+        .filter(|item| after.as_ref().is_none_or(|after| cursor_key(item) > *after));
+    Ok(page(rest.take(limit + 1).collect(), limit, tag, cursor_key))
+}
+
+/// Rejects a list request for a namespace that does not exist, or for an unknown owner whose name
+/// resembles an existing one.
+pub(crate) async fn reject_unmatchable(app: &App, request: &ApiRequest) -> ApiResult<()> {
+    let route = request.route;
+    if route.is_mutating()
+        || route.reach != Reach::Namespaced
+        || route.path_params().next().is_some()
+    {
+        return Ok(());
+    }
+    let visibility = request.visibility();
+    let check = |s: &State| {
+        let has_retained_events = |name| {
+            route.op == Op::EventList && visibility.allowed.is_none() && s.has_events_of(name)
+        };
+        if let Some(name) = visibility
+            .within
+            .as_ref()
+            .filter(|name| !has_retained_events(name))
+        {
+            s.find_namespace(name.as_str(), &visibility)?;
+        }
+        request
+            .query
+            .values("label")
+            .try_for_each(|text| reject_selector(s, &visibility, text))?;
+        let Some(text) = request
+            .query
+            .text("owner")
+            .filter(|text| s.tokens().all(|token| token.name != *text))
+        else {
+            return Ok(());
+        };
+        let jobs = s.jobs().map(|job| (job.id().0, &job.spec().namespace));
+        let work = jobs.chain(s.sandboxes().map(|it| (it.id.0, &it.spec.namespace)));
+        let work = work.chain(s.workloads().map(|it| (it.id.0, &it.namespace)));
+        let work = work.chain(s.agents().agents().map(|it| (it.id.0, &it.namespace)));
+        let owners: BTreeSet<&str> = work
+            .filter(|(_, namespace)| visibility.can_access(namespace))
+            .filter_map(|(id, _)| Some(&*s.owner(id)?.name))
+            .collect();
+        match nearest(text, owners).filter(|near| *near != text) {
+            None => Ok(()),
+            near => Err(ApiError::invalid(format!("no token is called {text:?}"))
+                .detail("field", "owner")
+                .nearest(near)),
+        }
+    };
+    app.control.read(check).await
+}
+
+/// Rejects a label filter that looks like a selector. `app=web,canary` could be a single value, so
+/// it counts as a selector only if nothing has that value and something has `app=web`.
+fn reject_selector(state: &State, visibility: &Visibility, text: &str) -> ApiResult<()> {
+    let Some((key, value)) = text
+        .split_once('=')
+        .filter(|_| !text.split(',').all(|term| term.contains('=')))
+    else {
+        return Ok(());
+    };
+    let exists = |value: &str| {
+        let jobs = state
+            .jobs()
+            .map(|job| (&job.spec().namespace, &job.spec().labels));
+        let workloads = crate::api_instances::workloads::with_specs(state)
+            .map(|(_, spec)| (&spec.namespace, &spec.labels));
+        let mut work = jobs.chain(workloads).chain(
+            state
+                .sandboxes()
+                .map(|it| (&it.spec.namespace, &it.spec.labels)),
+        );
+        work.any(|(namespace, labels)| {
+            visibility.can_access(namespace)
+                && labels.get(key).is_some_and(|actual| actual == value)
+        })
+    };
+    match !exists(value)
+        && (value.split(',').any(exists) || value.contains(",!") || value.contains("in ("))
+    {
+        true => Err(ApiError::invalid(
+            "query parameter label: each comma-separated term must be key=value",
+        )
+        .detail("field", "label")),
+        false => Ok(()),
+    }
+}
+
+/// Returns false for the selector syntax of other tools: `a!=b`, `a==b`, `a in (b)`.
+fn is_label(key: &str, value: &str) -> bool {
+    let is_selector = |part: &str| {
+        part.split_once('=').is_some_and(|(other, value)| {
+            other == key || other.ends_with('!') || value.starts_with('=')
+        })
+    };
+    !value.split(',').skip(1).any(is_selector)
+        && !key.is_empty()
+        && !key.contains(['!', ' ', ',', '<', '>', '~', '"'])
+        && !value.starts_with('=')
+}
+
+/// The time range from `NAME_after` (inclusive) to `NAME_before` (exclusive).
+#[derive(Debug, Default)]
+pub(crate) struct Period(Option<Range<u64>>);
+
+impl Period {
+    pub(crate) fn from_request(request: &ApiRequest, name: &str) -> ApiResult<Self> {
+        match ["after", "before"].map(|end| request.query.number(&format!("{name}_{end}"))) {
+            [None, None] => Ok(Self(None)),
+            [Some(from), Some(to)] if from > to => Err(ApiError::invalid(format!(
+                "{name}_after is later than {name}_before, so nothing can match"
+            ))),
+            [Some(from), Some(to)] if from == to && from % prism_types::Millis::DAY.0 == 0 => {
+                Err(ApiError::invalid(format!(
+                    "{name}_before excludes the given day, so nothing can match: use the next date"
+                )))
+            }
+            [from, to] => Ok(Self(Some(from.unwrap_or(0)..to.unwrap_or(u64::MAX)))),
+        }
+    }
+
+    pub(crate) fn contains(&self, at: Option<TimeMs>) -> bool {
+        self.0
+            .as_ref()
+            .is_none_or(|period| at.is_some_and(|at| period.contains(&at.0)))
+    }
+}
+
+/// The filters of a list request.
+#[derive(Debug)]
+pub(crate) struct Filter {
+    labels: Vec<(String, String)>,
+    namespace: Option<String>,
+    owner: Option<String>,
+    visibility: Visibility,
+    pub(crate) created: Period,
+}
+
+impl Filter {
+    pub(crate) fn from_request(request: &ApiRequest) -> ApiResult<Self> {
+        let labels: Vec<(String, String)> = request
+            .query
+            .values("label")
+            .map(|text| match text.split_once('=') {
+                Some((key, value)) if is_label(key, value) => {
+                    Ok((key.to_owned(), value.to_owned()))
+                }
+                _ => Err(ApiError::invalid(format!(
+                    "query parameter label is {:?}; expected key=value, once for each key",
+                    text.chars().take(40).collect::<String>()
+                ))
+                .detail("field", "label")),
+            })
+            .collect::<ApiResult<_>>()?;
+        if labels
+            .iter()
+            .any(|(key, value)| labels.iter().any(|(k, v)| k == key && v != value))
+        {
+            return Err(ApiError::invalid(
+                "the same label is given with two values, but all label filters must match: send one request for each value",
+            )
+            .detail("field", "label"));
+        }
+        let namespace = request.query.text("namespace").map(str::to_owned);
+        let visibility = request.visibility();
+        Ok(Self {
+            labels,
+            namespace,
+            owner: request.query.text("owner").map(str::to_owned),
+            visibility,
+            created: Period::from_request(request, "created")?,
+        })
+    }
+
+    /// Whether the owner of the object `id` matches the owner filter.
+    pub(crate) fn matches_owner(&self, state: &State, id: Id) -> bool {
+        let wanted = self.owner.as_deref();
+        wanted.is_none_or(|text| state.owner(id).is_some_and(|owner| owner.is(text)))
+    }
+
+    /// Whether a node's labels match, including its offer labels.
+    pub(crate) fn matches_node(&self, node: &prism_state::NodeRecord) -> bool {
+        self.labels.is_empty() || self.matches_labels(&node.offers.all_labels(&node.labels))
+    }
+
+    /// Whether `labels` match the label filters.
+    pub(crate) fn matches_labels(&self, labels: &Labels) -> bool {
+        let has = |(key, value): (&str, &str)| {
+            labels.get(key.trim()).is_some_and(|actual| {
+                actual == value
+                    || matches!((&**actual, value), ("true", "True") | ("false", "False"))
+            })
+        };
+        // `a=1,b=2` means two labels, unless `a` has exactly the value `1,b=2`.
+        let has_each = |key: &str, value: &str| {
+            value.contains(',')
+                && format!("{key}={value}")
+                    .split(',')
+                    .all(|one| one.split_once('=').is_some_and(has))
+        };
+        self.labels
+            .iter()
+            .all(|(key, value)| has((key, value)) || has_each(key, value))
+    }
+
+    /// Whether a namespaced object matches the filters and is visible to the caller.
+    pub(crate) fn matches(&self, labels: &Labels, namespace: &Name) -> bool {
+        let named = self.namespace.as_ref();
+        self.matches_labels(labels)
+            && self.visibility.can_access(namespace)
+            && named.is_none_or(|n| n == namespace.as_str())
+    }
+}

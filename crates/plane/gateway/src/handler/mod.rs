@@ -1,0 +1,14 @@
+//! What all handlers share: requests, responses, errors, lists and streams.
+
+pub(crate) mod accept;
+pub(crate) mod api_error;
+pub(crate) mod api_request;
+pub(crate) mod effect;
+pub(crate) mod list;
+pub(crate) mod locks;
+pub(crate) mod memory_budget;
+pub(crate) mod query;
+pub(crate) mod response;
+pub(crate) mod sse;
+pub(crate) mod stream;
+pub(crate) mod watch;

@@ -8,6 +8,7 @@ use axum::http::{HeaderValue, Request, StatusCode};
 use axum::response::Response;
 use futures::future::BoxFuture;
 use prism_api::{ApiRequest, ApiTransport, ErrorBody, ResponseFuture};
+use prism_types::Reason;
 
 use crate::ApiConnection;
 
@@ -29,6 +30,13 @@ impl ApiError {
             message: message.into(),
             body: None,
         }
+    }
+
+    /// Whether the node that must serve the request is disconnected.
+    pub fn is_node_lost(&self) -> bool {
+        self.body
+            .as_ref()
+            .is_some_and(|body| body.reason == Reason::Lost)
     }
 
     pub(crate) fn from_body(status: StatusCode, body: ErrorBody) -> Self {
@@ -69,6 +77,13 @@ impl<E: From<ApiError>> ApiClient<E> {
     pub fn with_header(mut self, name: &'static str, value: Option<HeaderValue>) -> Self {
         self.headers.extend(value.map(|value| (name, value)));
         self
+    }
+
+    pub(crate) fn with_api_errors(&self) -> ApiClient {
+        ApiClient {
+            headers: self.headers.clone(),
+            ..ApiClient::new(self.connection.clone())
+        }
     }
 
     /// Returns the response, whatever its status. Empty query parameters are omitted.

@@ -6,12 +6,14 @@
 mod client;
 mod connection;
 mod frontend;
+mod output;
 mod sandbox_credential;
 mod token;
 
 pub use client::{ApiClient, ApiError, check_status, read_body};
 pub use connection::{ApiConnection, ApiHandler};
 pub use frontend::Frontend;
+pub use output::{ExecChunk, ExecSource, OutputReader, OutputSource, await_node};
 pub use sandbox_credential::{
     SandboxCredential, SandboxProof, SandboxTokenIssuer, TokenPurpose, derive_sandbox_key,
 };

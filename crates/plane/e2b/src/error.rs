@@ -69,15 +69,6 @@ impl Error {
         }
     }
 
-    pub(crate) fn from_native(status: StatusCode, body: ErrorBody) -> Self {
-        Self {
-            status,
-            message: body.message.clone(),
-            native: Some(Box::new(body)),
-            sandbox_id: None,
-        }
-    }
-
     pub(crate) fn reason(&self) -> Option<Reason> {
         self.native.as_ref().map(|native| native.reason)
     }
@@ -88,6 +79,16 @@ impl From<ApiError> for Error {
         Self {
             native: error.body,
             ..Self::new(error.status, error.message)
+        }
+    }
+}
+
+impl From<Error> for ApiError {
+    fn from(error: Error) -> Self {
+        Self {
+            status: error.status,
+            message: error.message,
+            body: error.native,
         }
     }
 }

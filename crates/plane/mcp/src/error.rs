@@ -7,27 +7,36 @@ pub(crate) type ToolResult<T = Value> = Result<T, ToolError>;
 
 /// A failed tool call, as a JSON object with at least a `message`.
 #[derive(Debug)]
-pub struct ToolError(Box<Value>);
+pub struct ToolError {
+    fields: Box<Value>,
+    pub(crate) is_node_lost: bool,
+}
 
 impl ToolError {
     /// Creates an error that did not come from the API.
     pub fn new(message: impl ToString) -> Self {
-        Self(Box::new(json!({"message": message.to_string()})))
+        Self {
+            fields: Box::new(json!({"message": message.to_string()})),
+            is_node_lost: false,
+        }
     }
 
     /// Adds a field, such as the ID of work that started before the failure.
     pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
-        self.0[name] = value.into();
+        self.fields[name] = value.into();
         self
     }
 
     pub(crate) fn into_json(self) -> Value {
-        *self.0
+        *self.fields
     }
 }
 
 impl From<ErrorBody> for ToolError {
     fn from(body: ErrorBody) -> Self {
-        Self(Box::new(json!(body)))
+        Self {
+            fields: Box::new(json!(body)),
+            is_node_lost: body.reason == prism_types::Reason::Lost,
+        }
     }
 }

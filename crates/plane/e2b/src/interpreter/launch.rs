@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use prism_api::{ExecBody, routes};
+use prism_frontend::OutputReader;
 
 use super::{PORT, TAG};
 use crate::auth::Sandbox;
 use crate::error::{Error, Result};
-use crate::process::ExecEvents;
 
 const START_TIMEOUT: Duration = Duration::from_secs(50);
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
@@ -61,10 +61,10 @@ async fn run(sandbox: &Sandbox) -> Result<()> {
         .at(&sandbox.id)
         .query("stream", true)
         .json(&exec);
-    let mut events = ExecEvents::new(sandbox.api.open(request).await?);
+    let mut events = OutputReader::open(&sandbox.api, request.untyped()).await?;
     let mut cause = String::new();
     while cause.len() < OUTPUT_BYTES_MAX {
-        let event = events.next().await?;
+        let event = events.chunk().await?.event;
         if event.stream == Some(prism_api::Stream::Stdout) {
             return Ok(());
         }

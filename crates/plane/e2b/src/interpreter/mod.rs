@@ -1,6 +1,7 @@
 //! `run_code` and its contexts. They are served by a small Python program in the sandbox, which
 //! the first request starts. All state is in that program, so any gateway can answer.
 
+mod cell;
 mod launch;
 
 use axum::Router;
@@ -49,7 +50,15 @@ async fn forward(pool: &Pool, sandbox: &Sandbox, mut request: Request) -> Result
         connection = pool.connect(sandbox, PORT).await?;
     }
     let connection = connection.ok_or_else(|| ports::closed(sandbox, PORT))?;
-    // The client's credentials stay outside the sandbox. The ID lets the interpreter detect a fork.
+    *request.headers_mut() = headers(sandbox)?;
+    match request.uri().path() {
+        "/execute" => cell::run(pool, sandbox, connection, request).await,
+        _ => ports::forward(connection, request).await,
+    }
+}
+
+/// The client's credentials stay outside the sandbox. The ID lets the interpreter detect a fork.
+fn headers(sandbox: &Sandbox) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     headers.insert(HOST, HeaderValue::from_static("localhost"));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -57,6 +66,5 @@ async fn forward(pool: &Pool, sandbox: &Sandbox, mut request: Request) -> Result
         "e2b-sandbox-id",
         HeaderValue::from_str(&sandbox.id).map_err(Error::internal)?,
     );
-    *request.headers_mut() = headers;
-    ports::forward(connection, request).await
+    Ok(headers)
 }

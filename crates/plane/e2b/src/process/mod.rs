@@ -1,7 +1,6 @@
 //! The `process.Process` service: commands and terminals, as native login execs.
 
 mod control;
-mod events;
 mod exit;
 mod input;
 mod lookup;
@@ -11,7 +10,6 @@ mod start;
 use axum::Router;
 use axum::routing::post;
 
-pub(crate) use events::ExecEvents;
 pub(crate) use start::login_command;
 
 pub(crate) fn routes() -> Router {

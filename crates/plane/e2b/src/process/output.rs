@@ -5,11 +5,12 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::{StreamExt, stream};
-use prism_api::{BULK_LINES, ExecEvent, ExitView, Stream, routes};
+use prism_api::{ApiRequest, ExecEvent, ExitView, Stream, routes};
+use prism_frontend::{ExecChunk, ExecSource, OutputReader};
 use serde_json::{Value, json};
 
+use super::exit;
 use super::lookup::Selection;
-use super::{ExecEvents, exit};
 use crate::auth::Sandbox;
 use crate::connect::{self, Code, ConnectError, ConnectResult, StreamRequest};
 use crate::error::Error;
@@ -17,11 +18,9 @@ use crate::error::Error;
 /// One client's view of a command. Dropping it leaves the command running.
 pub(super) struct CommandOutput {
     sandbox: Sandbox,
-    events: ExecEvents,
+    events: OutputReader<ExecSource>,
     pid: Option<u32>,
     has_terminal: bool,
-    /// The next expected offsets of standard output and standard error, once known.
-    offsets: [Option<u64>; 2],
     /// An exit that was read but is not yet sent.
     exit: Option<ExitView>,
 }
@@ -30,17 +29,18 @@ impl CommandOutput {
     /// Reads up to the command's start, or up to its exit if it did not start.
     pub(super) async fn open(
         sandbox: Sandbox,
-        response: Response,
+        request: ApiRequest,
         has_terminal: bool,
-        offset: Option<u64>,
     ) -> ConnectResult<Self> {
-        let events = ExecEvents::new(response);
+        let events = match OutputReader::open(&sandbox.api, request).await {
+            Ok(events) => events,
+            Err(error) => return Err(sandbox.explain(error).await.into()),
+        };
         let mut output = Self {
             sandbox,
             events,
             pid: None,
             has_terminal,
-            offsets: [offset; 2],
             exit: None,
         };
         output.pid = output.read().await?.pid;
@@ -55,9 +55,15 @@ impl CommandOutput {
     }
 
     async fn read(&mut self) -> ConnectResult<ExecEvent> {
-        match self.events.next().await {
-            Ok(event) => Ok(event),
-            Err(error) => Err(self.sandbox.explain(error).await.into()),
+        match self.events.chunk().await {
+            Ok(ExecChunk { event, dropped: 0 }) => Ok(event),
+            Ok(ExecChunk { dropped, .. }) => {
+                let message = format!(
+                    "the node dropped {dropped} bytes of output before they were read; redirect large output to a file"
+                );
+                Err(ConnectError::new(Code::Internal, message))
+            }
+            Err(error) => Err(self.sandbox.explain(error.into()).await.into()),
         }
     }
 
@@ -92,19 +98,10 @@ impl CommandOutput {
                 None => {}
             }
             let event = self.read().await?;
-            if let Some((stream, offset)) = event.stream.zip(event.offset) {
+            if let Some(stream) = event.stream {
                 let data = event
                     .base64
                     .unwrap_or_else(|| STANDARD.encode(event.text.unwrap_or_default()));
-                let length = data.trim_end_matches('=').len() as u64 * 3 / 4;
-                let expected =
-                    self.offsets[usize::from(stream == Stream::Stderr)].replace(offset + length);
-                if let dropped @ 1.. = offset.saturating_sub(expected.unwrap_or(offset)) {
-                    let message = format!(
-                        "the node dropped {dropped} bytes of output before they were read; redirect large output to a file"
-                    );
-                    return Err(ConnectError::new(Code::Internal, message));
-                }
                 return Ok(self.data_event(stream, &data));
             }
             self.exit = event.exit;
@@ -142,10 +139,8 @@ pub(super) async fn reconnect(
         let request = routes::ExecEvents
             .at(&sandbox.id)
             .at(&exec.id)
-            .query("tail_bytes", 0)
-            .header("accept", BULK_LINES);
-        let response = sandbox.api.open(request).await?;
-        CommandOutput::open(sandbox, response, exec.terminal.is_some(), None).await
+            .query("tail_bytes", 0);
+        CommandOutput::open(sandbox, request.untyped(), exec.terminal.is_some()).await
     };
     respond(&headers, output.await)
 }

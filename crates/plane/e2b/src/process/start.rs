@@ -2,7 +2,7 @@
 
 use axum::http::HeaderMap;
 use axum::response::Response;
-use prism_api::{BULK_LINES, ExecBody, routes};
+use prism_api::{ExecBody, routes};
 use prism_types::{Labels, RunNote};
 use serde::Deserialize;
 
@@ -81,12 +81,6 @@ async fn exec(sandbox: &Sandbox, body: &ExecBody) -> ConnectResult<CommandOutput
     let request = routes::ExecStart
         .at(&sandbox.id)
         .query("stream", true)
-        .header("accept", BULK_LINES)
         .json(body);
-    match sandbox.api.open(request).await {
-        Ok(response) => {
-            CommandOutput::open(sandbox.clone(), response, body.tty.is_some(), Some(0)).await
-        }
-        Err(error) => Err(sandbox.explain(error).await.into()),
-    }
+    CommandOutput::open(sandbox.clone(), request.untyped(), body.tty.is_some()).await
 }

@@ -20,6 +20,7 @@ mod views;
 
 use axum::Router;
 use axum::routing::{get, post, put};
+pub(crate) use reference::random_uuid;
 pub(crate) use resolve::{Template, find_build, resolve};
 pub(crate) use snapshots::register_snapshot;
 pub(crate) use start::start;

@@ -82,7 +82,7 @@ fn normalize(kind: &str, text: &str) -> Result<String> {
     )))
 }
 
-pub(super) fn random_uuid() -> Result<String> {
+pub(crate) fn random_uuid() -> Result<String> {
     let mut bytes = [0; 16];
     aws_lc_rs::rand::fill(&mut bytes).map_err(Error::internal)?;
     let hex = format!("{:032x}", u128::from_be_bytes(bytes));

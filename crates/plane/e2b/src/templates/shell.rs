@@ -1,7 +1,9 @@
 //! Runs a template's commands in a sandbox.
 
-use futures::StreamExt;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use prism_api::{ExecBody, routes};
+use prism_frontend::OutputReader;
 
 use crate::context::Api;
 use crate::error::{Error, Result};
@@ -51,27 +53,21 @@ impl<'a> ShellCommand<'a> {
 
     /// Returns the end of the output, or an error that quotes it if the command fails.
     pub(super) async fn wait(&self, on_output: &(dyn Fn(&[u8]) + Sync)) -> Result<String> {
-        let request = routes::ExecOutput
-            .at(&self.sandbox)
-            .at(&self.exec)
-            .query("follow", true);
-        let mut chunks = self.api.open(request).await?.into_body().into_data_stream();
+        let request = routes::ExecEvents.at(&self.sandbox).at(&self.exec);
+        let mut events = OutputReader::open(self.api, request.untyped()).await?;
         let mut output = Vec::new();
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(Error::internal)?;
+        let exit = loop {
+            let event = events.chunk().await?.event;
+            let chunk = match (event.exit, event.base64, event.text) {
+                (Some(exit), ..) => break exit,
+                (_, Some(data), _) => STANDARD.decode(data).map_err(Error::internal)?,
+                (.., Some(text)) => text.into_bytes(),
+                _ => continue,
+            };
             on_output(&chunk);
             output.extend_from_slice(&chunk);
             output.drain(..output.len().saturating_sub(OUTPUT_MAX));
-        }
-        let exec = routes::ExecGet
-            .at(&self.sandbox)
-            .at(&self.exec)
-            .query("wait", "30s")
-            .call(self.api)
-            .await?;
-        let exit = exec
-            .exit
-            .ok_or_else(|| Error::internal("the command's output was interrupted"))?;
+        };
         let Some(reason) = exit.reason else {
             return Ok(String::from_utf8_lossy(&output).into_owned());
         };

@@ -1,10 +1,12 @@
 //! Tools that run commands and code in a sandbox.
 
 use prism_api::routes;
+use prism_frontend::await_node;
 use rmcp::model::CallToolResult;
 use serde_json::json;
 
 use super::{Effect, Reply, SANDBOX, ToolSpec};
+use crate::ToolError;
 use crate::call::{KEY, NAMESPACE, ToolCall, WAIT};
 use crate::excerpt::EXCERPT_MAX;
 use crate::parameter::ValueType::{Choice, Count, Name, Object, Text};
@@ -123,8 +125,13 @@ async fn start(call: &ToolCall, program: &'static [&'static str], source: &'stat
     result.map_err(|error| error.with("command_id", id).with("outcome", "applied"))
 }
 
-/// Reads the status before the output, so that the output of a finished command is complete.
 async fn report(call: &ToolCall, id: &str) -> Reply {
+    let is_node_lost = |error: &ToolError| error.is_node_lost;
+    await_node(is_node_lost, || Box::pin(read_report(call, id))).await
+}
+
+/// Reads the status before the output, so that the output of a finished command is complete.
+async fn read_report(call: &ToolCall, id: &str) -> Reply {
     let sandbox = call.text("sandbox");
     let request = routes::ExecGet
         .at(sandbox)

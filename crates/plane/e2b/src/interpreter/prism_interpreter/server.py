@@ -13,7 +13,7 @@ from typing import Any
 from . import languages
 from .protocol import Cell, RequestError, json_line
 from .registry import Registry
-from .stream import EventStream
+from .stream import EventStream, StreamTable
 
 MAX_BODY_BYTES = 16 << 20
 
@@ -28,6 +28,7 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
     contexts = Registry()
+    streams = StreamTable()
 
     def respond(self) -> None:
         try:
@@ -67,7 +68,11 @@ class Handler(BaseHTTPRequestHandler):
         result: object = None
         if route == ["POST", "execute"]:
             return self.execute(body, sandbox)
-        if route == ["GET", "health"]:
+        if route[:-2] == ["GET", "cells"] and route[3].isdecimal():
+            return self.streams.get(route[2]).resume(self.connection, int(route[3]))
+        if route[:-2] == ["DELETE", "cells"]:
+            self.streams.get(route[2]).cancel()
+        elif route == ["GET", "health"]:
             result = "OK"
         elif route == ["GET", "contexts"]:
             result = self.contexts.describe()
@@ -92,12 +97,16 @@ class Handler(BaseHTTPRequestHandler):
         else:
             context = self.contexts.default(languages.resolve(language))
         languages.validate(context.language, cell)
-        self.send_response(200)
-        self.send_header("Content-Type", "application/x-ndjson")
-        self.send_header("Transfer-Encoding", "chunked")
-        self.end_headers()
-        stream = EventStream(self.connection)
-        context.execute(cell, sandbox, stream)
+        cell_id = self.headers.get("Prism-Cell")
+        stream = EventStream(self.connection, sandbox, resumable=bool(cell_id))
+        if cell_id:
+            self.streams.add(cell_id, stream)
+        stream.start()
+        try:
+            context.execute(cell, sandbox, stream)
+        except BaseException:
+            stream.cancel()
+            raise
         stream.finish()
 
     def reply(self, status: int, content_type: str, body: bytes) -> None:

@@ -1,0 +1,104 @@
+//! Resumption against a scripted API, on a paused clock.
+
+use std::sync::{Arc, Mutex};
+
+use axum::body::Body;
+use axum::http::{Request, Response};
+use futures::future::BoxFuture;
+use prism_api::{ErrorBody, routes};
+use prism_types::{Reason, Rejection};
+use serde_json::json;
+
+use crate::{ApiClient, ApiConnection, ApiHandler, OutputReader};
+
+const START: &str = "{\"exec\":\"e\"}\n";
+
+/// Returns the responses in order, and then repeats the last.
+struct Script {
+    responses: Vec<(u16, String)>,
+    queries: Mutex<Vec<String>>,
+}
+
+impl ApiHandler for Script {
+    fn handle(
+        &self,
+        request: Request<Body>,
+        _: Option<Arc<str>>,
+    ) -> BoxFuture<'static, Response<Body>> {
+        let mut queries = self.queries.lock().unwrap();
+        let (status, body) = self.responses[queries.len().min(self.responses.len() - 1)].clone();
+        queries.push(request.uri().query().unwrap_or_default().to_owned());
+        let response = Response::builder().status(status).body(body.into());
+        Box::pin(std::future::ready(response.unwrap()))
+    }
+}
+
+fn output(stream: &str, offset: u64, text: &str) -> String {
+    json!({"stream": stream, "offset": offset, "text": text}).to_string() + "\n"
+}
+
+fn refusal(reason: Reason) -> (u16, String) {
+    let body = ErrorBody::new(&Rejection::new(reason, "refused"), "id");
+    (prism_api::status_of(reason), json!(body).to_string())
+}
+
+/// Reads until an error. Returns the events, with `?` for each dropped byte, and the queries.
+async fn read(tail: Option<u64>, responses: Vec<(u16, String)>) -> (Vec<String>, Vec<String>) {
+    let script = Arc::new(Script {
+        responses,
+        queries: Mutex::default(),
+    });
+    let api: ApiClient = ApiClient::new(ApiConnection::new(script.clone()));
+    let request = routes::ExecEvents.at("s").at("e").maybe("tail_bytes", tail);
+    let mut reader = OutputReader::open(&api, request.untyped()).await.unwrap();
+    let mut seen = Vec::new();
+    while let Ok(chunk) = reader.chunk().await {
+        let text = chunk.event.exec.or(chunk.event.text).or(chunk.event.base64);
+        seen.push("?".repeat(chunk.dropped.try_into().unwrap()) + &text.unwrap());
+    }
+    (seen, script.queries.lock().unwrap().clone())
+}
+
+#[tokio::test(start_paused = true)]
+async fn output_resumes_after_the_last_complete_event() {
+    let binary = json!({"stream": "stderr", "offset": 0, "base64": "/w=="});
+    let lost = format!("{{\"error\":{}}}\n", refusal(Reason::Lost).1);
+    for end in ["", "{\"stream\":", &lost] {
+        let responses = vec![
+            (
+                200,
+                format!("{START}{}{binary}\n{end}", output("stdout", 0, "é")),
+            ),
+            refusal(Reason::Lost),
+            (200, [START, &output("stdout", 2, "two")].concat()),
+            refusal(Reason::NotFound),
+        ];
+        let (seen, queries) = read(None, responses).await;
+        assert_eq!(seen, ["e", "é", "/w==", "two"]);
+        assert_eq!(queries[2], "stdout_offset=2&stderr_offset=1");
+        assert_eq!(queries.len(), 4);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tail_resumes_where_it_started() {
+    let first = [START, &output("stdout", 7, ""), &output("stderr", 3, "")].concat();
+    let (seen, queries) = read(Some(0), vec![(200, first), refusal(Reason::NotFound)]).await;
+    assert_eq!(seen, ["e"]);
+    assert_eq!(queries[1], "stdout_offset=7&stderr_offset=3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_output_is_reported() {
+    let first = [START, &output("stdout", 2, "c")].concat();
+    let (seen, _) = read(None, vec![(200, first), refusal(Reason::NotFound)]).await;
+    assert_eq!(seen, ["e", "??c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lasting_failure_ends_the_read() {
+    for failure in [refusal(Reason::Lost), (200, START.to_owned())] {
+        let (seen, _) = read(None, vec![(200, START.to_owned()), failure]).await;
+        assert_eq!(seen, ["e"]);
+    }
+}

@@ -122,6 +122,13 @@ impl Streamer {
             ..ExecEvent::empty()
         };
         sink.send(response::line(&first)).await?;
+        // A reader needs both positions to resume a tail.
+        if self.bulk && self.tail_bytes.is_some() {
+            sink.send(line(Stream::Stdout, stdout_offset, &[], false))
+                .await?;
+            sink.send(line(Stream::Stderr, stderr_offset, &[], false))
+                .await?;
+        }
         let (out, err) = futures::join!(
             self.copy(Stream::Stdout, stdout_offset, sink),
             self.copy(Stream::Stderr, stderr_offset, sink)

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use prism_client::ListQuery;
+use prism_api::routes;
 use serde_json::{Value, json};
 
 use crate::leaks::LeakCheck;
@@ -36,12 +36,7 @@ async fn measure(size: usize) -> Result<Value> {
     if let Some(problem) = problem {
         eprintln!("not all of {size} came up: {problem:#}");
     }
-    let count = node
-        .client
-        .sandboxes()
-        .all(ListQuery::default(), false)
-        .await?
-        .len();
+    let count = node.client.list(routes::SandboxList).await?.len();
     let used = free.saturating_sub(host::memory("MemAvailable:").unwrap_or_default());
 
     let start = Instant::now();

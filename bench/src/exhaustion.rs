@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use prism_api::SandboxCreate;
+use prism_api::{SandboxCreate, routes};
 use prism_client::{Client, ExecOutput};
 use prism_types::{Bytes, MilliCpu, Resources};
 use serde_json::{Value, json};
@@ -108,7 +108,7 @@ async fn measure(client: &Client, scale: Scale) -> Result<Value> {
         // Take each baseline just before its measurement, so that background load affects both.
         let mut alone = sample_latencies(client, &neighbour, window).await?;
         let hog = create(client).await?;
-        let mut stream = client.sandboxes().exec_stream(&hog, &exec(argv)).await?;
+        let mut stream = client.execs(&hog).stream(&exec(argv)).await?;
         match stream.next().await? {
             Some(ExecOutput::Started(_) | ExecOutput::Data { .. }) => {}
             other => bail!("{name} did not start: {other:?}"),
@@ -116,7 +116,7 @@ async fn measure(client: &Client, scale: Scale) -> Result<Value> {
         drop(stream);
         let mut contended = sample_latencies(client, &neighbour, window).await?;
         // The sandbox may already have been killed for exceeding its limit.
-        let _ = client.sandboxes().delete(&hog).await;
+        let _ = client.call(routes::SandboxDelete.at(&hog)).await;
         let (before, during) = (
             percentile_ms(&mut alone, 0.99),
             percentile_ms(&mut contended, 0.99),
@@ -130,14 +130,13 @@ async fn measure(client: &Client, scale: Scale) -> Result<Value> {
             "p99_ms_alone": before, "p99_ms_beside": during, "p99_ratio": ratio,
         }));
     }
-    client.sandboxes().delete(&neighbour).await?;
+    client.call(routes::SandboxDelete.at(&neighbour)).await?;
     Ok(json!({"worst_p99_ratio": worst, "guilty": rows, "quick": scale.quick}))
 }
 
 async fn create(client: &Client) -> Result<String> {
     Ok(client
-        .sandboxes()
-        .create(&sandbox(), true)
+        .call(crate::node::create_sandbox(&sandbox()))
         .await?
         .id
         .to_string())
@@ -153,10 +152,7 @@ async fn sample_latencies(
     let since = Instant::now();
     while since.elapsed() < window {
         let start = Instant::now();
-        let mut output = client
-            .sandboxes()
-            .exec_stream(sandbox, &exec(&["/bin/true"]))
-            .await?;
+        let mut output = client.execs(sandbox).stream(&exec(&["/bin/true"])).await?;
         loop {
             match output.next().await? {
                 Some(ExecOutput::Exit(exit)) => {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use prism_api::routes;
 use prism_client::Client;
 use serde_json::{Value, json};
 
@@ -148,8 +149,9 @@ async fn submit(client: &Client, key: &str) -> Result<String> {
         "job": "failover", "command": ["/bin/true"], "isolation": "none", "retries": 10,
         "resources": {"cpu": "10m", "memory": "4Mi"},
     });
-    let jobs = client.jobs();
-    let job = jobs.submit(body.to_string(), Some(key.to_owned())).await?;
+    let job = client
+        .call(routes::JobSubmit.bytes(body.to_string().into()).key(key))
+        .await?;
     Ok(job.id.to_string())
 }
 
@@ -242,7 +244,7 @@ async fn count_lost_and_duplicated(
     let start = Instant::now();
     for job in acknowledged.values() {
         loop {
-            let view = match client.jobs().get(job).await {
+            let view = match client.call(routes::JobGet.at(job)).await {
                 Ok(view) => view,
                 Err(_) if start.elapsed() > RECOVERY_TIMEOUT * 4 => {
                     lost += 1;
@@ -254,7 +256,7 @@ async fn count_lost_and_duplicated(
                 }
             };
             if view.status.is_final() {
-                let mut lines = client.jobs().results(job, None, false).await?;
+                let mut lines = client.job_results(job, None, false).await?;
                 let mut results = 0u64;
                 while lines.next().await.context("results end early")?.is_some() {
                     results += 1;

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::stream::{StreamExt, TryStreamExt, iter};
+use prism_api::routes;
 use prism_client::Client;
 use prism_types::InstanceState;
 
@@ -42,7 +43,9 @@ pub async fn warm_up(node: &BenchNode) -> Result<()> {
 }
 
 async fn create_one(client: &Client) -> Result<String> {
-    let view = client.sandboxes().create(&small_sandbox(), true).await?;
+    let view = client
+        .call(crate::node::create_sandbox(&small_sandbox()))
+        .await?;
     let running = view.status == InstanceState::Running;
     ensure!(
         running,
@@ -56,7 +59,7 @@ async fn create_one(client: &Client) -> Result<String> {
 /// Deletes the sandboxes, stopping at the first error.
 pub async fn delete_all(client: &Client, ids: &[String]) -> Result<()> {
     let deletions = iter(ids).map(|id| async move {
-        client.sandboxes().delete(id).await?;
+        client.call(routes::SandboxDelete.at(id)).await?;
         Ok::<_, anyhow::Error>(())
     });
     deletions

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use prism_api::{ExecBody, JobView, SandboxCreate};
+use prism_api::{ApiRequest, ExecBody, JobView, SandboxCreate, SandboxView, Untyped, routes};
 use prism_client::{Client, ExecOutput};
 use prism_daemon::{Node, NodeConfig};
 use prism_types::{Bytes, JobState, MilliCpu, Resources};
@@ -59,7 +59,10 @@ impl BenchNode {
     /// Fails unless every task completes.
     pub async fn run_job(&self, body: &Value) -> Result<Duration> {
         let start = Instant::now();
-        let job = self.client.jobs().submit(body.to_string(), None).await?;
+        let job = self
+            .client
+            .call(routes::JobSubmit.bytes(body.to_string().into()))
+            .await?;
         let mut view: JobView = job;
         while !view.status.is_final() {
             ensure!(
@@ -69,8 +72,11 @@ impl BenchNode {
             );
             view = self
                 .client
-                .jobs()
-                .wait(&view.id.to_string(), LONG_POLL_TIMEOUT)
+                .call(
+                    routes::JobGet
+                        .at(view.id.to_string())
+                        .waiting(LONG_POLL_TIMEOUT),
+                )
                 .await?;
         }
         let took = start.elapsed();
@@ -135,7 +141,7 @@ pub fn exec(argv: &[&str]) -> ExecBody {
 
 /// Runs a command in a sandbox and returns its first output, without waiting for its exit.
 pub async fn first_output(client: &Client, id: &str, argv: &[&str]) -> Result<String> {
-    let mut output = client.sandboxes().exec_stream(id, &exec(argv)).await?;
+    let mut output = client.execs(id).stream(&exec(argv)).await?;
     while let Some(part) = output.next().await? {
         match part {
             ExecOutput::Data { data, .. } => return Ok(String::from_utf8_lossy(&data).into()),
@@ -149,4 +155,12 @@ pub async fn first_output(client: &Client, id: &str, argv: &[&str]) -> Result<St
 /// Counts the entries of a directory. Returns 0 if it does not exist.
 pub fn entries(dir: &Path) -> u64 {
     std::fs::read_dir(dir).map_or(0, |entries| entries.flatten().count() as u64)
+}
+
+/// Builds a request that creates a sandbox and waits for it to start.
+pub fn create_sandbox(spec: &prism_api::SandboxCreate) -> ApiRequest<Untyped, SandboxView> {
+    routes::SandboxCreate
+        .query("wait", true)
+        .spec(spec)
+        .extra_timeout(Duration::from_secs(60))
 }

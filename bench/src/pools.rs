@@ -5,8 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::routes;
 use serde_json::{Value, json};
 
 use crate::Scale;
@@ -37,15 +36,15 @@ async fn measure(directory: &Path, scale: Scale) -> Result<Value> {
     for n in 0..IDLE_COUNT {
         apply_pool(&home, &format!("idle-{n}"), directory).await?;
         let body = json!({"url": remote.api, "token": token});
-        let request = RawRequest::new(Op::RemoteClusterPut).at(format!("site-{n}"));
-        home.client.request(request.json(&body)).await?;
+        let request = routes::RemoteClusterPut.at(format!("site-{n}"));
+        home.client.request(request.any_json(&body)).await?;
     }
     tokio::time::sleep(Duration::from_secs(scale.pick(10, 1))).await;
     // Both servers are measured over the same period, in which each pool is listed once.
     let period = Duration::from_secs(scale.pick(600, 1));
     let (without, with) = tokio::join!(cpu_percent(&empty, period), cpu_percent(&home, period));
     let (without, with) = (without?, with?);
-    let clusters = RawRequest::new(Op::RemoteClusterList);
+    let clusters = routes::RemoteClusterList;
     let clusters = home.client.request(clusters).await?;
     ensure!(clusters["missing"] == json!([]), "unreachable: {clusters}");
     let mut delays = Vec::new();
@@ -75,7 +74,7 @@ async fn apply_pool(server: &Server, name: &str, directory: &Path) -> Result<()>
         "max": 1,
         "command": {"run": ["sh", directory.join("provider.sh"), directory.join(name)]},
     });
-    let request = RawRequest::new(Op::PoolApply).at(name).json(&spec);
+    let request = routes::PoolApply.at(name).any_json(&spec);
     server.client.request(request).await?;
     Ok(())
 }
@@ -90,7 +89,7 @@ async fn request_delay(server: &Server, pool: &str, directory: &Path) -> Result<
         "pools": [pool],
     });
     let start = Instant::now();
-    let request = RawRequest::new(Op::JobSubmit).json(&job);
+    let request = routes::JobSubmit.any_json(&job);
     server.client.request(request).await?;
     while !directory.join(pool).exists() {
         ensure!(

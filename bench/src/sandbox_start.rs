@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::stream::{StreamExt, iter};
+use prism_api::routes;
 use prism_client::Client;
 use prism_types::InstanceState;
 use serde_json::{Map, Value, json};
@@ -87,7 +88,7 @@ async fn sample(client: &Client, samples: usize, concurrency: usize) -> Result<V
             .await;
         for result in round {
             let (time, id) = result?;
-            client.sandboxes().delete(&id).await?;
+            client.call(routes::SandboxDelete.at(&id)).await?;
             times.push(time);
         }
     }
@@ -96,14 +97,16 @@ async fn sample(client: &Client, samples: usize, concurrency: usize) -> Result<V
 
 async fn first_byte(client: &Client) -> Result<Duration> {
     let (time, id) = start_one(client).await?;
-    client.sandboxes().delete(&id).await?;
+    client.call(routes::SandboxDelete.at(&id)).await?;
     Ok(time)
 }
 
 /// Creates a sandbox and runs a command in it. Returns the time to the first output byte, and the sandbox ID.
 async fn start_one(client: &Client) -> Result<(Duration, String)> {
     let start = Instant::now();
-    let sandbox = client.sandboxes().create(&small_sandbox(), true).await?;
+    let sandbox = client
+        .call(crate::node::create_sandbox(&small_sandbox()))
+        .await?;
     ensure!(
         sandbox.status == InstanceState::Running,
         "a sandbox is {}: {}",

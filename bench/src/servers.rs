@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use prism_api::{JoinTokenCreate, MemberRole, Op};
-use prism_client::{Client, RawRequest};
+use prism_api::{JoinTokenCreate, MemberRole, routes};
+use prism_client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -144,7 +144,7 @@ impl Server {
         };
         let response = self
             .client
-            .request(RawRequest::new(Op::JoinTokenCreate).json(&body))
+            .request(routes::JoinTokenCreate.json(&body))
             .await?;
         let token = response["token"]
             .as_str()
@@ -154,7 +154,7 @@ impl Server {
 
     /// Returns this server's peer list, or an empty list if the request fails.
     pub async fn peers(&self) -> Vec<Value> {
-        let response = self.client.request(RawRequest::new(Op::PeerList)).await;
+        let response = self.client.request(routes::PeerList).await;
         let items = response.ok().map(|mut response| response["items"].take());
         match items {
             Some(Value::Array(items)) => items,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::stream::{StreamExt, TryStreamExt, iter};
-use prism_api::MemberRole;
+use prism_api::{MemberRole, routes};
 use prism_cluster::{JoiningNode, Membership, dial_session, join};
 use prism_pki::{JoinToken, Key};
 use prism_protocol::{Hello, NodeFacts, NodeRpc, Readings, ToControl, WorkerEnd, pair};
@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub async fn wait_for_workers(server: &Server, size: usize) -> Result<()> {
     let start = Instant::now();
     loop {
-        let healthy = server.client.cluster().await?.nodes.healthy as usize;
+        let healthy = server.client.call(routes::ClusterGet).await?.nodes.healthy as usize;
         // The count includes the server's own node.
         if healthy > size {
             return Ok(());

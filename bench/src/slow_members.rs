@@ -9,8 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use prism_api::{MemberRole, Op};
-use prism_client::{ListQuery, RawRequest};
+use prism_api::{MemberRole, routes};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -111,7 +110,7 @@ impl Latencies {
     async fn sample(&mut self, server: &Server) -> Result<Vec<String>> {
         tokio::time::sleep(QUERY_INTERVAL).await;
         let begin = Instant::now();
-        let response = server.client.resources().await?;
+        let response = server.client.call(routes::ClusterResources).await?;
         self.resources.push(begin.elapsed());
         ensure!(
             response.nodes.len() == WORKERS + 1,
@@ -120,13 +119,10 @@ impl Latencies {
         );
         if self.resources.len() % LIST_QUERY_EVERY == 1 {
             let begin = Instant::now();
-            server.client.nodes().list(&ListQuery::default()).await?;
+            server.client.call(routes::NodeList).await?;
             self.nodes.push(begin.elapsed());
             let begin = Instant::now();
-            server
-                .client
-                .request(RawRequest::new(Op::ImageList))
-                .await?;
+            server.client.request(routes::ImageList).await?;
             self.images.push(begin.elapsed());
         }
         Ok(response.missing.into_iter().map(|n| n.name).collect())

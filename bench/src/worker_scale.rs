@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use prism_client::ListQuery;
+use prism_api::routes;
 use serde_json::{Map, Value, json};
 
 use crate::Scale;
@@ -113,10 +113,10 @@ async fn measure_idle_cost(
     for _ in 0..LIST_SAMPLES {
         let start = Instant::now();
         // The same request as `prismctl node ls`.
-        server.client.nodes().list(&ListQuery::default()).await?;
+        server.client.call(routes::NodeList).await?;
         first.push(start.elapsed());
         let start = Instant::now();
-        let nodes = server.client.nodes().all(ListQuery::default()).await?;
+        let nodes = server.client.list(routes::NodeList).await?;
         all.push(start.elapsed());
         ensure!(
             nodes.len() > size,

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use prism_client::{ApplyOptions, Client};
+use prism_api::routes;
+use prism_client::Client;
 use prism_types::Reason;
 use serde_json::{Value, json};
 
@@ -19,9 +20,10 @@ pub fn spec(name: &str) -> Value {
 
 /// Creates a workload with one replica. Returns the time until the server reports that replica as running.
 pub async fn start(client: &Client, name: &str, spec: &Value) -> Result<Duration> {
-    let workloads = client.workloads();
     let began = Instant::now();
-    let applied = workloads.apply(name, spec, ApplyOptions::default()).await?;
+    let applied = client
+        .call(routes::WorkloadApply.at(name).any_json(spec))
+        .await?;
     ensure!(applied.created, "workload {name} already exists");
     let mut view = applied.workload;
     while view.ready == 0 {
@@ -31,7 +33,14 @@ pub async fn start(client: &Client, name: &str, spec: &Value) -> Result<Duration
             view.status,
             view.message.unwrap_or_default()
         );
-        view = workloads.next_change(&view, START_TIMEOUT).await?;
+        view = client
+            .call(
+                routes::WorkloadGet
+                    .at(view.id.to_string())
+                    .waiting(START_TIMEOUT)
+                    .query("changed_since", &view.change_token),
+            )
+            .await?;
     }
     Ok(began.elapsed())
 }
@@ -39,10 +48,10 @@ pub async fn start(client: &Client, name: &str, spec: &Value) -> Result<Duration
 /// Deletes a workload and waits until it is gone.
 pub async fn remove(client: &Client, name: &str) -> Result<()> {
     let began = Instant::now();
-    let mut view = client.workloads().delete(name, false).await?;
+    let mut view = client.call(routes::WorkloadDelete.at(name)).await?;
     while began.elapsed() < REMOVE_TIMEOUT {
         tokio::time::sleep(poll_interval(view.instances_total)).await;
-        view = match client.workloads().get(name).await {
+        view = match client.call(routes::WorkloadGet.at(name)).await {
             Err(error) if error.reason() == Some(Reason::NotFound) => return Ok(()),
             other => other?,
         };

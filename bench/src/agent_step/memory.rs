@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::routes;
 use serde_json::{Value, json};
 
 use super::prism::AgentNode;
@@ -90,13 +89,13 @@ async fn add_sleeper(node: &AgentNode, kind: SleeperKind, name: String) -> Resul
     match kind {
         SleeperKind::External => {
             node.create(&name, json!({"external": true})).await?;
-            let start = RawRequest::new(Op::AgentStart).at(&name).json(&json!({}));
+            let start = routes::AgentStart.at(&name).any_json(&json!({}));
             let run = node.client.request(start).await?;
             sleep["wait"] = json!(false);
-            let request = RawRequest::new(Op::AgentStep)
+            let request = routes::AgentStep
                 .at(&name)
                 .query("fence", &run["fence"])
-                .json(&sleep);
+                .any_json(&sleep);
             let step = node.client.request(request).await?;
             ensure!(
                 step["state"] == "WAITING",

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use hyper::Request;
-use prism_api::Op;
-use prism_client::{Client, RawRequest};
+use prism_api::routes;
+use prism_client::Client;
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
@@ -63,9 +63,9 @@ impl AgentNode {
 
     /// Calls a method of the agent and waits for its result.
     pub async fn call(&self, name: &str, method: &str, body: Value) -> Result<Value> {
-        let request = RawRequest::new(Op::AgentCallCreate)
+        let request = routes::AgentCallCreate
             .at(name)
-            .json(&json!({"method": method, "body": body}));
+            .any_json(&json!({"method": method, "body": body}));
         let mut call = self.client.request(request.waiting(TIMEOUT)).await?;
         ensure!(
             call["state"] == "COMPLETED",
@@ -83,7 +83,7 @@ impl AgentNode {
     pub async fn recorded_steps(&self, name: &str) -> Result<u64> {
         let (mut count, mut cursor) = (0, None::<String>);
         loop {
-            let request = RawRequest::new(Op::AgentSteps)
+            let request = routes::AgentSteps
                 .at(name)
                 .query("limit", 500)
                 .maybe("cursor", cursor);
@@ -101,9 +101,7 @@ impl AgentNode {
     }
 
     pub async fn cancel(&self, name: &str) -> Result<()> {
-        self.client
-            .request(RawRequest::new(Op::AgentCancel).at(name))
-            .await?;
+        self.client.request(routes::AgentCancel.at(name)).await?;
         self.wait_without_process(name, "CANCELLED").await
     }
 
@@ -111,10 +109,7 @@ impl AgentNode {
     pub async fn wait_without_process(&self, name: &str, state: &str) -> Result<()> {
         let began = Instant::now();
         loop {
-            let agent = self
-                .client
-                .request(RawRequest::new(Op::AgentGet).at(name))
-                .await?;
+            let agent = self.client.request(routes::AgentGet.at(name)).await?;
             if agent["state"] == state && agent["instance"].is_null() {
                 return Ok(());
             }

@@ -9,6 +9,7 @@ mod visitor;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use prism_api::routes;
 use serde_json::{Map, Value, json};
 
 use crate::servers::{Server, token_of};
@@ -44,7 +45,7 @@ async fn measure(server: &Server, token: &str, scale: Scale) -> Result<Value> {
     let visitor = Visitor::log_in(&server.api, token).await?;
     // The server's own worker would really run its tasks.
     wait_for_workers(server, 0).await?;
-    server.client.nodes().cordon(SERVER).await?;
+    server.client.call(routes::NodeCordon.at(SERVER)).await?;
     let mut workers = SimulatedWorkers::new(server).await?;
     workers.grow(nodes, JOIN_CONCURRENCY).await?;
     wait_for_workers(server, nodes).await?;
@@ -53,7 +54,7 @@ async fn measure(server: &Server, token: &str, scale: Scale) -> Result<Value> {
         submit(server, &format!("small-{number}"), 1).await?;
     }
     let job = submit(server, "large", tasks).await?;
-    while server.client.cluster().await?.tasks.queued > 0 {
+    while server.client.call(routes::ClusterGet).await?.tasks.queued > 0 {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     eprintln!("{tasks} tasks placed after {:.1?}", began.elapsed());
@@ -70,7 +71,10 @@ async fn submit(server: &Server, name: &str, tasks: u32) -> Result<String> {
         "job": name, "command": ["/bin/true"], "array": tasks,
         "resources": {"cpu": "250m", "memory": "64Mi"},
     });
-    let job = server.client.jobs().submit(spec.to_string(), None).await?;
+    let job = server
+        .client
+        .call(routes::JobSubmit.bytes(spec.to_string().into()))
+        .await?;
     Ok(job.id.to_string())
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::future::{try_join, try_join_all};
+use prism_api::routes;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -70,11 +71,11 @@ impl Load<'_> {
     }
 
     async fn change_until(&self, end: Instant) -> Result<()> {
-        let nodes = self.server.client.nodes();
+        let client = &self.server.client;
         let mut ticks = tokio::time::interval(CHANGE_INTERVAL);
         while Instant::now() < end {
-            nodes.cordon(super::WORKER).await?;
-            nodes.uncordon(super::WORKER).await?;
+            client.call(routes::NodeCordon.at(super::WORKER)).await?;
+            client.call(routes::NodeUncordon.at(super::WORKER)).await?;
             ticks.tick().await;
         }
         Ok(())

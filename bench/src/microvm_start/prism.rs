@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use prism_api::Op;
-use prism_client::{Client, RawRequest};
+use prism_api::routes;
+use prism_client::Client;
 use prism_driver_microvm::boot::GuestKernel;
 use serde_json::{Value, json};
 
@@ -61,9 +61,7 @@ impl GuestNode {
             Some(id) => json!({"snapshot": id}),
             None => json!({"isolation": "microvm", "image": "busybox", "resources": resources}),
         };
-        let request = RawRequest::new(Op::SandboxCreate)
-            .query("wait", true)
-            .json(&spec);
+        let request = routes::SandboxCreate.query("wait", true).any_json(&spec);
         let start = Instant::now();
         let mut view = self
             .client
@@ -73,7 +71,7 @@ impl GuestNode {
         while view["status"] == "STARTING" && start.elapsed() < START_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(50)).await;
             let id = view["id"].as_str().context("the sandbox has no ID")?;
-            let request = RawRequest::new(Op::SandboxGet).at(id);
+            let request = routes::SandboxGet.at(id);
             view = self.client.request(request).await?;
         }
         ensure!(
@@ -91,9 +89,7 @@ impl GuestNode {
 
     /// Takes a memory snapshot and returns its ID.
     pub async fn snapshot(&self, guest: &StartedGuest) -> Result<Value> {
-        let request = RawRequest::new(Op::SnapshotCreate)
-            .at(&guest.id)
-            .query("memory", true);
+        let request = routes::SnapshotCreate.at(&guest.id).query("memory", true);
         Ok(self
             .client
             .request(request.extra_timeout(START_TIMEOUT))
@@ -103,7 +99,9 @@ impl GuestNode {
 
     /// Removes the only guest and waits for its monitor to exit, so that it does not slow the next sample.
     pub async fn remove(&self, guest: &StartedGuest) -> Result<()> {
-        self.client.sandboxes().delete(&guest.id).await?;
+        self.client
+            .call(routes::SandboxDelete.at(&guest.id))
+            .await?;
         let start = Instant::now();
         while procs::of_node(&self.data_dir)
             .into_iter()

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::stream::{StreamExt, TryStreamExt, iter};
-use prism_api::ExecBody;
-use prism_client::{ApplyOptions, Client};
+use prism_api::{ExecBody, routes};
+use prism_client::Client;
 use prism_types::Labels;
 use serde_json::{Value, json};
 
@@ -104,12 +104,11 @@ async fn start_replicas(client: &Client, spec: &Value, size: u32) -> Result<Repl
     let mut burst = ReplicaBurst::default();
     let began = Instant::now();
     client
-        .workloads()
-        .apply(NAME, spec, ApplyOptions::default())
+        .call(routes::WorkloadApply.at(NAME).any_json(spec))
         .await?;
     while burst.count < size {
         tokio::time::sleep(workloads::poll_interval(size)).await;
-        let view = client.workloads().get(NAME).await?;
+        let view = client.call(routes::WorkloadGet.at(NAME)).await?;
         if view.ready > burst.count {
             (burst.count, burst.up) = (view.ready, began.elapsed());
         }
@@ -161,7 +160,7 @@ pub async fn sandboxes(size: u32, env: &Labels, scale: Scale) -> Result<SandboxB
 }
 
 async fn start_command(client: &Client, sandbox: &str, command: &ExecBody) -> Result<()> {
-    let execs = client.sandboxes().execs_in(sandbox);
+    let execs = client.execs(sandbox);
     let began = Instant::now();
     let mut view = execs.start(command).await?;
     while view.started.is_none() && view.exit.is_none() && began.elapsed() < STALL_TIMEOUT {

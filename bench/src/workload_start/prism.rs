@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use prism_api::routes;
 use prism_client::Client;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
@@ -44,7 +45,9 @@ impl PrismNode {
                 .command("prismctl")?
                 .args(["workload", "apply", "workload.json"]),
         )?;
-        let view = self.runtime.block_on(self.client.workloads().get(name))?;
+        let view = self
+            .runtime
+            .block_on(self.client.call(routes::WorkloadGet.at(name)))?;
         ensure!(
             view.ready == 1,
             "workload {name} is {} after prismctl returned",

@@ -4,8 +4,8 @@ use std::future::Future;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use prism_api::{NodeCounts, Op, PeerView};
-use prism_client::{Client, ClientError, RawRequest, TlsOptions};
+use prism_api::{ApiRequest, NodeCounts, PeerView, routes};
+use prism_client::{Client, ClientError, TlsOptions};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
@@ -66,17 +66,18 @@ impl ClusterClient {
     }
 
     /// Sends a request to one server.
-    pub fn request(&self, server: usize, request: RawRequest) -> Result<Value, ClientError> {
+    pub fn request<B, R>(
+        &self,
+        server: usize,
+        request: ApiRequest<B, R>,
+    ) -> Result<Value, ClientError> {
         self.runtime.block_on(self.clients[server].request(request))
     }
 
     /// Fetches all recorded results of a job.
     pub fn results(&self, server: usize, job: &str) -> Result<Vec<Value>> {
         self.runtime.block_on(async {
-            let mut results = self.clients[server]
-                .jobs()
-                .results(job, None, false)
-                .await?;
+            let mut results = self.clients[server].job_results(job, None, false).await?;
             let mut all = Vec::new();
             while let Some(task) = results.next().await? {
                 all.push(serde_json::to_value(task)?);
@@ -105,8 +106,7 @@ impl ClusterClient {
     /// # Errors
     /// Fails if no server responds successfully.
     pub fn peers(&self) -> Result<Vec<PeerView>> {
-        let page =
-            self.try_each(|c| async move { c.request(RawRequest::new(Op::PeerList)).await })?;
+        let page = self.try_each(|c| async move { c.request(routes::PeerList).await })?;
         Ok(serde_json::from_value(page["items"].clone())?)
     }
 
@@ -115,13 +115,13 @@ impl ClusterClient {
     /// # Errors
     /// Fails if no server responds successfully.
     pub fn nodes(&self) -> Result<NodeCounts> {
-        let info = self.try_each(|c| async move { c.cluster().await })?;
+        let info = self.try_each(|c| async move { c.call(routes::ClusterGet).await })?;
         Ok(info.nodes)
     }
 
     /// Stops scheduling work on a node.
     pub fn cordon(&self, node: &str) -> Result<()> {
-        self.try_each(|c| async move { c.nodes().cordon(node).await })?;
+        self.try_each(|c| async move { c.call(routes::NodeCordon.at(node)).await })?;
         Ok(())
     }
 
@@ -131,9 +131,7 @@ impl ClusterClient {
         let quota = json!({"instances": now.as_millis() as u64 % 1_000_000_000});
         self.request(
             server,
-            RawRequest::new(Op::NamespacePut)
-                .at(PROBE_NAMESPACE)
-                .json(&quota),
+            routes::NamespacePut.at(PROBE_NAMESPACE).any_json(&quota),
         )?;
         Ok(())
     }
@@ -141,9 +139,7 @@ impl ClusterClient {
     /// Each server's health response or error, for diagnostics.
     pub fn health(&self) -> Vec<String> {
         let all = self.clients.iter().map(|client| {
-            let response = self
-                .runtime
-                .block_on(client.request(RawRequest::new(Op::Health)));
+            let response = self.runtime.block_on(client.request(routes::Health));
             match response {
                 Ok(view) => format!("{}: {view}", client.address()),
                 Err(e) => format!("{}: {e}", client.address()),

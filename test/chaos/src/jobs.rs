@@ -7,8 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::routes;
 use prism_e2e::chaos::Random;
 use serde_json::{Value, json};
 
@@ -46,9 +45,7 @@ impl Job {
 
     /// Makes one submission attempt.
     fn submit(&mut self, api: &ClusterClient, server: usize, counts: &Mutex<Counts>) -> Result<()> {
-        let request = RawRequest::new(Op::JobSubmit)
-            .key(&*self.name)
-            .json(&self.body());
+        let request = routes::JobSubmit.key(&*self.name).any_json(&self.body());
         let response = api.request(server, request);
         let outcome = match &response {
             Ok(_) => CallOutcome::Known,
@@ -140,7 +137,7 @@ pub fn check(access: &Access, counts: &Mutex<Counts>, jobs: &mut [Job]) -> Resul
     for (at, job) in jobs.iter().enumerate() {
         let server = at % api.servers();
         let view = loop {
-            let view = api.request(server, RawRequest::new(Op::JobGet).at(id(job)))?;
+            let view = api.request(server, routes::JobGet.at(id(job)))?;
             if !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING")) {
                 break view;
             }
@@ -192,7 +189,7 @@ fn check_unique(api: &ClusterClient, jobs: &[Job]) -> Result<()> {
     let mut names: BTreeMap<String, u32> = BTreeMap::new();
     let mut cursor: Option<String> = None;
     loop {
-        let request = RawRequest::new(Op::JobList)
+        let request = routes::JobList
             .query("limit", 1_000)
             .maybe("cursor", cursor.take());
         let page = api.request(0, request)?;

@@ -5,8 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use prism_api::Op;
-use prism_client::{ClientError, RawRequest as Request};
+use prism_api::{ApiRequest, Op};
+use prism_client::ClientError;
 use prism_e2e::chaos::Random;
 use prism_types::{Outcome, Reason};
 use serde_json::{Value, json};
@@ -191,17 +191,17 @@ impl Histories {
 }
 
 /// Builds the API request for a register operation.
-fn request(name: &str, op: Operation) -> Request {
+fn request(name: &str, op: Operation) -> ApiRequest {
     let put = |v: u32| {
         let quota = json!({"instances": v});
-        Request::new(Op::NamespacePut).at(name).json(&quota)
+        ApiRequest::new(Op::NamespacePut).at(name).any_json(&quota)
     };
     match op {
         Operation::Put(v) => put(v),
         Operation::Create(v) => put(v).query("new", true),
         Operation::Set(v) => put(v).query("new", false),
-        Operation::Remove => Request::new(Op::NamespaceRemove).at(name),
-        Operation::Get => Request::new(Op::NamespaceGet).at(name),
+        Operation::Remove => ApiRequest::new(Op::NamespaceRemove).at(name),
+        Operation::Get => ApiRequest::new(Op::NamespaceGet).at(name),
     }
 }
 

@@ -1,13 +1,12 @@
 //! Reports what a command does to stored data, and defines `--accept-data-loss`.
 
 use clap::Args;
-use prism_api::{DataImpactPreview, DataImpactView, Op};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, DataImpactPreview, DataImpactView, Op, routes};
 use prism_types::Reason;
 
 use crate::exit::{Exit, Failure};
 use crate::output::CliOutput;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// Consent to losing data as a side effect.
 #[derive(Args, Clone, Copy, Debug)]
@@ -18,15 +17,21 @@ pub struct DataLossArgs {
 }
 
 impl DataLossArgs {
-    /// Whether to send the parameter. A server without previews does not need it, and would refuse it.
+    /// Adds the consent. A server without previews does not need it, and would refuse it.
+    pub(crate) async fn add_to<B, R>(
+        self,
+        request: ApiRequest<B, R>,
+        server: &Server,
+    ) -> ApiRequest<B, R> {
+        request.flag("accept_data_loss", self.applies(server).await)
+    }
+
+    /// Whether to send the parameter.
     pub(crate) async fn applies(self, server: &Server) -> bool {
         if !self.accept_data_loss {
             return false;
         }
-        let probe = server
-            .client()
-            .request(RawRequest::new(Op::DataImpactGet))
-            .await;
+        let probe = server.client().request(routes::DataImpactGet).await;
         !probe.is_err_and(|error| error.reason() == Some(Reason::NotFound))
     }
 }
@@ -36,8 +41,8 @@ impl DataLossArgs {
 pub(crate) struct ImpactReport(Option<Vec<DataImpactView>>);
 
 impl ImpactReport {
-    pub(crate) fn request(op: Op, name: &str) -> RawRequest {
-        RawRequest::new(Op::DataImpactGet)
+    pub(crate) fn request(op: Op, name: &str) -> ApiRequest<(), DataImpactPreview> {
+        routes::DataImpactGet
             .query("operation", op.name())
             .query("name", name)
     }
@@ -47,12 +52,11 @@ impl ImpactReport {
     }
 
     /// Ignores a refusal: the server may be older, and the command reports its own errors.
-    pub(crate) async fn fetch(request: RawRequest, server: &Server) -> Result<Self, Failure> {
-        match server
-            .request(request)
-            .await
-            .and_then(|it| typed::<DataImpactPreview>(&it))
-        {
+    pub(crate) async fn fetch(
+        request: ApiRequest<(), DataImpactPreview>,
+        server: &Server,
+    ) -> Result<Self, Failure> {
+        match server.call(request).await {
             Err(error) if error.exit() == Exit::Unreachable => Err(error),
             preview => Ok(Self(preview.ok().map(|it| it.data_impact))),
         }

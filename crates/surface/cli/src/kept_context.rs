@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use prism_api::routes;
 use prism_client::Client;
 use prism_types::{Name, Reason};
 
@@ -23,7 +24,7 @@ pub async fn merged(name: Option<&Name>, started: Context) -> Context {
         ..known
     };
     if let Some(client) = client(&theirs)
-        && let answer = client.cluster().await
+        && let answer = client.call(routes::ClusterGet).await
         // A token for a few things is refused this one, and is good. Without a leader the server's own has not changed.
         && answer.err().is_none_or(|e| matches!(e.reason(), Some(Reason::Forbidden | Reason::NotLeader)))
     {
@@ -31,7 +32,7 @@ pub async fn merged(name: Option<&Name>, started: Context) -> Context {
     }
     let is_there = match (&theirs.namespace, client(&started)) {
         (Some(name), Some(client)) => client
-            .namespace(name.as_str())
+            .call(routes::NamespaceGet.at(name.as_str()))
             .await
             .err()
             .is_none_or(|e| e.reason() != Some(Reason::NotFound)),

@@ -1,13 +1,15 @@
 //! Paging, label filters and `--watch`, shared by all `ls` subcommands.
 
 use clap::Args;
+use prism_api::ApiRequest;
+use prism_client::Paged;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 use crate::exit::Failure;
 use crate::output::{CliOutput, Format, Table, doc};
-use crate::server::Server;
-use prism_client::RawRequest;
+use crate::server::{Server, typed, typed_all};
 
 /// Minimum poll interval of `--watch`.
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(2);
@@ -37,7 +39,7 @@ pub struct WatchArgs {
 
 impl ListArgs {
     /// Adds the label filters to a request.
-    pub fn apply_filters(&self, mut request: RawRequest) -> RawRequest {
+    pub fn apply_filters<R>(&self, mut request: ApiRequest<(), R>) -> ApiRequest<(), R> {
         for label in &self.labels {
             request = request.query("label", label);
         }
@@ -45,10 +47,19 @@ impl ListArgs {
     }
 }
 
-/// Fetches up to `limit` items page by page, and merges them into one list response.
-pub async fn fetch_all(
+/// Fetches up to `limit` items page by page.
+pub async fn fetch_all<R: Paged>(
     server: &Server,
-    request: &RawRequest,
+    request: ApiRequest<(), R>,
+    limit: u32,
+) -> Result<Vec<R::Item>, Failure> {
+    typed(&fetch_json(server, &request.untyped(), limit).await?["items"])
+}
+
+/// Like [`fetch_all`], but merges the pages into one JSON response.
+pub async fn fetch_json(
+    server: &Server,
+    request: &ApiRequest,
     limit: u32,
 ) -> Result<Value, Failure> {
     let mut items = Vec::new();
@@ -63,7 +74,7 @@ pub async fn fetch_all(
 /// Passes each page to `on_page`, up to `limit` items in total. Returns the next cursor if there are more.
 async fn each_page(
     server: &Server,
-    request: &RawRequest,
+    request: &ApiRequest,
     limit: u32,
     mut on_page: impl FnMut(Vec<Value>) -> Result<(), Failure>,
 ) -> Result<Option<String>, Failure> {
@@ -92,16 +103,32 @@ async fn each_page(
 ///
 /// # Errors
 /// Fails if a request fails or the output cannot be written.
-pub async fn show(
+pub async fn show<R: Paged>(
     server: &Server,
     out: &CliOutput,
-    request: RawRequest,
+    request: ApiRequest<(), R>,
     limit: u32,
     watch: WatchArgs,
-    table: impl Fn(&[Value]) -> Result<Table, Failure>,
+    table: impl Fn(Vec<R::Item>) -> Table,
+) -> Result<(), Failure> {
+    let table = |items: &[Value]| typed_all(items).map(&table);
+    show_json(server, out, request.untyped(), limit, watch, &table).await
+}
+
+/// Like [`show`], for a table that prints parts of the server's JSON.
+///
+/// # Errors
+/// See [`show`].
+pub async fn show_json(
+    server: &Server,
+    out: &CliOutput,
+    request: ApiRequest,
+    limit: u32,
+    watch: WatchArgs,
+    table: &dyn Fn(&[Value]) -> Result<Table, Failure>,
 ) -> Result<(), Failure> {
     // The last path segment names the listed resource.
-    let path = prism_api::Route::of(request.op()).path;
+    let path = request.route().path;
     let noun = path.rsplit('/').next().unwrap_or("items");
     print_or_watch(out, watch, async || {
         let (mut rows, mut lines, mut all) = (table(&[])?, String::new(), Vec::new());
@@ -141,15 +168,15 @@ pub async fn show(
 }
 
 /// Formats a list in the same way as [`show`].
-pub fn rendered(
+pub fn rendered<T: DeserializeOwned>(
     out: &CliOutput,
     list: &Value,
-    table: impl Fn(&[Value]) -> Result<Table, Failure>,
+    table: impl Fn(Vec<T>) -> Table,
 ) -> Result<String, Failure> {
     let items = list["items"].as_array().map_or(&[][..], Vec::as_slice);
     Ok(match out.format {
         Format::Ndjson => items.iter().map(doc::json_line).collect(),
-        Format::Table => out.rendered(&table(items)?),
+        Format::Table => out.rendered(&table(typed_all(items)?)),
         Format::Json | Format::Yaml | Format::Csv => out.format_doc(list, Table::fields),
     })
 }

@@ -1,7 +1,6 @@
 //! Connects `prism-local` to the CLI: cache commands, secrets and messages.
 
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::routes;
 use prism_local::cache::cache_dir;
 use prism_local::secrets::Secrets;
 use prism_spec::JobSpec;
@@ -43,7 +42,7 @@ pub async fn send_secrets(server: &Server, spec: &JobSpec) -> Result<(), Failure
         })?;
         server
             .request(
-                RawRequest::new(Op::SecretSet)
+                routes::SecretSet
                     .at(name)
                     .query("namespace", &spec.namespace)
                     .bytes(value),

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use prism_api::{Op, Route};
-use prism_client::{Client, ClientError, RawRequest};
+use prism_api::{ApiRequest, ApiTransport, Op, Route, routes};
+use prism_client::{Client, ClientError};
 pub use prism_local::units::now;
 use prism_types::{FailureCause, Fault, Outcome, Reason};
 use serde::de::DeserializeOwned;
@@ -35,15 +35,13 @@ pub struct Server {
 impl Server {
     /// Requests an explanation of the subject's state, adjusted for waiting or interrupted local runs.
     pub async fn explain(&self, subject: &str) -> Result<Value, Failure> {
-        let mut response = self
-            .request(RawRequest::new(prism_api::Op::Explain).at(subject))
-            .await?;
+        let mut response = self.request(routes::Explain.at(subject)).await?;
         let mut why = self
             .wait_file
             .as_ref()
             .and_then(|file| std::fs::read_to_string(file).ok());
         if self.is_read_only {
-            let job = self.client.jobs().get(subject).await.ok();
+            let job = self.client.call(routes::JobGet.at(subject)).await.ok();
             let failure = job
                 .and_then(|job| job.message)
                 .map_or(String::new(), |message| format!("; {message}"));
@@ -166,9 +164,7 @@ impl Server {
     pub async fn check_namespace(&self) {
         if let Some(name) = &self.target.namespace
             && !self.namespace_warning.is_completed()
-            && let Err(why) = self
-                .request(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
-                .await
+            && let Err(why) = self.request(routes::NamespaceGet.at(name.as_str())).await
             && why.reason() == Some(Reason::NotFound)
         {
             self.warn_missing_namespace(&why);
@@ -186,24 +182,57 @@ impl Server {
     ///
     /// # Errors
     /// Fails if the server rejects the request or is unreachable.
-    pub async fn request(&self, mut request: RawRequest) -> Result<Value, Failure> {
-        if request.has_empty_name() {
+    pub async fn call<B, R: DeserializeOwned>(
+        &self,
+        request: ApiRequest<B, R>,
+    ) -> Result<R, Failure> {
+        typed(&self.send(request.untyped()).await?)
+    }
+
+    /// Returns the response as the route's type, and as the server's JSON for printing.
+    ///
+    /// # Errors
+    /// See [`Self::call`].
+    pub async fn fetch<B, R: DeserializeOwned>(
+        &self,
+        request: ApiRequest<B, R>,
+    ) -> Result<(R, Value), Failure> {
+        let response = self.send(request.untyped()).await?;
+        Ok((typed(&response)?, response))
+    }
+
+    /// Returns only the server's JSON, with its unknown fields and exact numbers.
+    ///
+    /// # Errors
+    /// See [`Self::call`].
+    pub fn request<B, R>(
+        &self,
+        request: ApiRequest<B, R>,
+    ) -> impl Future<Output = Result<Value, Failure>> {
+        self.send(request.untyped())
+    }
+
+    /// Sends a request as it is, and preserves the numbers in the response.
+    pub(crate) async fn exchange(&self, request: ApiRequest) -> Result<Value, ClientError> {
+        let response = request.send(&self.client).await?;
+        exact_numbers::read(response.text()).map_err(|e| self.client.invalid_response(e))
+    }
+
+    async fn send(&self, mut request: ApiRequest) -> Result<Value, Failure> {
+        if request.path.iter().any(String::is_empty) {
             let why = "the name or ID is empty; check for an unset shell variable";
             return Err(Failure::failed(Fault::Usage, why));
         }
-        let op = request.op();
-        let scoped = Route::of(op).query.iter().any(|p| p.name == "namespace");
+        let op = request.op;
+        let scoped = Route::of(op).has_param("namespace");
         // A submission carries the namespace in its body, the only place where older servers read it.
-        let submits = matches!(
-            op,
-            prism_api::Op::JobSubmit | prism_api::Op::SweepSubmit | prism_api::Op::SandboxCreate
-        );
+        let submits = matches!(op, Op::JobSubmit | Op::SweepSubmit | Op::SandboxCreate);
         let uses_selected = scoped && !submits && !request.has("namespace");
         if uses_selected {
             request = request.maybe("namespace", self.target.namespace.as_ref());
         }
         let started = std::time::Instant::now();
-        let response = self.client.request_with(request, exact_numbers::read).await;
+        let response = self.exchange(request).await;
         if self.verbose {
             let outcome = if response.is_ok() {
                 "answered"
@@ -235,7 +264,7 @@ impl Server {
 
     /// Whether the server has a job with this name or ID. Errors other than `NotFound` count as true.
     pub async fn has_job(&self, job: &str) -> bool {
-        let response = self.request(RawRequest::new(Op::JobGet).at(job)).await;
+        let response = self.request(routes::JobGet.at(job)).await;
         !matches!(response, Err(e) if e.reason() == Some(Reason::NotFound))
     }
 

@@ -3,16 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::Method;
-use prism_api::{BODY_MAX, ChannelTaken, ChannelView, ConsoleView};
+use prism_api::{ApiRequest, BODY_MAX, routes};
 use prism_types::{Endpoint, InstanceId};
 use serde_json::{Value, json};
 
-use crate::sandboxes::sandbox;
-use crate::transport::Call;
-use crate::url::Target;
-use crate::workloads::workload;
-use crate::{ByteStream, Client, Result, Sandboxes, Workloads};
+use crate::{ByteStream, Client, Result};
 
 /// Extra time for the remote end, on top of the client's timeout.
 const CHANNEL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,8 +24,8 @@ pub struct Channel {
 }
 
 async fn open(client: &Client, sandbox_id: &str, endpoint: Value) -> Result<Option<Channel>> {
-    let call = Call::post(sandbox(sandbox_id).push("channels")).json(&endpoint)?;
-    let view: ChannelView = client.fetch(call.extra_timeout(CHANNEL_TIMEOUT)).await?;
+    let request = routes::ChannelOpen.at(sandbox_id).any_json(&endpoint);
+    let view = client.call(request.extra_timeout(CHANNEL_TIMEOUT)).await?;
     Ok(view.id.map(|id| Channel {
         client: client.clone(),
         owner: sandbox_id.to_owned(),
@@ -39,7 +34,7 @@ async fn open(client: &Client, sandbox_id: &str, endpoint: Value) -> Result<Opti
     }))
 }
 
-impl Sandboxes<'_> {
+impl Client {
     /// Opens a channel to an endpoint in a sandbox.
     pub async fn channel(&self, id: &str, endpoint: Endpoint) -> Result<Channel> {
         let endpoint = match endpoint {
@@ -49,30 +44,25 @@ impl Sandboxes<'_> {
             Endpoint::Unpack(path) => json!({"unpack": path}),
             Endpoint::Files(kind) => json!({"files": kind}),
             Endpoint::File(..) => {
-                return Err(self
-                    .0
-                    .protocol("use `Files::read` to read a single file".to_owned()));
+                return Err(self.protocol("use `routes::FileGet` to read a single file".to_owned()));
             }
         };
-        open(self.0, id, endpoint)
+        open(self, id, endpoint)
             .await?
-            .ok_or_else(|| self.0.protocol("the channel has no id".to_owned()))
+            .ok_or_else(|| self.protocol("the channel has no id".to_owned()))
     }
-}
 
-impl Workloads<'_> {
     /// Attaches to a serial console. `instance` is an ID or a slot; the lowest slot by default.
     ///
     /// # Errors
     /// If the instance is not running or has no console, or the request fails.
     pub async fn console(&self, name: &str, instance: Option<&str>) -> Result<Channel> {
-        let call = Call::post(workload(name).push("console").maybe("instance", instance));
-        let view: ConsoleView = self
-            .client
-            .fetch(call.extra_timeout(CHANNEL_TIMEOUT))
-            .await?;
+        let request = routes::WorkloadConsoleOpen
+            .at(name)
+            .maybe("instance", instance);
+        let view = self.call(request.extra_timeout(CHANNEL_TIMEOUT)).await?;
         Ok(Channel {
-            client: self.client.clone(),
+            client: self.clone(),
             owner: name.to_owned(),
             instance: Some(view.instance),
             id: view.id,
@@ -81,14 +71,16 @@ impl Workloads<'_> {
 }
 
 impl Channel {
-    fn target(&self) -> Target {
-        match self.instance {
-            None => sandbox(&self.owner).push("channels").push(&self.id),
-            Some(instance) => workload(&self.owner)
-                .push("console")
-                .push(&self.id)
-                .query("instance", instance),
-        }
+    /// Addresses this channel with the route for its kind.
+    fn request<B, R>(
+        &self,
+        sandbox: ApiRequest<B, R>,
+        console: ApiRequest<B, R>,
+    ) -> ApiRequest<B, R> {
+        let route = self
+            .instance
+            .map_or(sandbox, |id| console.query("instance", id));
+        route.at(&self.owner).at(&self.id)
     }
 
     /// Waits for the next connection on a listening channel.
@@ -102,8 +94,8 @@ impl Channel {
 
     /// Streams the channel's incoming bytes.
     pub async fn read(&self) -> Result<ByteStream> {
-        let response = self.client.send(Call::get(self.target())).await?;
-        Ok(ByteStream::new(self.client.clone(), response))
+        let request = self.request(routes::ChannelRead, routes::WorkloadConsoleRead);
+        self.client.stream(request).await
     }
 
     /// Writes all of `data`, however slowly the remote end reads. `last` sends EOF.
@@ -113,12 +105,12 @@ impl Channel {
     pub async fn write(&self, mut data: Bytes, last: bool) -> Result<()> {
         loop {
             let chunk = data.slice(..data.len().min(BODY_MAX));
-            let target = self.target().flag("eof", last && chunk.len() == data.len());
-            let mut call = Call::post(target)
-                .raw(chunk, "application/octet-stream")
+            let request = self
+                .request(routes::ChannelWrite, routes::WorkloadConsoleWrite)
+                .flag("eof", last && chunk.len() == data.len())
+                .bytes(chunk.into())
                 .extra_timeout(CHANNEL_TIMEOUT);
-            call.idempotent = false;
-            let accepted: ChannelTaken = self.client.fetch(call).await?;
+            let accepted = self.client.call(request).await?;
             match usize::try_from(accepted.bytes) {
                 Ok(accepted) if accepted < data.len() => data = data.slice(accepted..),
                 _ => return Ok(()),
@@ -131,8 +123,9 @@ impl Channel {
     /// # Errors
     /// Returns any error from the remote end.
     pub async fn close(&self) -> Result<()> {
+        let request = self.request(routes::ChannelClose, routes::WorkloadConsoleClose);
         self.client
-            .execute(Call::change(Method::DELETE, self.target()).extra_timeout(CHANNEL_TIMEOUT))
+            .call(request.extra_timeout(CHANNEL_TIMEOUT))
             .await
     }
 }

@@ -2,4 +2,3 @@
 
 pub use crate::legacy::{candidate_cause, error_cause, with_error_cause};
 pub use crate::transport::call::Call;
-pub use crate::url::Target;

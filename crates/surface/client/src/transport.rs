@@ -14,7 +14,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::Uri;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use serde::de::DeserializeOwned;
+use prism_api::ApiRequest;
 
 use crate::tls::{Connector, TlsOptions};
 use crate::{ClientError, Result};
@@ -164,16 +164,8 @@ impl Client {
         self.inner.timeout
     }
 
-    /// Sends a call and parses its JSON response.
-    pub(crate) async fn fetch<T: DeserializeOwned>(&self, call: Call) -> Result<T> {
-        let bytes = self.bytes(call).await?;
-        serde_json::from_slice(&bytes)
-            .map_err(|e| self.protocol(format!("cannot parse the response: {e}")))
-    }
-
-    /// Sends a call and discards the response body.
-    pub(crate) async fn execute(&self, call: Call) -> Result<()> {
-        self.bytes(call).await.map(drop)
+    pub(crate) fn prepare(&self, request: ApiRequest) -> Call {
+        Call::new(request, self.namespace.as_deref())
     }
 
     /// Sends a call and buffers the whole response body.

@@ -7,8 +7,11 @@ use std::time::Duration;
 
 use harness::{Server, server};
 use lossy::{LossyProxy, Rule};
-use prism_api::{ExecBody, JobKind, Role, SandboxCreate, Stream, TokenCreate};
-use prism_client::{Client, ClientError, EventsQuery, ExecOutput, ListQuery, LogsQuery};
+use prism_api::{
+    ExecBody, FileList, JobKind, Role, SandboxCreate, SignalBody, Stream, TimeoutBody, TokenCreate,
+    routes,
+};
+use prism_client::{Client, ClientError, EventsQuery, ExecOutput, LogsQuery};
 use prism_types::{InstanceState, JobState, Outcome, Reason};
 
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,35 +37,29 @@ async fn jobs_are_submitted_listed_and_read() {
     let server = server().await;
     let client = client(&server, Role::Submitter).await;
     let job = client
-        .jobs()
-        .submit(r#"{"job": "a", "command": ["x"], "array": 5}"#, None)
+        .call(routes::JobSubmit.bytes(r#"{"job": "a", "command": ["x"], "array": 5}"#.into()))
         .await
         .unwrap();
     assert_eq!(job.kind, JobKind::Array);
-    let mut rows = client.jobs().results("a", None, true).await.unwrap();
+    let mut rows = client.job_results("a", None, true).await.unwrap();
     let mut count = 0;
     while let Some(row) = rows.next().await.unwrap() {
         assert_eq!(row.index, count);
         count += 1;
     }
     assert_eq!(count, 5);
-    let done = client.jobs().get(&job.id.to_string()).await.unwrap();
+    let done = client
+        .call(routes::JobGet.at(job.id.to_string()))
+        .await
+        .unwrap();
     assert_eq!((done.status, done.counts.done()), (JobState::Completed, 5));
     let tasks = client
-        .jobs()
-        .tasks(
-            "a",
-            &ListQuery {
-                limit: Some(2),
-                ..ListQuery::default()
-            },
-        )
+        .call(routes::JobTasks.at("a").query("limit", 2))
         .await
         .unwrap();
     assert_eq!((tasks.items.len(), tasks.next.is_some()), (2, true));
     let logs = client
-        .jobs()
-        .logs(
+        .job_logs(
             "a",
             &LogsQuery {
                 task: Some(3),
@@ -75,17 +72,12 @@ async fn jobs_are_submitted_listed_and_read() {
     assert_eq!(logs.all().await.unwrap(), b"output of 3 attempt 1\n");
     for _ in 0..3 {
         client
-            .jobs()
-            .submit(r#"{"job": "b", "command": ["x"]}"#, None)
+            .call(routes::JobSubmit.bytes(r#"{"job": "b", "command": ["x"]}"#.into()))
             .await
             .unwrap();
     }
     let all = client
-        .jobs()
-        .all(ListQuery {
-            limit: Some(2),
-            ..ListQuery::default()
-        })
+        .list(routes::JobList.query("limit", 2))
         .await
         .unwrap();
     assert_eq!(all.len(), 4);
@@ -96,23 +88,45 @@ async fn typed_calls_cover_sweeps_nodes_and_tokens() {
     let server = server().await;
     let client = client(&server, Role::Admin).await;
     let body = r#"{"sweep": "s", "command": ["x"], "space": {"a": [1, 2]}, "objective": {"minimize": "accuracy"}}"#;
-    client.sweeps().submit(body, None).await.unwrap();
-    let mut rows = client.jobs().results("s", None, true).await.unwrap();
+    client
+        .call(routes::SweepSubmit.bytes(body.into()))
+        .await
+        .unwrap();
+    let mut rows = client.job_results("s", None, true).await.unwrap();
     while rows.next().await.unwrap().is_some() {}
-    let sweep = client.sweeps().get("s").await.unwrap();
+    let sweep = client.call(routes::SweepGet.at("s")).await.unwrap();
     assert_eq!((sweep.completed.len(), sweep.best.unwrap().index), (2, 0));
+    let csv = routes::SweepResults.at("s").query("format", "csv");
+    let csv = csv.send(&client).await.unwrap();
+    assert!(csv.text().starts_with("index,a,status"));
+    assert_eq!(client.call(routes::SweepList).await.unwrap().items.len(), 1);
+    assert_eq!(client.list(routes::NodeList).await.unwrap()[0].name, "n1");
     assert!(
         client
-            .sweeps()
-            .results_csv("s")
+            .call(routes::NodeCordon.at("n1"))
             .await
             .unwrap()
-            .starts_with("index,a,status")
+            .cordoned
+    );
+    assert!(
+        !client
+            .call(routes::NodeHealth.at("n1"))
+            .await
+            .unwrap()
+            .ready
     );
     assert_eq!(
         client
-            .sweeps()
-            .list(&ListQuery::default())
+            .call(routes::ClusterGet)
+            .await
+            .unwrap()
+            .nodes
+            .cordoned,
+        1
+    );
+    assert_eq!(
+        client
+            .call(routes::ClusterMembers)
             .await
             .unwrap()
             .items
@@ -120,14 +134,14 @@ async fn typed_calls_cover_sweeps_nodes_and_tokens() {
         1
     );
     assert_eq!(
-        client.nodes().all(ListQuery::default()).await.unwrap()[0].name,
-        "n1"
+        client
+            .call(routes::ClusterResources)
+            .await
+            .unwrap()
+            .nodes
+            .len(),
+        1
     );
-    assert!(client.nodes().cordon("n1").await.unwrap().cordoned);
-    assert!(!client.nodes().health("n1").await.unwrap().ready);
-    assert_eq!(client.cluster().await.unwrap().nodes.cordoned, 1);
-    assert_eq!(client.members().await.unwrap().items.len(), 1);
-    assert_eq!(client.resources().await.unwrap().nodes.len(), 1);
     let request = TokenCreate {
         allow_plain: None,
         name: "x".to_owned(),
@@ -137,16 +151,37 @@ async fn typed_calls_cover_sweeps_nodes_and_tokens() {
         verbs: None,
         expires_in: None,
     };
-    let token = client.token_create(&request).await.unwrap();
-    assert_eq!(client.tokens(None).await.unwrap().items.len(), 2);
-    client.token_revoke(&token.id.to_string()).await.unwrap();
-    assert!(client.health().await.unwrap().ready);
-    assert_eq!(client.openapi().await.unwrap()["openapi"], "3.1.0");
-    assert_eq!(client.explain("s").await.unwrap().kind, "job");
-    assert_eq!(client.images().await.unwrap().items[0].name, "host");
+    let token = client
+        .call(routes::TokenCreate.json(&request))
+        .await
+        .unwrap();
+    assert_eq!(client.call(routes::TokenList).await.unwrap().items.len(), 2);
+    client
+        .call(routes::TokenRevoke.at(token.id.to_string()))
+        .await
+        .unwrap();
+    assert!(
+        client
+            .call(routes::Health.query("always", true))
+            .await
+            .unwrap()
+            .ready
+    );
+    assert_eq!(
+        client.request(routes::OpenApi).await.unwrap()["openapi"],
+        "3.1.0"
+    );
+    assert_eq!(
+        client.call(routes::Explain.at("s")).await.unwrap().kind,
+        "job"
+    );
+    assert_eq!(
+        client.call(routes::ImageList).await.unwrap().items[0].name,
+        "host"
+    );
     assert!(
         !client
-            .events(&EventsQuery::default())
+            .call(routes::EventList)
             .await
             .unwrap()
             .items
@@ -158,7 +193,7 @@ async fn typed_calls_cover_sweeps_nodes_and_tokens() {
 async fn server_errors_keep_their_reason_outcome_and_message() {
     let server = server().await;
     let client = client(&server, Role::Viewer).await;
-    let error = client.jobs().get("nothing").await.unwrap_err();
+    let error = client.call(routes::JobGet.at("nothing")).await.unwrap_err();
     assert_eq!(
         (error.reason(), error.outcome()),
         (Some(Reason::NotFound), Outcome::NotApplied)
@@ -167,7 +202,10 @@ async fn server_errors_keep_their_reason_outcome_and_message() {
         !error.is_retryable() && error.to_string().contains("nothing"),
         "{error}"
     );
-    let error = client.jobs().submit("{}", None).await.unwrap_err();
+    let error = client
+        .call(routes::JobSubmit.bytes("{}".into()))
+        .await
+        .unwrap_err();
     assert_eq!(error.reason(), Some(Reason::Forbidden));
 }
 
@@ -177,7 +215,7 @@ async fn unreachable_and_invalid_addresses_are_reported() {
     let address = format!("http://{}", listener.local_addr().unwrap());
     drop(listener);
     let client = Client::new(&address, None, TIMEOUT).unwrap();
-    let error = client.cluster().await.unwrap_err();
+    let error = client.call(routes::ClusterGet).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }));
     let text = error.to_string();
     assert!(
@@ -206,16 +244,15 @@ async fn a_lost_submission_is_retried_and_applied_once() {
     let token = server.token(Role::Submitter).await;
     let lossy = LossyProxy::start(server.address).await;
     let client = Client::new(&format!("http://{}", lossy.address), Some(&token), TIMEOUT).unwrap();
-    client.cluster().await.unwrap();
+    client.call(routes::ClusterGet).await.unwrap();
     for rule in [Rule::LoseResponse, Rule::LoseRequest, Rule::LoseResponse] {
         lossy.next(rule);
         client
-            .jobs()
-            .submit(r#"{"job": "once", "command": ["x"]}"#, None)
+            .call(routes::JobSubmit.bytes(r#"{"job": "once", "command": ["x"]}"#.into()))
             .await
             .unwrap();
     }
-    let jobs = client.jobs().all(ListQuery::default()).await.unwrap();
+    let jobs = client.list(routes::JobList).await.unwrap();
     assert_eq!(jobs.len(), 3);
 }
 
@@ -233,15 +270,27 @@ async fn a_lost_removal_is_retried_and_succeeds() {
             instances: Some(7),
             sandboxes: None,
         };
-        client.namespace_put("short-lived", &quota).await.unwrap();
+        client
+            .call(routes::NamespacePut.at("short-lived").json(&quota))
+            .await
+            .unwrap();
         lossy.next(rule);
         // The retry gets the first attempt's result, not `NotFound`.
-        client.namespace_remove("short-lived").await.unwrap();
-        let error = client.namespace("short-lived").await.unwrap_err();
+        client
+            .call(routes::NamespaceRemove.at("short-lived"))
+            .await
+            .unwrap();
+        let error = client
+            .call(routes::NamespaceGet.at("short-lived"))
+            .await
+            .unwrap_err();
         assert_eq!(error.reason(), Some(Reason::NotFound));
     }
     // A separate request does get `NotFound`.
-    let error = client.namespace_remove("short-lived").await.unwrap_err();
+    let error = client
+        .call(routes::NamespaceRemove.at("short-lived"))
+        .await
+        .unwrap_err();
     assert_eq!(error.reason(), Some(Reason::NotFound));
     assert_eq!(error.outcome(), Outcome::NotApplied);
 }
@@ -276,7 +325,10 @@ async fn the_outcome_stays_unknown_after_a_lost_response() {
     let remove = async |responses| {
         let address = scripted_server(responses).await;
         let client = Client::new(&address, None, Duration::from_secs(2)).unwrap();
-        client.namespace_remove("x").await.unwrap_err()
+        client
+            .call(routes::NamespaceRemove.at("x"))
+            .await
+            .unwrap_err()
     };
     let error = remove(vec![Some(NOT_LEADER)]).await;
     assert_eq!(error.outcome(), Outcome::NotApplied, "{error}");
@@ -294,14 +346,17 @@ async fn sandboxes_run_programs() {
     let server = server().await;
     let client = client(&server, Role::Submitter).await;
     let created = client
-        .sandboxes()
-        .create(&sandbox_named("box"), true)
+        .call(
+            routes::SandboxCreate
+                .query("wait", true)
+                .spec(&sandbox_named("box")),
+        )
         .await
         .unwrap();
     assert_eq!(created.status, InstanceState::Running);
     let mut stream = client
-        .sandboxes()
-        .exec_stream("box", &argv(&["say", "out", "err", "4"]))
+        .execs("box")
+        .stream(&argv(&["say", "out", "err", "4"]))
         .await
         .unwrap();
     let mut seen = Vec::new();
@@ -316,8 +371,7 @@ async fn sandboxes_run_programs() {
     }));
     assert!(matches!(seen.last(), Some(ExecOutput::Exit(exit)) if exit.code == Some(4)));
     let cat = client
-        .sandboxes()
-        .execs_in("box")
+        .execs("box")
         .start(&ExecBody {
             stdin: Some(true),
             ..argv(&["cat"])
@@ -325,29 +379,36 @@ async fn sandboxes_run_programs() {
         .await
         .unwrap();
     client
-        .sandboxes()
-        .execs_in("box")
+        .execs("box")
         .input(&cat.id, "fed", true)
         .await
         .unwrap();
     let finished = client
-        .sandboxes()
-        .execs_in("box")
+        .execs("box")
         .get(&cat.id, Some(Duration::from_secs(5)))
         .await
         .unwrap();
     assert_eq!(finished.exit.unwrap().code, Some(0));
     let output = client
-        .sandboxes()
-        .exec_output("box", &cat.id, &LogsQuery::default())
+        .stream(routes::ExecOutput.at("box").at(&cat.id))
         .await
         .unwrap();
     assert_eq!(output.all().await.unwrap(), b"fed");
     assert_eq!(
-        client.sandboxes().execs("box").await.unwrap().items.len(),
+        client
+            .call(routes::ExecList.at("box"))
+            .await
+            .unwrap()
+            .items
+            .len(),
         2
     );
-    client.sandboxes().signal("box", "TERM").await.unwrap();
+    client
+        .call(routes::SandboxSignal.at("box").json(&SignalBody {
+            signal: "TERM".into(),
+        }))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -355,42 +416,57 @@ async fn files_and_snapshots_of_a_sandbox() {
     let server = server().await;
     let client = client(&server, Role::Submitter).await;
     client
-        .sandboxes()
-        .create(&sandbox_named("box"), true)
+        .call(
+            routes::SandboxCreate
+                .query("wait", true)
+                .spec(&sandbox_named("box")),
+        )
         .await
         .unwrap();
-    let files = client.sandboxes().files("box");
+    let path = "a b/ü.bin";
+    let get = |path: &str| routes::FileGet.at("box").query("path", path);
+    let put = |path: &str| routes::FilePut.at("box").query("path", path);
+    let entries =
+        |path: &str, flag| client.call(get(path).query(flag, true).returning::<FileList>());
     let content = vec![7u8; 700_000];
     assert_eq!(
-        files
-            .write("a b/ü.bin", content.clone(), 0o600)
+        client
+            .call(put(path).query("mode", 600).bytes(content.clone()))
             .await
             .unwrap()
             .bytes,
         700_000
     );
     assert_eq!(
-        files.read("a b/ü.bin").await.unwrap().all().await.unwrap(),
+        client.stream(get(path)).await.unwrap().all().await.unwrap(),
         content
     );
     assert_eq!(
-        files.stat("a b/ü.bin").await.unwrap().entries[0].size,
+        entries(path, "stat").await.unwrap().entries[0].size,
         700_000
     );
-    assert_eq!(files.list(".").await.unwrap().entries.len(), 1);
-    files.mkdir("d").await.unwrap();
-    files.remove("a b/ü.bin").await.unwrap();
-    let saved = client.sandboxes().snapshot("box").await.unwrap();
+    assert_eq!(entries(".", "list").await.unwrap().entries.len(), 1);
+    client.call(put("d").query("mkdir", true)).await.unwrap();
+    client
+        .call(routes::FileDelete.at("box").query("path", path))
+        .await
+        .unwrap();
+    let saved = client.call(routes::SnapshotCreate.at("box")).await.unwrap();
     assert_eq!(
-        client.sandboxes().snapshots("box").await.unwrap().items,
+        client
+            .call(routes::SnapshotList.at("box"))
+            .await
+            .unwrap()
+            .items,
         [saved]
     );
     client
-        .sandboxes()
-        .set_timeout("box", Some("1h".to_owned()))
+        .call(routes::SandboxTimeout.at("box").json(&TimeoutBody {
+            timeout: Some("1h".to_owned()),
+        }))
         .await
         .unwrap();
-    client.sandboxes().delete("box").await.unwrap();
+    client.call(routes::SandboxDelete.at("box")).await.unwrap();
 }
 
 #[tokio::test]
@@ -400,8 +476,11 @@ async fn a_lost_exec_stream_resumes_at_its_offset() {
     let lossy = LossyProxy::start(server.address).await;
     let client = Client::new(&format!("http://{}", lossy.address), Some(&token), TIMEOUT).unwrap();
     client
-        .sandboxes()
-        .create(&sandbox_named("box"), true)
+        .call(
+            routes::SandboxCreate
+                .query("wait", true)
+                .spec(&sandbox_named("box")),
+        )
         .await
         .unwrap();
     let body = ExecBody {
@@ -409,7 +488,7 @@ async fn a_lost_exec_stream_resumes_at_its_offset() {
         id: Some("e".to_owned()),
         ..argv(&["cat", "first "])
     };
-    let mut stream = client.sandboxes().exec_stream("box", &body).await.unwrap();
+    let mut stream = client.execs("box").stream(&body).await.unwrap();
     assert!(matches!(
         stream.next().await.unwrap(),
         Some(ExecOutput::Started(_))
@@ -428,9 +507,8 @@ async fn a_lost_exec_stream_resumes_at_its_offset() {
         }
         if step == 0 {
             lossy.cut();
-            let sandbox = client.sandboxes();
-            sandbox
-                .execs_in("box")
+            client
+                .execs("box")
                 .input("e", "second", true)
                 .await
                 .unwrap();
@@ -448,7 +526,7 @@ async fn events_resume_without_a_gap_after_a_lost_connection() {
     let token = server.token(Role::Admin).await;
     let lossy = LossyProxy::start(server.address).await;
     let client = Client::new(&format!("http://{}", lossy.address), Some(&token), TIMEOUT).unwrap();
-    client.cluster().await.unwrap();
+    client.call(routes::ClusterGet).await.unwrap();
     let query = EventsQuery {
         since: Some(0),
         ..EventsQuery::default()
@@ -458,7 +536,11 @@ async fn events_resume_without_a_gap_after_a_lost_connection() {
     for name in ["a", "b", "c"] {
         lossy.cut();
         let body = format!(r#"{{"job": "{name}", "command": ["x"]}}"#);
-        let id = client.jobs().submit(body, None).await.unwrap().id;
+        let id = client
+            .call(routes::JobSubmit.bytes(body.into()))
+            .await
+            .unwrap()
+            .id;
         loop {
             let event = events.next().await.unwrap();
             seqs.push(event.seq);

@@ -1,7 +1,7 @@
 //! Tests the workload calls.
 
-use prism_api::{ErrorBody, PlanAction, Role, WorkloadView, image_pulling};
-use prism_client::{ApplyOptions, Client, ClientError, ExecOutput};
+use prism_api::{ErrorBody, PlanAction, Role, ScaleBody, WorkloadView, image_pulling, routes};
+use prism_client::{Client, ClientError, ExecOutput};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -17,13 +17,20 @@ fn web(program: &str) -> Value {
 async fn deploy() -> (Server, Client, WorkloadView) {
     let server = server().await;
     let client = client(&server, Role::Submitter).await;
-    let workloads = client.workloads();
-    let applied = workloads
-        .apply("web", &web("serve"), ApplyOptions::default())
+    let applied = client
+        .call(routes::WorkloadApply.at("web").any_json(&web("serve")))
         .await;
     let mut view = applied.unwrap().workload;
     while view.ready < 2 {
-        let next = workloads.next_change(&view, TIMEOUT).await.unwrap();
+        let next = client
+            .call(
+                routes::WorkloadGet
+                    .at(view.id.to_string())
+                    .waiting(TIMEOUT)
+                    .query("changed_since", &view.change_token),
+            )
+            .await
+            .unwrap();
         assert_ne!(next.change_token, view.change_token, "{next:?}");
         view = next;
     }
@@ -33,9 +40,14 @@ async fn deploy() -> (Server, Client, WorkloadView) {
 #[tokio::test]
 async fn a_change_with_an_outdated_tag_is_refused() {
     let (_server, client, view) = deploy().await;
-    let guarded = client.workloads().if_match(Some(view.tag()));
-    assert!(guarded.scale("web", 1).await.unwrap().changed);
-    let error = guarded.stop("web").await.unwrap_err();
+    let tag = view.tag().to_string();
+    let scale = routes::WorkloadScale
+        .at("web")
+        .header("if-match", &tag)
+        .json(&ScaleBody { replicas: 1 });
+    let stop = routes::WorkloadStop.at("web").header("if-match", tag);
+    assert!(client.call(scale).await.unwrap().changed);
+    let error = client.call(stop).await.unwrap_err();
     assert!(
         matches!(error, ClientError::Api { status: 412, .. }),
         "{error}"
@@ -45,19 +57,28 @@ async fn a_change_with_an_outdated_tag_is_refused() {
 #[tokio::test]
 async fn a_plan_creates_no_revision() {
     let (_server, client, _) = deploy().await;
-    let workloads = client.workloads();
-    let plan = workloads
-        .plan("web", &web("other"), ApplyOptions::default())
+    let plan = client
+        .call(routes::WorkloadPlan.at("web").any_json(&web("other")))
         .await;
     assert_eq!(plan.unwrap().action, PlanAction::Rollout);
-    assert_eq!(workloads.revisions("web").await.unwrap().len(), 1);
+    assert_eq!(
+        client
+            .list(routes::WorkloadRevisions.at("web"))
+            .await
+            .unwrap()
+            .len(),
+        1
+    );
 }
 
 #[tokio::test]
 async fn an_exec_runs_only_in_the_chosen_instance() {
     let (_server, client, _) = deploy().await;
-    let instances = client.workloads().instances("web", None).await.unwrap();
-    let execs = |slot: usize| client.workloads().execs_in("web", instances[slot].id);
+    let instances = client
+        .list(routes::WorkloadInstances.at("web"))
+        .await
+        .unwrap();
+    let execs = |slot: usize| client.instance_execs("web", instances[slot].id);
     let mut stream = execs(1)
         .stream(&argv(&["say", "out", "err", "4"]))
         .await
@@ -82,8 +103,7 @@ async fn an_unfinished_pull_is_reported_without_a_retry() {
         socket.write_all(response.as_bytes()).await.unwrap();
     };
     let client = Client::new(&address, None, TIMEOUT).unwrap();
-    let (workloads, spec) = (client.workloads(), web("serve"));
-    let apply = workloads.apply("web", &spec, ApplyOptions::default());
+    let apply = client.call(routes::WorkloadApply.at("web").any_json(&web("serve")));
     let (result, ()) = tokio::join!(apply, respond_once);
     assert!(result.unwrap_err().is_image_pulling());
 }

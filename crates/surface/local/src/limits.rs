@@ -1,7 +1,6 @@
 //! Reuses completed tasks when a job differs from its last run only in its limits.
 
-use prism_api::{JobView, Op};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, JobView, routes};
 use prism_spec::{JobSpec, Submission};
 use prism_types::{JobState, Resources};
 
@@ -24,8 +23,8 @@ pub fn is_partial(run: &JobView) -> bool {
 }
 
 /// Asks for the rest of a run. That of another digest gets the file's limits, and is the file's from then on.
-pub fn retry(run: &JobView, file: &JobSpec, digest: &str) -> RawRequest {
-    let ask = RawRequest::new(Op::JobRetry).at(run.id.to_string());
+pub fn retry(run: &JobView, file: &JobSpec, digest: &str) -> ApiRequest<(), JobView> {
+    let ask = routes::JobRetry.at(run.id.to_string());
     if run.labels.get(RUN_LABEL).is_some_and(|its| its == digest) {
         return ask;
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use prism_api::JobView;
+use prism_api::{JobView, routes};
 use prism_spec::{IsolationSpec, JobSpec, limits};
 
 use crate::directory::RunDir;
@@ -79,8 +79,7 @@ fn file_of_server(file: &JobSpec) -> Option<std::path::PathBuf> {
 pub async fn keep_of_server(client: &prism_client::Client, file: &JobSpec, id: &str) -> Option<()> {
     RunDir::of_job(file.name.as_str())?;
     let run = client
-        .jobs()
-        .get(id)
+        .call(routes::JobGet.at(id))
         .await
         .ok()
         .filter(|run| run.counts.completed > 0)?;

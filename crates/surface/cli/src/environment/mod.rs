@@ -8,8 +8,7 @@ mod sandbox;
 mod shell;
 mod unsandboxed;
 
-use prism_api::{Op, TaskView};
-use prism_client::RawRequest;
+use prism_api::routes;
 use prism_client::ViewNotes;
 use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::{RunNote, RunNotes, TaskState};
@@ -17,7 +16,7 @@ use prism_types::{RunNote, RunNotes, TaskState};
 use crate::listing::fetch_all;
 use crate::missing_files::{NO_FILE, Origin};
 use crate::output::CliOutput;
-use crate::server::{Server, typed};
+use crate::server::Server;
 use error_patterns::{IN_PROJECT, NO_MODULE, says};
 pub use installed::editable_sources;
 use sandbox::note_of_sandbox;
@@ -31,13 +30,11 @@ pub async fn note_missing(
     origin: &Origin,
     out: &CliOutput,
 ) {
-    let failed = RawRequest::new(Op::JobTasks)
-        .at(job)
-        .query("state", TaskState::Failed);
-    let Ok(list) = fetch_all(server, &failed, 1).await else {
+    let failed = routes::JobTasks.at(job).query("state", TaskState::Failed);
+    let Ok(list) = fetch_all(server, failed, 1).await else {
         return;
     };
-    if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
+    if let Some(task) = list.first() {
         let is_plain = server.runs_unsandboxed || spec.isolation == IsolationSpec::None;
         let notes = task.run_notes();
         let message = task
@@ -47,7 +44,7 @@ pub async fn note_missing(
         limits::note_of_limits(spec, message, notes, server.is_embedded, out);
         note_missing_of(spec, is_plain, message, notes, origin, out);
         if is_plain {
-            unsandboxed::note_of_plain(&task, server.is_embedded, out);
+            unsandboxed::note_of_plain(task, server.is_embedded, out);
         }
     }
 }

@@ -7,8 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use prism_api::{ContentsOffer, MissingContent, Op, Page};
-use prism_client::RawRequest;
+use prism_api::{ContentsOffer, MissingContent, routes};
 use prism_spec::{ContentRange, IsolationSpec, Manifest, Submission, VolumeSpec};
 use prism_types::FailureCause;
 use serde_json::Value;
@@ -16,7 +15,7 @@ use serde_json::Value;
 use super::{Progress, add_tree, note, scan};
 use crate::exit::Failure;
 use crate::output::human;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// Digests in one question.
 const ASKED: usize = 8_000;
@@ -28,18 +27,18 @@ pub async fn shows_own_folders(server: &Server) -> Option<bool> {
     if server.is_embedded {
         return Some(true);
     }
-    let nodes = server
-        .request(RawRequest::new(Op::NodeList).query("limit", 2))
-        .await
-        .ok()?;
-    let facts = &nodes["items"][0]["facts"];
-    let is_here = facts["hostname"].as_str() == rustix::system::uname().nodename().to_str().ok()
+    let nodes = server.call(routes::NodeList.query("limit", 2)).await.ok()?;
+    let [node] = nodes.items.as_slice() else {
+        return None;
+    };
+    let facts = node.facts.as_ref()?;
+    let is_here = facts.hostname.as_bytes() == rustix::system::uname().nodename().to_bytes()
         && crate::context::is_listening_locally(&server.target().api);
-    if !is_here || !nodes["items"][1].is_null() {
+    if !is_here {
         return None;
     }
-    let cluster = server.request(RawRequest::new(Op::ClusterGet)).await.ok()?;
-    Some(facts["allow_plain"] == true && cluster["allow_plain"] != false)
+    let cluster = server.call(routes::ClusterGet).await.ok()?;
+    Some(facts.allow_plain && cluster.allow_plain != Some(false))
 }
 
 /// The body of its request, once the server has all that this names.
@@ -97,12 +96,12 @@ async fn missing(
 ) -> Result<Vec<MissingContent>, Failure> {
     let mut all = Vec::new();
     for some in digests.chunks(ASKED) {
-        let ask = RawRequest::new(Op::ContentMissing)
+        let ask = routes::ContentMissing
             .query("namespace", namespace)
             .json(&ContentsOffer {
                 sha256: some.to_vec(),
             });
-        all.extend(typed::<Page<MissingContent>>(&server.request(ask).await?)?.items);
+        all.extend(server.call(ask).await?.items);
     }
     Ok(all)
 }
@@ -157,7 +156,7 @@ pub async fn send(
         }
         let sent = server
             .request(
-                RawRequest::new(Op::ContentWrite)
+                routes::ContentWrite
                     .query("namespace", namespace)
                     .bytes(body)
                     .extra_timeout(PATIENCE),

@@ -1,8 +1,7 @@
 //! `ca`: inspect and rotate the certificate authority, and block or unblock members.
 
 use clap::{Args, Subcommand};
-use prism_api::{CaAllow, CaDeny, CaRotate, CaView, Op, RotationView};
-use prism_client::RawRequest;
+use prism_api::{CaAllow, CaDeny, CaRotate, CaView, RotationView, routes};
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -90,11 +89,8 @@ pub async fn run(command: CaCommand, server: &Server, out: &CliOutput) -> CliRes
                 finish: value(finish),
                 again: value(again),
             };
-            let response = server
-                .request(RawRequest::new(Op::CaRotate).json(&body))
-                .await?;
+            let (ca, response) = server.fetch(routes::CaRotate.json(&body)).await?;
             print_status(&response, out)?;
-            let ca: CaView = typed(&response)?;
             let uses_vault = ca.issuer.is_some();
             if let Some(rotation) = ca.rotation.filter(|_| !uses_vault) {
                 super::repin::follow(&rotation, server, out).await;
@@ -110,7 +106,7 @@ pub async fn run(command: CaCommand, server: &Server, out: &CliOutput) -> CliRes
                 }
             });
         }
-        CaCommand::Status => print_status(&server.request(RawRequest::new(Op::CaGet)).await?, out)?,
+        CaCommand::Status => print_status(&server.request(routes::CaGet).await?, out)?,
         CaCommand::Deny { whom, why } => {
             let value = whom.text().to_owned();
             let body = CaDeny {
@@ -118,15 +114,14 @@ pub async fn run(command: CaCommand, server: &Server, out: &CliOutput) -> CliRes
                 certificate: whom.certificate,
                 why,
             };
-            let peers = server
-                .request(RawRequest::new(Op::PeerList))
-                .await
-                .unwrap_or_default();
-            let mut peers = peers["items"].as_array().into_iter().flatten();
-            let is_server = peers.any(|peer| peer["name"] == *value || peer["id"] == *value);
-            server
-                .request(RawRequest::new(Op::CaDeny).json(&body))
-                .await?;
+            let peers = server.call(routes::PeerList).await;
+            let is_server = peers.iter().flat_map(|page| &page.items).any(|peer| {
+                peer.name
+                    .as_ref()
+                    .is_some_and(|name| name.as_str() == value)
+                    || peer.id.is_some_and(|id| id.to_string() == value)
+            });
+            server.request(routes::CaDeny.json(&body)).await?;
             if is_server {
                 out.note("all certificates signed by this server are blocked too: workers that go OFFLINE now stop their work, and must be restarted with a new join token (--token-file)");
             }
@@ -138,9 +133,7 @@ pub async fn run(command: CaCommand, server: &Server, out: &CliOutput) -> CliRes
                 node: whom.node,
                 certificate: whom.certificate,
             };
-            server
-                .request(RawRequest::new(Op::CaAllow).json(&body))
-                .await?;
+            server.request(routes::CaAllow.json(&body)).await?;
             out.note(&format!("{value} is unblocked"));
         }
     }

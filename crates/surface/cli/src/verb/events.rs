@@ -1,7 +1,7 @@
 //! `events`: print, follow and verify the event log.
 
 use clap::Args;
-use prism_api::{AuditCheck, EventView, Op, RemovedEvents};
+use prism_api::{EventView, RemovedEvents, routes};
 use prism_types::TimeMs;
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::output::csv::Columns;
 use crate::output::{CliOutput, Format, Table, doc, human, text};
 use crate::server::{Server, now, typed};
-use prism_client::{EventsQuery, RawRequest};
+use prism_client::EventsQuery;
 
 /// Print or follow the event log.
 #[derive(Args, Debug)]
@@ -67,8 +67,7 @@ pub async fn run(args: &EventsArgs, server: &Server, out: &CliOutput) -> CliResu
 
 /// Verifies the hash chain of audit events. A broken chain gives a failure exit code.
 async fn verify(server: &Server, out: &CliOutput) -> CliResult {
-    let response = server.request(RawRequest::new(Op::EventVerify)).await?;
-    let check: AuditCheck = typed(&response)?;
+    let (check, response) = server.fetch(routes::EventVerify).await?;
     out.doc(&response, || {
         let mut t = Table::fields();
         let or_none = |n: Option<u64>| n.map_or_else(|| "none".to_owned(), |n| n.to_string());
@@ -106,7 +105,7 @@ async fn print_stored(
         out.print(&format!("{}\n", CSV_FIELDS.join(",")))?;
     }
     loop {
-        let request = RawRequest::new(Op::EventList)
+        let request = routes::EventList
             .query("since", args.since)
             .maybe("subject", args.subject.as_ref())
             .maybe("kind", args.kind.as_ref())

@@ -2,7 +2,7 @@
 //! server.
 
 use clap::Args;
-use prism_api::{ExplainView, Op};
+use prism_api::{ExplainView, routes};
 use prism_types::{FailureCause, Reason, TimeMs};
 use serde_json::json;
 
@@ -12,7 +12,7 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
 use crate::output::{CliOutput, Column, Format, Table, human, text};
 use crate::server::{Server, typed};
-use prism_client::{RawRequest, with_candidate_causes};
+use prism_client::with_candidate_causes;
 
 /// Explain the state of a job, task, sandbox, workload or node, or an error code.
 #[derive(Args, Debug)]
@@ -129,7 +129,7 @@ async fn note_causes(e: &ExplainView, server: &Server, out: &CliOutput) {
         return;
     }
     for c in e.candidates.iter().take(NODES_MAX) {
-        let Ok(node) = server.client().nodes().get(&c.node).await else {
+        let Ok(node) = server.client().call(routes::NodeGet.at(&c.node)).await else {
             continue;
         };
         let has_pressure = c.cause == Some(FailureCause::NodePressure);
@@ -154,10 +154,10 @@ async fn note_causes(e: &ExplainView, server: &Server, out: &CliOutput) {
 
 /// Notes local files that a failed job could not find.
 async fn note_missing_files(job: &str, server: &Server, out: &CliOutput) {
-    let Ok(response) = server.request(RawRequest::new(Op::JobGet).at(job)).await else {
+    let Ok(view) = server.call(routes::JobGet.at(job)).await else {
         return;
     };
-    if let Ok(spec) = serde_json::from_value(response["spec"].clone()) {
+    if let Some(Ok(spec)) = view.spec.map(serde_json::from_value) {
         note_missing(server, job, &spec, &Origin::unknown(), out).await;
     }
 }

@@ -3,15 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use prism_api::{ImageLoad, ImageView, Op};
+use prism_api::{ImageLoad, ImageView, routes};
 use prism_types::Backoff;
-use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table};
-use crate::server::{Server, typed, typed_all};
-use prism_client::RawRequest;
+use crate::server::{Server, typed};
 
 /// Large images take long to download and unpack.
 const IMAGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(6 * 3_600);
@@ -65,18 +63,13 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
                 name,
                 node,
             };
-            let response = server
-                .request(
-                    RawRequest::new(Op::ImageLoad)
-                        .json(&body)
-                        .extra_timeout(IMAGE_TIMEOUT),
-                )
+            let (image, response) = server
+                .fetch(routes::ImageLoad.json(&body).extra_timeout(IMAGE_TIMEOUT))
                 .await?;
-            let image: ImageView = typed(&response)?;
             out.doc(&response, || table(std::slice::from_ref(&image)))?;
         }
         ImageCommand::Pull { name, node } => {
-            let request = RawRequest::new(Op::ImagePull)
+            let request = routes::ImagePull
                 .json(&prism_api::ImagePull {
                     name: name.clone(),
                     node,
@@ -89,7 +82,7 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
         ImageCommand::Rm { name } => {
             server
                 .request(
-                    RawRequest::new(Op::ImageRemove)
+                    routes::ImageRemove
                         .at(&name)
                         .extra_timeout(crate::project::upload::PATIENCE),
                 )
@@ -97,16 +90,8 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
             out.note(&format!("removed image {name}"));
         }
         ImageCommand::Ls(watch) => {
-            let rows = |items: &[Value]| Ok(table(&typed_all(items)?));
-            show(
-                server,
-                out,
-                RawRequest::new(Op::ImageList),
-                1_000_000,
-                watch,
-                rows,
-            )
-            .await?;
+            let rows = |images: Vec<ImageView>| table(&images);
+            show(server, out, routes::ImageList, 1_000_000, watch, rows).await?;
         }
     }
     Ok(Exit::Ok)
@@ -128,9 +113,9 @@ pub async fn with_progress<T>(
         loop {
             tokio::time::sleep(interval).await;
             let all = server
-                .request(RawRequest::new(Op::PullList))
+                .call(routes::PullList)
                 .await
-                .and_then(|page| typed::<Vec<prism_api::PullView>>(&page["items"]))
+                .map(|page| page.items)
                 .unwrap_or_default();
             interval = backoff.after(interval);
             if let Some(pull) = all.iter().find(|pull| Some(&pull.name) == image.as_ref()) {

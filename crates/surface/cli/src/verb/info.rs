@@ -1,14 +1,13 @@
 //! `info`: show a summary of the cluster.
 
 use clap::Args;
-use prism_api::{AgentCounts, ClusterInfo, Op};
+use prism_api::{AgentCounts, ClusterInfo, routes};
 use prism_types::Resources;
 
 use crate::exit::{CliResult, Exit};
 use crate::listing::{WatchArgs, print_or_watch};
 use crate::output::{CliOutput, Table, human};
-use crate::server::{Server, typed};
-use prism_client::RawRequest;
+use crate::server::Server;
 
 /// Maximum number of unresponsive nodes to list.
 const MISSING_NODES_MAX: usize = 8;
@@ -28,8 +27,7 @@ pub struct InfoArgs {
 /// Fetches and prints the cluster summary.
 pub async fn run(args: &InfoArgs, server: &Server, out: &CliOutput) -> CliResult {
     print_or_watch(out, args.watch, async || {
-        let response = server.request(RawRequest::new(Op::ClusterGet)).await?;
-        let info: ClusterInfo = typed(&response)?;
+        let (info, response) = server.fetch(routes::ClusterGet).await?;
         Ok(out.format_doc(&response, || fields(&info, server.address())))
     })
     .await?;

@@ -6,8 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use prism_api::{CaIssue, CaIssued, Op};
-use prism_client::RawRequest;
+use prism_api::{CaIssue, CaIssued, routes};
 use prism_pki::Key;
 use prism_types::{Fault, Name, Noun, Verb};
 
@@ -90,10 +89,7 @@ pub async fn run(args: IssueArgs, server: &Server, out: &CliOutput) -> Result<()
         allow_plain: args.allow_plain.then_some(true),
         request: private_key.request_pem().map_err(|e| keygen_failure(&e))?,
     };
-    let response = match server
-        .request(RawRequest::new(Op::CaIssue).json(&body))
-        .await
-    {
+    let response = match server.request(routes::CaIssue.json(&body)).await {
         Ok(response) => response,
         Err(failure) => {
             // The key has no certificate. If only the response was lost, an administrator can see

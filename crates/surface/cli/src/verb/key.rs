@@ -1,9 +1,8 @@
 //! `key`: read, write and watch the keys that the agents of a namespace share.
 
 use clap::Subcommand;
-use prism_api::Op;
 use prism_api::agent::{KeyBody, KeyView};
-use prism_client::RawRequest;
+use prism_api::routes;
 use serde_json::Value;
 
 use super::agent::show::{preview, print_field};
@@ -81,7 +80,7 @@ impl KeyCommand {
 pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         KeyCommand::Get { key } => {
-            let request = RawRequest::new(Op::SharedKeyGet).at(key);
+            let request = routes::SharedKeyGet.at(key);
             print_field(&server.request(request).await?, "value", out)?;
         }
         KeyCommand::Set {
@@ -90,11 +89,11 @@ pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliRe
             if_version,
         } => {
             let value = json_arg::read(&value)?;
-            let request = RawRequest::new(Op::SharedKeyPut)
+            let request = routes::SharedKeyPut
                 .at(&key)
                 .exact_json(&KeyBody { value, if_version });
-            let answer = server.request(request).await?;
-            let summary = format!("key {key} has version {}", answer["version"]);
+            let (view, answer) = server.fetch(request).await?;
+            let summary = format!("key {key} has version {}", view.version);
             super::agent::show::confirm(&answer, &summary, out)?;
         }
         KeyCommand::Ls {
@@ -102,11 +101,11 @@ pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliRe
             limit,
             watch,
         } => {
-            let request = RawRequest::new(Op::SharedKeyList).maybe("prefix", prefix);
-            listing::show(server, out, request, limit, watch, table).await?;
+            let request = routes::SharedKeyList.maybe("prefix", prefix);
+            listing::show_json(server, out, request.untyped(), limit, watch, &table).await?;
         }
         KeyCommand::Rm { key, if_version } => {
-            let request = RawRequest::new(Op::SharedKeyDelete).at(&key);
+            let request = routes::SharedKeyDelete.at(&key);
             server
                 .request(request.maybe("if_version", if_version))
                 .await?;
@@ -143,12 +142,11 @@ async fn watch(key: &str, server: &Server, out: &CliOutput) -> CliResult {
     }
     let mut seen = 0;
     loop {
-        let request = RawRequest::new(Op::SharedKeyGet)
+        let request = routes::SharedKeyGet
             .at(key)
             .query("after_version", seen)
             .waiting(LONG_POLL);
-        let mut answer = server.request(request).await?;
-        let version = typed::<KeyView>(&answer)?.version;
+        let (KeyView { version, .. }, mut answer) = server.fetch(request).await?;
         if std::mem::replace(&mut seen, version) == version {
             continue;
         }

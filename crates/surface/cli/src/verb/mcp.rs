@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use prism_api::{ApiRequest, Route};
-use prism_client::{ByteStream, Client, ClientError, RawRequest};
+use prism_api::ApiRequest;
+use prism_client::{ByteStream, Client, ClientError};
 use prism_mcp::{ApiResponse, NativeApi, ToolError};
 use prism_types::{Fault, Name};
 
@@ -38,32 +38,17 @@ struct RemoteApi {
     namespace: Option<Name>,
 }
 
-fn raw_request(call: ApiRequest) -> RawRequest {
-    let mut request = RawRequest::new(call.op).bytes(call.body);
-    for part in call.path {
-        request = request.at(part);
-    }
-    for (name, value) in call.query {
-        request = request.query(name, value);
-    }
-    if request.has("wait") && !Route::of(call.op).is_mutating() {
-        request = request.extra_timeout(LONG_POLL_TIMEOUT);
-    }
-    if let Some(key) = call.key {
-        request = request.key(key);
-    }
-    request
-}
-
 impl NativeApi for RemoteApi {
     fn namespace(&self) -> Option<&str> {
         self.namespace.as_ref().map(Name::as_str)
     }
 
-    fn send(&self, call: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ToolError>> {
-        let request = raw_request(call);
+    fn send(&self, mut request: ApiRequest) -> BoxFuture<'_, Result<ApiResponse, ToolError>> {
+        if request.has("wait") && !request.route().is_mutating() {
+            request.extra_timeout = LONG_POLL_TIMEOUT;
+        }
         Box::pin(async move {
-            let body = self.client.download(request, 0).await.map_err(tool_error)?;
+            let body = self.client.stream(request).await.map_err(tool_error)?;
             Ok(ApiResponse {
                 offset: body.offset(),
                 body: Box::pin(futures::stream::try_unfold(body, next_chunk)),

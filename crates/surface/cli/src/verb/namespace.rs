@@ -1,8 +1,7 @@
 //! `namespace`: manage namespaces, their quotas and retention policies.
 
 use clap::{Args, Subcommand};
-use prism_api::{NamespaceView, Op, Quota, RetentionChange, RetentionView};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, NamespaceView, Op, Quota, RetentionChange, RetentionView, routes};
 use prism_types::{Bytes, FailureCause, MilliCpu, Name};
 use serde_json::Value;
 
@@ -10,7 +9,7 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::ImpactReport;
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
-use crate::server::{Server, now, typed, typed_all};
+use crate::server::{Server, now, typed};
 
 /// Manage namespaces, their quotas and retention.
 #[derive(Subcommand, Debug)]
@@ -119,7 +118,7 @@ impl RetentionArgs {
         } = self;
         let view: NamespaceView = typed(&response)?;
         if keep.is_some() || keep_jobs.is_some() || keep_size.is_some() {
-            let request = RawRequest::new(Op::NamespaceRetention).at(view.name.as_str());
+            let request = routes::NamespaceRetention.at(view.name.as_str());
             response = server
                 .request(request.json(&RetentionChange {
                     keep,
@@ -174,10 +173,8 @@ where
 }
 
 impl QuotaArgs {
-    fn request(&self, name: &Name, new: bool) -> RawRequest {
-        let request = RawRequest::new(Op::NamespacePut)
-            .at(name.as_str())
-            .query("new", new);
+    fn request(&self, name: &Name, new: bool) -> ApiRequest<Quota, NamespaceView> {
+        let request = routes::NamespacePut.at(name.as_str()).query("new", new);
         match self.require_microvm {
             Some(required) => request.query("require_microvm", required),
             None => request,
@@ -229,12 +226,12 @@ pub async fn run(command: NamespaceCommand, server: &Server, out: &CliOutput) ->
             keep.set(response, server, out).await?;
         }
         NamespaceCommand::Ls(watch) => {
-            let call = RawRequest::new(Op::NamespaceList);
+            let call = routes::NamespaceList;
             show(server, out, call, 1_000_000, watch, listing).await?;
         }
         NamespaceCommand::Rm { name } => {
             let impact = ImpactReport::of(Op::NamespaceRemove, name.as_str(), server).await?;
-            let call = RawRequest::new(Op::NamespaceRemove).at(name.as_str());
+            let call = routes::NamespaceRemove.at(name.as_str());
             server.request(call).await?;
             impact.print(out);
             out.note(&format!(
@@ -255,7 +252,7 @@ async fn update_quota(server: &Server, name: &Name, quota: &QuotaArgs) -> Result
         ("sandboxes", quota.sandboxes.is_some()),
     ];
     let current = server
-        .request(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
+        .request(routes::NamespaceGet.at(name.as_str()))
         .await?;
     let request = quota.request(name, false).query("merge", true);
     // Clear each given field. The body then sets it again, unless it is `none`.
@@ -335,7 +332,7 @@ fn fields(response: &Value) -> Table {
     t
 }
 
-fn listing(items: &[Value]) -> Result<Table, Failure> {
+fn listing(items: Vec<NamespaceView>) -> Table {
     let mut t = Table::new([
         ("name", Column::Whole),
         ("cpu", Column::Whole),
@@ -350,7 +347,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("requires", Column::Extra),
     ]);
     let now = now();
-    for n in typed_all::<NamespaceView>(items)? {
+    for n in items {
         let [cpu, memory, disk, instances, sandboxes] = columns(&n).map(|(_, text)| text);
         let age = match n.created.0 {
             0 => String::new(),
@@ -377,5 +374,5 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             requires.to_owned(),
         ]);
     }
-    Ok(t)
+    t
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use prism_api::{
     DrainBody, DrainView, DriverView, LabelsBody, NodeReadings, NodeView, Op, RECENT_TROUBLE,
+    routes,
 };
 use prism_types::{Fault, Reason, TimeMs};
 use serde_json::Value;
@@ -15,8 +16,8 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::ImpactReport;
 use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{Server, now, typed, typed_all};
-use prism_client::{RawRequest, with_candidate_causes};
+use crate::server::{Server, now, typed};
+use prism_client::with_candidate_causes;
 
 /// Poll interval while waiting for a node to drain.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -113,20 +114,10 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
     match command {
         NodeCommand::Ls(list) => list_nodes(&list, server, out).await?,
         NodeCommand::Top(watch) => {
-            show(
-                server,
-                out,
-                RawRequest::new(Op::NodeList),
-                1_000_000,
-                watch,
-                top,
-            )
-            .await?;
+            show(server, out, routes::NodeList, 1_000_000, watch, top).await?;
         }
         NodeCommand::Info { node } => {
-            let response = server
-                .request(RawRequest::new(Op::NodeGet).at(node))
-                .await?;
+            let response = server.request(routes::NodeGet.at(node)).await?;
             print_node(&response, out)?;
             note_recent_problems(&response, server, out).await;
         }
@@ -136,18 +127,14 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
             detach,
         } => drain(server, out, &node, deadline, detach).await?,
         NodeCommand::Cordon { node } => {
-            let response = server
-                .request(RawRequest::new(Op::NodeCordon).at(&*node))
-                .await?;
+            let response = server.request(routes::NodeCordon.at(&*node)).await?;
             print_changed(&response, out)?;
             out.note(&format!(
                 "node {node} is cordoned; running work continues. Undo with: prismctl node uncordon {node}"
             ));
         }
         NodeCommand::Uncordon { node } => {
-            let response = server
-                .request(RawRequest::new(Op::NodeUncordon).at(&*node))
-                .await?;
+            let response = server.request(routes::NodeUncordon.at(&*node)).await?;
             print_changed(&response, out)?;
             out.note(&format!("node {node} accepts new work"));
         }
@@ -163,7 +150,7 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
                 }
             }
             let response = server
-                .request(RawRequest::new(Op::NodeLabel).at(&*node).json(&body))
+                .request(routes::NodeLabel.at(&*node).json(&body))
                 .await?;
             print_changed(&response, out)?;
             out.note(&format!("updated the labels of node {node}"));
@@ -178,9 +165,7 @@ async fn remove(node: &str, server: &Server, out: &CliOutput) -> Result<(), Fail
     if !impact.is_known() {
         note_kept_on(node, server, out).await;
     }
-    server
-        .request(RawRequest::new(Op::NodeRemove).at(node))
-        .await?;
+    server.request(routes::NodeRemove.at(node)).await?;
     impact.print(out);
     out.note(&format!("removed node {node}"));
     Ok(())
@@ -188,16 +173,15 @@ async fn remove(node: &str, server: &Server, out: &CliOutput) -> Result<(), Fail
 
 /// Driver errors follow the table, because a narrow terminal drops the `drivers` column.
 async fn list_nodes(list: &ListArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let request = list.apply_filters(RawRequest::new(Op::NodeList));
+    let request = list.apply_filters(routes::NodeList);
     let errors = RefCell::new(Vec::<String>::new());
-    show(server, out, request, list.limit, list.watch, |items| {
-        let nodes = typed_all::<NodeView>(items)?;
+    show(server, out, request, list.limit, list.watch, |nodes| {
         if !list.watch.watch {
             errors
                 .borrow_mut()
                 .extend(nodes.iter().flat_map(driver_errors));
         }
-        Ok(listing(&nodes))
+        listing(&nodes)
     })
     .await?;
     for error in errors.take() {
@@ -250,7 +234,7 @@ async fn drain(
     let body = DrainBody {
         deadline: Some(deadline),
     };
-    let request = RawRequest::new(Op::NodeDrain).at(node).json(&body);
+    let request = routes::NodeDrain.at(node).json(&body);
     let impact = ImpactReport::of(Op::NodeDrain, node, server).await?;
     let mut response = server.request(request).await?;
     impact.print(out);
@@ -288,9 +272,7 @@ async fn drain(
             last_progress = progress;
         }
         tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
-        response = server
-            .request(RawRequest::new(Op::NodeGet).at(node))
-            .await?;
+        response = server.request(routes::NodeGet.at(node)).await?;
     }
 }
 
@@ -365,7 +347,7 @@ fn listing(nodes: &[NodeView]) -> Table {
     t
 }
 
-fn top(items: &[Value]) -> Result<Table, Failure> {
+fn top(items: Vec<NodeView>) -> Table {
     let mut t = Table::new([
         ("name", Column::Cut),
         ("state", Column::Whole),
@@ -379,7 +361,7 @@ fn top(items: &[Value]) -> Result<Table, Failure> {
         ("rtt", Column::ExtraRight),
         ("pressure", Column::ExtraRight),
     ]);
-    for n in typed_all::<NodeView>(items)? {
+    for n in items {
         let r = n.readings.as_ref();
         t.row([
             n.name.clone(),
@@ -398,7 +380,7 @@ fn top(items: &[Value]) -> Result<Table, Failure> {
             }),
         ]);
     }
-    Ok(t)
+    t
 }
 
 /// Formats a round-trip time, such as `0.3 ms`.

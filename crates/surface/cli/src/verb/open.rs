@@ -6,13 +6,12 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use clap::Args;
-use prism_api::{LoginLink, Op};
-use prism_client::RawRequest;
+use prism_api::{LoginLink, routes};
 use serde_json::json;
 
 use crate::exit::{CliResult, Exit};
 use crate::output::{CliOutput, Format, Table};
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// Open the dashboard in a browser, logged in with your token's permissions.
 #[derive(Args, Debug)]
@@ -27,7 +26,7 @@ pub struct OpenArgs {
 /// # Errors
 /// When the server refuses the link, or the output cannot be written.
 pub async fn run(args: &OpenArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let link: LoginLink = typed(&server.request(RawRequest::new(Op::LoginLinkCreate)).await?)?;
+    let link = server.call(routes::LoginLinkCreate).await?;
     let url = absolute_url(&link, server.address());
     out.restrict_stdout_file();
     if out.format == Format::Table {

@@ -1,15 +1,13 @@
 //! `peer`: list and remove the servers that replicate the cluster's state.
 
 use clap::Subcommand;
-use prism_api::{Op, PeerView};
-use prism_client::RawRequest;
-use serde_json::Value;
+use prism_api::{Op, PeerView, routes};
 
-use crate::exit::{CliResult, Exit, Failure};
+use crate::exit::{CliResult, Exit};
 use crate::impact::{DataLossArgs, ImpactReport};
 use crate::listing::{ListArgs, show};
 use crate::output::{CliOutput, Column, Table};
-use crate::server::{Server, typed_all};
+use crate::server::Server;
 
 /// List and remove the servers that replicate the cluster's state.
 #[derive(Subcommand, Debug)]
@@ -49,11 +47,11 @@ impl PeerCommand {
 pub async fn run(command: PeerCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         PeerCommand::Ls(list) => {
-            let request = list.apply_filters(RawRequest::new(Op::PeerList));
+            let request = list.apply_filters(routes::PeerList);
             let is_first = std::cell::Cell::new(true);
-            let listing = |items: &[Value]| {
+            let listing = |items: Vec<PeerView>| {
                 if !items.is_empty() && is_first.replace(false) {
-                    note_unreached(&typed_all(items)?, out);
+                    note_unreached(&items, out);
                 }
                 listing(items)
             };
@@ -64,7 +62,7 @@ pub async fn run(command: PeerCommand, server: &Server, out: &CliOutput) -> CliR
             let impact = ImpactReport::of(Op::PeerRemove, &peer, server).await?;
             server
                 .request(
-                    RawRequest::new(Op::PeerRemove)
+                    routes::PeerRemove
                         .at(&*peer)
                         .maybe("accept_data_loss", accepted),
                 )
@@ -95,7 +93,7 @@ fn round_trip(us: u64) -> String {
     format!("{whole}.{tenths} ms")
 }
 
-fn listing(items: &[Value]) -> Result<Table, Failure> {
+fn listing(items: Vec<PeerView>) -> Table {
     let mut t = Table::new([
         ("name", Column::Cut),
         ("number", Column::Right),
@@ -107,7 +105,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("removal blocked by", Column::Cut),
         ("id", Column::Extra),
     ]);
-    for p in typed_all::<PeerView>(items)? {
+    for p in items {
         let is_unresponsive = p.heard_ms.is_none_or(|ms| ms > 3_000);
         let state = match (p.leader, is_unresponsive, p.voter) {
             (true, ..) => "leader",
@@ -129,5 +127,5 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             p.id.map_or_else(|| "-".to_owned(), |id| id.to_string()),
         ]);
     }
-    Ok(t)
+    t
 }

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use prism_api::{GossipKeyInstall, GossipKeysView, Op};
-use prism_client::RawRequest;
+use prism_api::{GossipKeyInstall, GossipKeysView, routes};
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -52,7 +51,7 @@ impl KeyCommand {
 pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         KeyCommand::Ls(watch) => {
-            let list = async || render(&server.request(RawRequest::new(Op::KeyList)).await?, out);
+            let list = async || render(&server.request(routes::KeyList).await?, out);
             print_or_watch(out, watch, list).await?;
         }
         KeyCommand::Install { key_file } => {
@@ -65,10 +64,7 @@ pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliRe
             let body = GossipKeyInstall {
                 key: key.transpose()?,
             };
-            let response = server
-                .request(RawRequest::new(Op::KeyInstall).json(&body))
-                .await?;
-            let view: GossipKeysView = typed(&response)?;
+            let (view, response) = server.fetch(routes::KeyInstall.json(&body)).await?;
             note_propagation(&view, out);
             match view.keys.last() {
                 Some(new) if out.format == Format::Table => out.print(&format!("{}\n", new.id))?,
@@ -76,16 +72,12 @@ pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliRe
             }
         }
         KeyCommand::Use { key } => {
-            let response = server
-                .request(RawRequest::new(Op::KeyUse).at(&*key))
-                .await?;
+            let response = server.request(routes::KeyUse.at(&*key)).await?;
             note_propagation(&typed(&response)?, out);
             out.print(&render(&response, out)?)?;
         }
         KeyCommand::Remove { key } => {
-            server
-                .request(RawRequest::new(Op::KeyRemove).at(&*key))
-                .await?;
+            server.request(routes::KeyRemove.at(&*key)).await?;
             out.note(&format!("removed gossip key {key} from all servers"));
         }
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use prism_api::RotationView;
+use prism_api::{RotationView, routes};
 
 use crate::context;
 use crate::output::CliOutput;
@@ -31,7 +31,12 @@ pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &CliOu
         return;
     };
     let shown = async {
-        while renewed.client().health().await.is_err() {
+        while renewed
+            .client()
+            .call(routes::Health.query("always", true))
+            .await
+            .is_err()
+        {
             tokio::time::sleep(LOOK).await;
         }
     };

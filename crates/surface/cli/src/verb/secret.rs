@@ -4,16 +4,15 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use prism_api::{Op, SecretView, VaultSecretBody};
-use prism_client::RawRequest;
+use prism_api::{SecretView, VaultSecretBody, routes};
 use prism_local::secrets::Secrets;
 use prism_spec::{SecretUse, limits};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, print_or_watch};
 use crate::output::{CliOutput, Column, Table, human};
-use crate::server::{Server, typed_all};
+use crate::server::Server;
 
 /// Store passwords and keys for jobs and sandboxes.
 #[derive(Args, Debug)]
@@ -96,12 +95,8 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
             let render = async || {
                 let list = match server {
                     Some(server) => {
-                        crate::listing::fetch_all(
-                            server,
-                            &RawRequest::new(Op::SecretList),
-                            u32::MAX,
-                        )
-                        .await?
+                        crate::listing::fetch_json(server, &routes::SecretList.untyped(), u32::MAX)
+                            .await?
                     }
                     None => {
                         json!({"items": Secrets::here().map(|all| all.list()).unwrap_or_default(), "next": null})
@@ -119,14 +114,10 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
     match (server, value) {
         (Some(server), Some(value)) => drop(
             server
-                .request(RawRequest::new(Op::SecretSet).at(&name).bytes(value))
+                .request(routes::SecretSet.at(&name).bytes(value))
                 .await?,
         ),
-        (Some(server), None) => drop(
-            server
-                .request(RawRequest::new(Op::SecretRemove).at(&name))
-                .await?,
-        ),
+        (Some(server), None) => drop(server.request(routes::SecretRemove.at(&name)).await?),
         (None, Some(value)) => Secrets::here()
             .and_then(|all| all.set(&name, &value))
             .map_err(failed)?,
@@ -146,7 +137,7 @@ async fn link(name: &str, vault: String, server: Option<&Server>, out: &CliOutpu
         Failure::usage("--vault needs a server; local runs cannot read from Vault")
     })?;
     let body = VaultSecretBody { vault };
-    let request = RawRequest::new(Op::SecretLink).at(name).json(&body);
+    let request = routes::SecretLink.at(name).json(&body);
     server
         .request(request.extra_timeout(std::time::Duration::from_secs(30)))
         .await?;
@@ -157,8 +148,7 @@ async fn link(name: &str, vault: String, server: Option<&Server>, out: &CliOutpu
     Ok(Exit::Ok)
 }
 
-fn table(items: &[Value]) -> Result<Table, Failure> {
-    let secrets = typed_all::<SecretView>(items)?;
+fn table(secrets: Vec<SecretView>) -> Table {
     let mut columns = vec![
         ("name", Column::Whole),
         ("namespace", Column::Cut),
@@ -187,5 +177,5 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
             false => table.row(&cells[..width]),
         }
     }
-    Ok(table)
+    table
 }

@@ -1,8 +1,7 @@
 //! `server`: join tokens, bootstrap tokens and quorum recovery.
 
 use clap::{Args, Subcommand};
-use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole, Op};
-use prism_client::RawRequest;
+use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole, routes};
 use prism_daemon::BootstrapToken;
 use prism_types::{Labels, Name};
 use serde_json::Value;
@@ -12,7 +11,7 @@ use super::token::duration_text;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{Server, now, typed, typed_all};
+use crate::server::{Server, now, typed};
 
 /// Create join tokens, or recover from a loss of quorum.
 #[derive(Subcommand, Debug)]
@@ -107,15 +106,13 @@ pub async fn run(command: ServerCommand, server: &Server, out: &CliOutput) -> Cl
         ServerCommand::Recover(args) => return super::recover::run(&args, out).await,
     };
     if args.ls {
-        let request = RawRequest::new(Op::JoinTokenList);
+        let request = routes::JoinTokenList;
         let watch = WatchArgs { watch: args.watch };
         show(server, out, request, 1_000_000, watch, listing).await?;
         return Ok(Exit::Ok);
     }
     if let Some(id) = args.revoke {
-        server
-            .request(RawRequest::new(Op::JoinTokenRevoke).at(&*id))
-            .await?;
+        server.request(routes::JoinTokenRevoke.at(&*id)).await?;
         out.note(&format!(
             "join token {id} is revoked; nodes that already joined are unaffected"
         ));
@@ -132,9 +129,7 @@ pub async fn run(command: ServerCommand, server: &Server, out: &CliOutput) -> Cl
         labels: args.labels,
         from: (!args.from.is_empty()).then_some(args.from),
     };
-    let response = server
-        .request(RawRequest::new(Op::JoinTokenCreate).json(&body))
-        .await?;
+    let response = server.request(routes::JoinTokenCreate.json(&body)).await?;
     print_created(&response, out)?;
     Ok(Exit::Ok)
 }
@@ -198,7 +193,7 @@ fn print_created(response: &Value, out: &CliOutput) -> Result<(), Failure> {
     out.print(&format!("{text}\n"))
 }
 
-fn listing(items: &[Value]) -> Result<Table, Failure> {
+fn listing(items: Vec<JoinTokenView>) -> Table {
     let mut t = Table::new([
         ("id", Column::Whole),
         ("role", Column::Whole),
@@ -209,7 +204,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("expires", Column::Whole),
     ]);
     let now = now();
-    for token in typed_all::<JoinTokenView>(items)? {
+    for token in items {
         t.row([
             token.id.to_string(),
             token.role.to_string(),
@@ -224,5 +219,5 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             human::timestamp(token.expires),
         ]);
     }
-    Ok(t)
+    t
 }

@@ -1,16 +1,14 @@
 //! `volume`: manage named directories that outlive tasks.
 
 use clap::Subcommand;
-use prism_api::{Op, VolumeCreate, VolumeView};
-use prism_client::RawRequest;
+use prism_api::{Op, VolumeCreate, VolumeView, routes};
 use prism_types::{Bytes, Name};
-use serde_json::Value;
 
-use crate::exit::{CliResult, Exit, Failure};
+use crate::exit::{CliResult, Exit};
 use crate::impact::ImpactReport;
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
-use crate::server::{Server, typed_all};
+use crate::server::Server;
 
 /// Create, list and remove named volumes.
 #[derive(Subcommand, Debug)]
@@ -56,33 +54,23 @@ pub enum VolumeCommand {
 pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         VolumeCommand::Create { name, size, node } => {
-            let response = server
-                .request(
-                    RawRequest::new(Op::VolumePut)
+            let (volume, response) = server
+                .fetch(
+                    routes::VolumePut
                         .at(name.as_str())
                         .json(&VolumeCreate { size, node }),
                 )
                 .await?;
-            let table = table(std::slice::from_ref(&response))?;
-            out.doc(&response, || table)?;
+            out.doc(&response, || table(vec![volume]))?;
         }
         VolumeCommand::Ls(watch) => {
-            show(
-                server,
-                out,
-                RawRequest::new(Op::VolumeList),
-                1_000_000,
-                watch,
-                table,
-            )
-            .await?
+            show(server, out, routes::VolumeList, 1_000_000, watch, table).await?
         }
         VolumeCommand::Get { name, node } => {
-            let request = RawRequest::new(Op::VolumeGet).at(name.as_str());
-            let response = server.request(request.maybe("node", node)).await?;
-            let table = table(std::slice::from_ref(&response))?;
-            out.doc(&response, || table)?;
-            if let Some(message) = response["message"].as_str() {
+            let request = routes::VolumeGet.at(name.as_str());
+            let (volume, response) = server.fetch(request.maybe("node", node)).await?;
+            out.doc(&response, || table(vec![volume.clone()]))?;
+            if let Some(message) = &volume.message {
                 out.note(message);
             }
         }
@@ -91,7 +79,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
             let impact = ImpactReport::fetch(preview.maybe("node", node.as_ref()), server).await?;
             server
                 .request(
-                    RawRequest::new(Op::VolumeRemove)
+                    routes::VolumeRemove
                         .maybe("node", node)
                         .at(name.as_str())
                         .extra_timeout(crate::project::upload::PATIENCE),
@@ -104,7 +92,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
     Ok(Exit::Ok)
 }
 
-fn table(items: &[Value]) -> Result<Table, Failure> {
+fn table(items: Vec<VolumeView>) -> Table {
     let mut table = Table::new([
         ("name", Column::Whole),
         ("node", Column::Cut),
@@ -115,7 +103,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
         ("state", Column::Whole),
         ("users", Column::Cut),
     ]);
-    for volume in typed_all::<VolumeView>(items)? {
+    for volume in items {
         let kind = match (volume.owner, &volume.namespace) {
             (Some(owner), _) => format!("deleted with {owner}"),
             (None, Some(_)) => "kept".to_owned(),
@@ -138,7 +126,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
             volume.users.unwrap_or_default().join(", "),
         ]);
     }
-    Ok(table)
+    table
 }
 
 #[cfg(test)]
@@ -152,7 +140,8 @@ mod tests {
         for (namespace, kind) in [(Some("default"), "kept"), (None, "offered")] {
             let volume =
                 json!({"name": "db", "node": "n1", "namespace": namespace, "read_only": false});
-            let text = table(&[volume]).unwrap().render(None, |_| None);
+            let volume = serde_json::from_value(volume).unwrap();
+            let text = table(vec![volume]).render(None, |_| None);
             assert!(text.contains(kind), "{text}");
         }
     }

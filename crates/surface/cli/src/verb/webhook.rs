@@ -3,14 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use prism_api::{Op, WebhookBody, WebhookTested, WebhookView};
-use prism_client::RawRequest;
-use serde_json::Value;
+use prism_api::{WebhookBody, WebhookTested, WebhookView, routes};
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{self, WatchArgs};
 use crate::output::{CliOutput, Column, Format, Table};
-use crate::server::{Server, typed, typed_all};
+use crate::server::{Server, typed};
 
 /// Notify a URL when work finishes or fails.
 #[derive(Subcommand, Debug)]
@@ -67,7 +65,7 @@ fn secret(path: PathBuf) -> Result<String, Failure> {
 
 async fn list(watch: WatchArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let render = async || {
-        let all = listing::fetch_all(server, &RawRequest::new(Op::WebhookList), u32::MAX).await?;
+        let all = listing::fetch_json(server, &routes::WebhookList.untyped(), u32::MAX).await?;
         listing::rendered(out, &all, table)
     };
     listing::print_or_watch(out, watch, render).await
@@ -97,10 +95,9 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> C
                 labels: Some(labels.into_iter().collect()),
                 secret: secret_file.map(secret).transpose()?,
             };
-            let response = server
-                .request(RawRequest::new(Op::WebhookPut).at(&name).json(&body))
+            let (view, response) = server
+                .fetch(routes::WebhookPut.at(&name).json(&body))
                 .await?;
-            let view: WebhookView = typed(&response)?;
             out.note(&format!(
                 "webhook {name} is subscribed to {}",
                 view.events.join(", ")
@@ -115,7 +112,7 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> C
         }
         WebhookCommand::Ls(watch) => list(watch, server, out).await?,
         WebhookCommand::Test { name } => {
-            let request = RawRequest::new(Op::WebhookTest)
+            let request = routes::WebhookTest
                 .at(name)
                 .extra_timeout(std::time::Duration::from_secs(30));
             let response = server.request(request).await?;
@@ -133,16 +130,14 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> C
             return Ok(if delivered { Exit::Ok } else { Exit::Failure });
         }
         WebhookCommand::Rm { name } => {
-            server
-                .request(RawRequest::new(Op::WebhookRemove).at(&name))
-                .await?;
+            server.request(routes::WebhookRemove.at(&name)).await?;
             out.note(&format!("removed webhook {name}"));
         }
     }
     Ok(Exit::Ok)
 }
 
-fn table(items: &[Value]) -> Result<Table, Failure> {
+fn table(items: Vec<WebhookView>) -> Table {
     let mut table = Table::new([
         ("name", Column::Whole),
         ("namespace", Column::Cut),
@@ -153,7 +148,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
         ("dropped", Column::Whole),
         ("error", Column::Cut),
     ]);
-    for webhook in typed_all::<WebhookView>(items)? {
+    for webhook in items {
         table.row([
             webhook.name.to_string(),
             webhook.namespace.to_string(),
@@ -165,5 +160,5 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
             webhook.last_error.unwrap_or_default(),
         ]);
     }
-    Ok(table)
+    table
 }

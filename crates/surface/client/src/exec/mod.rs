@@ -4,12 +4,10 @@ mod stream;
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use prism_api::{ExecBody, ExecView, SignalBody, TtySize};
+use prism_api::{ApiRequest, ExecBody, ExecView, SignalBody, TtySize, routes};
 use prism_types::InstanceId;
 
-use crate::transport::{Call, fresh_key};
-use crate::url::Target;
+use crate::transport::fresh_key;
 use crate::{Client, Result};
 
 pub use stream::{ExecOutput, ExecStream};
@@ -19,31 +17,49 @@ pub use stream::{ExecOutput, ExecStream};
 #[derive(Clone, Debug)]
 pub struct Execs {
     client: Client,
-    /// Path of the sandbox or workload.
-    parent: Target,
+    /// The sandbox or workload.
+    owner: String,
     instance: Option<InstanceId>,
 }
 
-impl Execs {
-    pub(crate) fn new(client: &Client, parent: Target, instance: Option<InstanceId>) -> Self {
-        Self {
-            client: client.clone(),
-            parent,
-            instance,
+impl Client {
+    /// Returns the execs of a sandbox.
+    pub fn execs(&self, sandbox: &str) -> Execs {
+        Execs {
+            client: self.clone(),
+            owner: sandbox.to_owned(),
+            instance: None,
         }
     }
 
-    fn target(&self, segments: &[&str]) -> Target {
-        segments
-            .iter()
-            .fold(self.parent.clone(), |target, segment| target.push(segment))
-            .maybe("instance", self.instance)
+    /// Returns the execs of a workload's instance.
+    pub fn instance_execs(&self, workload: &str, instance: InstanceId) -> Execs {
+        Execs {
+            instance: Some(instance),
+            ..self.execs(workload)
+        }
+    }
+}
+
+impl Execs {
+    /// Addresses the owner with the route for its kind.
+    fn request<B, R>(
+        &self,
+        sandbox: ApiRequest<B, R>,
+        workload: ApiRequest<B, R>,
+    ) -> ApiRequest<B, R> {
+        let route = self
+            .instance
+            .map_or(sandbox, |id| workload.query("instance", id));
+        route.at(&self.owner)
     }
 
     /// Starts a program without waiting for it.
     pub async fn start(&self, body: &ExecBody) -> Result<ExecView> {
-        let call = Call::post(self.target(&["exec"])).json(&with_id(body.clone()))?;
-        self.client.fetch(call).await
+        let request = self.request(routes::ExecStart, routes::WorkloadExecStart);
+        self.client
+            .call(request.exact_json(&with_id(body.clone())))
+            .await
     }
 
     /// Starts a program and streams its output and exit status in the same response.
@@ -62,35 +78,37 @@ impl Execs {
 
     /// Returns an exec, after waiting up to `wait` for it to finish.
     pub async fn get(&self, exec: &str, wait: Option<Duration>) -> Result<ExecView> {
-        let target = self
-            .target(&["execs", exec])
-            .maybe("wait", wait.map(|w| w.as_secs()));
-        let call = Call::get(target).extra_timeout(wait.unwrap_or_default());
-        self.client.fetch(call).await
+        let request = self
+            .request(routes::ExecGet, routes::WorkloadExecGet)
+            .at(exec)
+            .maybe("wait", wait.map(|w| w.as_secs()))
+            .extra_timeout(wait.unwrap_or_default());
+        self.client.call(request).await
     }
 
     /// Writes to standard input; `eof` closes it. Not retried after a lost connection, because the
     /// program may have received the bytes.
-    pub async fn input(&self, exec: &str, data: impl Into<Bytes>, eof: bool) -> Result<()> {
-        let target = self.target(&["execs", exec, "input"]).flag("eof", eof);
-        let mut call = Call::post(target).raw(data.into(), "application/octet-stream");
-        call.idempotent = false;
-        self.client.execute(call).await
+    pub async fn input(&self, exec: &str, data: impl Into<Vec<u8>>, eof: bool) -> Result<()> {
+        let request = self
+            .request(routes::ExecInput, routes::WorkloadExecInput)
+            .at(exec)
+            .flag("eof", eof);
+        self.client.call(request.bytes(data.into())).await
     }
 
     /// Sends a signal, such as `TERM`, `SIGTERM` or `15`.
     pub async fn signal(&self, exec: &str, signal: &str) -> Result<()> {
         let signal = signal.to_owned();
-        let call = Call::post(self.target(&["execs", exec, "signal"]));
+        let request = self.request(routes::ExecSignal, routes::WorkloadExecSignal);
         self.client
-            .execute(call.json(&SignalBody { signal })?)
+            .call(request.at(exec).json(&SignalBody { signal }))
             .await
     }
 
     /// Resizes the terminal.
     pub async fn resize(&self, exec: &str, size: TtySize) -> Result<()> {
-        let call = Call::post(self.target(&["execs", exec, "resize"]));
-        self.client.execute(call.json(&size)?).await
+        let request = self.request(routes::ExecResize, routes::WorkloadExecResize);
+        self.client.call(request.at(exec).json(&size)).await
     }
 }
 

@@ -3,12 +3,11 @@
 use base64::Engine as _;
 use base64::engine::{Simd, general_purpose::PAD};
 use bytes::Bytes;
-use prism_api::{ExecBody, ExecEvent, ExitView, Stream};
+use prism_api::{ExecBody, ExecEvent, ExitView, Stream, routes};
 use prism_types::Reason;
 
 use super::Execs;
-use crate::stream::{ByteStream, Lines};
-use crate::transport::Call;
+use crate::stream::Lines;
 use crate::{ClientError, Result};
 
 /// Maximum number of consecutive reconnects without new output.
@@ -176,12 +175,17 @@ impl ExecStream {
 }
 
 async fn open(execs: &Execs, body: &ExecBody, attached: bool) -> Result<Lines<ExecEvent>> {
-    let mut call = match body.id.as_ref().filter(|_| attached) {
-        Some(exec) => Call::get(execs.target(&["execs", exec.as_str(), "events"])),
-        None => Call::post(execs.target(&["exec"]).flag("stream", true)).json(body)?,
+    let request = match body.id.as_ref().filter(|_| attached) {
+        Some(exec) => execs
+            .request(routes::ExecEvents, routes::WorkloadExecEvents)
+            .at(exec)
+            .untyped(),
+        None => execs
+            .request(routes::ExecStart, routes::WorkloadExecStart)
+            .query("stream", true)
+            .exact_json(body)
+            .untyped(),
     };
-    call.headers
-        .push(("accept", prism_api::BULK_LINES.to_owned()));
-    let response = execs.client.send(call).await?;
-    Ok(Lines::new(ByteStream::new(execs.client.clone(), response)))
+    let request = request.header("accept", prism_api::BULK_LINES);
+    execs.client.stream(request).await.map(Lines::new)
 }

@@ -4,92 +4,92 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
-use serde::Serialize;
+use prism_api::{ApiRequest, Op};
 
-use crate::url::Target;
-use crate::{ClientError, Result};
+/// Collections whose members are looked up in the client's namespace.
+const NAMESPACED: &[&str] = &[
+    "jobs",
+    "sweeps",
+    "sandboxes",
+    "workloads",
+    "stacks",
+    "agents",
+    "explain",
+];
 
 /// A request before it is sent.
 #[derive(Debug)]
 pub struct Call {
     pub(crate) method: Method,
-    #[doc(hidden)]
-    pub target: Target,
+    /// The escaped path and query.
+    pub target: String,
+    /// Whether the query has `follow=true`.
+    pub(crate) follows: bool,
     pub(crate) body: Bytes,
     pub(crate) content_type: Option<&'static str>,
     /// The idempotency key. Mutating calls get a random one by default.
     pub key: Option<String>,
     /// Whether the call is idempotent.
-    pub(crate) idempotent: bool,
+    pub idempotent: bool,
     /// Time allowed for the server on top of the client's timeout.
     pub(crate) extra_timeout: Duration,
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
 impl Call {
-    pub(crate) fn get(target: Target) -> Self {
-        Self::new(Method::GET, target, Bytes::new(), None)
-    }
-
-    /// Creates a mutating call with a new idempotency key.
-    pub(crate) fn change(method: Method, target: Target) -> Self {
-        let mut call = Self::new(method, target, Bytes::new(), None);
-        call.key = Some(fresh_key());
-        call
-    }
-
-    pub(crate) fn post(target: Target) -> Self {
-        Self::change(Method::POST, target)
-    }
-
-    /// Sets a JSON body.
-    pub(crate) fn json(mut self, body: &impl Serialize) -> Result<Self> {
-        self.body = serde_json::to_vec(body)
-            .map_err(|e| ClientError::Protocol {
-                address: self.target.as_str().to_owned(),
-                why: format!("cannot encode the request as JSON: {e}"),
-            })?
-            .into();
-        self.content_type = Some("application/json");
-        Ok(self)
-    }
-
-    /// Sets a raw body.
-    pub(crate) fn raw(mut self, body: Bytes, content_type: &'static str) -> Self {
-        self.body = body;
-        self.content_type = Some(content_type);
-        self
-    }
-
-    pub(crate) fn with_key(mut self, key: Option<String>) -> Self {
-        if key.is_some() {
-            self.key = key;
+    /// Prepares a request. Names are looked up in `namespace`, unless the request has its own.
+    pub fn new(mut request: ApiRequest, namespace: Option<&str>) -> Self {
+        let route = request.route();
+        let member = route.path.trim_start_matches("/api/v1/").split_once('/');
+        if member.is_some_and(|(noun, _)| NAMESPACED.contains(&noun)) && !request.has("namespace") {
+            request = request.maybe("namespace", namespace);
         }
-        self
-    }
-
-    pub(crate) fn extra_timeout(mut self, extra_timeout: Duration) -> Self {
-        self.extra_timeout = extra_timeout;
-        self
-    }
-
-    fn new(
-        method: Method,
-        target: Target,
-        body: Bytes,
-        content_type: Option<&'static str>,
-    ) -> Self {
+        let method = match route.method {
+            prism_api::Method::Get => Method::GET,
+            prism_api::Method::Post => Method::POST,
+            prism_api::Method::Put => Method::PUT,
+            prism_api::Method::Delete => Method::DELETE,
+        };
+        let is_set = |flag: &str| {
+            request
+                .query
+                .iter()
+                .any(|(name, value)| *name == flag && value == "true")
+        };
+        let idempotent = match request.op {
+            // The remote end may have received the bytes.
+            Op::ExecInput | Op::WorkloadExecInput | Op::ChannelWrite | Op::WorkloadConsoleWrite => {
+                false
+            }
+            // The last chunk runs the restore.
+            Op::ClusterRestore => is_set("more"),
+            _ => true,
+        };
         Self {
+            target: protect_dot_segments(&request.target()),
+            follows: is_set("follow"),
+            content_type: request.content_type(),
+            body: request.body.into(),
+            key: request
+                .key
+                .or_else(|| (method != Method::GET).then(fresh_key)),
             method,
-            target,
-            body,
-            content_type,
-            key: None,
-            idempotent: true,
-            extra_timeout: Duration::ZERO,
-            headers: Vec::new(),
+            idempotent,
+            extra_timeout: request.extra_timeout,
+            headers: request.headers,
         }
     }
+}
+
+/// URL normalization would remove a path segment that is empty or consists of dots.
+fn protect_dot_segments(target: &str) -> String {
+    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+    let mut protected = String::with_capacity(target.len());
+    for segment in path.split('/').skip(1) {
+        let is_dots = segment.bytes().all(|byte| byte == b'.');
+        protected.extend([if is_dots { "/%2E" } else { "/" }, segment]);
+    }
+    protected + query
 }
 
 /// A new idempotency key: 128 random bits as hexadecimal digits.

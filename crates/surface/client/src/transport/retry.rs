@@ -28,10 +28,7 @@ fn is_copying(error: &ClientError) -> bool {
 
 impl Client {
     /// Sends a call, retrying transient failures until its deadline.
-    pub(crate) async fn send(&self, mut call: Call) -> Result<Response<Incoming>> {
-        if let Some(namespace) = &self.namespace {
-            call.target = call.target.in_namespace(namespace);
-        }
+    pub(crate) async fn send(&self, call: Call) -> Result<Response<Incoming>> {
         let started = Instant::now();
         let mut deadline = started + self.inner.timeout + call.extra_timeout;
         let mut outage = self.outage.filter(|_| call.method == Method::GET);
@@ -66,7 +63,7 @@ impl Client {
             // The server is up but a node is disconnected. Only `follow` requests wait longer than a reconnect takes.
             let is_node_lost = matches!(&error, ClientError::Api { body, .. } if body.reason == prism_types::Reason::Lost
                 && body.cause != Some(FailureCause::ClusterUnreachable));
-            if is_node_lost && call.method == Method::GET && !call.target.follows() {
+            if is_node_lost && call.method == Method::GET && !call.follows {
                 deadline = deadline.min(started + NODE_RECONNECT_WAIT);
                 outage = None;
             }

@@ -1,8 +1,8 @@
 //! `agent approve`: answer an agent's request for approval.
 
 use clap::Args;
-use prism_api::Op;
 use prism_api::agent::{AgentView, ApprovalAnswer};
+use prism_api::routes;
 use prism_types::Reason;
 
 use super::{advice, get, show};
@@ -37,7 +37,11 @@ pub(super) async fn run(
         comment: args.comment,
     };
     let answer = server
-        .request(get::request(Op::AgentApprove, &agent).at(&id).json(&body))
+        .request(
+            get::request(routes::AgentApprove, &agent)
+                .at(&id)
+                .json(&body),
+        )
         .await?;
     let outcome = if args.deny { "denied" } else { "approved" };
     let request = agent.approvals.iter().find(|request| request.id == id);

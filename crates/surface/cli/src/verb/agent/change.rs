@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use prism_api::Op;
 use prism_api::agent::ResumeBody;
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, Op, routes};
 use prism_types::{Millis, Reason, parse_duration};
 
 use super::budget::BudgetArgs;
@@ -80,14 +79,14 @@ pub struct RemoveArgs {
 impl AgentNames {
     pub(super) async fn apply(
         &self,
-        op: Op,
+        route: ApiRequest<(), prism_api::agent::AgentView>,
         done: &str,
         server: &Server,
         out: &CliOutput,
     ) -> Result<(), Failure> {
         let one = async |name: &str| {
-            let answer = server.request(RawRequest::new(op).at(name)).await?;
-            show::confirm(&answer, &advice::status(&typed(&answer)?), out)
+            let (agent, answer) = server.fetch(route.clone().at(name)).await?;
+            show::confirm(&answer, &advice::status(&agent), out)
         };
         bulk::each(&self.agents, (done, LIST), out, one).await
     }
@@ -108,7 +107,7 @@ pub(super) async fn resume(
         budget: args.budget.body(),
     };
     let agent = get::view(&args.agent, server).await?;
-    let request = get::request(Op::AgentResume, &agent).exact_json(&body);
+    let request = get::request(routes::AgentResume, &agent).exact_json(&body);
     let answer = server
         .request(request)
         .await
@@ -128,7 +127,7 @@ pub(super) async fn remove(
         let agent = get::view(name, server).await?;
         let impact = ImpactReport::of(Op::AgentDelete, &agent.id.to_string(), server).await?;
         server
-            .request(get::request(Op::AgentDelete, &agent))
+            .request(get::request(routes::AgentDelete, &agent))
             .await?;
         impact.print(out);
         let state = format!("agent {name} will be removed once it has stopped");

@@ -2,16 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use prism_api::Op;
 use prism_api::agent::{AgentState, AgentView, ApprovalView};
-use prism_client::RawRequest;
+use prism_api::routes;
 use prism_types::Reason;
 use serde_json::Value;
 
 use super::logs::LogReader;
 use super::{advice, get};
 use crate::exit::Failure;
-use crate::server::{Server, typed, typed_all};
+use crate::server::{Server, typed};
 
 const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_RUNNING: Duration = Duration::from_millis(250);
@@ -22,7 +21,7 @@ const EXIT_WAIT: Duration = Duration::from_secs(2);
 
 /// Returns the agent's current view, or `None` once it is removed, even if its name is reused.
 pub(super) async fn refresh(agent: &AgentView, server: &Server) -> Result<Option<Value>, Failure> {
-    match server.request(get::request(Op::AgentGet, agent)).await {
+    match server.request(get::request(routes::AgentGet, agent)).await {
         Ok(answer) => Ok(Some(answer).filter(|answer| answer["id"] == agent.id.to_string())),
         Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
         Err(e) => Err(e),
@@ -78,11 +77,11 @@ pub(super) async fn until(
 }
 
 async fn sub_agent_notices(agent: &AgentView, server: &Server) -> Result<Vec<String>, Failure> {
-    let children = RawRequest::new(Op::AgentList)
+    let children = routes::AgentList
         .query("namespace", &agent.namespace)
         .query("parent", &agent.name)
         .query("state", "PARKED,PAUSED");
-    let blocked: Vec<AgentView> = typed_all(&get::items(children, server).await?)?;
+    let blocked = server.call(children).await?.items;
     let approvals: Vec<ApprovalView> = get::approvals(agent, server).await?;
     let approvals = approvals
         .iter()

@@ -1,9 +1,8 @@
 //! `agent get`, and the reads that other subcommands share with it.
 
 use clap::Args;
-use prism_api::Op;
 use prism_api::agent::{AgentView, ApprovalView};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, routes};
 use prism_types::Reason;
 use serde_json::Value;
 
@@ -11,7 +10,7 @@ use super::{ALL_ITEMS, advice, show};
 use crate::exit::Failure;
 use crate::listing::{self, WatchArgs};
 use crate::output::{CliOutput, Format, Table, doc, text};
-use crate::server::{Server, typed, typed_all};
+use crate::server::{Server, typed};
 
 /// Number of steps and of sub-agents in the summary.
 const SUMMARY_ROWS: u64 = 20;
@@ -32,9 +31,17 @@ pub struct GetArgs {
 }
 
 pub(super) async fn run(args: &GetArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let steps = RawRequest::new(Op::AgentSteps).at(&args.agent);
+    let steps = routes::AgentSteps.at(&args.agent);
     if args.steps {
-        return listing::show(server, out, steps, ALL_ITEMS, args.watch, show::steps).await;
+        return listing::show_json(
+            server,
+            out,
+            steps.untyped(),
+            ALL_ITEMS,
+            args.watch,
+            &show::steps,
+        )
+        .await;
     }
     let render = async || {
         let Some(name) = &args.step else {
@@ -55,9 +62,7 @@ pub(super) async fn run(args: &GetArgs, server: &Server, out: &CliOutput) -> Res
 }
 
 async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String, Failure> {
-    let answer = server
-        .request(RawRequest::new(Op::AgentGet).at(name))
-        .await?;
+    let answer = server.request(routes::AgentGet.at(name)).await?;
     if out.format != Format::Table {
         return Ok(out.format_doc(&answer, Table::fields));
     }
@@ -68,7 +73,7 @@ async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String,
         hidden => lines(format!("{hidden} more: {command}")),
     };
     let mut sections = vec![out.rendered(&show::fields(&agent, &answer))];
-    let steps = request(Op::AgentSteps, &agent)
+    let steps = request(routes::AgentSteps, &agent)
         .query("order", "desc")
         .query("limit", SUMMARY_ROWS);
     match items(steps, server).await {
@@ -82,11 +87,11 @@ async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String,
         Err(e) => sections.push(lines(format!("cannot read the steps: {}", e.message()))),
     }
     if agent.children > 0 {
-        let children = RawRequest::new(Op::AgentList)
+        let children = routes::AgentList
             .query("namespace", &agent.namespace)
             .query("parent", &agent.name)
             .query("limit", SUMMARY_ROWS);
-        let table = show::agents(&items(children, server).await?)?;
+        let table = show::agents(server.call(children).await?.items);
         let all = advice::command("ls --parent", &agent);
         sections.push(out.rendered(&table) + &more(agent.children, all));
     }
@@ -104,22 +109,16 @@ async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String,
 }
 
 /// Starts a request about an agent, in that agent's namespace.
-pub(super) fn request(op: Op, agent: &AgentView) -> RawRequest {
-    RawRequest::new(op)
-        .at(&agent.name)
-        .query("namespace", &agent.namespace)
+pub(super) fn request<B, R>(route: ApiRequest<B, R>, agent: &AgentView) -> ApiRequest<B, R> {
+    route.at(&agent.name).query("namespace", &agent.namespace)
 }
 
 pub(super) async fn view(name: &str, server: &Server) -> Result<AgentView, Failure> {
-    typed(
-        &server
-            .request(RawRequest::new(Op::AgentGet).at(name))
-            .await?,
-    )
+    server.call(routes::AgentGet.at(name)).await
 }
 
-/// Returns the first page of a list.
-pub(super) async fn items(request: RawRequest, server: &Server) -> Result<Vec<Value>, Failure> {
+/// Returns the first page of a list as JSON.
+async fn items<R>(request: ApiRequest<(), R>, server: &Server) -> Result<Vec<Value>, Failure> {
     typed(&server.request(request).await?["items"])
 }
 
@@ -128,8 +127,8 @@ pub(super) async fn approvals(
     agent: &AgentView,
     server: &Server,
 ) -> Result<Vec<ApprovalView>, Failure> {
-    let request = RawRequest::new(Op::ApprovalList)
+    let request = routes::ApprovalList
         .query("namespace", &agent.namespace)
         .query("agent", &agent.name);
-    typed_all(&items(request, server).await?)
+    Ok(server.call(request).await?.items)
 }

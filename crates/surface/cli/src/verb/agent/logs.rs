@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use prism_api::agent::{AgentState, AgentView};
-use prism_api::{Op, Stream};
+use prism_api::{Stream, routes};
 use prism_client::LogsQuery;
 use prism_types::{NodeId, Reason};
 
@@ -135,11 +135,11 @@ impl<'a> LogReader<'a> {
         let (client, out) = (self.server.client(), self.out);
         for stream in [Stream::Stdout, Stream::Stderr] {
             let open = async |query: &LogsQuery| {
-                let request = get::request(Op::AgentLogs, agent)
+                let request = get::request(routes::AgentLogs, agent)
                     .query("node", node)
                     .query("stream", stream)
                     .maybe("offset", query.offset);
-                match tokio::time::timeout(OPEN_WAIT, client.download(request, 0)).await {
+                match tokio::time::timeout(OPEN_WAIT, client.stream(request)).await {
                     Ok(opened) => opened.map_err(Failure::from),
                     Err(_) => Err(Failure::internal(format!("node {node} does not respond"))
                         .with_reason(Reason::Timeout, "")),

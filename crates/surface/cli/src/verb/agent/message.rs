@@ -1,9 +1,8 @@
 //! `agent send` and `agent call`.
 
 use clap::Args;
-use prism_api::Op;
-use prism_api::agent::{CallBody, CallState, CallView, MessageBody, PublishBody, Published, Span};
-use prism_client::RawRequest;
+use prism_api::agent::{CallBody, CallState, MessageBody, PublishBody, Published, Span};
+use prism_api::{ApiRequest, routes};
 use prism_types::{Millis, Reason, parse_duration};
 
 use super::show;
@@ -50,8 +49,8 @@ pub struct CallArgs {
     key: Option<String>,
 }
 
-fn keyed(op: Op, name: &str, key: Option<String>) -> RawRequest {
-    let request = RawRequest::new(op).at(name);
+fn keyed<B, R>(route: ApiRequest<B, R>, name: &str, key: Option<String>) -> ApiRequest<B, R> {
+    let request = route.at(name);
     match key {
         Some(key) => request.key(key),
         None => request,
@@ -61,13 +60,14 @@ fn keyed(op: Op, name: &str, key: Option<String>) -> RawRequest {
 pub(super) async fn send(args: SendArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let (body, subject) = (json_arg::read(&args.body)?, args.subject);
     if args.topic {
-        let request = keyed(Op::TopicPublish, &args.to, args.key).exact_json(&PublishBody { body });
+        let request =
+            keyed(routes::TopicPublish, &args.to, args.key).exact_json(&PublishBody { body });
         let answer = server.request(request).await?;
         let count = human::plural(typed::<Published>(&answer)?.delivered.into(), "subscriber");
         return show::confirm(&answer, &format!("sent to {count} of {}", args.to), out);
     }
     let request =
-        keyed(Op::AgentSend, &args.to, args.key).exact_json(&MessageBody { subject, body });
+        keyed(routes::AgentSend, &args.to, args.key).exact_json(&MessageBody { subject, body });
     let answer = server.request(request).await?;
     show::confirm(&answer, &format!("sent to agent {}", args.to), out)
 }
@@ -78,18 +78,12 @@ pub(super) async fn call(args: CallArgs, server: &Server, out: &CliOutput) -> Re
         body: args.body.as_deref().map(json_arg::read).transpose()?,
         timeout: args.time_limit.map(Span),
     };
-    let mut request = keyed(Op::AgentCallCreate, &args.agent, args.key).exact_json(&body);
-    let (answer, call) = loop {
-        let answer = server.request(request).await?;
-        let call: CallView = typed(&answer)?;
-        if call.state != CallState::Waiting {
-            break (answer, call);
-        }
-        request = RawRequest::new(Op::AgentCallGet)
-            .at(&args.agent)
-            .at(call.id)
-            .waiting(LONG_POLL);
-    };
+    let request = keyed(routes::AgentCallCreate, &args.agent, args.key).exact_json(&body);
+    let (mut call, mut answer) = server.fetch(request).await?;
+    while call.state == CallState::Waiting {
+        let poll = routes::AgentCallGet.at(&args.agent).at(call.id);
+        (call, answer) = server.fetch(poll.waiting(LONG_POLL)).await?;
+    }
     if call.error.is_none() || out.format != Format::Table {
         show::print_field(&answer, "result", out)?;
     }

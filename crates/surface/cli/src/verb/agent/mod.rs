@@ -16,9 +16,8 @@ mod state;
 mod stream;
 
 use clap::{Args, Subcommand};
-use prism_api::Op;
 use prism_api::agent::AgentState;
-use prism_client::RawRequest;
+use prism_api::routes;
 use prism_types::Millis;
 
 use crate::exit::{CliResult, Exit};
@@ -136,7 +135,7 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
         }) => {
             let states = (!state.is_empty()).then(|| state.join(",").to_uppercase());
             let request = list
-                .apply_filters(RawRequest::new(Op::AgentList))
+                .apply_filters(routes::AgentList)
                 .maybe("state", states)
                 .maybe("parent", parent)
                 .maybe("owner", owner);
@@ -147,15 +146,19 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
         AgentCommand::Send(args) => message::send(args, server, out).await?,
         AgentCommand::Call(args) => message::call(args, server, out).await?,
         AgentCommand::Approvals { agent, watch } => {
-            let request = RawRequest::new(Op::ApprovalList).maybe("agent", agent);
+            let request = routes::ApprovalList.maybe("agent", agent);
             listing::show(server, out, request, ALL_ITEMS, watch, show::approvals).await?;
         }
         AgentCommand::Approve(args) => approve::run(args, server, out).await?,
         AgentCommand::State(args) => state::run(&args, server, out).await?,
-        AgentCommand::Pause(names) => names.apply(Op::AgentPause, "paused", server, out).await?,
+        AgentCommand::Pause(names) => {
+            names
+                .apply(routes::AgentPause, "paused", server, out)
+                .await?
+        }
         AgentCommand::Cancel(names) => {
             names
-                .apply(Op::AgentCancel, "cancelled", server, out)
+                .apply(routes::AgentCancel, "cancelled", server, out)
                 .await?
         }
         AgentCommand::Resume(args) => change::resume(args, server, out).await?,

@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use prism_api::Op;
 use prism_api::agent::Json;
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, Untyped};
 use prism_spec::{AgentSpec, Submission, parse_agent_draft};
 use prism_types::{Bytes, MilliCpu, Name};
 use serde_json::{Value, json};
 
 use crate::attach_args::AttachArgs;
 use crate::exit::Failure;
+use crate::output::CliOutput;
 use crate::output::text::quoted;
-use crate::output::{CliOutput, exact_numbers};
 use crate::script_file::{Script, mentioned_files};
 use crate::server::Server;
 use crate::verb::job::{command_field, files_field};
@@ -207,23 +206,19 @@ impl ProgramArgs {
 }
 
 impl UploadedSpec {
-    pub(super) async fn send(
+    pub(super) async fn send<R>(
         &self,
-        op: Op,
+        route: ApiRequest<Untyped, R>,
         limit: TimeLimit,
         out: &CliOutput,
     ) -> Result<Value, Failure> {
-        let request = RawRequest::new(op)
+        let request = route
             .at(&self.name)
             .query("fit", self.fit)
-            .exact_json(&self.fields)
-            .extra_timeout(LONG_POLL);
-        let client = self.server.client();
-        let send = async || {
-            client
-                .request_with(request.clone(), exact_numbers::read)
-                .await
-        };
+            .any_json(&self.fields)
+            .extra_timeout(LONG_POLL)
+            .untyped();
+        let send = async || self.server.exchange(request.clone()).await;
         self.source.send(send, limit, &self.server, out).await
     }
 }

@@ -2,15 +2,14 @@
 
 use clap::Args;
 use futures::stream::{self, StreamExt};
-use prism_api::Op;
 use prism_api::agent::{AgentState, AgentView, ResumeBody};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, Page, routes};
 
 use super::{ALL_ITEMS, advice, get};
 use crate::exit::Failure;
 use crate::listing;
 use crate::output::{CliOutput, Format, Table, human};
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 const CONCURRENT_REQUESTS: usize = 16;
 /// An agent can spawn a sub-agent just before its release, at each level of a tree.
@@ -81,15 +80,13 @@ async fn release(agent: AgentView, server: &Server) -> Result<AgentView, Failure
         release: Some(true),
         ..ResumeBody::default()
     };
-    typed(
-        &server
-            .request(get::request(Op::AgentResume, &agent).json(&body))
-            .await?,
-    )
+    server
+        .call(get::request(routes::AgentResume, &agent).json(&body))
+        .await
 }
 
 async fn select(args: &ReleaseArgs, server: &Server) -> Result<Vec<AgentView>, Failure> {
-    let all = RawRequest::new(Op::AgentList);
+    let all = routes::AgentList;
     let (mut agents, mut unvisited) = (Vec::new(), Vec::new());
     if args.all {
         agents = list(&all, server).await?;
@@ -113,6 +110,9 @@ async fn select(args: &ReleaseArgs, server: &Server) -> Result<Vec<AgentView>, F
     Ok(agents)
 }
 
-async fn list(request: &RawRequest, server: &Server) -> Result<Vec<AgentView>, Failure> {
-    typed(&listing::fetch_all(server, request, ALL_ITEMS).await?["items"])
+async fn list(
+    request: &ApiRequest<(), Page<AgentView>>,
+    server: &Server,
+) -> Result<Vec<AgentView>, Failure> {
+    listing::fetch_all(server, request.clone(), ALL_ITEMS).await
 }

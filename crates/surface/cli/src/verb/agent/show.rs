@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::exit::Failure;
 use crate::output::{CliOutput, Column, Format, Table, doc, exact_numbers, human, text};
-use crate::server::{now, typed, typed_all};
+use crate::server::{now, typed};
 
 const PREVIEW_COLUMNS: usize = 200;
 
@@ -35,7 +35,7 @@ pub(crate) fn confirm(answer: &Value, summary: &str, out: &CliOutput) -> Result<
     }
 }
 
-pub(super) fn agents(items: &[Value]) -> Result<Table, Failure> {
+pub(super) fn agents(items: Vec<AgentView>) -> Table {
     let mut table = Table::new([
         ("name", Column::Whole),
         ("namespace", Column::Cut),
@@ -46,7 +46,7 @@ pub(super) fn agents(items: &[Value]) -> Result<Table, Failure> {
         ("age", Column::Right),
         ("message", Column::Cut),
     ]);
-    for agent in typed_all::<AgentView>(items)? {
+    for agent in items {
         table.row([
             agent.name,
             agent.namespace,
@@ -58,7 +58,7 @@ pub(super) fn agents(items: &[Value]) -> Result<Table, Failure> {
             agent.message.unwrap_or_default(),
         ]);
     }
-    Ok(table)
+    table
 }
 
 pub(super) fn steps(items: &[Value]) -> Result<Table, Failure> {
@@ -96,7 +96,7 @@ pub(super) fn steps(items: &[Value]) -> Result<Table, Failure> {
     Ok(table)
 }
 
-pub(super) fn approvals(items: &[Value]) -> Result<Table, Failure> {
+pub(super) fn approvals(items: Vec<ApprovalView>) -> Table {
     let mut table = Table::new([
         ("agent", Column::Whole),
         ("namespace", Column::Extra),
@@ -104,7 +104,7 @@ pub(super) fn approvals(items: &[Value]) -> Result<Table, Failure> {
         ("age", Column::Right),
         ("prompt", Column::Cut),
     ]);
-    for request in typed_all::<ApprovalView>(items)? {
+    for request in items {
         table.row_wrapped([
             request.agent,
             request.namespace,
@@ -113,7 +113,7 @@ pub(super) fn approvals(items: &[Value]) -> Result<Table, Failure> {
             request.prompt,
         ]);
     }
-    Ok(table)
+    table
 }
 
 pub(super) fn fields(agent: &AgentView, answer: &Value) -> Table {

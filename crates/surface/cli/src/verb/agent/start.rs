@@ -1,8 +1,8 @@
 //! `agent run` and `agent upgrade`: send a spec, and report the outcome of a run.
 
 use clap::Args;
-use prism_api::Op;
 use prism_api::agent::{AgentApplied, AgentState, AgentView, Json};
+use prism_api::routes;
 use prism_types::{Millis, Reason, parse_duration};
 use serde_json::{Map, Value};
 
@@ -55,7 +55,7 @@ pub(super) async fn run(args: &StartArgs, server: &Server, out: &CliOutput) -> C
     }
     let limit = TimeLimit::start(args.time_limit);
     let answer = spec
-        .send(Op::AgentPut, limit, out)
+        .send(routes::AgentPut, limit, out)
         .await
         .map_err(|e| match e.reason() {
             Some(Reason::Conflict) => {
@@ -121,7 +121,7 @@ pub(super) async fn upgrade(
 ) -> Result<(), Failure> {
     let spec = args.upload(server).await?;
     let answer = spec
-        .send(Op::AgentUpgrade, TimeLimit::start(None), out)
+        .send(routes::AgentUpgrade, TimeLimit::start(None), out)
         .await?;
     show::confirm(&answer, &format!("upgraded agent {}", spec.name), out)?;
     if let Some(notice) = advice::notice(&typed(&answer)?) {

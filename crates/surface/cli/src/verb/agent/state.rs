@@ -7,8 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 use clap::Args;
 use prism_api::agent::{AgentFile, AgentStateView};
-use prism_api::{FileType, Op};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, FileType, routes};
 use prism_types::{Fault, Reason};
 use serde_json::Value;
 
@@ -39,8 +38,8 @@ pub struct StateArgs {
 }
 
 pub(super) async fn run(args: &StateArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let state = RawRequest::new(Op::AgentStateGet).at(&args.agent);
-    let files = RawRequest::new(Op::AgentFileGet).at(&args.agent);
+    let state = routes::AgentStateGet.at(&args.agent);
+    let files = routes::AgentFileGet.at(&args.agent);
     let Some(target) = &args.out else {
         return match &args.path {
             Some(path) => print_file(files.query("path", path), server, out).await,
@@ -59,15 +58,7 @@ pub(super) async fn run(args: &StateArgs, server: &Server, out: &CliOutput) -> R
     let staged = staging.path().join("download");
     match &args.path {
         Some(path) => save_file(files.query("path", path), &staged, server).await?,
-        None => {
-            save_directory(
-                files,
-                &typed(&server.request(state).await?)?,
-                &staged,
-                server,
-            )
-            .await?
-        }
+        None => save_directory(files, &server.call(state).await?, &staged, server).await?,
     }
     fs::rename(&staged, target).map_err(write_error)?;
     out.note(&format!("saved {}", target.display()));
@@ -115,8 +106,12 @@ fn print_state(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
     ))
 }
 
-async fn print_file(request: RawRequest, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let mut content = server.client().download(request, 0).await?;
+async fn print_file(
+    request: ApiRequest<()>,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let mut content = server.client().stream(request).await?;
     let mut screen = TerminalFilter::default();
     while let Some(data) = content.next().await? {
         out.forward(false, &mut screen, &data).await?;
@@ -124,8 +119,8 @@ async fn print_file(request: RawRequest, server: &Server, out: &CliOutput) -> Re
     Ok(())
 }
 
-async fn save_file(request: RawRequest, path: &Path, server: &Server) -> Result<(), Failure> {
-    let mut content = server.client().download(request, 0).await?;
+async fn save_file(request: ApiRequest<()>, path: &Path, server: &Server) -> Result<(), Failure> {
+    let mut content = server.client().stream(request).await?;
     let mut file = File::create_new(path).map_err(write_error)?;
     while let Some(data) = content.next().await? {
         file.write_all(&data).map_err(write_error)?;
@@ -134,7 +129,7 @@ async fn save_file(request: RawRequest, path: &Path, server: &Server) -> Result<
 }
 
 async fn save_directory(
-    files: RawRequest,
+    files: ApiRequest<()>,
     state: &AgentStateView,
     root: &Path,
     server: &Server,

@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use prism_api::Op;
-use prism_api::agent::{AgentView, StepView, StreamState};
+use prism_api::agent::{AgentView, StreamState};
+use prism_api::routes;
 use prism_client::LogsQuery;
 use prism_types::Reason;
 
@@ -12,7 +12,7 @@ use super::{follow, get};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::output::screen::TerminalFilter;
-use crate::server::{Server, typed, typed_all};
+use crate::server::{Server, typed};
 use crate::verb::job::copy_to;
 use crate::verb::workload::logs::is_unavailable;
 
@@ -28,15 +28,15 @@ pub(super) async fn print(
     // The error to report after the text of an attempt that ended early.
     let incomplete = Cell::new(None);
     let open = async |query: &LogsQuery| {
-        let request = get::request(Op::AgentStreamGet, agent)
+        let request = get::request(routes::AgentStreamGet, agent)
             .query("step", step)
             .query("follow", query.follow)
             .maybe("attempt", query.attempt)
             .maybe("offset", query.offset);
-        let stream = match server.client().download(request.clone(), 0).await {
+        let stream = match server.client().stream(request.clone()).await {
             Err(error) if error.reason() == Some(Reason::WrongState) => {
                 let partial = request.query("partial", true);
-                let Ok(stream) = server.client().download(partial, 0).await else {
+                let Ok(stream) = server.client().stream(partial).await else {
                     return Err(Failure::from(error));
                 };
                 // Another attempt may have begun between the two requests.
@@ -104,8 +104,8 @@ async fn latest_attempt(
     };
     let view: AgentView = typed(&answer)?;
     let is_active = !view.external && !view.state.is_finished();
-    let request = get::request(Op::AgentSteps, agent).query("step", step);
-    let steps: Vec<StepView> = typed_all(&get::items(request, server).await?)?;
+    let request = get::request(routes::AgentSteps, agent).query("step", step);
+    let steps = server.call(request).await?.items;
     Ok(steps
         .first()
         .map(|step| (step.attempt, is_active && !step.state.is_finished())))

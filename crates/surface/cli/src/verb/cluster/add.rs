@@ -4,8 +4,7 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use clap::Args;
-use prism_api::{Op, RemoteClusterBody, RemoteClusterView};
-use prism_client::RawRequest;
+use prism_api::{RemoteClusterBody, RemoteClusterView, routes};
 use prism_types::Name;
 
 use crate::exit::Failure;
@@ -75,7 +74,7 @@ pub(super) async fn run(args: AddArgs, server: &Server, out: &CliOutput) -> Resu
         namespaces: token::non_empty(args.allow_namespace)
             .or_else(|| args.allow_all_namespaces.then(Vec::new)),
     };
-    let request = RawRequest::new(Op::RemoteClusterPut).at(args.name.as_str());
+    let request = routes::RemoteClusterPut.at(args.name.as_str());
     let answer = server.request(request.json(&body)).await?;
     if out.format != Format::Table {
         return out.doc(&answer, Table::fields);

@@ -4,8 +4,7 @@ mod add;
 mod show;
 
 use clap::Subcommand;
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::routes;
 
 use crate::exit::{CliResult, Exit};
 use crate::listing::{self, WatchArgs};
@@ -46,15 +45,13 @@ pub async fn run(command: ClusterCommand, server: &Server, out: &CliOutput) -> C
         ClusterCommand::Add(args) => add::run(args, server, out).await?,
         ClusterCommand::Ls(watch) => {
             let render = async || {
-                let list = server
-                    .request(RawRequest::new(Op::RemoteClusterList))
-                    .await?;
+                let list = server.request(routes::RemoteClusterList).await?;
                 show::listing(&list, out)
             };
             listing::print_or_watch(out, watch, render).await?;
         }
         ClusterCommand::Rm { cluster, force } => {
-            let request = RawRequest::new(Op::RemoteClusterRemove).at(&cluster);
+            let request = routes::RemoteClusterRemove.at(&cluster);
             server
                 .request(request.maybe("force", force.then_some(true)))
                 .await?;

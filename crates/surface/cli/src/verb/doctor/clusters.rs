@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use prism_api::{NodeView, Op};
-use prism_client::{Client, RawRequest};
+use prism_api::routes;
+use prism_client::Client;
 use prism_runtime::Capability;
 
 use super::server_data_dir;
 use crate::context::{self, Context};
-use crate::server::typed;
 use crate::settings::{Globals, Target};
 
 /// Timeout for each request to a server.
@@ -106,7 +105,7 @@ async fn check_cluster(name: String, context: Context) -> ClusterCheck {
     let mut cautions = Vec::new();
     let result = match client {
         Err(e) => Err(e),
-        Ok(client) => match client.health().await {
+        Ok(client) => match client.call(routes::Health.query("always", true)).await {
             Err(_) if is_former_server(&context) => Err(format!(
                 "this context points to the server this machine ran before it became a worker: prismctl context rm {name}"
             )),
@@ -115,7 +114,7 @@ async fn check_cluster(name: String, context: Context) -> ClusterCheck {
                 _ => e.to_string(),
             }),
             Ok(health) if !health.ready => Err(format!("not ready: {}", health.reasons.join("; "))),
-            Ok(health) => match client.cluster().await {
+            Ok(health) => match client.call(routes::ClusterGet).await {
                 Ok(info) => {
                     cautions = info.cautions.unwrap_or_default();
                     Ok(format!("version {}", health.version))
@@ -145,11 +144,8 @@ fn is_former_server(context: &Context) -> bool {
 
 /// The failed checks of a cluster's nodes on this machine.
 pub async fn local_failed_checks(client: &Client) -> Vec<FailedCheck> {
-    let nodes = client
-        .request(RawRequest::new(Op::NodeList))
-        .await
-        .unwrap_or_default();
-    let nodes: Vec<NodeView> = typed(&nodes["items"]).unwrap_or_default();
+    let page = client.call(routes::NodeList).await;
+    let nodes = page.map(|page| page.items).unwrap_or_default();
     let host = rustix::system::uname()
         .nodename()
         .to_string_lossy()

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use prism_api::{JobView, Op};
-use prism_client::RawRequest;
+use prism_api::{JobView, routes};
 use prism_types::{JobId, JobState, Reason};
 use serde_json::{Value, json};
 
@@ -13,7 +12,7 @@ use crate::bulk;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{fetch_all, rendered};
 use crate::output::{CliOutput, human};
-use crate::server::{Server, typed, typed_all};
+use crate::server::{Server, typed};
 use crate::verb::run::RunAccess;
 
 /// A list limit higher than the number of jobs that any server retains.
@@ -40,8 +39,7 @@ pub struct CancelArgs {
 pub async fn cancel(args: &CancelArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let cancel = async |job: &str| {
         if args.all {
-            let named: JobView =
-                typed(&server.request(RawRequest::new(Op::JobGet).at(job)).await?)?;
+            let named = server.call(routes::JobGet.at(job)).await?;
             let jobs = find("name", &named.name, server, true).await?;
             return cancel_all(&jobs, &format!("the name {}", named.name), server, out).await;
         }
@@ -91,7 +89,7 @@ async fn cancel_one(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let response = server
-        .request(tasks_request(Op::JobCancel, job, &args.only.tasks))
+        .request(tasks_request(routes::JobCancel, job, &args.only.tasks))
         .await?;
     print_job(&response, out)?;
     if args.only.tasks.is_empty() {
@@ -148,7 +146,7 @@ async fn cancel_all(
         .filter(|job| job.namespace != DEFAULT_NAMESPACE)
         && server.target().namespace.is_none()
         && server
-            .request(RawRequest::new(Op::NamespaceGet).at(DEFAULT_NAMESPACE))
+            .request(routes::NamespaceGet.at(DEFAULT_NAMESPACE))
             .await
             .is_ok()
     {
@@ -156,7 +154,7 @@ async fn cancel_all(
     }
     let mut cancelled: Vec<Value> = Vec::new();
     for job in jobs {
-        let request = RawRequest::new(Op::JobCancel).at(job.id.to_string());
+        let request = routes::JobCancel.at(job.id.to_string());
         match server.request(request).await {
             Ok(response) => cancelled.push(response),
             // The job finished in the meantime.
@@ -213,16 +211,9 @@ async fn find(
     };
     let mut found: BTreeMap<JobId, JobView> = BTreeMap::new();
     for state in states {
-        let request = RawRequest::new(Op::JobList)
-            .query(field, value)
-            .maybe("state", *state);
-        let list = fetch_all(server, &request, LIST_LIMIT).await?;
-        let items = list["items"].as_array().map_or(&[][..], Vec::as_slice);
-        found.extend(
-            typed_all::<JobView>(items)?
-                .into_iter()
-                .map(|job| (job.id, job)),
-        );
+        let request = routes::JobList.query(field, value).maybe("state", *state);
+        let list = fetch_all(server, request, LIST_LIMIT).await?;
+        found.extend(list.into_iter().map(|job| (job.id, job)));
     }
     narrow_to_one_namespace(found.into_values().rev().collect(), value)
 }

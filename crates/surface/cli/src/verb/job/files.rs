@@ -5,14 +5,13 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use prism_api::{JobView, Op, OutputFile, TaskFiles};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, JobView, OutputFile, TaskFiles, routes};
 use prism_content::sha256_of;
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::project::Progress;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// In a folder that was made for fetched files, which is then no part of a project.
 pub const MARK: &str = ".prism-outputs";
@@ -37,16 +36,14 @@ pub struct FilesArgs {
 pub async fn list(server: &Server, id: &str, task: Option<u32>) -> Result<Vec<TaskFiles>, Failure> {
     let (mut all, mut cursor) = (Vec::new(), None);
     loop {
-        let page: prism_api::Page<TaskFiles> = typed(
-            &server
-                .request(
-                    RawRequest::new(Op::JobFiles)
-                        .at(id)
-                        .maybe("task", task)
-                        .maybe("cursor", cursor),
-                )
-                .await?,
-        )?;
+        let page = server
+            .call(
+                routes::JobFiles
+                    .at(id)
+                    .maybe("task", task)
+                    .maybe("cursor", cursor),
+            )
+            .await?;
         all.extend(page.items);
         cursor = page.next;
         if cursor.is_none() {
@@ -56,8 +53,8 @@ pub async fn list(server: &Server, id: &str, task: Option<u32>) -> Result<Vec<Ta
 }
 
 /// The question for one file.
-pub fn ask(id: &str, task: u32, file: &OutputFile) -> RawRequest {
-    RawRequest::new(Op::JobFile)
+pub fn ask(id: &str, task: u32, file: &OutputFile) -> ApiRequest<()> {
+    routes::JobFile
         .at(id)
         .query("task", task)
         .query("path", &file.path)
@@ -68,11 +65,7 @@ pub fn ask(id: &str, task: u32, file: &OutputFile) -> RawRequest {
 /// # Errors
 /// What the server or the disk says; and when there are none.
 pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let job: JobView = typed(
-        &server
-            .request(RawRequest::new(Op::JobGet).at(&args.job))
-            .await?,
-    )?;
+    let job = server.call(routes::JobGet.at(&args.job)).await?;
     let (id, mut task, mut exit) = (job.id.to_string(), None, Exit::Ok);
     if let Some(text) = &args.task {
         task = Some(super::logs::index_of(server, &id, text).await?);
@@ -84,9 +77,9 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResul
     };
     if args.best {
         let sweep = server
-            .request(RawRequest::new(Op::SweepGet).at(&id).query("summary", true))
+            .call(routes::SweepGet.at(&id).query("summary", true))
             .await?;
-        task = Some(typed(&sweep["best"]["index"]).map_err(|_| absent("no best beam"))?);
+        task = Some(sweep.best.ok_or_else(|| absent("no best beam"))?.index);
     }
     if !job.status.is_final() {
         out.note(&format!(
@@ -221,7 +214,7 @@ fn unwritten(path: &Path) -> impl Fn(io::Error) -> Failure {
 /// It has its name only when it is whole and checked; what has come stays for the next try.
 async fn fetch(
     server: &Server,
-    ask: RawRequest,
+    mut ask: ApiRequest<()>,
     file: &OutputFile,
     top: &Path,
     mut tell: impl FnMut(u64),
@@ -248,7 +241,10 @@ async fn fetch(
         .map_err(&failed)?;
     let mut has = to.metadata().map_err(&failed)?.len();
     if has < file.size {
-        let mut from = server.client().download(ask, has).await?;
+        if has > 0 {
+            ask = ask.header("range", format!("bytes={has}-"));
+        }
+        let mut from = server.client().stream(ask).await?;
         while let Some(data) = from.next().await? {
             to.write_all(&data).map_err(&failed)?;
             has += data.len() as u64;
@@ -284,12 +280,12 @@ pub async fn of_run(
     // The best may be another once the sweep is extended.
     let sweep = match best {
         true => server
-            .request(RawRequest::new(Op::SweepGet).at(id).query("summary", true))
+            .call(routes::SweepGet.at(id).query("summary", true))
             .await
             .ok(),
         false => None,
     };
-    let beam = sweep.and_then(|sweep| sweep["best"]["index"].as_u64());
+    let beam = sweep.and_then(|sweep| Some(sweep.best?.index));
     let dir = beam.map_or(dir.clone(), |beam| format!("{dir}.{beam}"));
     if best && spec.sweep().is_some_and(|sweep| sweep.aggregate.is_some()) {
         let dir = Some(format!("prism-outputs/{}-{id}.aggregate", spec.name).into());

@@ -1,7 +1,6 @@
 //! Records and shows the digest of a job's image.
 
-use prism_api::{JobView, Op};
-use prism_client::RawRequest;
+use prism_api::{JobView, routes};
 use prism_spec::{ImageRef, JobSpec, limits};
 
 use super::IMAGE_LABEL;
@@ -13,11 +12,9 @@ pub(super) async fn record(server: &Server, spec: &mut JobSpec) {
     if let ImageRef::Named(name) = &spec.image
         && spec.image.digest().is_none()
         && spec.labels.len() < limits::LABELS_MAX
-        && let Ok(found) = server.request(RawRequest::new(Op::ImageGet).at(name)).await
-        && found["nodes"].get(0).is_some()
-        && let Some((_, digest)) = found["name"]
-            .as_str()
-            .and_then(|name| name.split_once("@sha256:"))
+        && let Ok(found) = server.call(routes::ImageGet.at(name)).await
+        && !found.nodes.is_empty()
+        && let Some((_, digest)) = found.name.split_once("@sha256:")
     {
         spec.labels
             .insert(IMAGE_LABEL.to_owned(), digest.to_owned());

@@ -1,6 +1,7 @@
 //! Lists local runs and applies multi-job subcommands to them when no server is configured.
 
 use prism_api::JobView;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{FilterArgs, JobCommand, cancel, listing, wait_all};
@@ -38,21 +39,21 @@ pub async fn jobs(list: &ListArgs, which: &FilterArgs, out: &CliOutput) -> Optio
 ///
 /// # Errors
 /// When the output cannot be written.
-pub async fn sweeps(
+pub async fn sweeps<T: DeserializeOwned>(
     list: &ListArgs,
     which: &FilterArgs,
     out: &CliOutput,
-    table: impl Fn(&[Value]) -> Result<Table, Failure>,
+    table: impl Fn(Vec<T>) -> Table,
 ) -> Option<CliResult> {
     show(list, which, out, |job| job["kind"] == "sweep", table).await
 }
 
-async fn show(
+async fn show<T: DeserializeOwned>(
     list: &ListArgs,
     which: &FilterArgs,
     out: &CliOutput,
     is_meant: impl Fn(&Value) -> bool,
-    table: impl Fn(&[Value]) -> Result<Table, Failure>,
+    table: impl Fn(Vec<T>) -> Table,
 ) -> Option<CliResult> {
     if !run::all(out).await.iter().any(&is_meant) {
         return None;

@@ -8,8 +8,8 @@ use std::cell::Cell;
 use std::path::PathBuf;
 
 use clap::Args;
-use prism_api::{JobKind, Stream, TaskView};
-use prism_client::{ByteStream, ListQuery, LogsQuery};
+use prism_api::{JobKind, Stream, TaskView, routes};
+use prism_client::{ByteStream, LogsQuery};
 use prism_types::{Reason, TaskState};
 
 use super::resolve_id;
@@ -64,7 +64,7 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult
         None => 0,
         Some(text) => index_of(server, job, text).await?,
     };
-    let open = async |q: &LogsQuery| Ok(server.client().jobs().logs(job, q).await?);
+    let open = async |q: &LogsQuery| Ok(server.client().job_logs(job, q).await?);
     let copied = write_task_log(args, task, out, |data| out.print_remote(data), open).await?;
     // The notes are optional, so ignore their errors.
     let _ = hint_other_output((args, job), server, out, (task, copied.bytes)).await;
@@ -79,7 +79,12 @@ async fn note_outcome(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let found = server.client().jobs().task(job, task).await?;
+    let cursor = task.checked_sub(1).map(|before| format!("t.{before}"));
+    let request = routes::JobTasks
+        .at(job)
+        .query("limit", 1)
+        .maybe("cursor", cursor);
+    let found = server.client().call(request).await?.items.pop();
     let is_waiting =
         |view: &&TaskView| matches!(view.status, TaskState::Queued | TaskState::Retrying);
     if let Some(view) = found
@@ -137,7 +142,7 @@ pub async fn follow_output(
     loop {
         let is_new_attempt = Cell::new(false);
         let open = async |q: &LogsQuery| {
-            let bytes = server.client().jobs().logs(job, q).await?;
+            let bytes = server.client().job_logs(job, q).await?;
             // Resuming after a broken connection does not start an attempt.
             is_new_attempt.set(q.offset == Some(0));
             Ok(bytes)
@@ -236,7 +241,7 @@ impl LogsArgs {
 /// Resolves a task name or index. Names take precedence, because a name can be numeric.
 pub(super) async fn index_of(server: &Server, job: &str, text: &str) -> Result<u32, Failure> {
     let number = text.parse();
-    let kind = server.client().jobs().get(job).await?.kind;
+    let kind = server.client().call(routes::JobGet.at(job)).await?.kind;
     match (number, kind) {
         (Ok(index), JobKind::List) => Ok(index_by_name(server, job, text).await.unwrap_or(index)),
         (Ok(index), _) => Ok(index),
@@ -246,15 +251,16 @@ pub(super) async fn index_of(server: &Server, job: &str, text: &str) -> Result<u
 
 /// Looks up a task's index by its name.
 async fn index_by_name(server: &Server, job: &str, name: &str) -> Result<u32, Failure> {
-    let mut query = ListQuery::default();
+    let mut cursor = None::<String>;
     loop {
-        let page = server.client().jobs().tasks(job, &query).await?;
+        let request = routes::JobTasks.at(job).maybe("cursor", cursor);
+        let page = server.client().call(request).await?;
         let mut tasks = page.items.iter();
         if let Some(task) = tasks.find(|task| task.name.as_deref() == Some(name)) {
             return Ok(task.index);
         }
-        query.cursor = page.next;
-        if query.cursor.is_none() {
+        cursor = page.next;
+        if cursor.is_none() {
             let text = format!("job {job} has no task {name:?}");
             return Err(Failure::usage(text).next(format!("prismctl job results {job}")));
         }
@@ -268,7 +274,7 @@ async fn hint_other_output(
     out: &CliOutput,
     (task, bytes): (u32, u64),
 ) -> Result<(), Failure> {
-    let jobs = server.client().jobs();
+    let client = server.client();
     if !args.stderr {
         let query = LogsQuery {
             task: Some(task),
@@ -276,7 +282,7 @@ async fn hint_other_output(
             stream: Some(Stream::Stderr),
             ..LogsQuery::default()
         };
-        let mut errors = jobs.logs(job, &query).await?;
+        let mut errors = client.job_logs(job, &query).await?;
         if errors.next().await?.is_some() {
             out.note(match bytes {
                 0 => "the task wrote only to standard error: add --stderr",
@@ -290,7 +296,7 @@ async fn hint_other_output(
         }
     }
     if args.task.is_none() {
-        let counts = jobs.get(job).await?.counts;
+        let counts = client.call(routes::JobGet.at(job)).await?.counts;
         if counts.total > 1 {
             out.note(&format!(
                 "this is task 0 of {}; use --task N for another, or --all for every task",

@@ -18,15 +18,14 @@ mod wait;
 mod wait_all;
 
 use clap::Subcommand;
-use prism_api::{JobView, Op};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, JobView, routes};
 use prism_types::{JobId, JobState, LEASE_KILL, LEASE_WAIT, Millis, TimeMs};
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{ListArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
-use crate::server::{Server, now, typed, typed_all};
+use crate::server::{Server, now, typed};
 
 pub(crate) use logs::{MixedAttempts, copy, copy_to, follow_output};
 pub use missing_results::MissingResults;
@@ -170,7 +169,11 @@ struct TaskSelection {
 }
 
 /// Builds a request for a job, or for selected tasks of it.
-fn tasks_request(op: Op, job: &str, tasks: &[String]) -> RawRequest {
+fn tasks_request(
+    route: ApiRequest<(), JobView>,
+    job: &str,
+    tasks: &[String],
+) -> ApiRequest<(), JobView> {
     let (mut job, mut tasks) = (job.to_owned(), tasks.to_vec());
     if let Some((name, task)) = job.rsplit_once('.')
         && tasks.is_empty()
@@ -179,7 +182,7 @@ fn tasks_request(op: Op, job: &str, tasks: &[String]) -> RawRequest {
         job.truncate(name.len());
     }
     let tasks = (!tasks.is_empty()).then(|| tasks.join(","));
-    RawRequest::new(op).at(job).maybe("tasks", tasks)
+    route.at(job).maybe("tasks", tasks)
 }
 
 /// Filters for lists of jobs and sweeps.
@@ -201,7 +204,7 @@ pub struct FilterArgs {
 
 impl FilterArgs {
     /// Adds the filters to a request.
-    pub fn apply_filters(&self, request: RawRequest) -> RawRequest {
+    pub fn apply_filters<R>(&self, request: ApiRequest<(), R>) -> ApiRequest<(), R> {
         request
             .maybe("state", self.state)
             .maybe("name", self.name.as_ref())
@@ -240,11 +243,11 @@ pub async fn run(command: JobCommand, server: &Server, out: &CliOutput) -> CliRe
     match command {
         JobCommand::Submit(args) => return submit::run(*args, server, out).await,
         JobCommand::Ls { list, which } => {
-            let request = which.apply_filters(list.apply_filters(RawRequest::new(Op::JobList)));
+            let request = which.apply_filters(list.apply_filters(routes::JobList));
             show(server, out, request, list.limit, list.watch, listing).await?;
         }
         JobCommand::Get { job } => {
-            let response = server.request(RawRequest::new(Op::JobGet).at(job)).await?;
+            let response = server.request(routes::JobGet.at(job)).await?;
             print_job(&response, out)?;
             note_waiting(&typed(&response)?, server, out).await;
         }
@@ -254,12 +257,10 @@ pub async fn run(command: JobCommand, server: &Server, out: &CliOutput) -> CliRe
         JobCommand::Files(args) => return files::run(&args, server, out).await,
         JobCommand::Cancel(args) => cancel::cancel(&args, server, out).await?,
         JobCommand::Retry(args) => retry::run(&args, server, out).await?,
-        JobCommand::Rm(args) => remove(&args, Op::JobRemove, server, out).await?,
-        JobCommand::Pause { job } => {
-            send_and_print(RawRequest::new(Op::JobPause).at(job), server, out).await?
-        }
+        JobCommand::Rm(args) => remove(&args, routes::JobRemove, server, out).await?,
+        JobCommand::Pause { job } => send_and_print(routes::JobPause.at(job), server, out).await?,
         JobCommand::Resume { job } => {
-            send_and_print(RawRequest::new(Op::JobResume).at(job), server, out).await?
+            send_and_print(routes::JobResume.at(job), server, out).await?
         }
     }
     Ok(Exit::Ok)
@@ -291,12 +292,12 @@ async fn resolve_id(job: &str, server: &Server) -> Result<String, Failure> {
     if job.parse::<JobId>().is_ok() {
         return Ok(job.to_owned());
     }
-    let job: JobView = typed(&server.request(RawRequest::new(Op::JobGet).at(job)).await?)?;
+    let job = server.call(routes::JobGet.at(job)).await?;
     Ok(job.id.to_string())
 }
 
 async fn send_and_print(
-    request: RawRequest,
+    request: ApiRequest<(), JobView>,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
@@ -322,7 +323,7 @@ pub fn state_label(status: JobState, paused: bool) -> String {
     }
 }
 
-fn listing(items: &[Value]) -> Result<Table, Failure> {
+fn listing(items: Vec<JobView>) -> Table {
     let mut t = Table::new([
         ("id", Column::Whole),
         ("name", Column::Cut),
@@ -335,7 +336,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("cluster", Column::IfUsed),
     ]);
     let now = now();
-    for job in typed_all::<JobView>(items)? {
+    for job in items {
         t.row([
             job.id.to_string(),
             job.name.clone(),
@@ -352,7 +353,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             remote::cell(job.remote.as_ref()),
         ]);
     }
-    Ok(t)
+    t
 }
 
 fn fields(job: &JobView, now: TimeMs) -> Table {

@@ -1,14 +1,13 @@
 //! `job rm` and `sweep rm`.
 
 use clap::Args;
-use prism_api::{JobView, Op};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, JobView, routes};
 
 use crate::bulk;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::ImpactReport;
 use crate::output::{CliOutput, Format, Table};
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::verb::run;
 
 const BULK_WORDING: (&str, &str) = ("removed", "prismctl job ls");
@@ -36,15 +35,14 @@ impl RemoveArgs {
 /// Removes jobs or sweeps from a server through the route `op`.
 pub async fn remove(
     args: &RemoveArgs,
-    op: Op,
+    route: ApiRequest<(), JobView>,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let remove_one = async |name: &str| {
-        let impact = ImpactReport::of(op, name, server).await?;
-        let response = server.request(RawRequest::new(op).at(name)).await?;
+        let impact = ImpactReport::of(route.op, name, server).await?;
+        let (job, response) = server.fetch(route.clone().at(name)).await?;
         impact.without("results").print(out);
-        let job: JobView = typed(&response)?;
         if out.format != Format::Table {
             out.doc(&response, Table::fields)?;
         }
@@ -67,9 +65,7 @@ pub async fn remove_local(args: &RemoveArgs, out: &CliOutput) -> CliResult {
         let id = job.id.to_string();
         if run::shares_directory(&id) {
             let remove_job_only = async |server: &Server| {
-                server
-                    .request(RawRequest::new(Op::JobRemove).at(&id))
-                    .await?;
+                server.request(routes::JobRemove.at(&id)).await?;
                 run::forget(&id)?;
                 CliResult::Ok(Exit::Ok)
             };

@@ -31,7 +31,7 @@ impl<'a> ResultLines<'a> {
         follow: bool,
     ) -> Result<Self, Failure> {
         let id = resolve_id(job, server).await?;
-        let lines = server.client().jobs().results(&id, state, follow).await?;
+        let lines = server.client().job_results(&id, state, follow).await?;
         Ok(Self {
             server,
             id,
@@ -63,8 +63,7 @@ impl<'a> ResultLines<'a> {
                     self.lines = self
                         .server
                         .client()
-                        .jobs()
-                        .results(&self.id, self.state, true)
+                        .job_results(&self.id, self.state, true)
                         .await?;
                 }
                 Err(e) => return Err(e.into()),

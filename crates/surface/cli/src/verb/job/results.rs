@@ -1,7 +1,7 @@
 //! `job results`: print the recorded result of each task.
 
 use clap::Args;
-use prism_api::TaskView;
+use prism_api::{TaskView, routes};
 use prism_client::ViewNotes;
 use prism_diagnostics::error_summary::summarize_failure;
 use prism_types::{Millis, Reason, RunNote, TaskState, exit_text};
@@ -115,7 +115,7 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &CliOutput) -> CliRes
 
 /// Prints a note if only some tasks have finished. Returns the number finished.
 async fn note_unfinished(job: &str, server: &Server, out: &CliOutput) -> Result<u64, Failure> {
-    let view = server.client().jobs().get(job).await?;
+    let view = server.client().call(routes::JobGet.at(job)).await?;
     if view.status.is_final() {
         crate::verb::run::note_unseen(&serde_json::json!(view), false);
     }
@@ -149,7 +149,7 @@ async fn empty_message(job: &str, state: Option<&str>, server: &Server) -> Strin
 
 /// The status summary of a job, if it is unfinished.
 async fn unfinished_summary(job: &str, server: &Server) -> Option<String> {
-    let view = server.client().jobs().get(job).await.ok();
+    let view = server.client().call(routes::JobGet.at(job)).await.ok();
     let id = view.filter(|view| !view.status.is_final())?.id.to_string();
     Some(
         server.explain(&id).await.ok()?["summary"]
@@ -183,7 +183,7 @@ pub async fn csv(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    let jobs = server.client().jobs();
+    let client = server.client();
     let mut columns = Columns::with(BASE_COLUMNS);
     let job = &*resolve_id(job, server).await?;
     let mut lines = ResultLines::open(server, job, state, follow).await?;
@@ -195,7 +195,7 @@ pub async fn csv(
         seen.insert(value["index"].as_u64());
     }
     out.print_remote(columns.header().as_bytes())?;
-    let mut lines = jobs.results(job, state, false).await?;
+    let mut lines = client.job_results(job, state, false).await?;
     while let Some(line) = lines.next_raw().await? {
         let value = parse_line(&line)?;
         // Skip tasks that finished after the first pass, as their fields may have no column.

@@ -1,7 +1,6 @@
 //! `job retry`: rerun failed and cancelled tasks, optionally with new limits.
 
-use prism_api::{JobView, Op};
-use prism_client::RawRequest;
+use prism_api::{JobView, routes};
 use prism_spec::required_target;
 use prism_types::{Bytes, JobId, JobState, MilliCpu, Reason};
 
@@ -11,7 +10,7 @@ use crate::bulk;
 use crate::exit::Failure;
 use crate::listing::fetch_all;
 use crate::output::CliOutput;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// Retry failed and cancelled tasks.
 #[derive(clap::Args, Debug)]
@@ -46,7 +45,7 @@ pub struct RetryArgs {
 
 pub(super) async fn run(args: &RetryArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let retry = async |job: &str| {
-        let ask = tasks_request(Op::JobRetry, job, &args.only.tasks)
+        let ask = tasks_request(routes::JobRetry, job, &args.only.tasks)
             .maybe("cpu", args.cpu)
             .maybe("memory", args.memory)
             .maybe("disk", args.disk)
@@ -81,13 +80,12 @@ async fn note_followers(jobs: &[String], server: &Server, out: &CliOutput) -> Re
         before.push(
             server
                 .client()
-                .jobs()
-                .get(job.split('.').next().unwrap_or(job))
+                .call(routes::JobGet.at(job.split('.').next().unwrap_or(job)))
                 .await?,
         );
     }
-    let ask = RawRequest::new(Op::JobList).query("state", JobState::Cancelled);
-    let cancelled: Vec<JobView> = typed(&fetch_all(server, &ask, RECENT).await?["items"])?;
+    let ask = routes::JobList.query("state", JobState::Cancelled);
+    let cancelled = fetch_all(server, ask, RECENT).await?;
     for job in cancelled.into_iter().rev() {
         let follows = |first: &JobView| {
             let means = |word: &str| {

@@ -1,8 +1,8 @@
 //! `job submit`: submit a job file, script or command.
 
 use clap::Args;
-use prism_api::{CandidateView, ExplainView, JobView, Op};
-use prism_client::{RawRequest, with_candidate_causes};
+use prism_api::{CandidateView, ExplainView, JobView, routes};
+use prism_client::{ApiRequest, with_candidate_causes};
 use prism_spec::Submission;
 use prism_types::{FailureCause, Name};
 use serde_json::Value;
@@ -119,13 +119,14 @@ pub async fn send(
     let spec = &submission.spec;
     let request = match submission.schedule {
         Some(_) if server.is_embedded => return Err(crate::verb::schedule::needs_submit()),
-        Some(_) => RawRequest::new(Op::ScheduleApply)
+        Some(_) => routes::ScheduleApply
             .at(spec.name.as_str())
-            .query("namespace", &spec.namespace),
-        None if spec.sweep().is_some() => RawRequest::new(Op::SweepSubmit),
-        None => RawRequest::new(Op::JobSubmit),
+            .query("namespace", &spec.namespace)
+            .untyped(),
+        None if spec.sweep().is_some() => routes::SweepSubmit.untyped(),
+        None => routes::JobSubmit.untyped(),
     };
-    let mut call = request.json(&crate::project::upload::body(server, submission).await?);
+    let mut call = request.spec(&crate::project::upload::body(server, submission).await?);
     if submission.spec.has_project() || !submission.local.environments.is_empty() {
         call = call.extra_timeout(crate::project::upload::PATIENCE);
     }
@@ -140,7 +141,7 @@ pub async fn send(
 /// Sends a submission. Unless `queue` is set, the server rejects work that no node could ever run.
 pub async fn submit_if_schedulable(
     server: &Server,
-    request: RawRequest,
+    request: ApiRequest,
     queue: bool,
 ) -> Result<Value, Failure> {
     match server.request(request.clone().query("fit", !queue)).await {
@@ -188,10 +189,7 @@ fn unusable_pools(explained: &ExplainView) -> impl Iterator<Item = String> {
 }
 
 async fn explanation(id: &str, server: &Server) -> Option<ExplainView> {
-    let response = server
-        .request(RawRequest::new(Op::Explain).at(id))
-        .await
-        .ok()?;
+    let response = server.request(routes::Explain.at(id)).await.ok()?;
     Some(with_candidate_causes(typed(&response).ok()?))
 }
 
@@ -220,7 +218,7 @@ async fn why_unschedulable(explained: &ExplainView, server: &Server) -> Option<S
     let has_no_sandbox =
         |node: &&CandidateView| node.cause == Some(FailureCause::SandboxUnavailable);
     if let Some(first) = explained.candidates.iter().find(has_no_sandbox)
-        && let Ok(node) = server.client().nodes().get(&first.node).await
+        && let Ok(node) = server.client().call(routes::NodeGet.at(&first.node)).await
     {
         reasons.extend(crate::verb::explain::sandbox_failure(&node));
     }

@@ -4,8 +4,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use prism_api::{BestBeam, ExplainView, JobView, ObjectiveView, Op, TaskCounts};
-use prism_client::RawRequest;
+use prism_api::{BestBeam, ExplainView, JobKind, ObjectiveView, TaskCounts, routes};
 use prism_types::{JobState, Millis, Reason, parse_duration};
 use serde_json::Value;
 
@@ -76,8 +75,7 @@ pub(super) async fn wait(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    let first = server.request(RawRequest::new(Op::JobGet).at(job)).await?;
-    let view: JobView = typed(&first)?;
+    let view = server.call(routes::JobGet.at(job)).await?;
     let id = view.id.to_string();
     let mut follower = JobFollower::new(out);
     let stopped = interruptible(follower.until_finished(server, &id, POLL_MIN)).await?;
@@ -88,9 +86,8 @@ pub(super) async fn wait(
         ));
         return Ok(Exit::Interrupted);
     }
-    let response = server.request(RawRequest::new(Op::JobGet).at(&*id)).await?;
+    let (finished, response) = server.fetch(routes::JobGet.at(&*id)).await?;
     show(&response)?;
-    let finished: JobView = typed(&response)?;
     if finished.counts.failed > 0 {
         out.note(&format!(
             "see why: prismctl job results {id} --state FAILED"
@@ -99,11 +96,8 @@ pub(super) async fn wait(
             note_missing(server, &id, &spec, origin, out).await;
         }
     }
-    if response["kind"] == "sweep" && exit_status(finished.status) == Exit::Ok {
-        let sweep = server
-            .request(RawRequest::new(Op::SweepGet).at(&*id))
-            .await?;
-        let sweep = typed(&sweep)?;
+    if finished.kind == JobKind::Sweep && exit_status(finished.status) == Exit::Ok {
+        let sweep = server.call(routes::SweepGet.at(&*id)).await?;
         for warning in crate::verb::sweep::doubts(&sweep) {
             out.note(&warning);
         }
@@ -247,14 +241,14 @@ impl JobFollower {
 
     async fn poll(&self, server: &Server, id: &str, sweep: &mut bool) -> Result<JobPoll, Failure> {
         if *sweep {
-            let request = RawRequest::new(Op::SweepGet).at(id).query("summary", true);
+            let request = routes::SweepGet.at(id).query("summary", true);
             match server.request(request).await {
                 Ok(response) => return typed(&response),
                 Err(e) if e.reason().is_some() => *sweep = false,
                 Err(e) => return Err(e),
             }
         }
-        typed(&server.request(RawRequest::new(Op::JobGet).at(id)).await?)
+        server.call(routes::JobGet.at(id)).await
     }
 
     /// Explains why no task is running, if none is.
@@ -294,7 +288,7 @@ impl JobFollower {
 /// the server gives none, as older servers do.
 async fn long_poll(server: &Server, id: &str, pause: Duration) -> Option<JobPoll> {
     let timer = tokio::time::sleep(pause);
-    let request = RawRequest::new(Op::JobGet).at(id).extra_timeout(pause);
+    let request = routes::JobGet.at(id).extra_timeout(pause);
     let request = request.query("wait", format!("{}ms", pause.as_millis()));
     // Leave waiting for an unreachable or busy server to the next poll.
     let response = tokio::time::timeout(pause + POLL_MIN, server.request(request)).await;

@@ -4,8 +4,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use prism_api::{JobView, Op};
-use prism_client::RawRequest;
+use prism_api::{JobView, routes};
 use prism_types::{Millis, Reason};
 use serde_json::Value;
 
@@ -96,7 +95,7 @@ async fn until_all_finished(
 
 async fn fetch_job(job: &str, server: Option<&Server>) -> Result<Value, Failure> {
     match server {
-        Some(server) => server.request(RawRequest::new(Op::JobGet).at(job)).await,
+        Some(server) => server.request(routes::JobGet.at(job)).await,
         None => Ok(serde_json::json!(local_runs::job(job)?)),
     }
 }
@@ -110,7 +109,7 @@ async fn hold(ids: Vec<String>, server: Option<&Server>) -> CliResult {
         let pause = (ROUND_MIN / count).max(PAUSE_MIN);
         let seconds = (pause * count * 5).as_secs().min(3_600);
         for id in ids.iter().cycle() {
-            let held = server.request(RawRequest::new(Op::JobGet).at(id).query("hold", seconds));
+            let held = server.request(routes::JobGet.at(id).query("hold", seconds));
             // Older servers reject `hold`, but they do not delete jobs either.
             if held
                 .await

@@ -6,8 +6,7 @@ mod show;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use prism_api::{Op, PoolView};
-use prism_client::RawRequest;
+use prism_api::{PoolView, routes};
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -70,7 +69,6 @@ impl PoolCommand {
 /// # Errors
 /// If the file is invalid, a request fails or the output cannot be written.
 pub async fn run(command: PoolCommand, server: &Server, out: &CliOutput) -> CliResult {
-    let ask = |op: Op, pool: &str| server.request(RawRequest::new(op).at(pool));
     match command {
         PoolCommand::Apply { file } => {
             let parse = |name: &str, bytes: &[u8]| {
@@ -79,19 +77,24 @@ pub async fn run(command: PoolCommand, server: &Server, out: &CliOutput) -> CliR
                 })
             };
             let (spec, _) = spec_file::read_with(&file, parse)?;
-            let request = RawRequest::new(Op::PoolApply).at(spec.name.as_str());
-            report(&server.request(request.json(&spec.to_wire())).await?, out)?;
+            let request = routes::PoolApply.at(spec.name.as_str());
+            report(&server.request(request.spec(&spec.to_wire())).await?, out)?;
         }
         PoolCommand::Ls(watch) => {
-            let request = RawRequest::new(Op::PoolList);
+            let request = routes::PoolList;
             listing::show(server, out, request, u32::MAX, watch, show::listing).await?;
         }
         PoolCommand::Get { pool, watch } => {
-            let render = async || show::details(&ask(Op::PoolGet, &pool).await?, out);
+            let render =
+                async || show::details(&server.request(routes::PoolGet.at(&pool)).await?, out);
             listing::print_or_watch(out, watch, render).await?;
         }
-        PoolCommand::Pause { pool } => report(&ask(Op::PoolPause, &pool).await?, out)?,
-        PoolCommand::Resume { pool } => report(&ask(Op::PoolResume, &pool).await?, out)?,
+        PoolCommand::Pause { pool } => {
+            report(&server.request(routes::PoolPause.at(&pool)).await?, out)?
+        }
+        PoolCommand::Resume { pool } => {
+            report(&server.request(routes::PoolResume.at(&pool)).await?, out)?
+        }
         PoolCommand::Rm(args) => return remove::run(&args, server, out).await,
     }
     Ok(Exit::Ok)

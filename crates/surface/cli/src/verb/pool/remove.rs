@@ -3,8 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use prism_api::{MachineView, Op, PoolRemoval, PoolState, PoolView};
-use prism_client::RawRequest;
+use prism_api::{MachineView, Op, PoolRemoval, PoolState, PoolView, routes};
 use prism_types::{Fault, Millis, Reason, parse_duration};
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -35,8 +34,8 @@ pub struct RemoveArgs {
 pub(super) async fn run(args: &RemoveArgs, server: &Server, out: &CliOutput) -> CliResult {
     let name = &args.pool;
     let impact = ImpactReport::of(Op::PoolRemove, name, server).await?;
-    let request = RawRequest::new(Op::PoolRemove).at(name);
-    let mut removal: PoolRemoval = typed(&server.request(request.clone()).await?)?;
+    let request = routes::PoolRemove.at(name);
+    let mut removal: PoolRemoval = server.call(request.clone()).await?;
     impact.print(out);
     if !args.detach && !removal.remaining.is_empty() {
         let limit = args
@@ -118,7 +117,7 @@ async fn wait_for_machines(
 ) -> Result<Vec<MachineView>, Failure> {
     let (started, mut reported) = (Instant::now(), String::new());
     loop {
-        let pool: PoolView = match server.request(RawRequest::new(Op::PoolGet).at(name)).await {
+        let pool: PoolView = match server.request(routes::PoolGet.at(name)).await {
             Err(error) if error.reason() == Some(Reason::NotFound) => return Ok(Vec::new()),
             answer => typed(&answer?)?,
         };

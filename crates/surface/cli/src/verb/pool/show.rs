@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::exit::Failure;
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{now, typed, typed_all};
+use crate::server::{now, typed};
 
 fn shape(machine: &Resources) -> String {
     let mut text = format!("{} CPU, {}", machine.cpu, human::size(machine.memory.0));
@@ -20,7 +20,7 @@ fn state(pool: &PoolView) -> String {
     pool.state.as_str().to_uppercase()
 }
 
-pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
+pub(super) fn listing(items: Vec<PoolView>) -> Table {
     let mut table = Table::new([
         ("name", Column::Whole),
         ("provider", Column::Extra),
@@ -29,7 +29,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("shape", Column::Extra),
         ("why", Column::Words),
     ]);
-    for pool in typed_all::<PoolView>(items)? {
+    for pool in items {
         table.row_wrapped([
             pool.name.to_string(),
             pool.provider.clone(),
@@ -39,7 +39,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
             pool.reason,
         ]);
     }
-    Ok(table)
+    table
 }
 
 pub(super) fn details(answer: &Value, out: &CliOutput) -> Result<String, Failure> {

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_api::{JobView, Op, SelectedJobView};
-use prism_client::RawRequest;
+use prism_api::{JobView, SelectedJobView, routes};
 use prism_local::directory::RunDir;
 use prism_local::group::{Group, INTERRUPTED};
 use prism_local::{failed_dependency, limits};
@@ -134,10 +133,10 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
             .into_iter()
             .filter(|_| name.parse::<JobId>().is_err())
         {
-            let ask = RawRequest::new(Op::JobList)
+            let ask = routes::JobList
                 .query(field, name)
                 .query("namespace", &spec.namespace);
-            let list = crate::listing::fetch_all(server, &ask, NEWEST).await?;
+            let list = crate::listing::fetch_json(server, &ask.untyped(), NEWEST).await?;
             let jobs = list["items"].as_array().into_iter().flatten();
             let others = jobs.filter(|job| job["name"] != spec.name.as_str());
             let is_later_step = |job: &Value| {
@@ -260,27 +259,26 @@ pub async fn has_same_best(server: &Server, file: &JobSpec, run: &str) -> Result
         return Ok(true);
     }
     let spec_of = async |id: &str| {
-        let spec = server.client().jobs().get(id).await.ok()?.spec?;
+        let spec = server
+            .client()
+            .call(routes::JobGet.at(id))
+            .await
+            .ok()?
+            .spec?;
         serde_json::from_value::<JobSpec>(spec).ok()
     };
     let mut values = BTreeMap::new();
     for of in wanted {
-        let ask = RawRequest::new(Op::SweepGet)
-            .at(&*of.sweep)
-            .query("summary", true);
-        let view = match server
-            .request(ask.query("namespace", &file.namespace))
-            .await
-        {
+        let ask = routes::SweepGet.at(&*of.sweep).query("summary", true);
+        let (view, json) = match server.fetch(ask.query("namespace", &file.namespace)).await {
             // These braces are the program's own.
             Err(e) if e.reason() == Some(Reason::NotFound) => continue,
             view => view?,
         };
-        let id = view["id"].as_str().unwrap_or_default();
-        let (best, sweep) = (row(&view["best"]), spec_of(id).await);
-        let checkpoint = sweep.and_then(|s| s.checkpoint(id.parse().ok()?, best.as_ref()?.index));
+        let (best, sweep) = (row(&json["best"]), spec_of(&view.id.to_string()).await);
+        let checkpoint = sweep.and_then(|s| s.checkpoint(view.id, best.as_ref()?.index));
         match of.value(best.as_ref(), checkpoint) {
-            Ok(value) if !view["finished"].is_null() => values.insert(of, value),
+            Ok(value) if view.finished.is_some() => values.insert(of, value),
             _ => return Ok(false),
         };
     }

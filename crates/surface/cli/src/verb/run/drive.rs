@@ -3,8 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use prism_api::{JobView, Op};
-use prism_client::RawRequest;
+use prism_api::{JobView, routes};
 use prism_local::reuse::TRIED;
 use prism_local::{limits, superseded};
 use prism_spec::Submission;
@@ -15,7 +14,7 @@ use crate::exit::{Exit, Failure};
 use crate::listing::fetch_all;
 use crate::missing_files::Origin;
 use crate::output::{CliOutput, human};
-use crate::server::{Server, typed, typed_all};
+use crate::server::{Server, typed};
 use crate::verb::job::{self, JobFollower, RUN_LABEL as LABEL, WORK_LABEL};
 
 /// Maximum number of active runs to list.
@@ -64,16 +63,14 @@ impl RunDriver<'_> {
         let namespace = &self.submission.spec.namespace;
         if exclusive && namespace.as_str() != "default" {
             // Create the namespace on demand on the embedded server.
-            let create = RawRequest::new(Op::NamespacePut).at(namespace.as_str());
+            let create = routes::NamespacePut.at(namespace.as_str());
             self.server.request(create).await?;
         }
         self.resolve_image().await;
-        let request = RawRequest::new(Op::JobList)
+        let request = routes::JobList
             .query("label", format!("{LABEL}={}", self.digest))
             .query("namespace", &self.submission.spec.namespace);
-        let list = fetch_all(self.server, &request, RECENT_RUNS).await?;
-        let runs: Vec<JobView> =
-            typed_all(list["items"].as_array().map_or(&[][..], Vec::as_slice))?;
+        let runs = fetch_all(self.server, request, RECENT_RUNS).await?;
         let last = runs.iter().max_by_key(|r| r.id);
         let starts_fresh = match last.filter(|_| !new) {
             Some(last) => self.note_outdated(last) || self.note_superseded(last, exclusive).await?,
@@ -95,7 +92,7 @@ impl RunDriver<'_> {
                 self.is_resumed.set(true);
                 if exclusive && run.paused {
                     self.server
-                        .request(RawRequest::new(Op::JobResume).at(run.id.to_string()))
+                        .request(routes::JobResume.at(run.id.to_string()))
                         .await?;
                 }
                 let done = human::count(run.counts.done());
@@ -137,13 +134,8 @@ impl RunDriver<'_> {
     /// Resolves the image name to a digest. Ignores errors, because the submission reports them.
     async fn resolve_image(&self) {
         if let prism_spec::ImageRef::Named(name) = &self.submission.spec.image
-            && let Ok(found) = self
-                .server
-                .request(RawRequest::new(Op::ImageGet).at(name))
-                .await
-            && let Some((_, digest)) = found["name"]
-                .as_str()
-                .and_then(|name| name.split_once("@sha256:"))
+            && let Ok(found) = self.server.call(routes::ImageGet.at(name)).await
+            && let Some((_, digest)) = found.name.split_once("@sha256:")
         {
             self.image.get_or_init(|| digest.to_owned());
         }
@@ -200,10 +192,10 @@ impl RunDriver<'_> {
         let Some(work) = limits::work_digest(self.submission) else {
             return Ok(None);
         };
-        let request = RawRequest::new(Op::JobList)
+        let request = routes::JobList
             .query("label", format!("{WORK_LABEL}={work}"))
             .query("namespace", &self.submission.spec.namespace);
-        let runs: Vec<JobView> = typed(&fetch_all(self.server, &request, 1).await?["items"])?;
+        let runs = fetch_all(self.server, request, 1).await?;
         let Some(last) = runs.into_iter().find(|run| !self.is_outdated(run)) else {
             return Ok(None);
         };
@@ -289,10 +281,10 @@ impl RunDriver<'_> {
     async fn runs_of_name(&self, limit: u32) -> Result<Vec<JobView>, Failure> {
         let spec = &self.submission.spec;
 
-        let request = RawRequest::new(Op::JobList)
+        let request = routes::JobList
             .query("name", &spec.name)
             .query("namespace", &spec.namespace);
-        typed(&fetch_all(self.server, &request, limit).await?["items"])
+        fetch_all(self.server, request, limit).await
     }
 
     /// Extends `sweep` with this submission, which must include every point already computed.
@@ -302,12 +294,12 @@ impl RunDriver<'_> {
             // The interrupted sweep has just restarted its beams with the old spec.
             self.cancel(&id).await?;
         }
-        let request = RawRequest::new(Op::SweepExtend).at(id).query("exact", true);
+        let request = routes::SweepExtend.at(id).query("exact", true);
         let request = request.query("namespace", &self.submission.spec.namespace);
         let response = self
             .server
             .request(
-                request.json(&crate::project::upload::body(self.server, &self.labelled()).await?),
+                request.spec(&crate::project::upload::body(self.server, &self.labelled()).await?),
             )
             .await?;
         let summary = crate::verb::sweep::extension_summary(&typed(&response)?);
@@ -323,9 +315,8 @@ impl RunDriver<'_> {
     /// On an embedded node, cancels the interrupted runs inherited with its data directory, except `own`.
     pub async fn cancel_others(&self, own: Option<&str>) -> Result<(), Failure> {
         for state in [JobState::Queued, JobState::Running] {
-            let request = RawRequest::new(Op::JobList).query("state", state);
-            let active: Vec<JobView> =
-                typed(&fetch_all(self.server, &request, RUNS_MAX).await?["items"])?;
+            let request = routes::JobList.query("state", state);
+            let active = fetch_all(self.server, request, RUNS_MAX).await?;
             for other in active.iter().map(|run| run.id.to_string()) {
                 if Some(&*other) != own {
                     self.cancel(&other).await?;
@@ -337,14 +328,17 @@ impl RunDriver<'_> {
 
     /// Cancels a run and waits until it has finished.
     pub async fn cancel(&self, id: &str) -> Result<(), Failure> {
-        match self
-            .server
-            .request(RawRequest::new(Op::JobCancel).at(id))
-            .await
-        {
+        match self.server.request(routes::JobCancel.at(id)).await {
             Err(e) if e.reason() != Some(Reason::WrongState) => Err(e),
             _ => {
-                while !self.server.client().jobs().get(id).await?.status.is_final() {
+                while !self
+                    .server
+                    .client()
+                    .call(routes::JobGet.at(id))
+                    .await?
+                    .status
+                    .is_final()
+                {
                     tokio::time::sleep(self.poll_interval).await;
                 }
                 Ok(())
@@ -397,12 +391,12 @@ impl RunDriver<'_> {
         let incomplete = last.counts.total - last.counts.completed;
         let response = self
             .server
-            .request(limits::retry(last, &self.submission.spec, self.digest))
+            .call(limits::retry(last, &self.submission.spec, self.digest))
             .await;
         match response {
             Ok(retried) => {
                 // Beams that were skipped on purpose stay cancelled.
-                let skipped = retried["counts"]["cancelled"].as_u64().unwrap_or(0);
+                let skipped = retried.counts.cancelled;
                 self.out.note(&format!(
                     "retrying incomplete tasks of {} {id}: {} of {}; --new starts a new run",
                     self.noun(),
@@ -478,7 +472,14 @@ impl RunDriver<'_> {
             if outcome.as_ref().is_err_and(Failure::is_quiet) {
                 // The output pipe closed. Cancel the job, as SIGPIPE would stop a command run directly.
                 self.cancel(id).await?;
-                if self.server.client().jobs().get(id).await?.status != JobState::Completed {
+                if self
+                    .server
+                    .client()
+                    .call(routes::JobGet.at(id))
+                    .await?
+                    .status
+                    != JobState::Completed
+                {
                     return outcome.map_err(|error| error.with_exit(Exit::BY_SIGPIPE));
                 }
             }

@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::routes;
 use prism_local::directory::RunDir;
 use prism_local::endpoint::{ReaderLock, elsewhere};
 use prism_types::{Fault, Reason, Resources};
@@ -286,7 +285,7 @@ pub async fn keep(home: &RunDir, server: &Server) {
     // It may have been extended.
     if let Some(id) = keep_view(home, server).await
         && let Some((words, _)) = home.sweep()
-        && let Ok(job) = server.client().jobs().get(&id).await
+        && let Ok(job) = server.client().call(routes::JobGet.at(&id)).await
         && let Some(Ok(spec)) = job.spec.map(serde_json::from_value)
     {
         home.note_sweep(&words, &spec);
@@ -320,12 +319,9 @@ pub async fn keep_current(home: &RunDir, server: &Server) {
 
 /// A job as lists have it; a sweep with its best beam.
 async fn view(server: &Server, id: &str) -> Option<Value> {
-    let mut view = server
-        .request(RawRequest::new(Op::JobGet).at(id))
-        .await
-        .ok()?;
+    let mut view = server.request(routes::JobGet.at(id)).await.ok()?;
     if view["kind"] == "sweep" {
-        let ask = RawRequest::new(Op::SweepGet).at(id).query("summary", true);
+        let ask = routes::SweepGet.at(id).query("summary", true);
         let sweep = server.request(ask).await.ok()?;
         for field in ["best", "objective"] {
             view[field] = sweep[field].clone();

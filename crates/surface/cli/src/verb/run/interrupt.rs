@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use prism_api::{DrainBody, NodeView, Op};
-use prism_client::RawRequest;
+use prism_api::{DrainBody, NodeView, routes};
 
 use super::passthrough::PrintPosition;
 use crate::exit::Failure;
 use crate::output::CliOutput;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 const LOOK: Duration = Duration::from_millis(20);
 /// How long a reader that stands still may hold up the end.
@@ -18,7 +17,7 @@ const PRINT: Duration = Duration::from_secs(2);
 const TOLD_AFTER: u32 = 50;
 
 async fn nodes(server: &Server) -> Result<Vec<NodeView>, Failure> {
-    typed(&server.request(RawRequest::new(Op::NodeList)).await?["items"])
+    Ok(server.call(routes::NodeList).await?.items)
 }
 
 /// Ends what runs, and waits until it is over, which its grace bounds. Where the node cannot do so, as on a full disk, they end with it.
@@ -28,7 +27,7 @@ pub async fn end_tasks(server: &Server, out: &CliOutput) -> Result<(), Failure> 
             let body = DrainBody {
                 deadline: Some("0".to_owned()),
             };
-            let ask = RawRequest::new(Op::NodeDrain).at(node.name).json(&body);
+            let ask = routes::NodeDrain.at(node.name).json(&body);
             server
                 .request(ask.extra_timeout(Duration::from_secs(3)))
                 .await?;
@@ -75,9 +74,7 @@ pub async fn take_work(server: &Server) -> Result<(), Failure> {
         .into_iter()
         .filter(|node| node.drain.is_some())
     {
-        server
-            .request(RawRequest::new(Op::NodeUncordon).at(node.name))
-            .await?;
+        server.request(routes::NodeUncordon.at(node.name)).await?;
     }
     Ok(())
 }

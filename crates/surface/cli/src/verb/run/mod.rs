@@ -16,6 +16,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
 use clap::Args;
+use prism_api::routes;
 use prism_local::admission::Admission;
 use prism_local::claim::RunClaim;
 use prism_local::digest::digest;
@@ -347,7 +348,13 @@ async fn claim_run_dir(
 
 /// Polls until the job is final, which detects its cancellation while it waits for admission.
 async fn until_final(server: &Server, id: &str) -> Result<(), Failure> {
-    while !server.client().jobs().get(id).await?.status.is_final() {
+    while !server
+        .client()
+        .call(routes::JobGet.at(id))
+        .await?
+        .status
+        .is_final()
+    {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     Ok(())

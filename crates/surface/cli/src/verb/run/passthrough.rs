@@ -51,7 +51,7 @@ impl PrintPosition {
                 follow: false,
                 ..*query
             };
-            let mut bytes = server.client().jobs().logs(&self.job, &query).await?;
+            let mut bytes = server.client().job_logs(&self.job, &query).await?;
             let mut screen = TerminalFilter::default();
             while let Some(chunk) = bytes.next().await? {
                 out.forward(query.stream == Some(Stream::Stderr), &mut screen, &chunk)

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use prism_api::Op;
-use prism_client::{ClientError, RawRequest};
+use prism_api::routes;
+use prism_client::ClientError;
 use prism_spec::{ImageRef, IsolationSpec, JobSpec, after_target};
 use prism_types::Reason;
 
@@ -30,8 +30,11 @@ pub async fn reachable(
     let client = server.client().probe(PROBE_TIMEOUT);
     let probed = match target.is_implicit_dev() {
         // Use an authenticated request: only the node that issued the token accepts it.
-        true => client.cluster().await.map(drop),
-        false => client.health().await.map(drop),
+        true => client.call(routes::ClusterGet).await.map(drop),
+        false => client
+            .call(routes::Health.query("always", true))
+            .await
+            .map(drop),
     };
     let Err(error) = probed else {
         return Ok(Some(server.retrying_across_reboots(globals)));
@@ -94,10 +97,8 @@ pub async fn should_use_server(server: &Server, spec: &JobSpec, out: &CliOutput)
 }
 
 async fn has_single_node(server: &Server) -> bool {
-    let nodes = server
-        .request(RawRequest::new(Op::NodeList).query("limit", 2))
-        .await;
-    nodes.is_ok_and(|nodes| nodes["items"][1].is_null())
+    let nodes = server.call(routes::NodeList.query("limit", 2)).await;
+    nodes.is_ok_and(|nodes| nodes.items.len() <= 1)
 }
 
 /// Describes what now uses a stopped node's address. `None` if the error does not show that the node has stopped.

@@ -1,8 +1,8 @@
 //! Prints the result of a finished run.
 
-use prism_api::{JobView, Op, SweepView, TaskView};
+use prism_api::{JobView, SweepView, TaskView, routes};
+use prism_client::LogsQuery;
 use prism_client::ViewNotes;
-use prism_client::{LogsQuery, RawRequest};
 use prism_spec::{IsolationSpec, Submission};
 use prism_types::{RunNote, TaskState};
 use serde_json::Value;
@@ -54,7 +54,7 @@ async fn print(
     out: &CliOutput,
 ) -> CliResult {
     if submission.spec.sweep().is_some() {
-        let response = server.request(RawRequest::new(Op::SweepGet).at(id)).await?;
+        let response = server.request(routes::SweepGet.at(id)).await?;
         match out.format {
             Format::Ndjson => print_ndjson(server, id, out).await?,
             _ => sweep::print_sweep(&response, out)?,
@@ -66,8 +66,7 @@ async fn print(
         }
         return Ok(sweep::exit_status(&view));
     }
-    let response = server.request(RawRequest::new(Op::JobGet).at(id)).await?;
-    let view: JobView = typed(&response)?;
+    let (view, response) = server.fetch(routes::JobGet.at(id)).await?;
     match out.format {
         // The task's output has already been streamed.
         Format::Table if passthrough::applies(&submission.spec.work, origin, out) => {
@@ -104,7 +103,7 @@ fn note_discarded_files(lost: bool, submission: &Submission, out: &CliOutput) {
 }
 
 async fn print_ndjson(server: &Server, id: &str, out: &CliOutput) -> Result<(), Failure> {
-    let mut lines = server.client().jobs().results(id, None, false).await?;
+    let mut lines = server.client().job_results(id, None, false).await?;
     let mut gaps = job::MissingResults::default();
     while let Some(line) = lines.next_raw().await? {
         gaps.see(&job::parse_line(&line)?);
@@ -120,7 +119,7 @@ pub async fn first_tasks(
     id: &str,
     state: Option<&str>,
 ) -> Result<Vec<TaskView>, Failure> {
-    let mut lines = server.client().jobs().results(id, state, false).await?;
+    let mut lines = server.client().job_results(id, state, false).await?;
     let mut tasks: Vec<TaskView> = Vec::new();
     while tasks.len() < ROWS_MAX as usize
         && let Some(line) = lines.next_raw().await?
@@ -233,7 +232,7 @@ async fn last_line(server: &Server, id: &str, index: u32) -> Result<Option<Strin
         task: Some(index),
         ..LogsQuery::default()
     };
-    let mut stream = server.client().jobs().logs(id, &query).await?;
+    let mut stream = server.client().job_logs(id, &query).await?;
     let mut bytes = Vec::new();
     while let Some(data) = stream.next().await? {
         bytes.extend_from_slice(&data);

@@ -1,7 +1,6 @@
 //! Handles local runs when a server, which has no record of them, is also configured.
 
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::routes;
 use prism_local::directory::RunDir;
 
 use crate::exit::Failure;
@@ -49,9 +48,9 @@ pub async fn note_later_run(name: &str, server: &Server, out: &CliOutput) {
     let Some((here, _)) = RunDir::of_job(name).and_then(|home| home.job()) else {
         return;
     };
-    let there = server.request(RawRequest::new(Op::JobGet).at(name)).await;
+    let there = server.call(routes::JobGet.at(name)).await;
     // Ids are in the order of time.
-    if there.is_ok_and(|job| job["id"].as_str().is_some_and(|id| *id < *here)) {
+    if there.is_ok_and(|job| job.id.to_string() < here) {
         out.note(&format!(
             "this is the server's job; for the newer local run of {name}, use its ID {here}"
         ));
@@ -79,12 +78,9 @@ pub fn offer_id(failure: Failure, name: Option<&str>) -> Failure {
 pub async fn refuse_open_in_both(names: &[&str], server: &Server) -> Result<(), Failure> {
     use prism_types::Reason;
     for name in names {
-        match server.request(RawRequest::new(Op::JobGet).at(*name)).await {
-            Ok(job) if job["finished"].is_null() => {
-                let (here, there) = (
-                    id_here(name).unwrap_or_default(),
-                    job["id"].as_str().unwrap_or_default(),
-                );
+        match server.call(routes::JobGet.at(*name)).await {
+            Ok(job) if job.finished.is_none() => {
+                let (here, there) = (id_here(name).unwrap_or_default(), job.id);
                 let text = format!(
                     "{name} is both a local run and a job on the server; nothing was changed"
                 );
@@ -103,13 +99,13 @@ pub async fn refuse_open_in_both(names: &[&str], server: &Server) -> Result<(), 
 pub(super) async fn has_done_since(home: &RunDir, digest: &str, server: &Server) -> bool {
     const PATIENCE: std::time::Duration = std::time::Duration::from_secs(2);
     let label = format!("{}={digest}", crate::verb::job::RUN_LABEL);
-    let ask = RawRequest::new(Op::JobList)
+    let ask = routes::JobList
         .query("label", label)
         .query("state", "COMPLETED")
         .query("limit", 1);
-    let Ok(Ok(list)) = tokio::time::timeout(PATIENCE, server.request(ask)).await else {
+    let Ok(Ok(list)) = tokio::time::timeout(PATIENCE, server.call(ask)).await else {
         return false;
     };
-    let ids = list["items"][0]["id"].as_str().zip(home.job());
-    ids.is_some_and(|(there, (here, _))| *there > *here)
+    let ids = list.items.first().zip(home.job());
+    ids.is_some_and(|(there, (here, _))| there.id.to_string() > here)
 }

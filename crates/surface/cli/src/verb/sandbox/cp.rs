@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Buf, Bytes};
 use clap::Args;
+use prism_api::routes;
 use prism_client::{Channel, ClientError};
 use prism_sandbox::transfer::{self, CopySummary, Target};
 use prism_types::{Endpoint, Fault, Reason};
@@ -64,7 +65,11 @@ pub async fn run(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), 
     let Some((sandbox, path)) = remote else {
         return Err(failure);
     };
-    let exists = server.client().sandboxes().get(sandbox).await.is_ok();
+    let exists = server
+        .client()
+        .call(routes::SandboxGet.at(sandbox))
+        .await
+        .is_ok();
     Err(failure.or_next(exists.then(|| missing_path_advice(sandbox, &path))))
 }
 
@@ -77,7 +82,7 @@ fn missing_path_advice(sandbox: &str, path: &str) -> String {
 }
 
 async fn copy(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let sandboxes = server.client().sandboxes();
+    let client = server.client();
     // A local file name can contain a colon, as in `run-10:30.log`.
     let is_local = |from: &Path| parse_remote(&args.to).is_some() && from.exists();
     let candidates = args.from.iter().filter(|from| !is_local(from));
@@ -101,7 +106,7 @@ async fn copy(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Fai
                 .collect::<Result<_, _>>()?;
             upload(
                 sources,
-                &sandboxes.channel(sandbox, Endpoint::Unpack(to)).await?,
+                &client.channel(sandbox, Endpoint::Unpack(to)).await?,
             )
             .await?
         }
@@ -111,7 +116,7 @@ async fn copy(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Fai
         (None, [(sandbox, _), ..]) if same_sandbox => {
             let paths = remote.iter().map(|(_, path)| path.clone()).collect();
             download(
-                &sandboxes.channel(sandbox, Endpoint::Pack(paths)).await?,
+                &client.channel(sandbox, Endpoint::Pack(paths)).await?,
                 args.to.clone(),
             )
             .await?
@@ -133,8 +138,9 @@ fn destination<'a>(sources: &[PathBuf], to: &'a str) -> &'a str {
 
 /// Writes one file to a stream.
 async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Result<(), Failure> {
-    let files = server.client().sandboxes().files(sandbox);
-    let mut bytes = files.read(path).await.map_err(|e| match path.contains(['*', '?', '[', '{']) {
+    let file = routes::FileGet.at(sandbox).query("path", path);
+    let opened = server.client().stream(file.clone()).await;
+    let mut bytes = opened.map_err(|e| match path.contains(['*', '?', '[', '{']) {
         true => Failure::from(e).next("only a single file can be copied to a stream; for a pattern: prismctl sandbox exec NAME -- sh -c 'cat PATTERN'"),
         false => e.into(),
     })?;
@@ -156,7 +162,7 @@ async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Res
             // A streaming response cannot carry an error. If `stat` reveals none, the file itself
             // was probably the cause.
             Err(_) => {
-                files.stat(path).await?;
+                server.client().request(file.query("stat", true)).await?;
                 let text = format!(
                     "{sandbox}:{path} changed while it was being read, or the read was interrupted; discard the output"
                 );

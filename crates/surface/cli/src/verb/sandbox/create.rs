@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use prism_api::{Op, SandboxCreate, SandboxView};
-use prism_client::RawRequest;
+use prism_api::{SandboxCreate, SandboxView, routes};
 use prism_spec::{Document, sandbox_to_wire};
 use prism_types::{Bytes, InstanceState, MilliCpu, Name};
 use serde_json::{Value, json};
@@ -100,10 +99,11 @@ pub async fn run(args: CreateArgs, server: &Server, out: &CliOutput) -> CliResul
         server.target().namespace.as_ref(),
         server.target().namespace_is_explicit,
     )?;
-    let request = RawRequest::new(Op::SandboxCreate)
+    let request = routes::SandboxCreate
         .query("wait", wait)
-        .json(&body)
-        .extra_timeout(START_TIMEOUT);
+        .spec(&body)
+        .extra_timeout(START_TIMEOUT)
+        .untyped();
     let start = async {
         await_start(
             crate::verb::job::submit_if_schedulable(server, request, queue).await?,
@@ -128,7 +128,7 @@ pub(super) async fn await_start(
     while wait && view.status == InstanceState::Starting && since.elapsed() < START_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(200)).await;
         response = server
-            .request(RawRequest::new(Op::SandboxGet).at(view.id.to_string()))
+            .request(routes::SandboxGet.at(view.id.to_string()))
             .await?;
         view = typed(&response)?;
     }
@@ -152,12 +152,7 @@ pub(super) async fn await_start(
         let id = view.id.to_string();
         let why = match crate::verb::job::unschedulable_warning(&id, server).await {
             Some(why) => why,
-            None => {
-                typed::<prism_api::ExplainView>(
-                    &server.request(RawRequest::new(Op::Explain).at(&id)).await?,
-                )?
-                .summary
-            }
+            None => server.call(routes::Explain.at(&id)).await?.summary,
         };
         return Err(Failure::internal(format!(
             "sandbox {id} is pending, and nothing was started: {why}"

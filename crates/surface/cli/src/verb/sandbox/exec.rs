@@ -122,7 +122,7 @@ impl ExecOptions {
 /// # Errors
 /// If a request fails, or the output cannot be written.
 pub async fn run(args: ExecArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let execs = server.client().sandboxes().execs_in(&args.sandbox);
+    let execs = server.client().execs(&args.sandbox);
     let target = ExecTarget::Sandbox(&args.sandbox);
     if !args.detach {
         return args.options.run(execs, target, server, out).await;

@@ -1,8 +1,7 @@
 //! `sandbox execs`, `attach` and `kill`: manage commands already started in a sandbox.
 
 use clap::Args;
-use prism_api::{ExecView, LIMIT_MAX, Op, Page};
-use prism_client::RawRequest;
+use prism_api::{ExecView, routes};
 use prism_types::Reason;
 
 use super::exec::{follow, require_terminal};
@@ -11,7 +10,7 @@ use super::exec_target::ExecTarget;
 use crate::exit::{CliResult, Failure};
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
-use crate::server::{Server, now, typed, typed_all};
+use crate::server::{Server, now};
 
 /// A command of a sandbox.
 #[derive(Args, Debug)]
@@ -30,24 +29,14 @@ impl ExecSelector {
     }
 
     async fn find(&self, server: &Server) -> Result<ExecView, Failure> {
-        let (mut found, mut cursor) = (Vec::new(), None);
-        loop {
-            let ask = RawRequest::new(Op::ExecList)
-                .at(&self.sandbox)
-                .query("limit", LIMIT_MAX)
-                .maybe("cursor", cursor);
-            let page: Page<ExecView> = typed(&server.request(ask).await?)?;
-            for exec in page.items {
-                match &self.exec {
-                    Some(id) if exec.id == *id => return Ok(exec),
-                    Some(id) if !id.is_empty() && exec.id.starts_with(id) => found.push(exec),
-                    None if exec.exit.is_none() => found.push(exec),
-                    _ => {}
-                }
-            }
-            cursor = page.next;
-            if cursor.is_none() {
-                break;
+        let mut found = Vec::new();
+        let request = routes::ExecList.at(&self.sandbox);
+        for exec in crate::listing::fetch_all(server, request, u32::MAX).await? {
+            match &self.exec {
+                Some(id) if exec.id == *id => return Ok(exec),
+                Some(id) if !id.is_empty() && exec.id.starts_with(id) => found.push(exec),
+                None if exec.exit.is_none() => found.push(exec),
+                _ => {}
             }
         }
         let failure = match (found.len(), &self.exec) {
@@ -75,7 +64,7 @@ pub(super) async fn list(
     show(
         server,
         out,
-        RawRequest::new(Op::ExecList).at(sandbox),
+        routes::ExecList.at(sandbox),
         1_000_000,
         watch,
         |items| {
@@ -85,7 +74,7 @@ pub(super) async fn list(
                 ("age", Column::Right),
                 ("command", Column::Cut),
             ]);
-            for exec in typed_all::<ExecView>(items)? {
+            for exec in items {
                 let status = match exec.exit.map(|exit| (exit.code, exit.signal, exit.reason)) {
                     None => "running".to_owned(),
                     Some((
@@ -102,7 +91,7 @@ pub(super) async fn list(
                     .map_or(String::new(), |at| human::age(at, now()));
                 t.row([exec.id, status, age, exec.argv.join(" ")]);
             }
-            Ok(t)
+            t
         },
     )
     .await
@@ -126,7 +115,7 @@ pub(super) async fn attach(
             which.sandbox
         )));
     }
-    let execs = server.client().sandboxes().execs_in(&which.sandbox);
+    let execs = server.client().execs(&which.sandbox);
     let stream = execs.attach(&exec).await?;
     let beside = InputForwarder {
         server,
@@ -156,7 +145,7 @@ pub(super) async fn kill(
         out.note(&format!("command {id} has already finished; use pkill in the sandbox to stop any background processes"));
         return Ok(());
     }
-    let execs = server.client().sandboxes().execs_in(&which.sandbox);
+    let execs = server.client().execs(&which.sandbox);
     if let Some(signal) = signal {
         return Ok(execs.signal(&id, signal).await?);
     }

@@ -1,8 +1,7 @@
 //! `sandbox fork`: copy a sandbox.
 
 use clap::Args;
-use prism_api::{FORK_MAX, Op};
-use prism_client::RawRequest;
+use prism_api::{FORK_MAX, routes};
 use serde_json::Value;
 
 use super::create::{START_TIMEOUT, await_start};
@@ -28,7 +27,7 @@ pub struct ForkArgs {
 }
 
 pub(super) async fn run(args: ForkArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let request = RawRequest::new(Op::SandboxFork)
+    let request = routes::SandboxFork
         .at(args.sandbox)
         .query("count", args.count)
         .extra_timeout(START_TIMEOUT);

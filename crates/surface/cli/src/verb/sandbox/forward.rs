@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use clap::Args;
 use futures::stream::{FuturesUnordered, StreamExt};
+use prism_api::routes;
 use prism_client::{Channel, ClientError};
 use prism_types::{Endpoint, Fault, InstanceState, Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -77,8 +78,7 @@ struct PortForwarder<'a> {
 pub async fn run(args: &ForwardArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let sandbox = server
         .client()
-        .sandboxes()
-        .get(&args.sandbox)
+        .call(routes::SandboxGet.at(&args.sandbox))
         .await?
         .id
         .to_string();
@@ -101,16 +101,17 @@ pub async fn run(args: &ForwardArgs, server: &Server, out: &CliOutput) -> Result
 
 impl PortForwarder<'_> {
     async fn open(&self, to: Endpoint) -> Result<Channel, ClientError> {
-        self.server
-            .client()
-            .sandboxes()
-            .channel(&self.sandbox, to)
-            .await
+        self.server.client().channel(&self.sandbox, to).await
     }
 
     /// A server that is away for a moment is no end.
     async fn runs(&self) -> Result<(), Failure> {
-        match self.server.client().sandboxes().get(&self.sandbox).await {
+        match self
+            .server
+            .client()
+            .call(routes::SandboxGet.at(&self.sandbox))
+            .await
+        {
             Ok(view) if view.status.is_final() || view.status == InstanceState::Stopping => {
                 let why = format!(
                     "sandbox {} is not running: {}",

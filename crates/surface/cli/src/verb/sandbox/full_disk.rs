@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::convert::Infallible;
 
 use super::exec_target::ExecTarget;
+use prism_api::routes;
 use prism_types::Backoff;
 
 use crate::output::CliOutput;
@@ -41,9 +42,19 @@ pub(super) async fn tell(
 pub(super) async fn full_node(server: &Server, target: ExecTarget<'_>) -> Option<String> {
     let client = server.client();
     let node = match target {
-        ExecTarget::Sandbox(sandbox) => client.sandboxes().get(sandbox).await.ok()?.node?,
+        ExecTarget::Sandbox(sandbox) => {
+            client
+                .call(routes::SandboxGet.at(sandbox))
+                .await
+                .ok()?
+                .node?
+        }
         ExecTarget::Workload { node, .. } => node?.to_owned(),
     };
-    let readings = client.nodes().get(&node).await.ok()?.readings?;
+    let readings = client
+        .call(routes::NodeGet.at(&node))
+        .await
+        .ok()?
+        .readings?;
     (readings.disk_total?.saturating_sub(readings.disk_used?) < FULL).then_some(node)
 }

@@ -27,8 +27,8 @@ pub use exec_target::ExecTarget;
 pub(super) use terminal::RawMode;
 
 use clap::Subcommand;
-use prism_api::{Op, SandboxView, Stream, TimeoutBody};
-use prism_client::{LogsQuery, RawRequest};
+use prism_api::{ApiRequest, Op, SandboxView, Stream, TimeoutBody, routes};
+use prism_client::LogsQuery;
 use prism_types::{InstanceState, TimeMs};
 use serde_json::Value;
 
@@ -38,7 +38,7 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::ImpactReport;
 use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
-use crate::server::{Server, now, typed, typed_all};
+use crate::server::{Server, now, typed};
 
 /// Create sandboxes, run commands in them and copy files.
 #[derive(Subcommand, Debug)]
@@ -210,7 +210,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
         SandboxCommand::Create(args) => return create::run(*args, server, out).await,
         SandboxCommand::Ls { list, all, owner } => {
             let request = list
-                .apply_filters(RawRequest::new(Op::SandboxList))
+                .apply_filters(routes::SandboxList)
                 .maybe("owner", owner)
                 .maybe("all", all.then_some(true))
                 .maybe(
@@ -220,7 +220,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
             show(server, out, request, list.limit, list.watch, listing).await?;
         }
         SandboxCommand::Get { sandbox } => {
-            print_view(RawRequest::new(Op::SandboxGet).at(sandbox), server, out).await?
+            print_view(routes::SandboxGet.at(sandbox), server, out).await?
         }
         SandboxCommand::Exec(args) => return exec::run(args, server, out).await,
         SandboxCommand::Env => sdk_env::run(server, out).await?,
@@ -236,14 +236,20 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
         SandboxCommand::Kill { which, signal } => {
             execs::kill(&which, signal.as_deref(), server, out).await?
         }
-        SandboxCommand::Pause(args) => args.run(Op::SandboxPause, "paused", server, out).await?,
-        SandboxCommand::Resume(args) => args.run(Op::SandboxResume, "resumed", server, out).await?,
+        SandboxCommand::Pause(args) => {
+            args.run(routes::SandboxPause, "paused", server, out)
+                .await?
+        }
+        SandboxCommand::Resume(args) => {
+            args.run(routes::SandboxResume, "resumed", server, out)
+                .await?
+        }
         SandboxCommand::Update(args) => update::run(args, server, out).await?,
         SandboxCommand::Usage { sandbox } => usage::run(&sandbox, server, out).await?,
         SandboxCommand::Fork(args) => fork::run(args, server, out).await?,
         SandboxCommand::Stop { sandboxes } => stop(&sandboxes, server, out).await?,
         SandboxCommand::Start { sandbox } => {
-            let request = RawRequest::new(Op::SandboxStart)
+            let request = routes::SandboxStart
                 .at(sandbox)
                 .extra_timeout(create::START_TIMEOUT);
             return create::await_start(server.request(request).await?, true, server, out).await;
@@ -271,9 +277,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
 
 async fn remove(sandbox: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let impact = ImpactReport::of(Op::SandboxDelete, sandbox, server).await?;
-    server
-        .request(RawRequest::new(Op::SandboxDelete).at(sandbox))
-        .await?;
+    server.request(routes::SandboxDelete.at(sandbox)).await?;
     impact.print(out);
     out.note(&format!("removed sandbox {sandbox}"));
     Ok(())
@@ -303,7 +307,10 @@ async fn logs(
         ..LogsQuery::default()
     };
     let copied = copy(out, &mut query, async |q| {
-        Ok(server.client().sandboxes().logs(sandbox, exec, q).await?)
+        Ok(server
+            .client()
+            .logs(routes::SandboxLogs.at(sandbox).maybe("exec", exec), q)
+            .await?)
     })
     .await?;
     Ok(copied.exit())
@@ -320,16 +327,19 @@ async fn extend(
     let timeout = prism_types::parse_duration(&lifetime)
         .is_ok_and(|time| time.0 > 0)
         .then_some(lifetime);
-    let request = RawRequest::new(Op::SandboxTimeout)
+    let request = routes::SandboxTimeout
         .at(sandbox)
         .maybe("at_least", at_least.then_some(true));
     print_view(request.json(&TimeoutBody { timeout }), server, out).await
 }
 
 /// Sends a request that returns a sandbox, and prints the sandbox.
-async fn print_view(request: RawRequest, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let response = server.request(request).await?;
-    let view: SandboxView = typed(&response)?;
+async fn print_view<B>(
+    request: ApiRequest<B, SandboxView>,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let (view, response) = server.fetch(request).await?;
     out.doc(&response, || fields(&view, now()))?;
     Ok(())
 }
@@ -343,15 +353,13 @@ fn lifetime(text: &str) -> Result<String, String> {
 
 async fn stop(sandboxes: &[String], server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let stop = async |sandbox: &str| {
-        let view: SandboxView = typed(
-            &server
-                .request(
-                    RawRequest::new(Op::SandboxStop)
-                        .at(sandbox)
-                        .extra_timeout(create::START_TIMEOUT),
-                )
-                .await?,
-        )?;
+        let view = server
+            .call(
+                routes::SandboxStop
+                    .at(sandbox)
+                    .extra_timeout(create::START_TIMEOUT),
+            )
+            .await?;
         out.note(&format!(
             "sandbox {sandbox} is {}; its files are kept {}",
             view.status,
@@ -371,7 +379,7 @@ fn retention_text(sandbox: &SandboxView) -> String {
     )
 }
 
-fn listing(items: &[Value]) -> Result<Table, Failure> {
+fn listing(items: Vec<SandboxView>) -> Table {
     let mut t = Table::new([
         ("id", Column::Whole),
         ("name", Column::Cut),
@@ -383,7 +391,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("owner", Column::Extra),
     ]);
     let now = now();
-    for s in typed_all::<SandboxView>(items)? {
+    for s in items {
         let status = s.shown_status();
         t.row([
             s.id.to_string(),
@@ -402,7 +410,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             s.owner.unwrap_or_default(),
         ]);
     }
-    Ok(t)
+    t
 }
 
 fn add_attachments(t: &mut Table, s: &SandboxView) {

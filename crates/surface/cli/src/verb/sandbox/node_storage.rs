@@ -1,10 +1,10 @@
 //! Warnings about snapshots, volumes and files that are stored on a single node. Skipped if the server does
 //! not report them.
 
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, NodeView, SandboxView, SnapshotView, VolumeView, routes};
+use prism_client::Paged;
+use prism_types::NodeState;
 use prism_types::offer::legacy::{ALL_SENT, BUCKET};
-use serde_json::Value;
 
 use crate::listing::fetch_all;
 use crate::output::CliOutput;
@@ -13,19 +13,14 @@ use crate::server::Server;
 /// So many are named in a note.
 const NAMED: usize = 8;
 
-async fn names(
+/// Summarizes the names that `select` returns for the items of a list.
+async fn names<R: Paged>(
     server: &Server,
-    ask: RawRequest,
-    is_meant: impl Fn(&Value) -> bool,
+    request: ApiRequest<(), R>,
+    select: impl Fn(R::Item) -> Option<String>,
 ) -> Option<String> {
-    let list = fetch_all(server, &ask, 100_000).await.ok()?;
-    let meant = list["items"]
-        .as_array()?
-        .iter()
-        .filter(|item| is_meant(item));
-    let names: Vec<&str> = meant
-        .filter_map(|item| item["name"].as_str().or(item["id"].as_str()))
-        .collect();
+    let items = fetch_all(server, request, 100_000).await.ok()?;
+    let names: Vec<String> = items.into_iter().filter_map(select).collect();
     match names.len() {
         0 => None,
         1..=NAMED => Some(names.join(", ")),
@@ -39,38 +34,49 @@ async fn names(
 
 /// Lists what would go with a node, for servers that have no preview.
 pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
-    let known = server.request(RawRequest::new(Op::NodeGet).at(node)).await;
+    let known = server.call(routes::NodeGet.at(node)).await;
     let snapshots = match &known {
-        Ok(view) if !view["labels"][BUCKET].is_null() => {
+        Ok(view) if view.labels.contains_key(BUCKET) => {
             "these snapshots, apart from any copies in the bucket"
         }
         _ => "these snapshots",
     };
-    let kept = RawRequest::new(Op::SandboxList).query("kept", true);
-    for (what, ask) in [
-        ("the files of these sandboxes", kept),
-        (snapshots, RawRequest::new(Op::SnapshotListAll)),
-    ] {
-        if let Some(names) = names(server, ask, |item| item["node"] == node).await {
+    let kept = routes::SandboxList.query("kept", true);
+    let sandbox =
+        |it: SandboxView| (it.node? == node).then(|| it.name.unwrap_or(it.id.to_string()));
+    let snapshot = |it: SnapshotView| (it.node? == node).then_some(it.name.unwrap_or(it.id));
+    let volume = |it: VolumeView| (it.node == node && it.size.is_some()).then_some(it.name);
+    let note = |what: &str, names: Option<String>| {
+        if let Some(names) = names {
             out.note(&format!("only node {node} has {what}: {names}"));
         }
-    }
-    let is_managed = |item: &Value| item["node"] == node && !item["size"].is_null();
-    if let Some(names) = names(server, RawRequest::new(Op::VolumeList), is_managed).await {
-        out.note(&format!("only node {node} has these volumes: {names}"));
-    }
-    if known.as_ref().is_ok_and(|it| it["pool"].is_null()) {
+    };
+    note(
+        "the files of these sandboxes",
+        names(server, kept, sandbox).await,
+    );
+    note(
+        snapshots,
+        names(server, routes::SnapshotListAll, snapshot).await,
+    );
+    note(
+        "these volumes",
+        names(server, routes::VolumeList, volume).await,
+    );
+    if known.as_ref().is_ok_and(|it| it.pool.is_none()) {
         out.note("task logs on this node are lost if it is removed; save them with: prismctl job logs JOB --out DIR");
     }
-    if known.is_ok_and(|it| it["labels"][BUCKET] != ALL_SENT && it["pool"].is_null()) {
+    if known.is_ok_and(|it| {
+        it.labels.get(BUCKET).is_none_or(|sent| sent != ALL_SENT) && it.pool.is_none()
+    }) {
         out.note("task `outputs` not yet uploaded to a bucket are lost with the node; save them with: prismctl job files JOB -d DIR");
     }
 }
 
 /// Says what follows from it if some nodes do not answer, and which.
 pub(super) async fn note_absent(what: &str, server: &Server, out: &CliOutput) {
-    let is_absent = |node: &Value| node["state"] != "HEALTHY";
-    if let Some(names) = names(server, RawRequest::new(Op::NodeList), is_absent).await {
+    let absent = |node: NodeView| (node.state != NodeState::Healthy).then_some(node.name);
+    if let Some(names) = names(server, routes::NodeList, absent).await {
         out.note(&format!("snapshots on unreachable nodes {what}: {names}"));
     }
 }

@@ -1,8 +1,7 @@
 //! `sandbox pause`, `sandbox resume` and the flags of the pause policy.
 
 use clap::Args;
-use prism_api::{Op, SandboxView};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, SandboxView};
 use prism_types::Millis;
 use serde_json::{Value, json};
 
@@ -24,13 +23,13 @@ pub struct PauseArgs {
 impl PauseArgs {
     pub(super) async fn run(
         &self,
-        op: Op,
+        route: ApiRequest<(), SandboxView>,
         done: &str,
         server: &Server,
         out: &CliOutput,
     ) -> Result<(), Failure> {
         let one = async |sandbox: &str| {
-            let request = RawRequest::new(op).at(sandbox).extra_timeout(START_TIMEOUT);
+            let request = route.clone().at(sandbox).extra_timeout(START_TIMEOUT);
             let answer = server.request(request).await?;
             if out.format != Format::Table {
                 out.doc(&answer, Table::fields)?;

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_api::{E2bKey, Op};
-use prism_client::RawRequest;
+use prism_api::{E2bKey, routes};
 use serde_json::json;
 
 use crate::exit::Failure;
@@ -12,7 +11,7 @@ use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
 
 pub(super) async fn run(server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    server.request(RawRequest::new(Op::CallerGet)).await?;
+    server.request(routes::CallerGet).await?;
     let target = server.target();
     let token = target.token.clone().ok_or_else(|| Failure::usage("the E2B SDKs cannot use a client certificate; create a token with `prismctl token create` and set PRISM_TOKEN"))?;
     let key = E2bKey {

@@ -1,8 +1,7 @@
 //! `sandbox snapshot`: create, list and remove snapshots.
 
 use clap::Args;
-use prism_api::{Op, SnapshotView};
-use prism_client::RawRequest;
+use prism_api::{Op, SnapshotView, routes};
 use prism_types::{Fault, Name};
 
 use super::create;
@@ -11,7 +10,7 @@ use crate::exit::{Exit, Failure};
 use crate::impact::ImpactReport;
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
-use crate::server::{Server, typed, typed_all};
+use crate::server::Server;
 
 /// Save a sandbox's file system as a snapshot for new sandboxes.
 #[derive(Args, Debug)]
@@ -55,27 +54,23 @@ pub(super) async fn run(
         if args.sandbox.is_none() {
             super::node_storage::note_absent("are not listed", server, out).await;
         }
-        let ask = args
-            .sandbox
-            .map_or(RawRequest::new(Op::SnapshotListAll), |sandbox| {
-                RawRequest::new(Op::SnapshotList).at(sandbox)
-            });
+        let ask = args.sandbox.map_or(routes::SnapshotListAll, |sandbox| {
+            routes::SnapshotList.at(sandbox)
+        });
         return show(
             server,
             out,
             ask,
             1_000_000,
             WatchArgs { watch: args.watch },
-            |items| Ok(snapshots(&typed_all(items)?)),
+            |items| snapshots(&items),
         )
         .await;
     }
     let Some(sandbox) = args.sandbox else {
         let remove = async |snapshot: &str| {
             let impact = ImpactReport::of(Op::SnapshotDelete, snapshot, server).await?;
-            server
-                .request(RawRequest::new(Op::SnapshotDelete).at(snapshot))
-                .await?;
+            server.request(routes::SnapshotDelete.at(snapshot)).await?;
             impact.print(out);
             out.note(&format!("removed snapshot {snapshot}"));
             Ok(())
@@ -88,13 +83,12 @@ pub(super) async fn run(
         )
         .await;
     };
-    let ask = RawRequest::new(Op::SnapshotCreate)
+    let ask = routes::SnapshotCreate
         .at(sandbox)
         .maybe("name", args.name)
         .maybe("memory", args.memory.then_some(true))
         .extra_timeout(create::START_TIMEOUT);
-    let answer = server.request(ask).await?;
-    let saved: SnapshotView = typed(&answer)?;
+    let (saved, answer) = server.fetch(ask).await?;
     out.doc(&answer, || snapshots(std::slice::from_ref(&saved)))?;
     if saved.name.is_some() {
         let what = "may have the same name, in which case you must use IDs";

@@ -1,8 +1,7 @@
 //! `sandbox update`.
 
 use clap::Args;
-use prism_api::{Op, SandboxUpdate};
-use prism_client::RawRequest;
+use prism_api::{SandboxUpdate, routes};
 
 use crate::attach_args::network;
 use crate::exit::Failure;
@@ -30,6 +29,6 @@ pub(super) async fn run(args: UpdateArgs, server: &Server, out: &CliOutput) -> R
             .map(|rules| if rules == ["none"] { Vec::new() } else { rules }),
         pause_retention: args.pause_retention,
     };
-    let request = RawRequest::new(Op::SandboxUpdate).at(args.sandbox);
+    let request = routes::SandboxUpdate.at(args.sandbox);
     super::print_view(request.json(&body), server, out).await
 }

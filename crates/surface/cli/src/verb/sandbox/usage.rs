@@ -1,18 +1,14 @@
 //! `sandbox usage`.
 
-use prism_api::{Op, SandboxUsage};
-use prism_client::RawRequest;
+use prism_api::{SandboxUsage, routes};
 
-use super::{human, typed};
+use super::human;
 use crate::exit::Failure;
 use crate::output::{CliOutput, Table};
 use crate::server::Server;
 
 pub(super) async fn run(sandbox: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let answer = server
-        .request(RawRequest::new(Op::SandboxUsage).at(sandbox))
-        .await?;
-    let usage: SandboxUsage = typed(&answer)?;
+    let (usage, answer) = server.fetch(routes::SandboxUsage.at(sandbox)).await?;
     out.doc(&answer, || fields(&usage))?;
     Ok(())
 }

@@ -3,8 +3,7 @@
 mod show;
 
 use clap::Subcommand;
-use prism_api::{Op, ScheduleView};
-use prism_client::RawRequest;
+use prism_api::{ScheduleView, routes};
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -76,28 +75,38 @@ impl ScheduleCommand {
 /// # Errors
 /// If a request fails or the output cannot be written.
 pub async fn run(command: ScheduleCommand, server: &Server, out: &CliOutput) -> CliResult {
-    let ask = |op: Op, schedule: &str| server.request(RawRequest::new(op).at(schedule));
     match command {
         ScheduleCommand::Ls { list } => {
-            let request = list.apply_filters(RawRequest::new(Op::ScheduleList));
+            let request = list.apply_filters(routes::ScheduleList);
             listing::show(server, out, request, list.limit, list.watch, show::listing).await?;
         }
         ScheduleCommand::Get { schedule, watch } => {
-            let render = async || show::details(&ask(Op::ScheduleGet, &schedule).await?, out);
+            let render = async || {
+                show::details(
+                    &server.request(routes::ScheduleGet.at(&schedule)).await?,
+                    out,
+                )
+            };
             listing::print_or_watch(out, watch, render).await?;
         }
         ScheduleCommand::Pause { schedule } => {
-            return report(&ask(Op::SchedulePause, &schedule).await?, out);
+            return report(
+                &server.request(routes::SchedulePause.at(&schedule)).await?,
+                out,
+            );
         }
         ScheduleCommand::Resume { schedule } => {
-            return report(&ask(Op::ScheduleResume, &schedule).await?, out);
+            return report(
+                &server.request(routes::ScheduleResume.at(&schedule)).await?,
+                out,
+            );
         }
         ScheduleCommand::Run { schedule } => {
-            let job = ask(Op::ScheduleRun, &schedule).await?;
+            let job = server.request(routes::ScheduleRun.at(&schedule)).await?;
             return super::job::submitted(&job, None, server, out).await;
         }
         ScheduleCommand::Rm { schedule } => {
-            ask(Op::ScheduleRemove, &schedule).await?;
+            server.request(routes::ScheduleRemove.at(&schedule)).await?;
             out.note(&format!("removed schedule {schedule}; its jobs remain"));
         }
     }

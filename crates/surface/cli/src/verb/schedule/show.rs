@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::exit::Failure;
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{typed, typed_all};
+use crate::server::typed;
 
 pub(super) fn next_run(view: &ScheduleView) -> String {
     match view.next_run {
@@ -21,7 +21,7 @@ fn result(run: &ScheduleRunView) -> String {
         .to_owned()
 }
 
-pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
+pub(super) fn listing(items: Vec<ScheduleView>) -> Table {
     let mut table = Table::new([
         ("name", Column::Whole),
         ("namespace", Column::Cut),
@@ -30,7 +30,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("last", Column::Whole),
         ("next", Column::Whole),
     ]);
-    for view in typed_all::<ScheduleView>(items)? {
+    for view in items {
         let (last, next) = (view.runs.first().map(result), next_run(&view));
         table.row([
             view.name.to_string(),
@@ -41,7 +41,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
             next,
         ]);
     }
-    Ok(table)
+    table
 }
 
 pub(super) fn details(answer: &Value, out: &CliOutput) -> Result<String, Failure> {

@@ -2,19 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use prism_api::{ImageView, Op};
+use prism_api::{ImageLoad, routes};
 use prism_checkout::{BuiltImage, DiskFiles, ImageBuilder};
-use prism_client::RawRequest;
 use prism_content::Reference;
 use prism_spec::StackEngine;
 use prism_stack::BuildInput;
-use serde_json::json;
 
 use super::local_work::{blocking, cancel_flag};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::project::upload::PATIENCE;
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::{dirs, listing};
 
 fn builder() -> ImageBuilder {
@@ -89,13 +87,13 @@ async fn build_one(
 
 /// The connected nodes on this machine. A node loads images only from its own disk.
 async fn local_nodes(server: &Server) -> Result<Vec<String>, Failure> {
-    let page = listing::fetch_all(server, &RawRequest::new(Op::NodeList), u32::MAX).await?;
+    let nodes = listing::fetch_all(server, routes::NodeList, u32::MAX).await?;
     let system = rustix::system::uname();
     let hostname = system.nodename().to_str().ok();
-    let nodes = page["items"].as_array().into_iter().flatten();
     Ok(nodes
-        .filter(|node| node["facts"]["hostname"].as_str() == hostname)
-        .filter_map(|node| node["name"].as_str().map(str::to_owned))
+        .into_iter()
+        .filter(|node| node.facts.as_ref().map(|facts| &*facts.hostname) == hostname)
+        .map(|node| node.name)
         .collect())
 }
 
@@ -109,8 +107,7 @@ async fn load(
     let name = image.reference.clone();
     let canonical =
         |name: &str| Reference::parse(name).map_or_else(|_| name.to_owned(), |image| image.name());
-    let page = listing::fetch_all(server, &RawRequest::new(Op::ImageList), u32::MAX).await?;
-    for stored in typed::<Vec<ImageView>>(&page["items"])? {
+    for stored in listing::fetch_all(server, routes::ImageList, u32::MAX).await? {
         if canonical(&stored.name) == canonical(&name) {
             nodes.retain(|node| !stored.nodes.contains(node));
         }
@@ -135,13 +132,13 @@ async fn load(
     blocking(move || Ok(builder().save(&image, &archive)?)).await?;
     for node in nodes {
         out.note(&format!("loading {name} on node {node}"));
-        let body = json!({"path": path, "name": name, "node": node});
+        let body = ImageLoad {
+            path: path.clone(),
+            name: Some(name.clone()),
+            node: Some(node),
+        };
         server
-            .request(
-                RawRequest::new(Op::ImageLoad)
-                    .json(&body)
-                    .extra_timeout(PATIENCE),
-            )
+            .request(routes::ImageLoad.json(&body).extra_timeout(PATIENCE))
             .await?;
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! `stack up`, `plan` and `down`.
 
-use prism_api::{Op, ServiceAction, StackApplied};
+use prism_api::{Op, ServiceAction, StackApplied, routes};
 use prism_client::ClientError;
 use prism_types::{FailureCause, Millis, Outcome};
 use serde_json::json;
@@ -23,10 +23,11 @@ pub(super) async fn up(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let (name, body) = request::prepare(project, server, out).await?;
-    let (limit, stacks) = (TimeLimit::start(args.time_limit), server.client().stacks());
-    let stacks = stacks.accept_data_loss(loss.applies(server).await);
+    let limit = TimeLimit::start(args.time_limit);
+    let apply = request::with_body(routes::StackApply, &name, &body).query("fit", !queue);
+    let apply = loss.add_to(apply, server).await;
     let mut applied = send(
-        async || stacks.apply(&name, &body, !queue).await,
+        async || server.client().call(apply.clone()).await,
         limit,
         out,
     )
@@ -87,8 +88,14 @@ pub(super) async fn plan(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let (name, body) = request::prepare(project, server, out).await?;
-    let (limit, stacks) = (TimeLimit::start(time_limit), server.client().stacks());
-    let plan = send(async || stacks.plan(&name, &body, !queue).await, limit, out).await?;
+    let limit = TimeLimit::start(time_limit);
+    let plan = request::with_body(routes::StackPlan, &name, &body).query("fit", !queue);
+    let plan = send(
+        async || server.client().call(plan.clone()).await,
+        limit,
+        out,
+    )
+    .await?;
     out.doc(&json!(plan), || show::plan(&plan))
 }
 
@@ -139,7 +146,10 @@ pub(super) async fn down(
     let limit = TimeLimit::start(args.time_limit);
     let preview = ImpactReport::request(Op::StackDelete, name).query("volumes", volumes);
     let impact = ImpactReport::fetch(preview, server).await?;
-    let view = server.client().stacks().delete(name, volumes).await?;
+    let view = server
+        .client()
+        .call(routes::StackDelete.at(name).flag("volumes", volumes))
+        .await?;
     impact.print(out);
     if args.detach {
         out.note(&format!("stack {name} is being removed"));

@@ -3,7 +3,7 @@
 use clap::{ArgAction, Args};
 use futures::TryStreamExt;
 use futures::stream::FuturesUnordered;
-use prism_api::StackView;
+use prism_api::{StackView, routes};
 use prism_types::Reason;
 
 use super::args::ProjectArgs;
@@ -112,13 +112,13 @@ async fn find<'a>(
     names: &'a [String],
     server: &Server,
 ) -> Result<(StackView, &'a [String]), Failure> {
-    let stacks = server.client().stacks();
+    let client = server.client();
     let mut unknown_stack = None;
     if !project.selects_stack()
         && let Some((first, rest)) = names.split_first()
         && let Ok(name) = typed_name(first)
     {
-        match stacks.get(&name).await {
+        match client.call(routes::StackGet.at(&name)).await {
             Err(e) if e.reason() == Some(Reason::NotFound) => {
                 unknown_stack = Some(Failure::from(e))
             }
@@ -128,5 +128,5 @@ async fn find<'a>(
     let name = selected_name(None, project)
         .await
         .map_err(|e| unknown_stack.unwrap_or(e))?;
-    Ok((stacks.get(&name).await?, names))
+    Ok((client.call(routes::StackGet.at(&name)).await?, names))
 }

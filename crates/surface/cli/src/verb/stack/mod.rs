@@ -17,8 +17,7 @@ mod show;
 mod tests;
 mod wait;
 
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::routes;
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing;
@@ -56,7 +55,7 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
             if outer != ProjectArgs::default() {
                 out.note("`ls` lists all stacks; the project options do not apply");
             }
-            let ask = list.apply_filters(RawRequest::new(Op::StackList));
+            let ask = list.apply_filters(routes::StackList);
             listing::show(server()?, out, ask, list.limit, list.watch, show::listing).await?;
         }
         StackCommand::Get {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
+use prism_api::routes;
 use prism_compose::ComposeProject;
 use prism_spec::StackOrigin;
 use prism_types::Reason;
@@ -137,7 +138,7 @@ pub(super) async fn name_to_remove(
         Some(source) => project.git_origin(GitProject::new(source, args)?.url.as_str()),
         None => blocking(move || project.origin()).await?,
     };
-    let stack = server.client().stacks().get(&name).await?;
+    let stack = server.client().call(routes::StackGet.at(&name)).await?;
     let stored = stack.origin.map(StackOrigin::from);
     let services = Vec::from_iter(stack.services.iter().map(|it| it.name.as_str()));
     let owns = origin.owns(stored.as_ref(), &services);

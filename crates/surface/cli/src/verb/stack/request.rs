@@ -1,10 +1,11 @@
 //! Prepares the request of `up` and `plan`: reads the project, uploads its files and builds its images.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use prism_api::{BindMode, StackBinds, StackBody};
+use prism_api::{ApiRequest, BindMode, StackBinds, StackBody, routes};
 use prism_compose::{LoadOptions, MAX_FILE_BYTES, clean_path};
 use prism_spec::StackEngine;
 use prism_stack::{BuildInput, SecretBytes, SourceTree, StackInputs, TranslateOptions, stack_name};
@@ -90,7 +91,11 @@ async fn locate_binds(
     body: &mut StackBody,
     server: &Server,
 ) -> Result<Option<StackBinds>, Failure> {
-    match server.client().stacks().binds(name, body).await {
+    match server
+        .client()
+        .call(with_body(routes::StackBinds, name, body))
+        .await
+    {
         Err(error) if error.reason() == Some(Reason::NotFound) => {
             if body.binds.take() == Some(BindMode::Host) {
                 return Err(Failure::from(error).next("older servers do not support --binds host"));
@@ -188,4 +193,14 @@ fn predict_engine(
             Err(Failure::invalid(lines.join("\n")))
         }
     }
+}
+
+/// Builds a request that carries a stack, with time for the server to prepare it.
+pub(super) fn with_body<R>(
+    route: ApiRequest<StackBody, R>,
+    name: &str,
+    body: &StackBody,
+) -> ApiRequest<StackBody, R> {
+    const PREPARE_WAIT: Duration = Duration::from_secs(60);
+    route.at(name).exact_json(body).extra_timeout(PREPARE_WAIT)
 }

@@ -1,17 +1,16 @@
 //! Tables of stacks, their services and their plans.
 
-use prism_api::{Op, ServiceView, StackPlan, StackView};
-use prism_client::RawRequest;
-use serde_json::{Value, json};
+use prism_api::{ServiceView, StackPlan, StackView, routes};
+use serde_json::json;
 
 use crate::exit::Failure;
 use crate::listing::{self, WatchArgs};
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{Server, now, typed, typed_all};
+use crate::server::{Server, now, typed};
 use crate::verb::workload::plan::{difference, section};
 use crate::verb::workload::{listeners, network};
 
-pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
+pub(super) fn listing(items: Vec<StackView>) -> Table {
     let mut table = Table::new([
         ("name", Column::Cut),
         ("status", Column::Whole),
@@ -22,7 +21,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("source", Column::Extra),
         ("why", Column::Cut),
     ]);
-    for view in typed_all::<StackView>(items)? {
+    for view in items {
         table.row_wrapped([
             view.name,
             view.status.to_string(),
@@ -34,7 +33,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
             view.last_error.or(view.message).unwrap_or_default(),
         ]);
     }
-    Ok(table)
+    table
 }
 
 pub(super) async fn details(
@@ -44,9 +43,7 @@ pub(super) async fn details(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     listing::print_or_watch(out, watch, async || {
-        let answer = server
-            .request(RawRequest::new(Op::StackGet).at(name))
-            .await?;
+        let answer = server.request(routes::StackGet.at(name)).await?;
         if out.format != Format::Table {
             return Ok(out.format_doc(&answer, Table::fields));
         }
@@ -143,7 +140,10 @@ fn status(service: &ServiceView) -> String {
 }
 
 pub(super) async fn webhook(name: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let webhook = server.client().stacks().webhook(name).await?;
+    let webhook = server
+        .client()
+        .call(routes::StackWebhookGet.at(name))
+        .await?;
     let url = format!(
         "{}{}",
         server.target().api.trim_end_matches('/'),

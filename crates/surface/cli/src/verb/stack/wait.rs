@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use prism_api::{ServiceAction, ServiceView, StackApplied, StackView, WorkloadState};
+use prism_api::{ServiceAction, ServiceView, StackApplied, StackView, WorkloadState, routes};
 use prism_types::{Millis, Reason, WorkloadReason};
 
 use crate::exit::Failure;
@@ -139,7 +139,11 @@ pub(super) async fn until_ready(
             out,
         )
         .await;
-        if let Ok(current) = server.client().stacks().get(&applied.stack.name).await {
+        if let Ok(current) = server
+            .client()
+            .call(routes::StackGet.at(&applied.stack.name))
+            .await
+        {
             applied.stack = current;
         }
         return result;
@@ -150,7 +154,11 @@ pub(super) async fn until_ready(
         .iter()
         .filter(|plan| plan.action == ServiceAction::Remove)
     {
-        match server.client().workloads().get(&removed.workload).await {
+        match server
+            .client()
+            .call(routes::WorkloadGet.at(&removed.workload))
+            .await
+        {
             Ok(view) if view.status == WorkloadState::Deleting => {
                 if let Some(why) = &view.waiting {
                     out.note(why);
@@ -266,7 +274,12 @@ async fn next_view(
     // The server's cost of a view grows with the number of services.
     let pause = (seen.services.len() as u64 * 5).clamp(20, 2_000);
     tokio::time::sleep(Duration::from_millis(pause)).await;
-    match server.client().stacks().next_change(seen, wait).await {
+    let request = routes::StackGet
+        .at(&seen.name)
+        .query("namespace", &seen.namespace)
+        .waiting(wait)
+        .query("changed_since", &seen.change_token);
+    match server.client().call(request).await {
         Ok(view) => Ok((view.created == seen.created).then_some(view)),
         Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
         Err(e) => Err(wait_interrupted(e.into())),
@@ -279,8 +292,7 @@ async fn longest_stop_limit(stack: &StackView, server: &Server) -> Millis {
     for service in &stack.services {
         if let Ok(view) = server
             .client()
-            .workloads()
-            .get(&service.workload.name)
+            .call(routes::WorkloadGet.at(&service.workload.name))
             .await
         {
             longest = longest.max(stop_limit(&view));

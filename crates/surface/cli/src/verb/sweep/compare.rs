@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_api::{Op, SweepView};
-use prism_client::RawRequest;
+use prism_api::{SweepView, routes};
 use prism_types::{Millis, Reason};
 use serde_json::{Value, json};
 
@@ -45,7 +44,7 @@ pub async fn compare(names: &[String], server: Option<&Server>, out: &CliOutput)
 }
 
 async fn find(name: &str, server: Option<&Server>, out: &CliOutput) -> Result<Value, Failure> {
-    let ask = || RawRequest::new(Op::SweepGet).at(name);
+    let ask = || routes::SweepGet.at(name);
     let missing = match server {
         Some(server) => match server.request(ask()).await {
             Err(e) if e.reason() == Some(Reason::NotFound) && !server.target().explicit => e,

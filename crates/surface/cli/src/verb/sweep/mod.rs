@@ -13,8 +13,7 @@ use std::path::{Path, PathBuf};
 use beams::ShownArgs;
 use clap::{Args, Subcommand};
 pub use compare::compare;
-use prism_api::{Op, SweepView};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, SweepView, Untyped, routes};
 use prism_spec::Submission;
 use prism_types::FailureCause;
 use serde_json::Value;
@@ -150,13 +149,11 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
     match command {
         SweepCommand::Run(args) => return submit(&args, server, out).await,
         SweepCommand::Ls { list, which } => {
-            let request = which.apply_filters(list.apply_filters(RawRequest::new(Op::SweepList)));
+            let request = which.apply_filters(list.apply_filters(routes::SweepList));
             show(server, out, request, list.limit, list.watch, listing).await?;
         }
         SweepCommand::Get { sweep, shown } => {
-            let response = server
-                .request(RawRequest::new(Op::SweepGet).at(sweep))
-                .await?;
+            let response = server.request(routes::SweepGet.at(sweep)).await?;
             show::show_as(&response, &shown, out)?;
         }
         SweepCommand::Files(args) => return job::files::run(&args, server, out).await,
@@ -164,9 +161,7 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
             return report::run(&sweep, file, server, out).await;
         }
         SweepCommand::Finish { sweep } => {
-            let response = server
-                .request(RawRequest::new(Op::SweepFinish).at(sweep))
-                .await?;
+            let response = server.request(routes::SweepFinish.at(sweep)).await?;
             return wait_and_print(&response, false, server, out).await;
         }
         SweepCommand::Compare { sweeps } => return compare(&sweeps, Some(server), out).await,
@@ -176,9 +171,7 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
             points,
             detach,
         } => {
-            let request = RawRequest::new(Op::SweepExtend)
-                .at(sweep)
-                .maybe("points", points);
+            let request = routes::SweepExtend.at(sweep).maybe("points", points);
             let response = match file {
                 Some(file) => extend_with_file(request, &read(&file, server, out)?, server).await?,
                 None => server.request(request).await?,
@@ -194,13 +187,15 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
             }
             return Ok(exit);
         }
-        SweepCommand::Rm(args) => job::remove(&args, Op::SweepRemove, server, out).await?,
+        SweepCommand::Rm(args) => job::remove(&args, routes::SweepRemove, server, out).await?,
         SweepCommand::Cancel { sweep } => {
-            send_and_print(Op::SweepCancel, sweep, server, out).await?
+            send_and_print(routes::SweepCancel, sweep, server, out).await?
         }
-        SweepCommand::Pause { sweep } => send_and_print(Op::SweepPause, sweep, server, out).await?,
+        SweepCommand::Pause { sweep } => {
+            send_and_print(routes::SweepPause, sweep, server, out).await?
+        }
         SweepCommand::Resume { sweep } => {
-            send_and_print(Op::SweepResume, sweep, server, out).await?
+            send_and_print(routes::SweepResume, sweep, server, out).await?
         }
     }
     Ok(Exit::Ok)
@@ -208,12 +203,12 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
 
 /// Applies an action to a sweep and prints the sweep.
 async fn send_and_print(
-    op: Op,
+    route: ApiRequest<(), SweepView>,
     sweep: String,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let response = server.request(RawRequest::new(op).at(sweep)).await?;
+    let response = server.request(route.at(sweep)).await?;
     print_sweep(&response, out)?;
     Ok(())
 }
@@ -233,12 +228,12 @@ pub fn extension_summary(sweep: &SweepView) -> String {
 }
 
 async fn extend_with_file(
-    request: RawRequest,
+    request: ApiRequest<Untyped, SweepView>,
     file: &prism_spec::Submission,
     server: &Server,
 ) -> Result<serde_json::Value, Failure> {
     let response = server
-        .request(request.json(&crate::project::upload::body(server, file).await?))
+        .request(request.spec(&crate::project::upload::body(server, file).await?))
         .await;
     response.inspect_err(|e| {
         crate::project::version::note_newest(file, e.has_cause(FailureCause::ProjectChanged))
@@ -304,9 +299,8 @@ async fn wait_and_print(
         }
         return Ok(Exit::Interrupted);
     }
-    let response = server.request(RawRequest::new(Op::SweepGet).at(id)).await?;
+    let (sweep, response) = server.fetch(routes::SweepGet.at(id)).await?;
     print_sweep(&response, out)?;
-    let sweep: SweepView = typed(&response)?;
     if sweep.counts.failed > 0 && server.is_embedded {
         out.note("to retry only the failures, use `prismctl run` with the sweep file");
     } else if sweep.counts.failed > 0 {

@@ -1,15 +1,14 @@
 //! `sweep report`: write a self-contained HTML report.
 
 use base64::Engine;
-use prism_api::{Op, SweepView};
+use prism_api::{SweepView, routes};
 use prism_charts::{SCRIPT, escape_html};
-use prism_client::RawRequest;
 use sha2::{Digest, Sha256};
 
 use super::beams::{BeamTable, ShownArgs};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::CliOutput;
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::verb::job::{self, files};
 
 /// Of all pictures together, in bytes.
@@ -90,7 +89,7 @@ async fn pictures(sweep: &SweepView, server: &Server) -> Result<String, Failure>
             let data = base64::engine::general_purpose::STANDARD.encode(
                 server
                     .client()
-                    .download(files::ask(&id, of.task, file), 0)
+                    .stream(files::ask(&id, of.task, file))
                     .await?
                     .all()
                     .await?,
@@ -125,11 +124,7 @@ pub(super) async fn run(
     server: &Server,
     out: &CliOutput,
 ) -> CliResult {
-    let mut sweep: SweepView = typed(
-        &server
-            .request(RawRequest::new(Op::SweepGet).at(name))
-            .await?,
-    )?;
+    let mut sweep: SweepView = server.call(routes::SweepGet.at(name)).await?;
     let mut html = head(&sweep.name);
     let best = sweep
         .best

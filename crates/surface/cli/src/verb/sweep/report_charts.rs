@@ -1,6 +1,6 @@
 //! The charts of `sweep report`, which are the same as the dashboard's.
 
-use prism_api::{BeamSample, BeamStatus, SweepAnalysis, SweepParameter, SweepView};
+use prism_api::{BeamSample, BeamStatus, SweepAnalysis, SweepParameter, SweepView, routes};
 use prism_charts::{SweepCharts, escape_html};
 use prism_types::Reason;
 
@@ -16,8 +16,12 @@ pub(super) async fn html(sweep: &SweepView, server: &Server) -> Result<String, F
     let id = sweep.id.to_string();
     let fetched = server
         .client()
-        .sweeps()
-        .analysis(&id, SAMPLES, CURVE_WAIT)
+        .call(
+            routes::SweepAnalysis
+                .at(&id)
+                .query("samples", SAMPLES)
+                .query("curve_wait", format!("{}ms", CURVE_WAIT.as_millis())),
+        )
         .await;
     let analysis = match fetched.map_err(Failure::from) {
         Err(error) if error.reason() == Some(Reason::NotFound) => without_curves(sweep),

@@ -8,7 +8,7 @@ use super::beams::{BeamTable, ShownArgs};
 use super::warnings;
 use crate::exit::{Exit, Failure};
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{now, typed, typed_all};
+use crate::server::{now, typed};
 use crate::verb::job::{self, compact, state_label};
 
 /// Prints one sweep.
@@ -186,7 +186,7 @@ pub fn exit_status(sweep: &SweepView) -> Exit {
 ///
 /// # Errors
 /// Fails if an item is not a sweep summary.
-pub fn listing(items: &[Value]) -> Result<Table, Failure> {
+pub fn listing(items: Vec<SweepSummary>) -> Table {
     let mut t = Table::new([
         ("id", Column::Whole),
         ("name", Column::Cut),
@@ -199,7 +199,7 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("cluster", Column::IfUsed),
     ]);
     let now = now();
-    for s in typed_all::<SweepSummary>(items)? {
+    for s in items {
         t.row([
             s.id.to_string(),
             s.name,
@@ -219,7 +219,7 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
             job::remote::cell(s.remote.as_ref()),
         ]);
     }
-    Ok(t)
+    t
 }
 
 fn fields(sweep: &SweepView) -> Table {

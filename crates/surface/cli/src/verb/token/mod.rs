@@ -3,15 +3,14 @@
 mod revoke;
 
 use clap::{Subcommand, ValueEnum};
-use prism_api::{Op, Role, TokenCreate, TokenCreated, TokenView};
+use prism_api::{Role, TokenCreate, TokenCreated, TokenView, routes};
 use prism_types::{Name, Noun, Verb, parse_duration};
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{Server, now, typed, typed_all};
-use prism_client::RawRequest;
+use crate::server::{Server, now, typed};
 
 /// A token's role. Each role includes the permissions of those before it.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -119,21 +118,11 @@ pub async fn run(command: TokenCommand, server: &Server, out: &CliOutput) -> Cli
                 expires_in,
                 allow_plain: allow_plain.then_some(true),
             };
-            let response = server
-                .request(RawRequest::new(Op::TokenCreate).json(&body))
-                .await?;
+            let response = server.request(routes::TokenCreate.json(&body)).await?;
             print_created(&response, out)?;
         }
         TokenCommand::Ls(watch) => {
-            show(
-                server,
-                out,
-                RawRequest::new(Op::TokenList),
-                1_000_000,
-                watch,
-                listing,
-            )
-            .await?;
+            show(server, out, routes::TokenList, 1_000_000, watch, listing).await?;
         }
         TokenCommand::Revoke(args) => revoke::run(&args, server, out).await?,
     }
@@ -165,7 +154,7 @@ fn print_created(response: &Value, out: &CliOutput) -> Result<(), Failure> {
     out.print(&format!("{text}\n"))
 }
 
-fn listing(items: &[Value]) -> Result<Table, Failure> {
+fn listing(items: Vec<TokenView>) -> Table {
     let mut t = Table::new([
         ("id", Column::Whole),
         ("name", Column::Cut),
@@ -177,7 +166,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("created by", Column::Extra),
     ]);
     let now = now();
-    for token in typed_all::<TokenView>(items)? {
+    for token in items {
         t.row([
             token.id.to_string(),
             token.name.clone(),
@@ -193,7 +182,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             token.owner.unwrap_or_default(),
         ]);
     }
-    Ok(t)
+    t
 }
 
 /// Formats a token's scope, such as `in team: read on jobs, events`.

@@ -1,14 +1,13 @@
 //! `token revoke`: revoke a token and report the effect on the tokens and work it created.
 
 use clap::Args;
-use prism_api::{Op, Role, TokenView};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, Page, Role, TokenView, routes};
 use prism_types::JobState;
 
 use crate::exit::Failure;
 use crate::listing::fetch_all;
 use crate::output::{CliOutput, human};
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// Names in one sentence.
 const NAMED: usize = 8;
@@ -30,7 +29,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let id = prism_api::without_secret(&args.id);
     let before = tokens(server).await;
-    let ask = RawRequest::new(Op::TokenRevoke).at(id);
+    let ask = routes::TokenRevoke.at(id);
     server
         .request(ask.maybe("made", args.made.as_ref()))
         .await?;
@@ -77,8 +76,7 @@ pub(super) async fn run(
 }
 
 async fn tokens(server: &Server) -> Option<Vec<TokenView>> {
-    let list = fetch_all(server, &RawRequest::new(Op::TokenList), u32::MAX).await;
-    typed(&list.ok()?["items"]).ok()
+    fetch_all(server, routes::TokenList, u32::MAX).await.ok()
 }
 
 fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
@@ -89,25 +87,22 @@ fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
 }
 
 async fn note_work(token: &TokenView, server: &Server, out: &CliOutput) {
-    let count = async |ask: RawRequest| {
+    let count = async |ask: ApiRequest| {
         let ask = ask
             .query("owner", token.id)
             .query("limit", prism_api::LIMIT_MAX);
         // In all namespaces, whichever is worked in.
-        let list = server
-            .client()
-            .clone()
-            .in_namespace(None)
-            .request(ask)
-            .await
-            .unwrap_or_default();
-        list["items"].as_array().map_or(0, Vec::len) as u64
+        let client = server.client().clone().in_namespace(None);
+        let page = client
+            .call(ask.returning::<Page<serde::de::IgnoredAny>>())
+            .await;
+        page.map_or(0, |page| page.items.len() as u64)
     };
     let mut jobs = 0;
     for state in [JobState::Queued, JobState::Running] {
-        jobs += count(RawRequest::new(Op::JobList).query("state", state)).await;
+        jobs += count(routes::JobList.query("state", state).untyped()).await;
     }
-    let sandboxes = count(RawRequest::new(Op::SandboxList)).await;
+    let sandboxes = count(routes::SandboxList.untyped()).await;
     if jobs + sandboxes > 0 {
         let (name, id, jobs) = (&token.name, token.id, human::plural(jobs, "job"));
         let sandboxes = format!(

@@ -5,8 +5,7 @@ mod tables;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use prism_api::{EventPage, EventView, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Op, Overview};
-use prism_client::RawRequest;
+use prism_api::{EventView, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, routes};
 use prism_types::Reason;
 
 use crate::exit::{CliResult, Exit, Failure};
@@ -60,8 +59,8 @@ pub async fn run(args: &TopArgs, server: &Server, out: &CliOutput) -> CliResult 
 }
 
 async fn render(window: &str, server: &Server, out: &CliOutput) -> Result<String, Failure> {
-    // `Server::ask` would turn an unknown namespace into an empty list.
-    let request = RawRequest::new(Op::OverviewGet)
+    // `Server::request` would turn an unknown namespace into an empty list.
+    let request = routes::OverviewGet
         .query("window", window)
         .maybe("namespace", server.target().namespace.as_ref());
     let response = server.client().request(request).await?;
@@ -84,13 +83,13 @@ async fn render(window: &str, server: &Server, out: &CliOutput) -> Result<String
 }
 
 async fn recent_events(server: &Server) -> Result<Vec<EventView>, Failure> {
-    let request = RawRequest::new(Op::EventList)
+    let request = routes::EventList
         .query("kind", OVERVIEW_EVENT_KINDS)
         .query("order", "desc")
         .query("limit", RECENT_EVENTS);
-    match server.request(request).await {
+    match server.call(request).await {
         Err(error) if error.reason() == Some(Reason::Forbidden) => Ok(Vec::new()),
-        response => Ok(typed::<EventPage>(&response?)?.items),
+        response => Ok(response?.items),
     }
 }
 

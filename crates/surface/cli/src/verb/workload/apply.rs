@@ -1,7 +1,7 @@
 //! `workload apply`: create or update a workload from a file.
 
 use clap::Args;
-use prism_api::{RevisionView, WorkloadView};
+use prism_api::{RevisionView, WorkloadView, routes};
 use prism_types::RevisionCause;
 
 use super::change::ChangeArgs;
@@ -38,10 +38,9 @@ pub struct ApplyArgs {
 pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let (file, server) = args.file.load(server).await?;
     let limit = TimeLimit::start(args.change.time_limit);
-    let (name, body) = (file.spec.name.as_str(), file.spec.to_request());
-    let workloads = server.client().workloads().if_match(args.change.if_match);
-    let workloads = workloads.accept_data_loss(args.loss.applies(&server).await);
-    let request = async || workloads.apply(name, &body, args.file.options()).await;
+    let apply = args.file.request(routes::WorkloadApply, &file.spec);
+    let apply = args.loss.add_to(args.change.guard(apply), &server).await;
+    let request = async || server.client().call(apply.clone()).await;
     let applied = file.source.send(request, limit, &server, out).await?;
     let mut goal = WaitGoal::of(&applied);
     goal.listens = true;
@@ -49,7 +48,8 @@ pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> R
         out.note(&format!(
             "revision ID {id} was already applied, so the file was skipped"
         ));
-        let history = workloads.revisions(name).await?;
+        let revisions = routes::WorkloadRevisions.at(file.spec.name.as_str());
+        let history = server.client().list(revisions).await?;
         goal.revision = skipped_revision(id, &applied.workload, &history).unwrap_or(goal.revision);
     }
     let verb = if applied.created {

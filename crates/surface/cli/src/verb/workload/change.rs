@@ -1,7 +1,7 @@
 //! `workload scale`, `stop`, `start`, `restart` and `rollback`, and the flags of every change.
 
 use clap::Args;
-use prism_api::{WorkloadApplied, WorkloadTag};
+use prism_api::{ApiRequest, RollbackBody, ScaleBody, WorkloadApplied, WorkloadTag, routes};
 use prism_types::{Millis, parse_duration};
 use serde_json::json;
 
@@ -29,6 +29,14 @@ pub struct ChangeArgs {
 }
 
 impl ChangeArgs {
+    /// Makes a request conditional on `--if-match`.
+    pub(super) fn guard<B, R>(&self, request: ApiRequest<B, R>) -> ApiRequest<B, R> {
+        match self.if_match {
+            Some(tag) => request.header("if-match", tag.to_string()),
+            None => request,
+        }
+    }
+
     /// Reports an accepted change, waits for `goal` and prints the result.
     pub(super) async fn finish(
         self,
@@ -142,24 +150,22 @@ impl WorkloadAction {
         out: &CliOutput,
     ) -> Result<(), Failure> {
         let limit = TimeLimit::start(args.time_limit);
-        let workloads = server.client().workloads().if_match(args.if_match);
-        let applied = match self {
-            Self::Scale(replicas) => workloads.scale(name, replicas).await?,
-            Self::Stop => workloads.stop(name).await?,
-            Self::Start => workloads.start(name).await?,
-            Self::Restart(loss) => {
-                workloads
-                    .accept_data_loss(loss.applies(server).await)
-                    .restart(name)
-                    .await?
-            }
-            Self::Rollback(revision, loss) => {
-                workloads
-                    .accept_data_loss(loss.applies(server).await)
-                    .rollback(name, revision)
-                    .await?
-            }
+        let mut request = match self {
+            Self::Scale(replicas) => routes::WorkloadScale
+                .json(&ScaleBody { replicas })
+                .untyped(),
+            Self::Stop => routes::WorkloadStop.untyped(),
+            Self::Start => routes::WorkloadStart.untyped(),
+            Self::Restart(_) => routes::WorkloadRestart.untyped(),
+            Self::Rollback(revision, _) => routes::WorkloadRollback
+                .exact_json(&RollbackBody { revision })
+                .untyped(),
         };
+        if let Self::Restart(loss) | Self::Rollback(_, loss) = self {
+            request = loss.add_to(request, server).await;
+        }
+        let request = args.guard(request.at(name)).returning::<WorkloadApplied>();
+        let applied = server.client().call(request).await?;
         if matches!(self, Self::Restart(_)) && applied.workload.stack.is_some() {
             out.note("to keep all files as `docker compose restart` does, use `workload stop` and `start`");
         }

@@ -21,8 +21,8 @@ pub(super) async fn run(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let instance = select.single(server).await?;
-    let workloads = server.client().workloads();
-    let channel = workloads
+    let client = server.client();
+    let channel = client
         .console(&select.workload, instance.as_deref())
         .await?;
     out.note("attached; press Enter for a prompt, and Ctrl-] to detach");

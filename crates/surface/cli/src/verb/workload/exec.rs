@@ -48,8 +48,7 @@ pub(super) async fn run(args: WorkloadExecArgs, server: &Server, out: &CliOutput
     ));
     let execs = server
         .client()
-        .workloads()
-        .execs_in(&view.id.to_string(), instance.id);
+        .instance_execs(&view.id.to_string(), instance.id);
     let node = instance.node.as_deref();
     let target = ExecTarget::Workload { name, node };
     args.options.run(execs, target, server, out).await

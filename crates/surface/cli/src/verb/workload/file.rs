@@ -3,9 +3,11 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
-use prism_client::{ApplyOptions, ClientError};
+use prism_api::{ApiRequest, Untyped};
+use prism_client::ClientError;
 use prism_spec::{SpecError, Submission, WorkloadSpec, limits, parse_workload_draft};
 use prism_types::{FailureCause, Outcome};
 
@@ -47,11 +49,18 @@ fn revision_id(text: &str) -> Result<String, String> {
 }
 
 impl FileArgs {
-    pub(super) fn options(&self) -> ApplyOptions {
-        ApplyOptions {
-            fit: Some(!self.queue),
-            stopped: None,
-        }
+    /// Builds a request that carries the spec, with time for the server to resolve its image.
+    pub(super) fn request<R>(
+        &self,
+        route: ApiRequest<Untyped, R>,
+        spec: &WorkloadSpec,
+    ) -> ApiRequest<Untyped, R> {
+        const RESOLVE_WAIT: Duration = Duration::from_secs(30);
+        route
+            .at(spec.name.as_str())
+            .query("fit", !self.queue)
+            .any_json(&spec.to_request())
+            .extra_timeout(RESOLVE_WAIT)
     }
 
     /// Reads the file and uploads its inputs. Also returns the connection for its namespace.

@@ -1,13 +1,11 @@
 //! The table of `workload history`.
 
 use prism_api::RevisionView;
-use serde_json::Value;
 
-use crate::exit::Failure;
 use crate::output::{Column, Table, human};
-use crate::server::{now, typed_all};
+use crate::server::now;
 
-pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
+pub(super) fn listing(items: Vec<RevisionView>) -> Table {
     let mut table = Table::new([
         ("revision", Column::Right),
         ("status", Column::Whole),
@@ -18,7 +16,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("image", Column::Extra),
         ("details", Column::Cut),
     ]);
-    for revision in typed_all::<RevisionView>(items)? {
+    for revision in items {
         let details = details(&revision);
         table.row_wrapped([
             revision.revision.to_string(),
@@ -31,7 +29,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
             details,
         ]);
     }
-    Ok(table)
+    table
 }
 
 fn status(revision: &RevisionView) -> &'static str {

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use clap::Args;
-use prism_api::{InstanceView, ServiceView, Stream, WorkloadView};
+use prism_api::{InstanceView, ServiceView, Stream, WorkloadView, routes};
 use prism_client::LogsQuery;
 use prism_types::{InstanceId, InstanceRole, Reason, WorkloadId};
 
@@ -186,10 +186,15 @@ impl LogPrinter<'_> {
     /// Prints whole lines from the cursor until the server closes the stream.
     pub(super) async fn print(&self, cursor: &mut LogCursor, follow: bool) -> Result<(), Failure> {
         let (workload, instance) = (self.workload.to_string(), cursor.instance.to_string());
-        let workloads = self.server.client().workloads();
+        let client = self.server.client();
         let open = async |query: &LogsQuery| {
-            workloads
-                .logs(&workload, &instance, query)
+            client
+                .logs(
+                    routes::WorkloadLogs
+                        .at(&workload)
+                        .query("instance", &instance),
+                    query,
+                )
                 .await
                 .map_err(Failure::from)
         };

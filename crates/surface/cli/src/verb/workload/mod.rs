@@ -26,8 +26,7 @@ pub(super) mod verdict;
 pub(super) mod wait;
 
 use clap::Subcommand;
-use prism_api::Op;
-use prism_client::RawRequest;
+use prism_api::routes;
 use prism_types::Millis;
 
 use crate::exit::{CliResult, Exit};
@@ -197,12 +196,12 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
         WorkloadCommand::Plan(args) => plan::run(&args, server, out).await?,
         WorkloadCommand::Ls { list, owner } => {
             let ask = list
-                .apply_filters(RawRequest::new(Op::WorkloadList))
+                .apply_filters(routes::WorkloadList)
                 .maybe("owner", owner);
             listing::show(server, out, ask, list.limit, list.watch, show::listing).await?;
         }
         WorkloadCommand::History { workload, watch } => {
-            let ask = RawRequest::new(Op::WorkloadRevisions).at(workload);
+            let ask = routes::WorkloadRevisions.at(workload);
             listing::show(server, out, ask, ALL_ITEMS, watch, history::listing).await?;
         }
         WorkloadCommand::Get {
@@ -210,16 +209,14 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
             watch,
             instances: true,
         } => {
-            let ask = RawRequest::new(Op::WorkloadInstances).at(workload);
+            let ask = routes::WorkloadInstances.at(workload);
             listing::show(server, out, ask, ALL_ITEMS, watch, show::instance_listing).await?;
         }
         WorkloadCommand::Get {
             workload, watch, ..
         } => {
             let render = async || {
-                let answer = server
-                    .request(RawRequest::new(Op::WorkloadGet).at(&workload))
-                    .await?;
+                let answer = server.request(routes::WorkloadGet.at(&workload)).await?;
                 show::details(&answer, out)
             };
             listing::print_or_watch(out, watch, render).await?;

@@ -1,7 +1,7 @@
 //! `workload plan`: preview an apply.
 
 use clap::Args;
-use prism_api::{FieldChangeView, PlanAction, WorkloadPlan};
+use prism_api::{FieldChangeView, PlanAction, WorkloadPlan, routes};
 use prism_types::{Millis, parse_duration};
 use serde_json::json;
 
@@ -31,9 +31,8 @@ pub struct PlanArgs {
 
 pub(super) async fn run(args: &PlanArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let (file, server) = args.file.load(server).await?;
-    let (name, body) = (file.spec.name.as_str(), file.spec.to_request());
-    let workloads = server.client().workloads();
-    let request = async || workloads.plan(name, &body, args.file.options()).await;
+    let plan = args.file.request(routes::WorkloadPlan, &file.spec);
+    let request = async || server.client().call(plan.clone()).await;
     let plan = file
         .source
         .send(request, TimeLimit::start(args.time_limit), &server, out)

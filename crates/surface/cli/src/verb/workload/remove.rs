@@ -1,6 +1,6 @@
 //! `workload rm`: delete a workload and wait until it is gone.
 
-use prism_api::{Op, WorkloadView};
+use prism_api::{Op, WorkloadView, routes};
 use prism_types::Reason;
 
 use super::change::ChangeArgs;
@@ -19,10 +19,10 @@ pub(super) async fn run(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let limit = TimeLimit::start(args.time_limit);
-    let workloads = server.client().workloads().if_match(args.if_match);
     let preview = ImpactReport::request(Op::WorkloadDelete, name).query("volumes", volumes);
     let impact = ImpactReport::fetch(preview, server).await?;
-    let view = workloads.delete(name, volumes).await?;
+    let request = routes::WorkloadDelete.at(name).flag("volumes", volumes);
+    let view = server.client().call(args.guard(request)).await?;
     impact.print(out);
     if args.detach {
         out.note(&format!("workload {name} is being removed"));

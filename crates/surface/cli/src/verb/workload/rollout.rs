@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use prism_api::{ReplicaState, WorkloadView};
+use prism_api::{ReplicaState, WorkloadView, routes};
 use prism_types::{Millis, RolloutPhase};
 
 use super::verdict::{Verdict, WaitGoal};
@@ -60,8 +60,7 @@ pub(crate) async fn conclude(
             // A later rollout hides this revision's failure, which the history still has.
             let history = server
                 .client()
-                .workloads()
-                .revisions(&view.id.to_string())
+                .list(routes::WorkloadRevisions.at(view.id.to_string()))
                 .await;
             let own = history
                 .unwrap_or_default()

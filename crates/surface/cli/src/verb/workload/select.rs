@@ -1,7 +1,7 @@
 //! Selects a workload's instances, for `logs` and `exec`.
 
 use clap::Args;
-use prism_api::{InstanceView, WorkloadView};
+use prism_api::{InstanceView, WorkloadView, routes};
 use prism_types::{InstanceId, InstanceRole};
 
 use crate::exit::Failure;
@@ -63,7 +63,10 @@ impl InstanceArgs {
         &self,
         server: &Server,
     ) -> Result<(WorkloadView, Vec<InstanceView>), Failure> {
-        let view = server.client().workloads().get(&self.workload).await?;
+        let view = server
+            .client()
+            .call(routes::WorkloadGet.at(&self.workload))
+            .await?;
         let instances = self.instances(&view, server).await?;
         let missing = match (self.instance, self.slot) {
             (Some(id), _) if instances.is_empty() => format!("instance {id}"),
@@ -83,9 +86,17 @@ impl InstanceArgs {
         view: &WorkloadView,
         server: &Server,
     ) -> Result<Vec<InstanceView>, Failure> {
-        let workloads = server.client().workloads();
+        let client = server.client();
         let mut instances = match view.instances_total as usize > view.instances.len() {
-            true => workloads.instances(&view.id.to_string(), self.slot).await?,
+            true => {
+                client
+                    .list(
+                        routes::WorkloadInstances
+                            .at(view.id.to_string())
+                            .maybe("slot", self.slot),
+                    )
+                    .await?
+            }
             false => view.instances.clone(),
         };
         instances.retain(|i| match (self.instance, self.slot) {

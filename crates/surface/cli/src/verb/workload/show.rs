@@ -8,9 +8,9 @@ use super::plan::section;
 use super::{guests, network};
 use crate::exit::Failure;
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{now, typed, typed_all};
+use crate::server::{now, typed};
 
-pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
+pub(super) fn listing(items: Vec<WorkloadView>) -> Table {
     let mut table = Table::new([
         ("name", Column::Cut),
         ("status", Column::Whole),
@@ -25,7 +25,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("owner", Column::Extra),
         ("why", Column::Cut),
     ]);
-    for view in typed_all::<WorkloadView>(items)? {
+    for view in items {
         table.row_wrapped([
             view.name,
             view.status.to_string(),
@@ -41,7 +41,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
             view.message.unwrap_or_default(),
         ]);
     }
-    Ok(table)
+    table
 }
 
 /// Renders one workload in the selected format.
@@ -157,8 +157,8 @@ pub(super) fn slot(instance: &InstanceView) -> String {
     }
 }
 
-pub(super) fn instance_listing(items: &[Value]) -> Result<Table, Failure> {
-    Ok(instances(&typed_all::<InstanceView>(items)?))
+pub(super) fn instance_listing(items: Vec<InstanceView>) -> Table {
+    instances(&items)
 }
 
 fn instances(all: &[InstanceView]) -> Table {

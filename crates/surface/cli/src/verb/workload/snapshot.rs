@@ -3,17 +3,15 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use prism_api::{DiskSnapshotView, Op};
-use prism_client::RawRequest;
+use prism_api::{ApiRequest, DiskSnapshotView, routes};
 use prism_types::Name;
-use serde_json::Value;
 
 use super::ALL_ITEMS;
 use super::select::InstanceArgs;
 use crate::exit::Failure;
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Format, Table, human};
-use crate::server::{Server, typed_all};
+use crate::server::Server;
 
 /// A driver may have to copy whole disks.
 const DISK_WAIT: Duration = Duration::from_secs(3_600);
@@ -69,16 +67,16 @@ pub(super) async fn run(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let (op, done, args) = match command {
-        SnapshotCommand::Create(args) => (Op::WorkloadSnapshotCreate, "created", args),
-        SnapshotCommand::Restore(args) => (Op::WorkloadSnapshotRestore, "restored", args),
-        SnapshotCommand::Rm(args) => (Op::WorkloadSnapshotDelete, "removed", args),
+    let (route, done, args) = match command {
+        SnapshotCommand::Create(args) => (routes::WorkloadSnapshotCreate, "created", args),
+        SnapshotCommand::Restore(args) => (routes::WorkloadSnapshotRestore, "restored", args),
+        SnapshotCommand::Rm(args) => (routes::WorkloadSnapshotDelete, "removed", args),
         SnapshotCommand::Ls { select, watch } => {
-            let request = request_for(Op::WorkloadSnapshotList, &select, server).await?;
+            let request = request_for(routes::WorkloadSnapshotList, &select, server).await?;
             return show(server, out, request, ALL_ITEMS, watch, listing).await;
         }
     };
-    let request = request_for(op, &args.select, server).await?;
+    let request = request_for(route, &args.select, server).await?;
     let request = request.at(args.snapshot.as_str()).extra_timeout(DISK_WAIT);
     let answer = server.request(request).await?;
     if out.format != Format::Table {
@@ -88,21 +86,19 @@ pub(super) async fn run(
     Ok(())
 }
 
-async fn request_for(
-    op: Op,
+async fn request_for<R>(
+    route: ApiRequest<(), R>,
     select: &InstanceArgs,
     server: &Server,
-) -> Result<RawRequest, Failure> {
+) -> Result<ApiRequest<(), R>, Failure> {
     let instance = select.single(server).await?;
-    Ok(RawRequest::new(op)
-        .at(&select.workload)
-        .maybe("instance", instance))
+    Ok(route.at(&select.workload).maybe("instance", instance))
 }
 
-fn listing(items: &[Value]) -> Result<Table, Failure> {
+fn listing(items: Vec<DiskSnapshotView>) -> Table {
     let mut table = Table::new([("name", Column::Whole), ("created", Column::Whole)]);
-    for snapshot in typed_all::<DiskSnapshotView>(items)? {
+    for snapshot in items {
         table.row([snapshot.name, human::timestamp(snapshot.created)]);
     }
-    Ok(table)
+    table
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use prism_api::Stream;
+use prism_api::{Stream, routes};
 use prism_client::{ByteStream, LogsQuery};
 use prism_types::{InstanceId, WorkloadId};
 
@@ -100,8 +100,12 @@ async fn excerpt(
     };
     let mut log = server
         .client()
-        .workloads()
-        .logs(workload, instance, &query)
+        .logs(
+            routes::WorkloadLogs
+                .at(workload)
+                .query("instance", instance),
+            &query,
+        )
         .await?;
     let mut end = Vec::new();
     while let Some(data) = log.next().await? {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use prism_api::WorkloadView;
+use prism_api::{WorkloadView, routes};
 use prism_client::ClientError;
 use prism_types::{Fault, Millis, Reason};
 
@@ -82,7 +82,11 @@ pub(super) async fn next_view(
     // The server's cost of a view grows with the number of instances.
     let pause = u64::from(seen.instances_total / 10).clamp(20, 2_000);
     tokio::time::sleep(Duration::from_millis(pause)).await;
-    match server.client().workloads().next_change(seen, wait).await {
+    let request = routes::WorkloadGet
+        .at(seen.id.to_string())
+        .waiting(wait)
+        .query("changed_since", &seen.change_token);
+    match server.client().call(request).await {
         Ok(view) => Ok(Some(view)),
         Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
         Err(e) => Err(e.into()),

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 
 use futures::StreamExt;
-use prism_api::Stream;
+use prism_api::{Stream, routes};
 use prism_client::LogsQuery;
 use prism_client::ViewNotes;
 use prism_types::{Reason, RunNote};
@@ -83,7 +83,7 @@ impl Reader<'_> {
             )
             .await;
         }
-        let open = async |query: &LogsQuery| Ok(server.client().jobs().logs(id, query).await?);
+        let open = async |query: &LogsQuery| Ok(server.client().job_logs(id, query).await?);
         write_task_log(
             args,
             task,
@@ -129,7 +129,7 @@ impl Reader<'_> {
 
 /// Prints or saves the logs of all tasks.
 pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let job = server.client().jobs().get(&args.job).await?;
+    let job = server.client().call(routes::JobGet.at(&args.job)).await?;
     // Use the ID, because a newer job may take the name while we read.
     let id = job.id.to_string();
     let total = u32::try_from(job.counts.total).unwrap_or(u32::MAX);
@@ -209,13 +209,13 @@ async fn note_retried(
     printed: &[u32],
     out: &CliOutput,
 ) -> Result<bool, Failure> {
-    let mut results = server.client().jobs().results(id, None, false).await?;
+    let mut results = server.client().job_results(id, None, false).await?;
     let mut retried = 0;
     while let Some(task) = results.next().await? {
         let attempt = printed.get(task.index as usize).copied().unwrap_or(0);
         retried += u64::from(attempt > 0 && task.attempt > attempt);
     }
-    let job = server.client().jobs().get(id).await?;
+    let job = server.client().call(routes::JobGet.at(id)).await?;
     retried += job.counts.total.saturating_sub(job.counts.done());
     if retried > 0 {
         out.note(&format!(
@@ -228,7 +228,7 @@ async fn note_retried(
 
 /// Warns that failed or cancelled tasks may have incomplete output. Returns whether any task was cancelled.
 async fn note_incomplete(server: &Server, id: &str, out: &CliOutput) -> bool {
-    let Ok(job) = server.client().jobs().get(id).await else {
+    let Ok(job) = server.client().call(routes::JobGet.at(id)).await else {
         return false;
     };
     if let Some(warning) = &job.message

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_api::{JobView, NodeView, Op};
-use prism_client::RawRequest;
+use prism_api::{JobView, routes};
 use prism_types::{NodeState, Reason};
 
 use super::LogsArgs;
 use crate::exit::Failure;
 use crate::listing::fetch_all;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 pub(super) struct UnavailableLogs {
     away: BTreeMap<u32, String>,
@@ -51,9 +50,9 @@ async fn not_run(
     const MANY: u64 = 1_000;
     let mut found = BTreeSet::new();
     if job.counts.cancelled >= MANY && !args.follow {
-        let jobs = server.client().jobs();
-        let mut cancelled = jobs
-            .results(&job.id.to_string(), Some("CANCELLED"), false)
+        let client = server.client();
+        let mut cancelled = client
+            .job_results(&job.id.to_string(), Some("CANCELLED"), false)
             .await?;
         while let Some(task) = cancelled.next().await? {
             found.extend((task.attempt == 0).then_some(task.index));
@@ -64,8 +63,7 @@ async fn not_run(
 
 /// Tasks that are over and whose node is not there, with its name.
 async fn away(server: &Server, job: &str) -> Result<BTreeMap<u32, String>, Failure> {
-    let nodes = fetch_all(server, &RawRequest::new(Op::NodeList), u32::MAX).await?;
-    let nodes: Vec<NodeView> = typed(&nodes["items"])?;
+    let nodes = fetch_all(server, routes::NodeList, u32::MAX).await?;
     let gone: BTreeSet<String> = nodes
         .into_iter()
         .filter(|n| n.state == NodeState::Offline)
@@ -73,7 +71,7 @@ async fn away(server: &Server, job: &str) -> Result<BTreeMap<u32, String>, Failu
         .collect();
     let mut away = BTreeMap::new();
     if !gone.is_empty() {
-        let mut results = server.client().jobs().results(job, None, false).await?;
+        let mut results = server.client().job_results(job, None, false).await?;
         while let Some(task) = results.next().await? {
             away.extend(
                 task.node

@@ -112,3 +112,30 @@ pub(crate) fn areas(first: &'static [&dyn Area]) -> impl Iterator<Item = &'stati
     let others = all.filter(move |area| first.iter().all(|it| position(*it) != position(*area)));
     first.iter().copied().chain(others)
 }
+
+/// Defines an enum with one variant per area, with conversions from the variants' types.
+macro_rules! area_enum {
+    ($(#[$meta:meta])* pub enum $name:ident: $trait:ident {
+        $($(#[$doc:meta])* $area:ident($inner:ty),)*
+    }) => {
+        $(#[$meta])*
+        pub enum $name {
+            $($(#[$doc])* $area($inner),)*
+        }
+
+        impl $name {
+            pub(crate) fn of_area(&self) -> &dyn $trait {
+                match self {
+                    $(Self::$area(inner) => inner,)*
+                }
+            }
+        }
+
+        $(impl From<$inner> for $name {
+            fn from(inner: $inner) -> Self {
+                Self::$area(inner)
+            }
+        })*
+    };
+}
+pub(crate) use area_enum;

@@ -7,58 +7,41 @@ use prism_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::area::AreaChange;
+use crate::area::{AreaChange, area_enum};
 use crate::{
     AccessChange, AgentStateChange, ClusterChange, FederationChange, InstanceChange, JobChange,
     PoolChange, ScheduleRecordChange, StackChange, TemplateChange, VolumeChange,
     WorkloadRecordChange,
 };
 
-/// The creation, replacement or removal of one record. Most variants are documented by their store key.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Change {
-    /// Jobs.
-    Job(JobChange),
-    /// Instances.
-    Instance(InstanceChange),
-    /// Workloads.
-    Workload(WorkloadRecordChange),
-    /// Stacks.
-    Stack(StackChange),
-    /// Templates.
-    Template(TemplateChange),
-    /// Schedules.
-    Schedule(ScheduleRecordChange),
-    /// Agents.
-    Agent(AgentStateChange),
-    /// Pools.
-    Pool(PoolChange),
-    /// Other clusters.
-    Federation(FederationChange),
-    /// Volumes.
-    Volume(VolumeChange),
-    /// Namespaces, tokens, secrets and webhooks.
-    Access(AccessChange),
-    /// Nodes, members and the whole cluster.
-    Cluster(ClusterChange),
-}
-
-impl Change {
-    pub(crate) fn of_area(&self) -> &dyn AreaChange {
-        match self {
-            Self::Job(change) => change,
-            Self::Instance(change) => change,
-            Self::Workload(change) => change,
-            Self::Stack(change) => change,
-            Self::Template(change) => change,
-            Self::Schedule(change) => change,
-            Self::Agent(change) => change,
-            Self::Pool(change) => change,
-            Self::Federation(change) => change,
-            Self::Volume(change) => change,
-            Self::Access(change) => change,
-            Self::Cluster(change) => change,
-        }
+area_enum! {
+    /// The creation, replacement or removal of one record. Most variants are documented by their store key.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum Change: AreaChange {
+        /// Jobs.
+        Job(JobChange),
+        /// Instances.
+        Instance(InstanceChange),
+        /// Workloads.
+        Workload(WorkloadRecordChange),
+        /// Stacks.
+        Stack(StackChange),
+        /// Templates.
+        Template(TemplateChange),
+        /// Schedules.
+        Schedule(ScheduleRecordChange),
+        /// Agents.
+        Agent(AgentStateChange),
+        /// Pools.
+        Pool(PoolChange),
+        /// Other clusters.
+        Federation(FederationChange),
+        /// Volumes.
+        Volume(VolumeChange),
+        /// Namespaces, tokens, secrets and webhooks.
+        Access(AccessChange),
+        /// Nodes, members and the whole cluster.
+        Cluster(ClusterChange),
     }
 }
 

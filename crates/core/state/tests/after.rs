@@ -1,7 +1,7 @@
 //! Tests `some:` dependencies, and the record of which job a name selected.
 
 use prism_spec::JobSpec;
-use prism_state::{ClusterCommand, Command, JobCommand, SelectedJob};
+use prism_state::{ClusterCommand, JobCommand, SelectedJob};
 use prism_types::{Id, JobId, JobState, Reason};
 
 use crate::common::{World, array, exit, name, submission, success, sweep};
@@ -9,10 +9,10 @@ use crate::common::{World, array, exit, name, submission, success, sweep};
 /// A sweep named `job` with one failed beam. Beam 1 is still running.
 fn with_failed_beam() -> (World, JobId) {
     let mut w = World::new(1, 4);
-    w.ok(Command::Cluster(ClusterCommand::Init {
+    w.ok(ClusterCommand::Init {
         cluster: Id::new(1, 1),
-    }));
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    });
+    w.ok(ClusterCommand::UpgradeFormat);
     let mut spec = sweep(2, false, false);
     spec.retries = 0;
     let id = w.submit(1, spec);
@@ -53,14 +53,14 @@ fn a_job_cancelled_for_lack_of_a_completed_beam_can_be_retried_once_there_is_one
     w.finish(tune, 0, 1, exit(1));
     assert_eq!(w.job(id).record().cancel, Some(Reason::DependencyFailed));
     assert_eq!(
-        w.err(Command::Job(JobCommand::Retry { id })).reason,
+        w.err(JobCommand::Retry { id }).reason,
         Reason::DependencyFailed
     );
-    w.ok(Command::Job(JobCommand::Retry { id: tune }));
+    w.ok(JobCommand::Retry { id: tune });
     w.place(tune, 0, 0..2);
     w.finish(tune, 0, 0, exit(1));
     w.finish(tune, 0, 1, success());
-    w.ok(Command::Job(JobCommand::Retry { id }));
+    w.ok(JobCommand::Retry { id });
     assert_eq!(w.place(id, 0, [0]), 1);
     w.check();
 }
@@ -70,7 +70,7 @@ fn a_job_that_has_not_started_waits_for_retried_beams() {
     let (mut w, tune) = with_failed_beam();
     w.finish(tune, 0, 1, success());
     let id = w.submit(2, follower(&["some:job"]));
-    w.ok(Command::Job(JobCommand::Retry { id: tune }));
+    w.ok(JobCommand::Retry { id: tune });
     assert_eq!(w.place(id, 0, [0]), 0);
     w.check();
 }

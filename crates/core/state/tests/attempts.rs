@@ -8,17 +8,17 @@ use crate::common::*;
 /// A job whose tasks are all placed on node `n0`.
 fn placed(tasks: u32) -> (World, JobId) {
     let mut w = World::new(2, tasks);
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    w.ok(ClusterCommand::UpgradeFormat);
     let job = w.submit(1, array(tasks));
     assert_eq!(w.place(job, 0, 0..tasks), tasks);
     (w, job)
 }
 
 fn lose_node(w: &mut World) {
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
+    });
 }
 
 fn stored(w: &World) -> usize {
@@ -33,10 +33,10 @@ fn successes_and_recalls_store_nothing() {
     let (mut w, job) = placed(2);
     w.finish(job, 0, 0, success());
     let tasks = vec![w.task_ref(job, 1)];
-    w.ok(Command::Job(JobCommand::Recalled {
+    w.ok(JobCommand::Recalled {
         node: node_id(0),
         tasks,
-    }));
+    });
     assert_eq!(stored(&w), 0);
 }
 
@@ -44,9 +44,7 @@ fn successes_and_recalls_store_nothing() {
 fn a_history_outlives_its_node_and_is_removed_with_its_job() {
     let (mut w, job) = placed(1);
     lose_node(&mut w);
-    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
-        id: node_id(0),
-    }));
+    w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
     w.advance(1);
     w.place(job, 1, [0]);
     w.finish(job, 1, 0, success());
@@ -56,7 +54,7 @@ fn a_history_outlives_its_node_and_is_removed_with_its_job() {
         (1, "n0", AttemptCause::NodeOffline)
     );
     w.check();
-    w.ok(Command::Job(JobCommand::Remove { id: job }));
+    w.ok(JobCommand::Remove { id: job });
     assert_eq!(stored(&w), 0);
 }
 
@@ -82,10 +80,10 @@ fn each_report_gives_its_own_cause() {
 #[test]
 fn a_drain_is_named_as_the_cause() {
     let (mut w, job) = placed(1);
-    w.ok(Command::Cluster(ClusterCommand::Drain {
+    w.ok(ClusterCommand::Drain {
         id: node_id(0),
         limit: None,
-    }));
+    });
     w.finish(job, 0, 0, killed_by(StopCause::Requested));
     assert_eq!(w.job(job).attempts(0)[0].cause, AttemptCause::Drained);
 }

@@ -293,9 +293,7 @@ fn legacy_records_are_read_and_rewritten_in_the_current_format() {
     };
     w.store.insert(b"meta".to_vec(), meta);
     w.store.insert(key, event);
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        registration(0, 2),
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(registration(0, 2))));
     w.propose(&audited("job_submit", submission(1, array(1))))
         .unwrap();
     let found = w.audit_check();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prism_state::{
-    Change, ClusterChange, ClusterCommand, Command, DataFormat, State, decode_event, event_key,
+    Change, ClusterChange, ClusterCommand, DataFormat, State, decode_event, event_key,
 };
 use prism_types::Id;
 
@@ -42,11 +42,11 @@ fn with_unknown_field(prefix: &str) -> StoredRecords {
 /// A cluster with a job from before the upgrade.
 fn upgraded() -> World {
     let mut w = World::new(1, 2);
-    w.ok(Command::Cluster(ClusterCommand::Init {
+    w.ok(ClusterCommand::Init {
         cluster: Id::new(1, 1),
-    }));
+    });
     w.submit(1, array(1));
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    w.ok(ClusterCommand::UpgradeFormat);
     w
 }
 
@@ -114,7 +114,7 @@ fn a_truncated_named_record_is_refused_with_its_key() {
 fn a_cluster_reports_its_upgrade_once() {
     let mut w = upgraded();
     w.state = w.reloaded();
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    w.ok(ClusterCommand::UpgradeFormat);
     let events = w.events();
     let upgrades = events.iter().filter(|e| &*e.kind == "cluster.upgraded");
     assert_eq!(upgrades.count(), 1);
@@ -126,7 +126,7 @@ fn the_upgrade_from_format_3_is_stored() {
     w.state
         .apply(&[Change::Cluster(ClusterChange::FormatUpgraded)]);
     assert_eq!(w.state.data_format(), DataFormat::Named);
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    w.ok(ClusterCommand::UpgradeFormat);
     assert_eq!(w.reloaded().data_format(), DataFormat::Volumes);
 }
 

@@ -9,10 +9,10 @@ use prism_state::*;
 use prism_types::*;
 
 fn drain(w: &mut World, limit: Option<u64>) {
-    w.ok(Command::Cluster(ClusterCommand::Drain {
+    w.ok(ClusterCommand::Drain {
         id: node_id(0),
         limit: limit.map(Millis),
-    }));
+    });
 }
 
 fn phase(w: &World) -> Option<DrainStage> {
@@ -22,7 +22,7 @@ fn phase(w: &World) -> Option<DrainStage> {
 
 fn uncordon(w: &mut World) {
     let (id, on) = (node_id(0), false);
-    w.ok(Command::Cluster(ClusterCommand::Cordon { id, on }));
+    w.ok(ClusterCommand::Cordon { id, on });
 }
 
 fn node_event_kinds(w: &World) -> Vec<String> {
@@ -44,10 +44,10 @@ fn running_tasks_finish_and_waiting_tasks_are_recalled() {
     let desired = w.state.desired_for(node);
     assert!(desired.jobs[0].recall && desired.jobs[0].tasks[0].stop.is_none());
     let waiting = w.task_ref(job, 1);
-    w.ok(Command::Job(JobCommand::Returned {
+    w.ok(JobCommand::Returned {
         node,
         tasks: vec![waiting],
-    }));
+    });
     assert_eq!(w.task(job, 1).state, TaskState::Queued);
     w.advance(59_000);
     assert_eq!(phase(&w), Some(DrainStage::Waiting));
@@ -122,19 +122,17 @@ fn the_deadline_reschedules_tasks_without_counting_a_failure_or_loss() {
 fn sandboxes_stop_at_the_deadline_with_a_drain_message() {
     let mut w = World::new(1, 4);
     for n in 1..=2 {
-        w.ok(Command::Instance(InstanceCommand::CreateSandbox {
+        w.ok(InstanceCommand::CreateSandbox {
             id: sandbox_id(n),
             spec: Arc::new(sandbox_spec(None)),
-        }));
-        w.ok(Command::Job(JobCommand::Assign(Plan {
+        });
+        w.ok(JobCommand::Assign(Plan {
             placements: Vec::new(),
             instances: vec![(sandbox_id(n), node_id(0))],
             ..Plan::default()
-        })));
+        }));
     }
-    w.ok(Command::Instance(InstanceCommand::DeleteSandbox {
-        id: sandbox_id(2),
-    }));
+    w.ok(InstanceCommand::DeleteSandbox { id: sandbox_id(2) });
     drain(&mut w, Some(0));
     w.advance(0);
     let sandbox = w.state.sandbox(sandbox_id(1)).unwrap();
@@ -144,11 +142,11 @@ fn sandboxes_stop_at_the_deadline_with_a_drain_message() {
     assert!(!deleted.message.contains("drained"), "{}", deleted.message);
     assert_eq!(phase(&w), Some(DrainStage::Stopping));
     for n in 1..=2 {
-        w.ok(Command::Instance(InstanceCommand::Report {
+        w.ok(InstanceCommand::Report {
             node: node_id(0),
             id: sandbox_id(n),
             status: InstanceStatus::new(0, InstancePhase::Exited(exit(137))),
-        }));
+        });
     }
     w.advance(0);
     assert_eq!(phase(&w), Some(DrainStage::Done));
@@ -184,22 +182,18 @@ fn losing_a_draining_node_completes_the_drain() {
     let job = w.submit(1, array(1));
     w.place(job, 0, [0]);
     drain(&mut w, None);
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
+    });
     w.advance(0);
     assert_eq!(phase(&w), Some(DrainStage::Done));
     // The node is still drained after it reconnects.
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        registration(0, 4),
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(registration(0, 4))));
     assert_eq!(phase(&w), Some(DrainStage::Done));
     assert_eq!(w.place(job, 0, [0]), 0);
     w.check();
-    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
-        id: node_id(0),
-    }));
+    w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
     w.check();
 }
 

@@ -11,7 +11,7 @@ const THERE: u64 = 900;
 
 fn world() -> World {
     let mut w = World::new(1, 2);
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    w.ok(ClusterCommand::UpgradeFormat);
     for cluster in ["b", "c"] {
         put(&mut w, cluster, &[]);
     }
@@ -39,7 +39,7 @@ fn put(w: &mut World, cluster: &str, namespaces: &[&str]) {
 }
 
 fn run(w: &mut World, command: FederationCommand) {
-    w.ok(Command::Federation(command));
+    w.ok(command);
     w.check();
 }
 
@@ -183,7 +183,7 @@ fn a_report_that_does_not_match_the_job_is_rejected() {
     let (_, key) = accepted(&mut w, on_b(array(2)));
     for counts in [(TaskState::Completed, 3), (TaskState::Running, 2)] {
         let command = Report(key, report(JobState::Completed, &[counts]));
-        assert_eq!(w.err(Command::Federation(command)).reason, Reason::Conflict);
+        assert_eq!(w.err(command).reason, Reason::Conflict);
     }
 }
 
@@ -258,7 +258,7 @@ fn rerun_after_brings_the_job_home_and_discards_the_old_copy() {
 fn a_cancelled_job_ends_when_its_cluster_confirms() {
     let mut w = world();
     let (id, key) = accepted(&mut w, on_b(array(2)));
-    w.ok(Command::Job(JobCommand::Cancel { id }));
+    w.ok(JobCommand::Cancel { id });
     assert!(!w.job_state(id).is_final());
     let counts = [(TaskState::Completed, 1), (TaskState::Cancelled, 1)];
     run(&mut w, Report(key, report(JobState::Cancelled, &counts)));
@@ -271,10 +271,10 @@ fn a_job_cancelled_while_it_is_sent_is_discarded_and_can_be_sent_again() {
     let mut w = world();
     let id = w.submit(1, on_b(array(1)));
     let first = key(&w, id);
-    w.ok(Command::Job(JobCommand::Cancel { id }));
+    w.ok(JobCommand::Cancel { id });
     run(&mut w, Accepted(first, job_id(THERE)));
     assert_eq!(w.job_state(id), JobState::Cancelled);
-    w.ok(Command::Job(JobCommand::Retry { id }));
+    w.ok(JobCommand::Retry { id });
     assert_eq!(step(&w, first), Some(CopyStep::Discard));
     assert_eq!(step(&w, key(&w, id)), Some(CopyStep::Send));
     w.check();
@@ -307,7 +307,7 @@ fn secrets_go_when_the_job_ends_and_the_copy_goes_with_the_job() {
     assert_eq!(step(&w, key), Some(CopyStep::RemoveSecrets));
     run(&mut w, SecretsRemoved(key));
     assert_eq!(step(&w, key), None);
-    w.ok(Command::Job(JobCommand::Remove { id }));
+    w.ok(JobCommand::Remove { id });
     run(&mut w, CopyRemoved(key));
     assert_eq!(w.state.copies().count(), 0);
 }
@@ -320,10 +320,7 @@ fn a_cluster_with_active_jobs_is_removed_only_by_force() {
         name: name("b"),
         force,
     };
-    assert_eq!(
-        w.err(Command::Federation(remove(false))).reason,
-        Reason::Conflict
-    );
+    assert_eq!(w.err(remove(false)).reason, Reason::Conflict);
     run(&mut w, remove(true));
     assert_eq!(w.job(job).record().cancel, Some(Reason::Lost));
     assert_eq!(w.job_state(job), JobState::Cancelled);
@@ -340,13 +337,13 @@ fn retention_spares_a_job_that_another_cluster_sent() {
         age: Some(Millis(60_000)),
         ..Retention::default()
     };
-    w.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(rule)));
+    w.ok(ClusterCommand::SetDefaultRetention(rule));
     let mut sent = array(1);
     sent.name = name("sent");
     sent.labels.insert(HOME_LABEL.into(), "x".into());
     let jobs = [w.submit(1, sent), w.submit(2, array(1))];
     jobs.iter()
-        .for_each(|id| _ = w.ok(Command::Job(JobCommand::Cancel { id: *id })));
+        .for_each(|id| _ = w.ok(JobCommand::Cancel { id: *id }));
     w.advance(86_400_000);
     w.expire();
     assert_eq!(jobs.map(|id| w.state.job(id).is_some()), [true, false]);
@@ -358,6 +355,6 @@ fn a_job_cancelled_before_its_silent_cluster_accepts_it_is_not_unknown() {
     let id = w.submit(1, on_b(array(1)));
     advance(&mut w, &["b"]);
     assert!(w.job(id).remote().unwrap().1.unknown_since.is_some());
-    w.ok(Command::Job(JobCommand::Cancel { id }));
+    w.ok(JobCommand::Cancel { id });
     assert_eq!(w.job(id).remote().unwrap().1.unknown_since, None);
 }

@@ -9,10 +9,7 @@ use crate::common::*;
 
 fn with_sandbox(mut w: World) -> (World, InstanceId) {
     let (id, spec) = (sandbox_id(1), Arc::new(sandbox_spec(None)));
-    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
-        id,
-        spec,
-    }));
+    w.ok(InstanceCommand::CreateSandbox { id, spec });
     w.run_instance(id);
     (w, id)
 }
@@ -59,9 +56,9 @@ fn generations_stay_zero_in_the_legacy_format() {
 #[test]
 fn a_legacy_sandbox_gets_a_generation_with_its_first_change_after_the_upgrade() {
     let (mut w, id) = with_sandbox(World::new(1, 2));
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    w.ok(ClusterCommand::UpgradeFormat);
     w.check();
-    w.ok(Command::Instance(InstanceCommand::StopSandbox { id }));
+    w.ok(InstanceCommand::StopSandbox { id });
     assert_eq!(w.reloaded().instance(id).unwrap().generation, 1);
 }
 
@@ -69,7 +66,7 @@ fn a_legacy_sandbox_gets_a_generation_with_its_first_change_after_the_upgrade() 
 fn only_a_status_of_an_older_generation_is_ignored() {
     for (generation, accepted) in [(0, true), (1, false), (2, true), (9, true)] {
         let (mut w, id) = with_sandbox(World::for_workloads());
-        w.ok(Command::Instance(InstanceCommand::StopSandbox { id }));
+        w.ok(InstanceCommand::StopSandbox { id });
         w.report_phase(id, generation, InstancePhase::Gone);
         assert_eq!(w.instance(id).state.is_final(), accepted, "{generation}");
     }
@@ -79,7 +76,7 @@ fn only_a_status_of_an_older_generation_is_ignored() {
 fn a_repeated_exit_does_not_fail_the_next_start() {
     let (mut w, id) = with_sandbox(World::for_workloads());
     w.report_phase(id, 1, InstancePhase::Exited(exit(1)));
-    w.ok(Command::Instance(InstanceCommand::StartSandbox { id }));
+    w.ok(InstanceCommand::StartSandbox { id });
     w.report_phase(id, 1, InstancePhase::Exited(exit(1)));
     assert_eq!(w.instance(id).state, InstanceState::Starting);
 }
@@ -87,11 +84,11 @@ fn a_repeated_exit_does_not_fail_the_next_start() {
 #[test]
 fn a_legacy_deletion_survives_the_loss_of_the_node() {
     let (mut w, id) = with_sandbox(World::new(1, 2));
-    w.ok(Command::Instance(InstanceCommand::DeleteSandbox { id }));
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(InstanceCommand::DeleteSandbox { id });
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
+    });
     w.check();
     assert_eq!(Vec::from_iter(w.state.instances_deleted(node_id(0))), [id]);
 }

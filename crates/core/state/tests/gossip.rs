@@ -26,28 +26,26 @@ fn servers(n: u32) -> World {
         token: None,
         joined: TimeMs(0),
     };
-    w.ok(Command::Cluster(ClusterCommand::AddFirstServer {
+    w.ok(ClusterCommand::AddFirstServer {
         member: member(1),
         address: "h1:1".to_owned(),
-    }));
+    });
     if n > 1 {
         let expires = w.now.after(Millis(1_000_000));
-        w.ok(Command::Access(AccessCommand::CreateJoinToken(
-            JoinTokenRecord {
-                id: TokenId::new(1, 1),
-                hash: [9; 32],
-                role: MemberRole::Server,
-                name: None,
-                labels: Labels::new(),
-                from: Vec::new(),
-                uses: n,
-                created: TimeMs(0),
-                expires,
-            },
-        )));
+        w.ok(AccessCommand::CreateJoinToken(JoinTokenRecord {
+            id: TokenId::new(1, 1),
+            hash: [9; 32],
+            role: MemberRole::Server,
+            name: None,
+            labels: Labels::new(),
+            from: Vec::new(),
+            uses: n,
+            created: TimeMs(0),
+            expires,
+        }));
     }
     for n in 2..=n {
-        w.ok(Command::Cluster(ClusterCommand::Join(Join {
+        w.ok(ClusterCommand::Join(Join {
             token: TokenId::new(1, 1),
             hash: [9; 32],
             node: node_id(n),
@@ -57,7 +55,7 @@ fn servers(n: u32) -> World {
             address: "10.0.0.1".parse().unwrap(),
             server: Some(format!("h{n}:1")),
             data_format: DataFormat::CURRENT,
-        })));
+        }));
     }
     w
 }
@@ -66,20 +64,11 @@ fn servers(n: u32) -> World {
 fn key_revisions_are_sequential_and_survive_a_reload() {
     let mut w = servers(1);
     assert_eq!(w.state.gossip(), None);
-    w.ok(Command::Cluster(ClusterCommand::SetGossipKeys(keys(
-        1,
-        &[1],
-    ))));
-    w.ok(Command::Cluster(ClusterCommand::SetGossipKeys(keys(
-        2,
-        &[1, 2],
-    ))));
+    w.ok(ClusterCommand::SetGossipKeys(keys(1, &[1])));
+    w.ok(ClusterCommand::SetGossipKeys(keys(2, &[1, 2])));
     // An update that is not based on the latest revision is rejected.
     for revision in [0, 1, 2, 4] {
-        let rejection = w.err(Command::Cluster(ClusterCommand::SetGossipKeys(keys(
-            revision,
-            &[3],
-        ))));
+        let rejection = w.err(ClusterCommand::SetGossipKeys(keys(revision, &[3])));
         assert_eq!(
             (rejection.reason, rejection.retryable),
             (Reason::Conflict, true)
@@ -99,15 +88,11 @@ fn key_revisions_are_sequential_and_survive_a_reload() {
         },
     ] {
         assert_eq!(
-            w.err(Command::Cluster(ClusterCommand::SetGossipKeys(bad)))
-                .reason,
+            w.err(ClusterCommand::SetGossipKeys(bad)).reason,
             Reason::Invalid
         );
     }
-    w.ok(Command::Cluster(ClusterCommand::SetGossipKeys(keys(
-        3,
-        &[2],
-    ))));
+    w.ok(ClusterCommand::SetGossipKeys(keys(3, &[2])));
     assert_eq!(w.state.gossip(), Some(&keys(3, &[2])));
     assert_eq!(w.reloaded(), w.state);
     let events: Vec<_> = w
@@ -134,10 +119,10 @@ fn a_liveness_change_only_records_an_event() {
         (ServerLiveness::Left, "server.left"),
         (ServerLiveness::Recovered, "server.back"),
     ] {
-        w.ok(Command::Cluster(ClusterCommand::RecordServerState {
+        w.ok(ClusterCommand::RecordServerState {
             id: node_id(2),
             seen,
-        }));
+        });
         let last = w.events().pop().unwrap();
         assert_eq!(&*last.kind, kind);
         assert_eq!(last.subject, Subject::Node(node_id(2)));
@@ -145,10 +130,10 @@ fn a_liveness_change_only_records_an_event() {
     }
     assert_eq!(w.state.servers().cloned().collect::<Vec<_>>(), before);
     let seen = ServerLiveness::Failed;
-    let rejection = w.err(Command::Cluster(ClusterCommand::RecordServerState {
+    let rejection = w.err(ClusterCommand::RecordServerState {
         id: node_id(9),
         seen,
-    }));
+    });
     assert_eq!(rejection.reason, Reason::NotFound);
 }
 
@@ -157,29 +142,29 @@ fn retirement_is_permanent_and_rejected_for_the_last_server() {
     let mut w = servers(2);
     let why = || "it was gone for a day".to_owned();
     for bad in [String::new(), "x".repeat(401)] {
-        let rejection = w.err(Command::Cluster(ClusterCommand::RetireServer {
+        let rejection = w.err(ClusterCommand::RetireServer {
             id: node_id(2),
             why: bad,
-        }));
+        });
         assert_eq!(rejection.reason, Reason::Invalid);
     }
-    w.ok(Command::Cluster(ClusterCommand::RetireServer {
+    w.ok(ClusterCommand::RetireServer {
         id: node_id(2),
         why: why(),
-    }));
+    });
     assert_eq!(w.state.servers().count(), 1);
     assert_eq!(w.state.removed_servers().count(), 1);
     let kinds: Vec<String> = w.events().iter().map(|e| e.kind.to_string()).collect();
     assert!(kinds.contains(&"server.retired".to_owned()), "{kinds:?}");
-    let again = w.err(Command::Cluster(ClusterCommand::RetireServer {
+    let again = w.err(ClusterCommand::RetireServer {
         id: node_id(2),
         why: why(),
-    }));
+    });
     assert_eq!(again.reason, Reason::NotFound);
-    let last = w.err(Command::Cluster(ClusterCommand::RetireServer {
+    let last = w.err(ClusterCommand::RetireServer {
         id: node_id(1),
         why: why(),
-    }));
+    });
     assert_eq!(last.reason, Reason::Conflict);
     w.check();
 }

@@ -139,9 +139,7 @@ fn an_offline_node_must_register_again() {
         assert_eq!(w.err(set(state)).reason, Reason::WrongState);
     }
     w.ok(set(NodeState::Offline));
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        registration(0, 4),
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(registration(0, 4))));
     let node = w.state.node(id).unwrap();
     assert_eq!(node.record().state, NodeState::Healthy);
 }
@@ -154,16 +152,14 @@ fn node_losses_use_no_retries_but_have_their_own_limit() {
     let job = w.submit(1, s);
     for loss in 1..=JobSpec::LOSSES_MAX + 1 {
         assert_eq!(w.place(job, 0, [0]), 1);
-        w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+        w.ok(ClusterCommand::SetNodeState {
             id: node_id(0),
             state: NodeState::Offline,
-        }));
+        });
         w.check();
         assert_eq!(w.task(job, 0).losses, loss);
         assert_eq!(w.task(job, 0).failures, 0);
-        w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-            registration(0, 2),
-        ))));
+        w.ok(ClusterCommand::RegisterNode(Box::new(registration(0, 2))));
         w.advance(100_000);
     }
     assert_eq!(w.task(job, 0).state, TaskState::Failed);
@@ -177,10 +173,10 @@ fn a_result_from_before_a_loss_is_superseded() {
     let job = w.submit(1, array(1));
     w.place(job, 0, [0]);
     let old = w.task_ref(job, 0);
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
+    });
     w.advance(1);
     assert_eq!(w.place(job, 1, [0]), 1);
     let late = Command::Job(JobCommand::Finished {
@@ -200,7 +196,7 @@ fn cancel_drops_queued_tasks_and_stops_running_tasks() {
     let job = w.submit(1, array(1000));
     w.place(job, 0, 0..2);
     w.start(job, 0, 0);
-    w.ok(Command::Job(JobCommand::Cancel { id: job }));
+    w.ok(JobCommand::Cancel { id: job });
     assert!(
         matches!(&w.actions[..], [Action::StopTasks { tasks, .. }] if tasks.len() == 2),
         "{:?}",
@@ -213,15 +209,15 @@ fn cancel_drops_queued_tasks_and_stops_running_tasks() {
     w.check();
     w.finish(job, 0, 0, killed_by(StopCause::Requested));
     let returned = w.task_ref(job, 1);
-    w.ok(Command::Job(JobCommand::Returned {
+    w.ok(JobCommand::Returned {
         node: node_id(0),
         tasks: vec![returned],
-    }));
+    });
     assert_eq!(w.job_state(job), JobState::Cancelled);
     w.check();
-    w.ok(Command::Job(JobCommand::Cancel { id: job }));
+    w.ok(JobCommand::Cancel { id: job });
     assert_eq!(
-        w.err(Command::Job(JobCommand::Pause { id: job })).reason,
+        w.err(JobCommand::Pause { id: job }).reason,
         Reason::WrongState
     );
 }
@@ -235,10 +231,10 @@ fn retry_runs_failed_and_cancelled_tasks_again() {
     w.place(job, 0, 0..2);
     w.finish(job, 0, 0, success());
     w.finish(job, 0, 1, exit(1));
-    w.ok(Command::Job(JobCommand::Cancel { id: job }));
+    w.ok(JobCommand::Cancel { id: job });
     assert_eq!(w.job_state(job), JobState::Cancelled);
     assert_eq!(
-        w.ok(Command::Job(JobCommand::Retry { id: job })),
+        w.ok(JobCommand::Retry { id: job }),
         Reply::Retried { tasks: 2 }
     );
     assert_eq!(w.job_state(job), JobState::Queued);
@@ -254,7 +250,7 @@ fn retry_runs_failed_and_cancelled_tasks_again() {
     let current = |r: &&ResultRecord| r.is_current(&w.task(job, r.index));
     assert_eq!(w.results(job).iter().filter(current).count(), 3);
     assert_eq!(
-        w.err(Command::Job(JobCommand::Retry { id: job })).reason,
+        w.err(JobCommand::Retry { id: job }).reason,
         Reason::WrongState
     );
     w.check();
@@ -265,7 +261,7 @@ fn a_paused_job_is_not_scheduled() {
     let mut w = World::new(1, 2);
     let job = w.submit(1, array(4));
     w.place(job, 0, 0..2);
-    w.ok(Command::Job(JobCommand::Pause { id: job }));
+    w.ok(JobCommand::Pause { id: job });
     assert_eq!(
         w.actions,
         [Action::Recall {
@@ -277,7 +273,7 @@ fn a_paused_job_is_not_scheduled() {
     assert_eq!(w.place(job, 0, [2]), 0);
     w.finish(job, 0, 0, success());
     w.check();
-    w.ok(Command::Job(JobCommand::Resume { id: job }));
+    w.ok(JobCommand::Resume { id: job });
     assert_eq!(w.state.queue().count(), 1);
     assert_eq!(w.place(job, 0, [2]), 1);
 }
@@ -354,10 +350,10 @@ fn dependencies_release_or_cancel() {
     }
     w.check();
 
-    let why = w.err(Command::Job(JobCommand::Retry { id: c }));
+    let why = w.err(JobCommand::Retry { id: c });
     assert_eq!(why.reason, Reason::DependencyFailed);
-    w.ok(Command::Job(JobCommand::Retry { id: b }));
-    w.ok(Command::Job(JobCommand::Retry { id: c }));
+    w.ok(JobCommand::Retry { id: b });
+    w.ok(JobCommand::Retry { id: c });
     assert_eq!(w.place(c, 0, [0]), 0, "it waits again");
     w.check();
     w.place(b, 0, [0]);
@@ -372,7 +368,7 @@ fn dependencies_release_or_cancel() {
 fn a_job_with_a_failed_dependency_is_cancelled_on_submission() {
     let mut w = World::new(1, 2);
     let a = w.submit(1, array(1));
-    w.ok(Command::Job(JobCommand::Cancel { id: a }));
+    w.ok(JobCommand::Cancel { id: a });
     let mut s = array(700);
     s.after = vec![a.to_string()];
     let b = w.submit(2, s.clone());
@@ -427,16 +423,16 @@ fn infeasible_placements_are_dropped() {
     let image = w.submit(2, s);
     assert_eq!(w.place(image, 0, [0]), 0);
     let job = w.submit(3, array(1));
-    w.ok(Command::Cluster(ClusterCommand::Cordon {
+    w.ok(ClusterCommand::Cordon {
         id: node_id(0),
         on: true,
-    }));
+    });
     assert_eq!(w.place(job, 0, [0]), 0);
     assert_eq!(w.place(job, 5, [0]), 0);
-    w.ok(Command::Cluster(ClusterCommand::Cordon {
+    w.ok(ClusterCommand::Cordon {
         id: node_id(0),
         on: false,
-    }));
+    });
     assert_eq!(w.place(job, 0, [0, 0, 9]), 1);
     w.check();
 }
@@ -448,17 +444,12 @@ fn a_node_that_shrinks_loses_grants() {
     let b = w.submit(2, array(4));
     w.place(a, 0, 0..4);
     w.place(b, 0, 0..4);
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        registration(0, 1),
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(registration(0, 1))));
     w.check();
     assert_eq!(w.job(a).lanes_total(), 2);
     assert_eq!(w.job(b).counts().of(TaskState::Queued), 4);
     assert_eq!(
-        w.err(Command::Cluster(ClusterCommand::RemoveNode {
-            id: node_id(0)
-        }))
-        .reason,
+        w.err(ClusterCommand::RemoveNode { id: node_id(0) }).reason,
         Reason::WrongState
     );
 }
@@ -490,10 +481,10 @@ fn an_idempotency_key_replays_the_response() {
 fn old_events_are_trimmed() {
     let mut w = World::new(1, 1);
     for i in 0..10_700u64 {
-        w.ok(Command::Cluster(ClusterCommand::Cordon {
+        w.ok(ClusterCommand::Cordon {
             id: node_id(0),
             on: i % 2 == 0,
-        }));
+        });
     }
     let events = w.events();
     assert!((10_000..10_500).contains(&events.len()), "{}", events.len());
@@ -511,10 +502,10 @@ fn earlier_failures_do_not_cancel_retried_tasks() {
     w.place(job, 0, [0]);
     w.finish(job, 0, 0, exit(1));
     assert_eq!(w.job_state(job), JobState::Failed);
-    w.ok(Command::Job(JobCommand::RetryTasks {
+    w.ok(JobCommand::RetryTasks {
         id: job,
         tasks: vec![1, 2],
-    }));
+    });
     assert_eq!(w.job(job).record().cancel, None);
     w.place(job, 0, [1]);
     w.finish(job, 0, 1, success());

@@ -12,7 +12,7 @@ fn token() -> TokenId {
 
 fn legacy_world() -> World {
     let mut w = World::new(0, 0);
-    w.ok(Command::Access(AccessCommand::CreateToken {
+    w.ok(AccessCommand::CreateToken {
         id: token(),
         name: "ci".into(),
         role: Role::Viewer,
@@ -21,13 +21,13 @@ fn legacy_world() -> World {
         hash: [255; 32],
         expires: None,
         plain: false,
-    }));
+    });
     w
 }
 
 fn world() -> World {
     let mut w = legacy_world();
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    w.ok(ClusterCommand::UpgradeFormat);
     w
 }
 
@@ -91,7 +91,7 @@ fn setting_the_clock_back_does_not_extend_a_link() {
     w.advance(600_000);
     create(&mut w, Link, 1, None).unwrap();
     w.now = w.now.stepped(-500_000);
-    w.ok(Command::Cluster(ClusterCommand::StepClock { by: -500_000 }));
+    w.ok(ClusterCommand::StepClock { by: -500_000 });
     assert_eq!(valid(&w), [1]);
     w.advance(Link.lifetime().0);
     assert!(valid(&w).is_empty());
@@ -114,10 +114,10 @@ fn logging_out_ends_one_session_or_all() {
         create(&mut w, Session, secret, None).unwrap();
     }
     for (only, left) in [(Some([2; 32]), vec![1, 3]), (None, vec![])] {
-        w.ok(Command::Access(AccessCommand::EndLogins {
+        w.ok(AccessCommand::EndLogins {
             token: token(),
             only,
-        }));
+        });
         assert_eq!(valid(&w), left);
     }
 }

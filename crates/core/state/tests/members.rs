@@ -55,7 +55,7 @@ fn world() -> World {
 fn with_token(uses: u32) -> World {
     let mut w = world();
     let new = new_token(&w, 0, uses);
-    w.ok(Command::Access(AccessCommand::CreateJoinToken(new)));
+    w.ok(AccessCommand::CreateJoinToken(new));
     w
 }
 
@@ -68,13 +68,13 @@ fn an_older_node_is_refused_only_as_a_server_of_an_upgraded_cluster() {
     ] {
         let mut w = world();
         if upgraded {
-            w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+            w.ok(ClusterCommand::UpgradeFormat);
         }
         let token = JoinTokenRecord {
             role,
             ..new_token(&w, 0, 1)
         };
-        w.ok(Command::Access(AccessCommand::CreateJoinToken(token)));
+        w.ok(AccessCommand::CreateJoinToken(token));
         let joined = w.run(Command::Cluster(ClusterCommand::Join(Join {
             role,
             server: (role == MemberRole::Server).then(|| "h:1".to_owned()),
@@ -89,12 +89,10 @@ fn an_older_node_is_refused_only_as_a_server_of_an_upgraded_cluster() {
 fn a_token_admits_nodes_up_to_its_use_limit() {
     let mut w = with_token(2);
     for node in 0..2 {
-        w.ok(Command::Cluster(ClusterCommand::Join(join_request(
-            node, 0,
-        ))));
+        w.ok(ClusterCommand::Join(join_request(node, 0)));
         w.check();
     }
-    let why = w.err(Command::Cluster(ClusterCommand::Join(join_request(2, 0))));
+    let why = w.err(ClusterCommand::Join(join_request(2, 0)));
     assert_eq!(why.reason, Reason::Unauthenticated);
     assert!(why.message.contains("used up"), "{}", why.message);
     assert_eq!(w.state.members().count(), 2);
@@ -105,23 +103,19 @@ fn a_token_admits_nodes_up_to_its_use_limit() {
 fn a_repeated_join_is_idempotent() {
     let mut w = with_token(1);
     for _ in 0..3 {
-        w.ok(Command::Cluster(ClusterCommand::Join(join_request(1, 0))));
+        w.ok(ClusterCommand::Join(join_request(1, 0)));
     }
     assert_eq!(w.state.members().count(), 1);
     // A stolen token is already used up, even with the first node's name and ID.
     assert_eq!(
-        w.err(Command::Cluster(ClusterCommand::Join(join_request(2, 0))))
-            .reason,
+        w.err(ClusterCommand::Join(join_request(2, 0))).reason,
         Reason::Unauthenticated
     );
     let thief = Join {
         key: [9; 32],
         ..join_request(1, 0)
     };
-    assert_eq!(
-        w.err(Command::Cluster(ClusterCommand::Join(thief))).reason,
-        Reason::Conflict
-    );
+    assert_eq!(w.err(ClusterCommand::Join(thief)).reason, Reason::Conflict);
     w.check();
 }
 
@@ -132,7 +126,7 @@ fn each_token_restriction_is_enforced() {
     new.name = Some("n1".parse().unwrap());
     new.labels.insert("zone".into(), "a".into());
     new.from = vec!["10.0.0.0/8".parse().unwrap(), "fd00::/8".parse().unwrap()];
-    w.ok(Command::Access(AccessCommand::CreateJoinToken(new)));
+    w.ok(AccessCommand::CreateJoinToken(new));
     let good = join_request(1, 0);
     let bad = |change: &dyn Fn(&mut Join)| {
         let mut join = good.clone();
@@ -173,14 +167,14 @@ fn each_token_restriction_is_enforced() {
 #[test]
 fn expired_tokens_are_rejected_and_deleted() {
     let mut w = with_token(5);
-    w.ok(Command::Cluster(ClusterCommand::Join(join_request(1, 0))));
+    w.ok(ClusterCommand::Join(join_request(1, 0)));
     w.now = w.now.after(HOUR);
-    let why = w.err(Command::Cluster(ClusterCommand::Join(join_request(2, 0))));
+    let why = w.err(ClusterCommand::Join(join_request(2, 0)));
     assert!(why.message.contains("expired"), "{}", why.message);
     // An expired token also rejects a retry from a node that already joined.
-    w.err(Command::Cluster(ClusterCommand::Join(join_request(1, 0))));
+    w.err(ClusterCommand::Join(join_request(1, 0)));
     assert_eq!(w.state.next_timer(), Some(w.now));
-    w.ok(Command::Cluster(ClusterCommand::Tick));
+    w.ok(ClusterCommand::Tick);
     assert_eq!(w.state.join_tokens().count(), 0);
     assert_eq!(w.state.next_timer(), None);
     assert_eq!(w.state.members().count(), 1);
@@ -190,42 +184,35 @@ fn expired_tokens_are_rejected_and_deleted() {
 #[test]
 fn revoked_tokens_are_rejected() {
     let mut w = with_token(5);
-    w.ok(Command::Access(AccessCommand::RevokeJoinToken {
-        id: token_id(0),
-    }));
-    let why = w.err(Command::Cluster(ClusterCommand::Join(join_request(1, 0))));
+    w.ok(AccessCommand::RevokeJoinToken { id: token_id(0) });
+    let why = w.err(ClusterCommand::Join(join_request(1, 0)));
     assert_eq!(why.reason, Reason::Unauthenticated);
-    let again = w.err(Command::Access(AccessCommand::RevokeJoinToken {
-        id: token_id(0),
-    }));
+    let again = w.err(AccessCommand::RevokeJoinToken { id: token_id(0) });
     assert_eq!(again.reason, Reason::NotFound);
 }
 
 #[test]
 fn a_rejoining_member_can_change_its_name_but_not_its_role() {
     let mut w = with_token(9);
-    w.ok(Command::Cluster(ClusterCommand::Join(join_request(1, 0))));
+    w.ok(ClusterCommand::Join(join_request(1, 0)));
     let new = JoinTokenRecord {
         role: MemberRole::Server,
         ..new_token(&w, 1, 9)
     };
-    w.ok(Command::Access(AccessCommand::CreateJoinToken(new)));
+    w.ok(AccessCommand::CreateJoinToken(new));
     let server = Join {
         role: MemberRole::Server,
         ..join_request(1, 1)
     };
-    assert_eq!(
-        w.err(Command::Cluster(ClusterCommand::Join(server))).reason,
-        Reason::Conflict
-    );
+    assert_eq!(w.err(ClusterCommand::Join(server)).reason, Reason::Conflict);
     // The same node rejoins with a new name and another token.
     let new = new_token(&w, 2, 1);
-    w.ok(Command::Access(AccessCommand::CreateJoinToken(new)));
+    w.ok(AccessCommand::CreateJoinToken(new));
     let renamed = Join {
         name: "other".parse().unwrap(),
         ..join_request(1, 2)
     };
-    w.ok(Command::Cluster(ClusterCommand::Join(renamed)));
+    w.ok(ClusterCommand::Join(renamed));
     w.check();
     assert_eq!(w.state.members().count(), 1);
     // Its old name is free, its new one is not.
@@ -233,14 +220,13 @@ fn a_rejoining_member_can_change_its_name_but_not_its_role() {
         name: "n1".parse().unwrap(),
         ..join_request(2, 0)
     };
-    w.ok(Command::Cluster(ClusterCommand::Join(old_name)));
+    w.ok(ClusterCommand::Join(old_name));
     let new_name = Join {
         name: "other".parse().unwrap(),
         ..join_request(3, 0)
     };
     assert_eq!(
-        w.err(Command::Cluster(ClusterCommand::Join(new_name)))
-            .reason,
+        w.err(ClusterCommand::Join(new_name)).reason,
         Reason::Conflict
     );
     w.check();
@@ -249,40 +235,34 @@ fn a_rejoining_member_can_change_its_name_but_not_its_role() {
 #[test]
 fn removed_and_denied_members_are_blocked_until_allowed() {
     let mut w = with_token(9);
-    w.ok(Command::Cluster(ClusterCommand::Join(join_request(1, 0))));
-    w.ok(Command::Cluster(ClusterCommand::RemoveMember {
-        id: node_id(1),
-    }));
+    w.ok(ClusterCommand::Join(join_request(1, 0)));
+    w.ok(ClusterCommand::RemoveMember { id: node_id(1) });
     assert_eq!(w.state.members().count(), 0);
     assert_eq!(
-        w.err(Command::Cluster(ClusterCommand::Join(join_request(1, 0))))
-            .reason,
+        w.err(ClusterCommand::Join(join_request(1, 0))).reason,
         Reason::Forbidden
     );
     let target = DenyTarget::Node(node_id(1));
-    w.ok(Command::Cluster(ClusterCommand::Allow { target }));
-    w.ok(Command::Cluster(ClusterCommand::Join(join_request(1, 0))));
+    w.ok(ClusterCommand::Allow { target });
+    w.ok(ClusterCommand::Join(join_request(1, 0)));
     w.check();
-    let gone = w.err(Command::Cluster(ClusterCommand::RemoveMember {
-        id: node_id(7),
-    }));
+    let gone = w.err(ClusterCommand::RemoveMember { id: node_id(7) });
     assert_eq!(gone.reason, Reason::NotFound);
     assert_eq!(
-        w.err(Command::Cluster(ClusterCommand::Allow { target }))
-            .reason,
+        w.err(ClusterCommand::Allow { target }).reason,
         Reason::NotFound
     );
     let certificate = DenyTarget::Certificate([0xab; 32]);
     for _ in 0..2 {
-        w.ok(Command::Cluster(ClusterCommand::Deny {
+        w.ok(ClusterCommand::Deny {
             target: certificate,
             why: "stolen".into(),
-        }));
+        });
     }
     assert_eq!(w.state.denied().count(), 1);
     w.check();
     for why in [String::new(), "x".repeat(401)] {
-        let rejection = w.err(Command::Cluster(ClusterCommand::Deny { target, why }));
+        let rejection = w.err(ClusterCommand::Deny { target, why });
         assert_eq!(rejection.reason, Reason::Invalid);
     }
 }
@@ -323,11 +303,9 @@ fn server_numbers_are_never_reused() {
         token: None,
         joined: TimeMs(0),
     };
-    let found = |address: &str| {
-        Command::Cluster(ClusterCommand::AddFirstServer {
-            member: member.clone(),
-            address: address.to_owned(),
-        })
+    let found = |address: &str| ClusterCommand::AddFirstServer {
+        member: member.clone(),
+        address: address.to_owned(),
     };
     for bad in [String::new(), "here".to_owned(), "x:".repeat(200)] {
         assert_eq!(w.err(found(&bad)).reason, Reason::Invalid);
@@ -337,32 +315,20 @@ fn server_numbers_are_never_reused() {
         role: MemberRole::Server,
         ..new_token(&w, 0, 9)
     };
-    w.ok(Command::Access(AccessCommand::CreateJoinToken(new)));
+    w.ok(AccessCommand::CreateJoinToken(new));
     let join = |n: u32, address: Option<&str>| Join {
         role: MemberRole::Server,
         server: address.map(str::to_owned),
         ..join_request(n, 0)
     };
-    let rejection = w.err(Command::Cluster(ClusterCommand::Join(join(1, None))));
+    let rejection = w.err(ClusterCommand::Join(join(1, None)));
     assert_eq!(rejection.reason, Reason::Invalid, "it says where it is");
-    let rejection = w.err(Command::Cluster(ClusterCommand::Join(join(
-        1,
-        Some("10.0.0.1:4200"),
-    ))));
+    let rejection = w.err(ClusterCommand::Join(join(1, Some("10.0.0.1:4200"))));
     assert_eq!(rejection.reason, Reason::Conflict, "another is there");
-    w.ok(Command::Cluster(ClusterCommand::Join(join(
-        1,
-        Some("10.0.0.2:4200"),
-    ))));
-    w.ok(Command::Cluster(ClusterCommand::Join(join(
-        2,
-        Some("10.0.0.3:4200"),
-    ))));
+    w.ok(ClusterCommand::Join(join(1, Some("10.0.0.2:4200"))));
+    w.ok(ClusterCommand::Join(join(2, Some("10.0.0.3:4200"))));
     // A server that missed the response retries, possibly from another address.
-    w.ok(Command::Cluster(ClusterCommand::Join(join(
-        2,
-        Some("10.0.0.4:4200"),
-    ))));
+    w.ok(ClusterCommand::Join(join(2, Some("10.0.0.4:4200"))));
     let servers = |w: &World| -> Vec<(u64, String)> {
         let all = w.state.servers();
         all.map(|s| (s.number, s.address.clone())).collect()
@@ -376,19 +342,12 @@ fn server_numbers_are_never_reused() {
             at(3, "10.0.0.4:4200")
         ]
     );
-    w.ok(Command::Cluster(ClusterCommand::RemoveMember {
-        id: node_id(2),
-    }));
-    w.ok(Command::Cluster(ClusterCommand::Join(join(
-        3,
-        Some("10.0.0.4:4200"),
-    ))));
+    w.ok(ClusterCommand::RemoveMember { id: node_id(2) });
+    w.ok(ClusterCommand::Join(join(3, Some("10.0.0.4:4200"))));
     assert_eq!(servers(&w)[2], at(4, "10.0.0.4:4200"), "3 was in use");
-    let moved = |id, address: &str| {
-        Command::Cluster(ClusterCommand::MoveServer {
-            id,
-            address: address.to_owned(),
-        })
+    let moved = |id, address: &str| ClusterCommand::MoveServer {
+        id,
+        address: address.to_owned(),
     };
     w.ok(moved(node_id(1), "10.0.0.9:4200"));
     w.ok(moved(node_id(1), "10.0.0.9:4200"));
@@ -397,19 +356,12 @@ fn server_numbers_are_never_reused() {
     assert_eq!(gone.reason, Reason::NotFound);
     assert!(w.state.server(node_id(2)).unwrap().gone);
     assert_eq!(w.state.removed_servers().count(), 1);
-    let again = w.err(Command::Cluster(ClusterCommand::Join(join(
-        2,
-        Some("10.0.0.7:4200"),
-    ))));
+    let again = w.err(ClusterCommand::Join(join(2, Some("10.0.0.7:4200"))));
     assert_eq!(again.reason, Reason::Forbidden, "who has gone stays out");
     for n in [3, 1] {
-        w.ok(Command::Cluster(ClusterCommand::RemoveMember {
-            id: node_id(n),
-        }));
+        w.ok(ClusterCommand::RemoveMember { id: node_id(n) });
     }
-    let last = w.err(Command::Cluster(ClusterCommand::RemoveMember {
-        id: node_id(0),
-    }));
+    let last = w.err(ClusterCommand::RemoveMember { id: node_id(0) });
     assert_eq!(last.reason, Reason::Conflict, "the last server stays");
     w.check();
 }
@@ -448,7 +400,7 @@ fn invalid_tokens_are_rejected() {
     assert_eq!(w.err(bad(&|t| t.id = token_id(0))).reason, Reason::Conflict);
     for n in 1..1_000 {
         let new = new_token(&w, n, 1);
-        w.ok(Command::Access(AccessCommand::CreateJoinToken(new)));
+        w.ok(AccessCommand::CreateJoinToken(new));
     }
     let one_more = Command::Access(AccessCommand::CreateJoinToken(new_token(&w, 1_000, 1)));
     assert_eq!(w.err(one_more).reason, Reason::Overloaded);

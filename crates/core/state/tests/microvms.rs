@@ -18,9 +18,7 @@ fn cluster() -> World {
     node.offers
         .kinds
         .extend(["microvm", "vm"].map(str::to_owned));
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        node,
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(node)));
     w
 }
 
@@ -175,8 +173,5 @@ fn a_job_from_before_the_requirement_cannot_be_retried() {
     w.place(id, 0, [0]);
     w.finish(id, 0, 0, exit(1));
     w.ok(require(true));
-    assert_eq!(
-        w.err(Command::Job(JobCommand::Retry { id })).reason,
-        Reason::Forbidden
-    );
+    assert_eq!(w.err(JobCommand::Retry { id }).reason, Reason::Forbidden);
 }

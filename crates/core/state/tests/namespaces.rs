@@ -29,11 +29,11 @@ fn create(n: u64, namespace: &str, label: Option<&str>) -> Command {
 }
 
 fn place_sandbox(w: &mut World, n: u64) -> Reply {
-    w.ok(Command::Job(JobCommand::Assign(Plan {
+    w.ok(JobCommand::Assign(Plan {
         placements: Vec::new(),
         instances: vec![(sandbox_id(n), node_id(0))],
         ..Plan::default()
-    })))
+    }))
 }
 
 #[test]
@@ -71,13 +71,13 @@ fn namespaces_other_than_default_can_be_created_and_removed() {
         "{}",
         rejection.message
     );
-    w.ok(Command::Job(JobCommand::Cancel { id: job }));
+    w.ok(JobCommand::Cancel { id: job });
     w.check();
     w.ok(remove("team"));
     w.check();
     // A retry would run in a deleted namespace, outside any quota.
     assert_eq!(
-        w.err(Command::Job(JobCommand::Retry { id: job })).reason,
+        w.err(JobCommand::Retry { id: job }).reason,
         Reason::NotFound
     );
     assert_eq!(w.err(remove("default")).reason, Reason::WrongState);
@@ -131,7 +131,7 @@ fn slots_are_capped_until_the_quota_is_raised() {
     w.place(job, 1, 14..18);
     assert_eq!(w.job(job).lanes_total(), 4);
     w.check();
-    w.ok(Command::Job(JobCommand::Cancel { id: job }));
+    w.ok(JobCommand::Cancel { id: job });
     let reply = w.state.desired_for(node_id(0));
     for desired in reply.jobs.iter().filter(|j| j.job == job) {
         let tasks = desired.tasks.iter().map(|t| TaskRef {
@@ -140,10 +140,10 @@ fn slots_are_capped_until_the_quota_is_raised() {
             attempt: t.attempt,
         });
         let tasks = tasks.collect();
-        w.ok(Command::Job(JobCommand::Returned {
+        w.ok(JobCommand::Returned {
             node: node_id(0),
             tasks,
-        }));
+        });
     }
     w.check();
 }
@@ -159,11 +159,11 @@ fn placements_in_one_plan_share_the_remaining_quota() {
         lanes: 2,
         tasks: vec![from, from + 1],
     };
-    w.ok(Command::Job(JobCommand::Assign(Plan {
+    w.ok(JobCommand::Assign(Plan {
         placements: vec![placement(0, 0), placement(1, 2)],
         instances: Vec::new(),
         ..Plan::default()
-    })));
+    }));
     assert_eq!(w.job(job).lanes_total(), 2);
     w.check();
 }
@@ -212,14 +212,12 @@ fn sandboxes_are_rejected_by_the_count_quota_and_queued_by_the_cpu_quota() {
         }
     );
     w.check();
-    w.ok(Command::Instance(InstanceCommand::DeleteSandbox {
-        id: sandbox_id(1),
-    }));
-    w.ok(Command::Instance(InstanceCommand::Report {
+    w.ok(InstanceCommand::DeleteSandbox { id: sandbox_id(1) });
+    w.ok(InstanceCommand::Report {
         node: node_id(0),
         id: sandbox_id(1),
         status: InstanceStatus::new(0, InstancePhase::Gone),
-    }));
+    });
     assert_eq!(
         place_sandbox(&mut w, 2),
         Reply::Assigned {
@@ -440,7 +438,7 @@ proptest! {
                     let placed = w.task(job, n);
                     if let Some(on) = placed.node.filter(|_| placed.state == TaskState::Assigned) {
                         let task = w.task_ref(job, n);
-                        w.ok(Command::Job(JobCommand::Returned { node: on, tasks: vec![task] }));
+                        w.ok(JobCommand::Returned { node: on, tasks: vec![task] });
                     }
                 }
                 3 => { w.finish(job, node, n, success()); }
@@ -454,7 +452,7 @@ proptest! {
                     let id = sandbox_id(1 + u64::from(n) % created);
                     // The sandbox may have finished already.
                     let _ = w.run(Command::Instance(InstanceCommand::DeleteSandbox { id }));
-                    w.ok(Command::Instance(InstanceCommand::Report { node: node_id(0), id, status: InstanceStatus::new(0, InstancePhase::Gone) }));
+                    w.ok(InstanceCommand::Report { node: node_id(0), id, status: InstanceStatus::new(0, InstancePhase::Gone) });
                 },
             }
             let used = w.state.usage(&name("team"));

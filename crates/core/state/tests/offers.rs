@@ -1,6 +1,6 @@
 //! Node offers in registrations and stored records.
 
-use prism_state::{ClusterCommand, Command, Registration};
+use prism_state::{ClusterCommand, Registration};
 use prism_types::{Bytes, DATA_FORMAT, MilliGpu};
 
 use crate::common::{World, node_id, registration};
@@ -16,9 +16,7 @@ fn gpu_node() -> Registration {
 #[test]
 fn offers_survive_a_reload() {
     let mut w = World::new(0, 0);
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        gpu_node(),
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(gpu_node())));
     w.check();
     let state = w.reloaded();
     let record = state.node(node_id(0)).unwrap().record();
@@ -31,14 +29,10 @@ fn registering_again_after_a_reload_emits_no_event() {
     let mut node = gpu_node();
     node.facts.data_format = DATA_FORMAT;
     let mut w = World::new(0, 0);
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        node.clone(),
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(node.clone())));
     let events = w.events().len();
     w.state = w.reloaded();
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        node,
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(node)));
     assert_eq!(w.events().len(), events);
     let record = w.state.node(node_id(0)).unwrap().record();
     assert_eq!(record.facts.data_format, DATA_FORMAT);

@@ -11,10 +11,7 @@ use crate::common::*;
 fn running() -> (World, InstanceId) {
     let mut w = World::for_workloads();
     let (id, spec) = (sandbox_id(1), Arc::new(sandbox_spec(Some("box"))));
-    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
-        id,
-        spec,
-    }));
+    w.ok(InstanceCommand::CreateSandbox { id, spec });
     w.run_instance(id);
     (w, id)
 }
@@ -49,10 +46,7 @@ fn a_lifetime_set_during_a_pause_counts_from_the_resume() {
     let (mut w, id) = running();
     report(&mut w, id, true);
     let until = Some(w.now.after(Millis(5_000)));
-    w.ok(Command::Instance(InstanceCommand::SetSandboxTimeout {
-        id,
-        until,
-    }));
+    w.ok(InstanceCommand::SetSandboxTimeout { id, until });
     w.advance(10_000);
     report(&mut w, id, false);
     assert_eq!(w.instance(id).expires, Some(w.now.after(Millis(5_000))));
@@ -64,7 +58,7 @@ fn a_sandbox_lost_during_a_pause_keeps_its_files_and_lifetime() {
     report(&mut w, id, true);
     w.report_phase(id, 1, InstancePhase::Gone);
     w.advance(86_400_000);
-    w.ok(Command::Instance(InstanceCommand::StartSandbox { id }));
+    w.ok(InstanceCommand::StartSandbox { id });
     w.report_phase(id, 0, InstancePhase::Running { since: w.now });
     assert_eq!(w.instance(id).pause, None);
     assert_eq!(w.instance(id).expires, Some(w.now.after(Millis(60_000))));
@@ -79,15 +73,13 @@ fn timed_out(can_pause: bool) -> (World, InstanceId) {
         .entry("container".into())
         .or_default()
         .can_pause = can_pause;
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        node,
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(node)));
     let (id, mut spec) = (sandbox_id(1), sandbox_spec(None));
     spec.pause.on_timeout = true;
-    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
+    w.ok(InstanceCommand::CreateSandbox {
         id,
         spec: Arc::new(spec),
-    }));
+    });
     w.run_instance(id);
     w.advance(60_000);
     (w, id)
@@ -119,11 +111,11 @@ fn the_retention_counts_from_the_start_of_the_pause() {
     let (mut w, id) = running();
     report(&mut w, id, true);
     w.advance(5_000);
-    w.ok(Command::Instance(InstanceCommand::UpdateSandbox {
+    w.ok(InstanceCommand::UpdateSandbox {
         id,
         network: None,
         pause_retention: Some(Millis(8_000)),
-    }));
+    });
     w.advance(2_000);
     assert!(w.instance(id).is_paused());
     w.advance(1_000);
@@ -136,7 +128,7 @@ fn a_deletion_frees_the_quota_despite_a_late_pause_report() {
     for is_paused in [true, false] {
         let (mut w, id) = timed_out(true);
         report(&mut w, id, is_paused);
-        w.ok(Command::Instance(InstanceCommand::DeleteSandbox { id }));
+        w.ok(InstanceCommand::DeleteSandbox { id });
         report(&mut w, id, true);
         assert_eq!(w.instance(id).state, InstanceState::Stopping);
         w.report_phase(id, 2, InstancePhase::Gone);

@@ -19,10 +19,10 @@ fn preempted() -> (World, JobId) {
         tasks: 1,
         by: "workload web".into(),
     }];
-    w.ok(Command::Job(JobCommand::Assign(Plan {
+    w.ok(JobCommand::Assign(Plan {
         preemptions,
         ..Plan::default()
-    })));
+    }));
     w.check();
     (w, job)
 }
@@ -62,10 +62,10 @@ fn a_new_leader_repeats_the_stop() {
 #[test]
 fn a_cancellation_overrides_a_preemption() {
     let (mut w, job) = preempted();
-    w.ok(Command::Job(JobCommand::CancelTasks {
+    w.ok(JobCommand::CancelTasks {
         id: job,
         tasks: vec![2],
-    }));
+    });
     w.finish(job, 0, 2, killed_by(StopCause::Requested));
     assert_eq!(w.task(job, 2).state, TaskState::Cancelled);
 }

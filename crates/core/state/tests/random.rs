@@ -67,7 +67,8 @@ impl Run {
         (len > 0).then(|| self.assignments[from + n % (len - from)])
     }
 
-    fn send(&mut self, command: Command) {
+    fn send(&mut self, command: impl Into<Command>) {
+        let command: Command = command.into();
         let before = self.w.store.clone();
         let decided = self.w.run(command.clone());
         if decided.is_err() {
@@ -130,7 +131,7 @@ impl Run {
             instances: Vec::new(),
             ..Plan::default()
         };
-        self.send(Command::Job(JobCommand::Assign(plan)));
+        self.send(JobCommand::Assign(plan));
     }
 
     fn finish(&mut self, s: Step) {
@@ -145,10 +146,10 @@ impl Run {
             _ => success(),
         };
         let node = if s.c == 255 { node + 1 } else { node };
-        self.send(Command::Job(JobCommand::Finished {
+        self.send(JobCommand::Finished {
             node: node_id(node),
             results: vec![result(task, report, Some("{\"acc\": 0.5}"))],
-        }));
+        });
     }
 
     fn step(&mut self, s: Step) {
@@ -162,13 +163,13 @@ impl Run {
                 if let Some((node, task)) = self.task(s.a, s.b) {
                     let tasks = vec![(task, self.w.now)];
                     let node = node_id(node);
-                    self.send(Command::Job(JobCommand::Started { node, tasks }));
+                    self.send(JobCommand::Started { node, tasks });
                 }
             }
             26 => {
                 if let Some((node, task)) = self.task(s.a, s.b) {
                     let (node, tasks) = (node_id(node), vec![task]);
-                    self.send(Command::Job(JobCommand::Returned { node, tasks }));
+                    self.send(JobCommand::Returned { node, tasks });
                 }
             }
             27..30 => {
@@ -176,45 +177,40 @@ impl Run {
                     let step = u32::from(s.c % 4);
                     let metrics = vec![metric(task, step, f64::from(s.c) / 7.0)];
                     let node = node_id(node);
-                    self.send(Command::Job(JobCommand::Progress { node, metrics }));
+                    self.send(JobCommand::Progress { node, metrics });
                 }
             }
             30 => {
                 let state = NodeState::ALL[usize::from(s.b) % 3];
-                self.send(Command::Cluster(ClusterCommand::SetNodeState {
-                    id: node,
-                    state,
-                }));
+                self.send(ClusterCommand::SetNodeState { id: node, state });
             }
             31 => {
                 let again = registration(u32::from(s.a) % NODES, 1 + u32::from(s.b % 2));
-                self.send(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-                    again,
-                ))));
+                self.send(ClusterCommand::RegisterNode(Box::new(again)));
             }
-            32 => self.send(Command::Job(JobCommand::Cancel { id: job })),
-            33 => self.send(Command::Job(JobCommand::Pause { id: job })),
-            34 => self.send(Command::Job(JobCommand::Resume { id: job })),
-            35 => self.send(Command::Job(JobCommand::Retry { id: job })),
+            32 => self.send(JobCommand::Cancel { id: job }),
+            33 => self.send(JobCommand::Pause { id: job }),
+            34 => self.send(JobCommand::Resume { id: job }),
+            35 => self.send(JobCommand::Retry { id: job }),
             36 => self.sandbox(s),
             37 => {
                 self.w.now = TimeMs(self.w.now.0 + u64::from(s.a) * 40);
-                self.send(Command::Cluster(ClusterCommand::Tick));
+                self.send(ClusterCommand::Tick);
             }
             38 => match s.b % 4 {
-                3 => self.send(Command::Cluster(ClusterCommand::Drain {
+                3 => self.send(ClusterCommand::Drain {
                     id: node,
                     limit: s.c.is_multiple_of(2).then(|| Millis(u64::from(s.c) * 100)),
-                })),
-                0 => self.send(Command::Cluster(ClusterCommand::Cordon {
+                }),
+                0 => self.send(ClusterCommand::Cordon {
                     id: node,
                     on: s.c.is_multiple_of(2),
-                })),
-                1 => self.send(Command::Cluster(ClusterCommand::Cordon {
+                }),
+                1 => self.send(ClusterCommand::Cordon {
                     id: node,
                     on: false,
-                })),
-                _ => self.send(Command::Cluster(ClusterCommand::RemoveNode { id: node })),
+                }),
+                _ => self.send(ClusterCommand::RemoveNode { id: node }),
             },
             _ => {
                 let len = self.sent.len();
@@ -234,33 +230,22 @@ impl Run {
                 self.sandboxes += 1;
                 let id = sandbox_id(self.sandboxes);
                 let spec = Arc::new(sandbox_spec(None));
-                self.send(Command::Instance(InstanceCommand::CreateSandbox {
-                    id,
-                    spec,
-                }));
+                self.send(InstanceCommand::CreateSandbox { id, spec });
             }
-            1 => self.send(Command::Job(JobCommand::Assign(Plan {
+            1 => self.send(JobCommand::Assign(Plan {
                 placements: Vec::new(),
                 instances: vec![(id, node)],
                 ..Plan::default()
-            }))),
+            })),
             2 => {
                 let status = InstanceStatus::new(0, InstancePhase::Running { since: self.w.now });
-                self.send(Command::Instance(InstanceCommand::Report {
-                    node,
-                    id,
-                    status,
-                }));
+                self.send(InstanceCommand::Report { node, id, status });
             }
             3 => {
                 let status = InstanceStatus::new(0, InstancePhase::Gone);
-                self.send(Command::Instance(InstanceCommand::Report {
-                    node,
-                    id,
-                    status,
-                }));
+                self.send(InstanceCommand::Report { node, id, status });
             }
-            _ => self.send(Command::Instance(InstanceCommand::DeleteSandbox { id })),
+            _ => self.send(InstanceCommand::DeleteSandbox { id }),
         }
     }
 
@@ -301,26 +286,24 @@ impl Run {
     /// Checks liveness: with healthy nodes and enough time, every job finishes.
     fn finish_all(&mut self) {
         for n in 0..NODES {
-            self.send(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-                registration(n, 2),
-            ))));
-            self.send(Command::Cluster(ClusterCommand::Cordon {
+            self.send(ClusterCommand::RegisterNode(Box::new(registration(n, 2))));
+            self.send(ClusterCommand::Cordon {
                 id: node_id(n),
                 on: false,
-            }));
+            });
         }
         for id in self.jobs.clone() {
-            self.send(Command::Job(JobCommand::Resume { id }));
+            self.send(JobCommand::Resume { id });
         }
         for sandbox in 0..=self.sandboxes {
             let id = sandbox_id(sandbox);
-            self.send(Command::Instance(InstanceCommand::DeleteSandbox { id }));
+            self.send(InstanceCommand::DeleteSandbox { id });
             for n in 0..NODES {
-                self.send(Command::Instance(InstanceCommand::Report {
+                self.send(InstanceCommand::Report {
                     node: node_id(n),
                     id,
                     status: InstanceStatus::new(0, InstancePhase::Gone),
-                }));
+                });
             }
         }
         for _ in 0..400 {
@@ -334,7 +317,7 @@ impl Run {
 
     fn round(&mut self) {
         self.w.now = TimeMs(self.w.now.0 + 60_000);
-        self.send(Command::Cluster(ClusterCommand::Tick));
+        self.send(ClusterCommand::Tick);
         let jobs: Vec<JobId> = self.w.state.queue().map(Job::id).collect();
         for (n, job) in jobs.into_iter().enumerate() {
             let ready = self.w.job(job).ready().flatten().take(600).collect();
@@ -345,11 +328,11 @@ impl Run {
                 lanes: 2,
                 tasks: ready,
             };
-            self.send(Command::Job(JobCommand::Assign(Plan {
+            self.send(JobCommand::Assign(Plan {
                 placements: vec![placement],
                 instances: Vec::new(),
                 ..Plan::default()
-            })));
+            }));
         }
         for n in 0..NODES {
             let node = node_id(n);
@@ -370,7 +353,7 @@ impl Run {
                 j.tasks.iter().map(to_result)
             });
             let results = each.collect();
-            self.send(Command::Job(JobCommand::Finished { node, results }));
+            self.send(JobCommand::Finished { node, results });
         }
     }
 }

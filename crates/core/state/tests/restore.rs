@@ -38,9 +38,9 @@ fn token(n: u128) -> Command {
 /// A cluster with work of every kind.
 fn old() -> World {
     let mut w = World::new(3, 8);
-    w.ok(Command::Cluster(ClusterCommand::Init {
+    w.ok(ClusterCommand::Init {
         cluster: Id::new(1, 1),
-    }));
+    });
     w.ok(token(7));
     w.ok(namespace(
         "team",
@@ -68,16 +68,16 @@ fn old() -> World {
     w.start(job, 0, 1);
     w.finish_with(job, 0, 0, "{\"x\":1}");
     for (n, label) in [(1, Some("box")), (2, None)] {
-        w.ok(Command::Instance(InstanceCommand::CreateSandbox {
+        w.ok(InstanceCommand::CreateSandbox {
             id: sandbox_id(n),
             spec: Arc::new(sandbox_spec(label)),
-        }));
+        });
     }
-    w.ok(Command::Job(JobCommand::Assign(Plan {
+    w.ok(JobCommand::Assign(Plan {
         placements: Vec::new(),
         instances: vec![(sandbox_id(1), node_id(1))],
         ..Plan::default()
-    })));
+    }));
     w
 }
 
@@ -87,16 +87,14 @@ fn empty_cluster() -> World {
         now: TimeMs(5_000_000),
         ..World::default()
     };
-    w.ok(Command::Cluster(ClusterCommand::Init {
+    w.ok(ClusterCommand::Init {
         cluster: Id::new(2, 2),
-    }));
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        Registration {
-            id: node_id(40),
-            name: name("fresh"),
-            ..registration(40, 8)
-        },
-    ))));
+    });
+    w.ok(ClusterCommand::RegisterNode(Box::new(Registration {
+        id: node_id(40),
+        name: name("fresh"),
+        ..registration(40, 8)
+    })));
     w.ok(token(1));
     w
 }
@@ -173,9 +171,7 @@ fn a_restore_marks_the_data_on_the_old_nodes_as_lost() {
     let mut node = registration(0, 2);
     node.offers.kinds.insert("process".into());
     node.allow_plain = true;
-    old.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        node,
-    ))));
+    old.ok(ClusterCommand::RegisterNode(Box::new(node)));
     old.ok(apply_workload(1, 1, spec));
     let id = old.add_instance(1, 0);
     old.run_instance(id);
@@ -190,7 +186,7 @@ fn a_restore_marks_the_data_on_the_old_nodes_as_lost() {
 fn a_restore_keeps_the_newer_data_format() {
     for upgraded in 0..2 {
         let mut worlds = [old(), empty_cluster()];
-        worlds[upgraded].ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+        worlds[upgraded].ok(ClusterCommand::UpgradeFormat);
         let (w, _) = restored(&worlds[0], &worlds[1]);
         assert_eq!(w.state.data_format(), DataFormat::CURRENT);
         let audit = w.audit_check();
@@ -300,10 +296,10 @@ fn a_non_empty_target_is_rejected_with_a_list_of_its_contents() {
     let mut target = empty_cluster();
     target.submit(3, array(1));
     target.submit(4, array(1));
-    target.ok(Command::Instance(InstanceCommand::CreateSandbox {
+    target.ok(InstanceCommand::CreateSandbox {
         id: sandbox_id(8),
         spec: Arc::new(sandbox_spec(Some("cell"))),
-    }));
+    });
     target.ok(namespace("mine", Quota::default()));
     let why = restore_error(&target);
     assert!(
@@ -320,10 +316,10 @@ fn a_non_empty_target_is_rejected_with_a_list_of_its_contents() {
         token: None,
         joined: TimeMs(1),
     };
-    target.ok(Command::Cluster(ClusterCommand::AddFirstServer {
+    target.ok(ClusterCommand::AddFirstServer {
         member: member(40, MemberRole::Server),
         address: "10.0.0.1:4200".to_owned(),
-    }));
+    });
     assert!(is_restorable(&target.state).is_ok(), "itself is a member");
     target
         .state
@@ -359,13 +355,9 @@ fn recover_alone_removes_all_other_servers() {
             Change::Cluster(ClusterChange::Server(server(n))),
         ]);
     }
-    let rejection = w.err(Command::Cluster(ClusterCommand::RecoverAlone {
-        id: node_id(9),
-    }));
+    let rejection = w.err(ClusterCommand::RecoverAlone { id: node_id(9) });
     assert_eq!(rejection.reason, Reason::NotFound);
-    w.ok(Command::Cluster(ClusterCommand::RecoverAlone {
-        id: node_id(3),
-    }));
+    w.ok(ClusterCommand::RecoverAlone { id: node_id(3) });
     let left: Vec<u64> = w.state.servers().map(|s| s.number).collect();
     assert_eq!(left, [3]);
     assert_eq!(
@@ -378,9 +370,7 @@ fn recover_alone_removes_all_other_servers() {
     let has_event = |text: &str| messages.iter().any(|s| s.contains(text));
     assert!(has_event("server s1 was removed") && has_event("server s2 was removed"));
     let count = w.events().len();
-    w.ok(Command::Cluster(ClusterCommand::RecoverAlone {
-        id: node_id(3),
-    }));
+    w.ok(ClusterCommand::RecoverAlone { id: node_id(3) });
     assert_eq!(w.events().len(), count, "twice is once");
 }
 
@@ -426,14 +416,12 @@ proptest! {
 fn retention_age_restarts_at_the_restore() {
     let (mut old, mut target) = (World::new(1, 1), empty_cluster());
     let age = Some(Millis::DAY);
-    old.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(
-        Retention {
-            age,
-            ..Retention::default()
-        },
-    )));
+    old.ok(ClusterCommand::SetDefaultRetention(Retention {
+        age,
+        ..Retention::default()
+    }));
     let id = old.submit(1, array(1));
-    old.ok(Command::Job(JobCommand::Cancel { id }));
+    old.ok(JobCommand::Cancel { id });
     target.now = old.now.after(Millis(100 * Millis::DAY.0));
     let (mut w, _) = restored(&old, &target);
     w.expire();
@@ -452,11 +440,11 @@ fn a_restored_task_is_compared_with_its_first_run_from_the_backup() {
             ..result(w.task_ref(job_id(1), 0), success(), Some(json))
         }];
         let node = node_id(node);
-        w.ok(Command::Job(JobCommand::Finished { node, results }));
+        w.ok(JobCommand::Finished { node, results });
     };
     let (mut old, mut target) = (World::new(1, 1), empty_cluster());
-    old.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
-    target.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    old.ok(ClusterCommand::UpgradeFormat);
+    target.ok(ClusterCommand::UpgradeFormat);
     let mut spec = array(1);
     spec.attached.verify = true;
     let job = old.submit(1, spec);
@@ -470,7 +458,7 @@ fn a_restored_task_is_compared_with_its_first_run_from_the_backup() {
 fn the_volumes_of_an_older_backup_are_lost_after_a_restore() {
     let (mut old, mut target) = (World::new(0, 0), empty_cluster());
     old.ok(crate::volumes::report(0, &["default.db"]));
-    target.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    target.ok(ClusterCommand::UpgradeFormat);
     let (w, _) = restored(&old, &target);
     assert!(w.state.volume("default.db").unwrap().is_lost());
 }

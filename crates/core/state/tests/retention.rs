@@ -13,10 +13,10 @@ const DAY: u64 = Millis::DAY.0;
 
 fn world(rule: Retention) -> World {
     let mut w = World::new(1, 64);
-    w.ok(Command::Cluster(ClusterCommand::Init {
+    w.ok(ClusterCommand::Init {
         cluster: Id::new(1, 1),
-    }));
-    w.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(rule)));
+    });
+    w.ok(ClusterCommand::SetDefaultRetention(rule));
     for team in ["amber", "birch"] {
         w.ok(namespace(team, Quota::default()));
     }
@@ -120,17 +120,17 @@ fn a_small_memory_is_made_up_for_by_who_keeps_most_and_not_by_who_keeps_for_ever
         age: Some(Retention::FOREVER),
         ..Retention::default()
     };
-    w.ok(Command::Cluster(ClusterCommand::SetRetention {
+    w.ok(ClusterCommand::SetRetention {
         name: name("default"),
         rule,
-    }));
+    });
     for (n, team) in (1..).zip([["birch"; 2].as_slice(), &["default"; 5], &["amber"; 5]].concat()) {
         ran(&mut w, n, in_namespace(team, array(1)), 60);
     }
-    w.ok(Command::Cluster(ClusterCommand::Expire(Expiry {
+    w.ok(ClusterCommand::Expire(Expiry {
         budget: Bytes(200 << 10),
         ..expiry()
-    })));
+    }));
     assert_eq!(left(&w), [1, 2, 3, 4, 5, 6, 7, 10, 11, 12]);
 }
 
@@ -147,16 +147,13 @@ fn what_is_read_or_run_after_stays_and_a_removed_failure_is_not_taken_for_succes
         },
     );
     w.advance(31 * DAY);
-    w.ok(Command::Cluster(ClusterCommand::Expire(Expiry {
+    w.ok(ClusterCommand::Expire(Expiry {
         in_use: [read].into(),
         ..expiry()
-    })));
+    }));
     assert_eq!(left(&w), [1, 2, 3]);
     for id in [first, second] {
-        assert_eq!(
-            w.err(Command::Job(JobCommand::Remove { id })).reason,
-            Reason::WrongState
-        );
+        assert_eq!(w.err(JobCommand::Remove { id }).reason, Reason::WrongState);
     }
     let third = w.submit(
         4,
@@ -165,10 +162,10 @@ fn what_is_read_or_run_after_stays_and_a_removed_failure_is_not_taken_for_succes
             ..array(1)
         },
     );
-    w.ok(Command::Job(JobCommand::Cancel { id: second }));
-    w.ok(Command::Job(JobCommand::Remove { id: second }));
+    w.ok(JobCommand::Cancel { id: second });
+    w.ok(JobCommand::Remove { id: second });
     assert_eq!(
-        w.err(Command::Job(JobCommand::Retry { id: third })).reason,
+        w.err(JobCommand::Retry { id: third }).reason,
         Reason::DependencyFailed
     );
     let late = submission(
@@ -189,10 +186,10 @@ fn the_newest_of_a_name_stays_as_long_as_an_older_one_does() {
     ran(&mut w, 2, array(1), 1);
     ran(&mut w, 3, array(1), 1);
     w.advance(31 * DAY);
-    w.ok(Command::Cluster(ClusterCommand::Expire(Expiry {
+    w.ok(ClusterCommand::Expire(Expiry {
         in_use: [held].into(),
         ..expiry()
-    })));
+    }));
     assert_eq!(left(&w), [1, 3]);
     w.expire();
     assert_eq!(left(&w), [0; 0]);
@@ -207,7 +204,7 @@ fn a_failure_stays_while_the_rest_of_its_group_does() {
         ..array(1)
     };
     let id = w.submit(1, member("one"));
-    w.ok(Command::Job(JobCommand::Cancel { id }));
+    w.ok(JobCommand::Cancel { id });
     w.advance(20 * DAY);
     ran(&mut w, 2, member("two"), 1);
     w.advance(20 * DAY);
@@ -247,8 +244,8 @@ fn a_file_goes_with_the_last_job_that_has_it_and_is_not_there_for_another_namesp
     w.ok(submit(3, "birch", true));
     for n in 1..=3 {
         assert_eq!(keys_of(&w, "blobs/").len(), 1);
-        w.ok(Command::Job(JobCommand::Cancel { id: job_id(n) }));
-        w.ok(Command::Job(JobCommand::Remove { id: job_id(n) }));
+        w.ok(JobCommand::Cancel { id: job_id(n) });
+        w.ok(JobCommand::Remove { id: job_id(n) });
     }
     assert_eq!(keys_of(&w, "blobs/").len(), 0);
 }
@@ -258,9 +255,7 @@ fn a_cluster_that_kept_everything_goes_on_so_for_thirty_days_after_its_upgrade()
     let mut w = World::new(1, 4);
     ran(&mut w, 1, array(1), 1);
     w.advance(365 * DAY);
-    w.ok(Command::Cluster(ClusterCommand::SetDefaultRetention(
-        Retention::default(),
-    )));
+    w.ok(ClusterCommand::SetDefaultRetention(Retention::default()));
     w.advance(29 * DAY);
     w.expire();
     assert_eq!(left(&w), [1]);
@@ -274,7 +269,7 @@ fn a_namespace_with_very_many_jobs_goes_in_bounded_steps() {
     let mut w = world(Retention::default());
     for n in 1..=7_000 {
         let id = w.submit(n, in_namespace("amber", array(1)));
-        w.ok(Command::Job(JobCommand::Cancel { id }));
+        w.ok(JobCommand::Cancel { id });
     }
     let remove = || {
         Command::Access(AccessCommand::RemoveNamespace {
@@ -282,9 +277,9 @@ fn a_namespace_with_very_many_jobs_goes_in_bounded_steps() {
         })
     };
     assert_eq!(w.err(remove()).reason, Reason::Overloaded);
-    w.ok(Command::Access(AccessCommand::EmptyNamespace {
+    w.ok(AccessCommand::EmptyNamespace {
         name: name("amber"),
-    }));
+    });
     w.ok(remove());
     assert_eq!(left(&w), [0; 0]);
     w.check();
@@ -325,10 +320,10 @@ fn a_job_that_is_spared_pushes_out_no_newer_one() {
     ran(&mut w, 2, called("two"), 1);
     ran(&mut w, 3, called("three"), 1);
     w.advance(DAY);
-    w.ok(Command::Cluster(ClusterCommand::Expire(Expiry {
+    w.ok(ClusterCommand::Expire(Expiry {
         in_use: [held].into(),
         ..expiry()
-    })));
+    }));
     assert_eq!(left(&w), [1, 3]);
 }
 
@@ -364,7 +359,7 @@ fn a_job_with_large_files_pushes_nothing_out_while_it_runs_or_afterwards() {
         sha256: sha256.clone(),
     };
     let id = job_id(3);
-    w.ok(Command::Job(JobCommand::Submit(Submission {
+    w.ok(JobCommand::Submit(Submission {
         id,
         spec: Arc::new(JobSpec {
             files: vec![file],
@@ -372,13 +367,13 @@ fn a_job_with_large_files_pushes_nothing_out_while_it_runs_or_afterwards() {
         }),
         blobs: vec![(sha256, content.into())],
         seed: 0,
-    })));
+    }));
     assert_eq!(w.state.kept(&name("default")), before);
-    w.ok(Command::Job(JobCommand::Cancel { id }));
+    w.ok(JobCommand::Cancel { id });
     w.advance(DAY);
     w.expire();
     assert_eq!(left(&w), [1, 2, 3]);
-    w.ok(Command::Job(JobCommand::Remove { id }));
+    w.ok(JobCommand::Remove { id });
     assert_eq!(w.state.kept(&name("default")), before);
     assert_eq!(w.state.footprint(), before.1);
 }

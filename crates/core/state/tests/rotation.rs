@@ -47,26 +47,24 @@ fn world(workers: u32) -> World {
         token: None,
         joined: TimeMs(0),
     };
-    w.ok(Command::Cluster(ClusterCommand::AddFirstServer {
+    w.ok(ClusterCommand::AddFirstServer {
         member: founder,
         address: "10.0.0.1:4200".to_owned(),
-    }));
+    });
     let id = TokenId::new(2, 1);
-    w.ok(Command::Access(AccessCommand::CreateJoinToken(
-        JoinTokenRecord {
-            id,
-            hash: [9; 32],
-            role: MemberRole::Worker,
-            name: None,
-            labels: Labels::new(),
-            from: Vec::new(),
-            uses: 100,
-            created: TimeMs(0),
-            expires: w.now.after(HOUR),
-        },
-    )));
+    w.ok(AccessCommand::CreateJoinToken(JoinTokenRecord {
+        id,
+        hash: [9; 32],
+        role: MemberRole::Worker,
+        name: None,
+        labels: Labels::new(),
+        from: Vec::new(),
+        uses: 100,
+        created: TimeMs(0),
+        expires: w.now.after(HOUR),
+    }));
     for n in 1..=workers {
-        w.ok(Command::Cluster(ClusterCommand::Join(Join {
+        w.ok(ClusterCommand::Join(Join {
             token: id,
             hash: [9; 32],
             node: node_id(n),
@@ -76,7 +74,7 @@ fn world(workers: u32) -> World {
             address: "10.1.2.3".parse().unwrap(),
             server: None,
             data_format: DataFormat::CURRENT,
-        })));
+        }));
     }
     w
 }
@@ -149,14 +147,12 @@ fn rotation_ignores_blocked_and_removed_members() {
     let mut w = world(3);
     w.ok(rotate(1, 2, false));
     w.ok(renewed(2, &[0, 1]));
-    w.ok(Command::Cluster(ClusterCommand::Deny {
+    w.ok(ClusterCommand::Deny {
         target: DenyTarget::Node(node_id(2)),
         why: "stolen".to_owned(),
-    }));
+    });
     assert_eq!(waiting(&w), ["w3"]);
-    w.ok(Command::Cluster(ClusterCommand::RemoveMember {
-        id: node_id(3),
-    }));
+    w.ok(ClusterCommand::RemoveMember { id: node_id(3) });
     assert!(w.state.rotation_is_due(w.now));
     w.ok(END);
 }
@@ -183,11 +179,11 @@ fn restarting_a_rotation_replaces_only_the_new_root() {
             })
         };
         let (old, new) = (root_with(old, 1), root_with(new, 2));
-        let rejection = w.err(Command::Cluster(ClusterCommand::Rotate {
+        let rejection = w.err(ClusterCommand::Rotate {
             old,
             new,
             restart: true,
-        }));
+        });
         assert_eq!(rejection.reason, Reason::Invalid);
     }
 }

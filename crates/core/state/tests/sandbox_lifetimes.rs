@@ -19,16 +19,14 @@ fn running(on_timeout: bool, retention: Option<Millis>) -> World {
         .entry("container".into())
         .or_default()
         .can_pause = true;
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        node,
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(node)));
     let mut spec = sandbox_spec(None);
     spec.timeout = Some(LIFETIME);
     (spec.pause.on_timeout, spec.pause.retention) = (on_timeout, retention);
-    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
+    w.ok(InstanceCommand::CreateSandbox {
         id: ID,
         spec: Arc::new(spec),
-    }));
+    });
     w.run_instance(ID);
     w
 }
@@ -57,25 +55,25 @@ fn reboot(w: &mut World) {
 }
 
 fn drain(w: &mut World) {
-    w.ok(Command::Cluster(ClusterCommand::Drain {
+    w.ok(ClusterCommand::Drain {
         id: node_id(0),
         limit: Some(Millis(0)),
-    }));
+    });
     w.advance(0);
     assert_eq!(w.instance(ID).state, InstanceState::Stopping);
     w.report_phase(ID, 0, InstancePhase::Exited(success()));
 }
 
 fn stop(w: &mut World) {
-    w.ok(Command::Instance(InstanceCommand::StopSandbox { id: ID }));
+    w.ok(InstanceCommand::StopSandbox { id: ID });
     w.report_phase(ID, 0, InstancePhase::Exited(success()));
 }
 
 fn lose_node(w: &mut World) {
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
+    });
 }
 
 fn crash(w: &mut World) {
@@ -84,7 +82,7 @@ fn crash(w: &mut World) {
 
 fn fail_to_restart(w: &mut World) {
     reboot(w);
-    w.ok(Command::Instance(InstanceCommand::StartSandbox { id: ID }));
+    w.ok(InstanceCommand::StartSandbox { id: ID });
     w.report_phase(
         ID,
         0,
@@ -142,7 +140,7 @@ fn a_drain_completes_a_pause_on_timeout() {
 fn a_timeout_during_a_restart_counts_as_a_pause() {
     let mut w = running(true, None);
     reboot(&mut w);
-    w.ok(Command::Instance(InstanceCommand::StartSandbox { id: ID }));
+    w.ok(InstanceCommand::StartSandbox { id: ID });
     w.advance(LIFETIME.0);
     reboot(&mut w);
     assert!(w.instance(ID).paused_since().is_some());
@@ -158,7 +156,7 @@ fn the_longest_extension_wins_in_either_order() {
             for lifetime in order {
                 w.ok(extend(lifetime));
             }
-            w.ok(Command::Instance(InstanceCommand::StartSandbox { id: ID }));
+            w.ok(InstanceCommand::StartSandbox { id: ID });
             report(&mut w, false);
             assert_eq!(w.instance(ID).expires, Some(w.now.after(Millis::DAY)));
         }
@@ -168,10 +166,10 @@ fn the_longest_extension_wins_in_either_order() {
 #[test]
 fn an_extension_keeps_an_unlimited_lifetime() {
     let mut w = paused(None);
-    w.ok(Command::Instance(InstanceCommand::SetSandboxTimeout {
+    w.ok(InstanceCommand::SetSandboxTimeout {
         id: ID,
         until: None,
-    }));
+    });
     w.ok(extend(HOUR));
     report(&mut w, false);
     assert_eq!(w.instance(ID).expires, None);
@@ -190,11 +188,11 @@ fn an_extension_waits_for_a_pause_on_timeout() {
 fn the_retention_can_be_lifted_after_a_drain() {
     let mut w = paused(Some(HOUR));
     drain(&mut w);
-    w.ok(Command::Instance(InstanceCommand::UpdateSandbox {
+    w.ok(InstanceCommand::UpdateSandbox {
         id: ID,
         network: None,
         pause_retention: Some(Millis(0)),
-    }));
+    });
     assert_eq!(w.instance(ID).due(), None);
 }
 
@@ -202,9 +200,9 @@ fn the_retention_can_be_lifted_after_a_drain() {
 fn a_clock_step_uses_none_of_the_retention() {
     let mut w = paused(Some(HOUR));
     w.now = w.now.after(Millis::DAY);
-    w.ok(Command::Cluster(ClusterCommand::StepClock {
+    w.ok(ClusterCommand::StepClock {
         by: Millis::DAY.0.cast_signed(),
-    }));
+    });
     assert_eq!(w.instance(ID).due(), Some(w.now.after(HOUR)));
 }
 
@@ -213,11 +211,11 @@ fn only_the_first_renewal_replaces_the_lifetime_from_before_the_pause() {
     for order in [[1_000, 2_000], [2_000, 1_000]] {
         let mut w = paused(None);
         for lifetime in order.map(Millis) {
-            w.ok(Command::Instance(InstanceCommand::ExtendSandbox {
+            w.ok(InstanceCommand::ExtendSandbox {
                 id: ID,
                 lifetime,
                 renew: true,
-            }));
+            });
         }
         report(&mut w, false);
         assert_eq!(w.instance(ID).expires, Some(w.now.after(Millis(2_000))));

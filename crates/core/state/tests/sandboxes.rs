@@ -16,19 +16,19 @@ fn create(n: u64, label: Option<&str>) -> Command {
 }
 
 fn place(w: &mut World, n: u64) -> Reply {
-    w.ok(Command::Job(JobCommand::Assign(Plan {
+    w.ok(JobCommand::Assign(Plan {
         placements: Vec::new(),
         instances: vec![(sandbox_id(n), node_id(0)), (sandbox_id(n), node_id(0))],
         ..Plan::default()
-    })))
+    }))
 }
 
 fn report(w: &mut World, n: u64, phase: InstancePhase) -> Reply {
-    w.ok(Command::Instance(InstanceCommand::Report {
+    w.ok(InstanceCommand::Report {
         node: node_id(0),
         id: sandbox_id(n),
         status: InstanceStatus::new(0, phase),
-    }))
+    })
 }
 
 fn state(w: &World, n: u64) -> InstanceState {
@@ -52,9 +52,7 @@ fn sandbox_lifecycle_from_creation_to_removal() {
     assert_eq!(state(&w, 1), InstanceState::Running);
     assert_eq!(w.state.node(node_id(0)).unwrap().free(), cores(2000, 1536));
     w.check();
-    w.ok(Command::Instance(InstanceCommand::DeleteSandbox {
-        id: sandbox_id(1),
-    }));
+    w.ok(InstanceCommand::DeleteSandbox { id: sandbox_id(1) });
     assert_eq!(state(&w, 1), InstanceState::Stopping);
     assert_eq!(w.state.desired_for(node_id(0)).instances, [sandbox_id(1)]);
     assert!(w.instance(sandbox_id(1)).is_deleted());
@@ -77,10 +75,10 @@ fn a_sandbox_stops_when_its_timeout_expires() {
     w.ok(create(3, None));
     place(&mut w, 1);
     let until = Some(TimeMs(w.now.0 + 120_000));
-    w.ok(Command::Instance(InstanceCommand::SetSandboxTimeout {
+    w.ok(InstanceCommand::SetSandboxTimeout {
         id: sandbox_id(3),
         until,
-    }));
+    });
     w.advance(60_000);
     assert_eq!(state(&w, 1), InstanceState::Stopping);
     assert_eq!(state(&w, 2), InstanceState::Stopped);
@@ -101,19 +99,17 @@ fn a_sandbox_fails_when_its_node_goes_offline() {
     place(&mut w, 2);
     report(&mut w, 2, InstancePhase::Gone);
     assert_eq!(state(&w, 2), InstanceState::Failed);
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
+    });
     assert_eq!(state(&w, 1), InstanceState::Failed);
     assert_eq!(
         w.state.sandbox(sandbox_id(1)).unwrap().reason,
         Some(Reason::Lost)
     );
     w.check();
-    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
-        id: node_id(0),
-    }));
+    w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
     w.check();
 }
 
@@ -135,7 +131,7 @@ fn files_are_kept_through_a_stop_and_a_failed_start_until_it_is_deleted() {
         w.check();
         assert_eq!(kept(&w), 1);
     }
-    w.ok(Command::Instance(InstanceCommand::DeleteSandbox { id }));
+    w.ok(InstanceCommand::DeleteSandbox { id });
     w.check();
     assert_eq!(kept(&w), 0);
 }
@@ -183,11 +179,10 @@ fn tokens_are_found_by_hash_until_they_expire() {
     assert!(w.state.token_by_hash(&[1; 32], TimeMs(1_000_010)).is_none());
     assert!(w.state.token_by_hash(&[2; 32], w.now).is_none());
     w.check();
-    w.ok(Command::Access(AccessCommand::RevokeToken { id }));
+    w.ok(AccessCommand::RevokeToken { id });
     assert!(w.state.token_by_hash(&[1; 32], w.now).is_none());
     assert_eq!(
-        w.err(Command::Access(AccessCommand::RevokeToken { id }))
-            .reason,
+        w.err(AccessCommand::RevokeToken { id }).reason,
         Reason::NotFound
     );
     w.check();
@@ -230,10 +225,10 @@ fn a_clock_step_preserves_the_remaining_time_of_every_timer() {
         let mut w = World::new(1, 4);
         w.ok(create(1, None));
         place(&mut w, 1);
-        w.ok(Command::Instance(InstanceCommand::SetSandboxTimeout {
+        w.ok(InstanceCommand::SetSandboxTimeout {
             id: sandbox_id(1),
             until: Some(w.now.after(Millis(5_000))),
-        }));
+        });
         let job = w.submit(1, array(1));
         w.place(job, 0, [0]);
         w.finish(
@@ -245,10 +240,10 @@ fn a_clock_step_preserves_the_remaining_time_of_every_timer() {
                 ..success()
             },
         );
-        w.ok(Command::Cluster(ClusterCommand::Drain {
+        w.ok(ClusterCommand::Drain {
             id: node_id(0),
             limit: Some(Millis(9_000)),
-        }));
+        });
         let remaining = |w: &World| {
             let drain = w.state.node(node_id(0)).unwrap().record().drain.unwrap();
             let sandbox = w.state.sandbox(sandbox_id(1)).unwrap();
@@ -256,7 +251,7 @@ fn a_clock_step_preserves_the_remaining_time_of_every_timer() {
         };
         let before = remaining(&w);
         w.now = w.now.stepped(by);
-        w.ok(Command::Cluster(ClusterCommand::StepClock { by }));
+        w.ok(ClusterCommand::StepClock { by });
         assert_eq!(remaining(&w), before);
         w.check();
     }
@@ -268,19 +263,17 @@ fn sandbox_files_do_not_reduce_disk_capacity_on_reregistration() {
     let register = |w: &mut World, free| {
         let mut node = registration(0, 2);
         node.capacity.disk = Bytes::mib(free);
-        w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-            node,
-        ))));
+        w.ok(ClusterCommand::RegisterNode(Box::new(node)));
         w.check();
         w.state.node(node_id(0)).unwrap().record().capacity.disk
     };
     register(&mut w, 3_000);
     let (id, mut spec) = (sandbox_id(1), sandbox_spec(None));
     spec.resources.disk = Bytes::mib(2_400);
-    w.ok(Command::Instance(InstanceCommand::CreateSandbox {
+    w.ok(InstanceCommand::CreateSandbox {
         id,
         spec: Arc::new(spec),
-    }));
+    });
     place(&mut w, 1);
     let at = w.now;
     report(&mut w, 1, InstancePhase::Running { since: at });
@@ -291,12 +284,12 @@ fn sandbox_files_do_not_reduce_disk_capacity_on_reregistration() {
         "others have filled it"
     );
     assert_eq!(state(&w, 1), InstanceState::Running);
-    w.ok(Command::Instance(InstanceCommand::StopSandbox { id }));
+    w.ok(InstanceCommand::StopSandbox { id });
     report(&mut w, 1, InstancePhase::Exited(exit(0)));
     register(&mut w, 1_800);
-    w.ok(Command::Instance(InstanceCommand::StartSandbox { id }));
+    w.ok(InstanceCommand::StartSandbox { id });
     assert_eq!(state(&w, 1), InstanceState::Starting);
-    w.ok(Command::Instance(InstanceCommand::DeleteSandbox { id }));
+    w.ok(InstanceCommand::DeleteSandbox { id });
     report(&mut w, 1, InstancePhase::Exited(exit(0)));
     assert_eq!(register(&mut w, 1_000), Bytes::mib(1_000));
 }

@@ -95,13 +95,13 @@ fn a_run_that_was_never_placed_is_replaced_at_once() {
 fn files_are_kept_as_long_as_the_schedule() {
     let (mut w, id) = after_first_run("skip");
     let has_file = |w: &World| w.store.keys().any(|key| key.starts_with(b"blobs/"));
-    w.ok(Command::Job(JobCommand::Cancel { id }));
-    w.ok(Command::Job(JobCommand::Remove { id }));
+    w.ok(JobCommand::Cancel { id });
+    w.ok(JobCommand::Remove { id });
     assert!(has_file(&w));
-    w.ok(Command::Schedule(ScheduleCommand::Change {
+    w.ok(ScheduleCommand::Change {
         id: ID,
         change: ScheduleChange::Remove,
-    }));
+    });
     assert!(!has_file(&w));
     assert_eq!(w.state.footprint(), Bytes(0));
 }

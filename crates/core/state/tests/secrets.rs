@@ -1,6 +1,6 @@
 //! Tests the refresh of secrets from Vault.
 
-use prism_state::{AccessCommand, Command, SecretRecord, VaultSource};
+use prism_state::{AccessCommand, SecretRecord, VaultSource};
 use prism_types::{Reason, TimeMs};
 
 use crate::common::{World, name};
@@ -24,17 +24,17 @@ fn refresh(
     seen: SecretRecord,
     result: Result<Vec<u8>, String>,
 ) -> Option<SecretRecord> {
-    w.ok(Command::Access(AccessCommand::RefreshSecret {
+    w.ok(AccessCommand::RefreshSecret {
         seen: Box::new(seen),
         result,
-    }));
+    });
     w.reloaded().secrets().next().cloned()
 }
 
 #[test]
 fn an_outage_changes_only_the_error() {
     let mut w = World::for_workloads();
-    w.ok(Command::Access(AccessCommand::SetSecret(secret())));
+    w.ok(AccessCommand::SetSecret(secret()));
     let failed = refresh(&mut w, secret(), Err("sealed".into())).unwrap();
     assert_eq!(failed.sealed, [1]);
     assert!(failed.vault.as_ref().unwrap().error.is_some());
@@ -53,7 +53,7 @@ fn a_refresh_does_not_bring_back_a_removed_secret() {
 fn the_legacy_format_refuses_a_vault_source() {
     assert_eq!(
         World::new(0, 0)
-            .err(Command::Access(AccessCommand::SetSecret(secret())))
+            .err(AccessCommand::SetSecret(secret()))
             .reason,
         Reason::WrongState
     );

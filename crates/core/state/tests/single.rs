@@ -16,10 +16,10 @@ fn submit_single_instance(w: &mut World) -> JobId {
 }
 
 fn offline(w: &mut World, node: u32) {
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(node),
         state: NodeState::Offline,
-    }));
+    });
 }
 
 fn lost() -> RunReport {
@@ -86,9 +86,7 @@ fn a_task_evicted_from_a_shrunken_node_waits_for_the_lease() {
     let job = submit_single_instance(&mut w);
     w.place(job, 0, [0]);
     w.start(job, 0, 0);
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        registration(0, 0),
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(registration(0, 0))));
     assert_eq!(retry_delay(&w, job), LEASE_WAIT.0);
     w.check();
 }
@@ -104,10 +102,10 @@ fn a_manual_retry_waits_unless_the_exit_is_confirmed() {
         w.place(job, 0, [0]);
         let cancelled = report.cause == StopCause::Lost;
         if cancelled {
-            w.ok(Command::Job(JobCommand::Cancel { id: job }));
+            w.ok(JobCommand::Cancel { id: job });
         }
         w.finish(job, 0, 0, report);
-        w.ok(Command::Job(JobCommand::Retry { id: job }));
+        w.ok(JobCommand::Retry { id: job });
         let due = w.task(job, 0).due;
         assert_eq!(due.map(|at| at.since(w.now).0), delay);
         w.check();
@@ -124,7 +122,7 @@ fn a_new_leader_restarts_the_wait_only_for_tasks_that_may_be_running() {
     // The new leader's clock is ahead of the previous leader's.
     w.advance(3_600_000);
     assert_eq!(w.task(job, 0).state, TaskState::Queued);
-    w.ok(Command::Cluster(ClusterCommand::TakeOver));
+    w.ok(ClusterCommand::TakeOver);
     assert_eq!(retry_delay(&w, job), LEASE_WAIT.0);
     assert_eq!(
         w.task(fresh, 0).state,
@@ -133,7 +131,7 @@ fn a_new_leader_restarts_the_wait_only_for_tasks_that_may_be_running() {
     );
     w.check();
     let before = w.state.encode();
-    w.ok(Command::Cluster(ClusterCommand::TakeOver));
+    w.ok(ClusterCommand::TakeOver);
     assert_eq!(
         w.state.encode(),
         before,
@@ -217,7 +215,7 @@ impl Model {
         self.w.now = TimeMs(self.now + self.clock_skew);
         (0..3).for_each(|n| self.renew(n));
         self.check_leases();
-        self.w.ok(Command::Cluster(ClusterCommand::Tick));
+        self.w.ok(ClusterCommand::Tick);
     }
 
     /// The current leader renews a node's lease.
@@ -245,9 +243,7 @@ impl Model {
     fn register(&mut self, n: usize) {
         let no = u32::try_from(n).unwrap();
         self.w
-            .ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-                registration(no, 4),
-            ))));
+            .ok(ClusterCommand::RegisterNode(Box::new(registration(no, 4))));
         let desired = self.w.state.desired_for(node_id(no));
         let held = desired.jobs.iter().flat_map(|j| &j.tasks);
         let held = held.map(|t| t.attempt).next();
@@ -293,8 +289,8 @@ impl Model {
         self.leader_since = self.now;
         self.clock_skew += clock_skew;
         self.w.now = TimeMs(self.now + self.clock_skew);
-        self.w.ok(Command::Cluster(ClusterCommand::TakeOver));
-        self.w.ok(Command::Cluster(ClusterCommand::Tick));
+        self.w.ok(ClusterCommand::TakeOver);
+        self.w.ok(ClusterCommand::Tick);
     }
 
     fn step(&mut self, rng: &mut Rng) {
@@ -314,7 +310,7 @@ impl Model {
         }
         let finished = self.w.job_state(self.job).is_final();
         if finished {
-            self.w.ok(Command::Job(JobCommand::Retry { id: self.job }));
+            self.w.ok(JobCommand::Retry { id: self.job });
         }
     }
 }
@@ -355,7 +351,7 @@ fn a_retried_job_does_not_wait_for_its_dependents() {
     w.finish(tonight, 0, 0, exit(1));
     let next = w.submit(2, spec.clone());
     let after_next = w.submit(3, spec);
-    w.ok(Command::Job(JobCommand::Retry { id: tonight }));
+    w.ok(JobCommand::Retry { id: tonight });
     assert!(w.job(tonight).record().waiting_for.is_empty());
     assert!(w.job(next).record().waiting_for.contains(&tonight));
     assert!(w.job(after_next).record().waiting_for.contains(&next));

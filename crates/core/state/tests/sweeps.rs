@@ -10,10 +10,10 @@ use prism_types::*;
 
 fn report(w: &mut World, job: JobId, index: u32, step: u32, value: f64) -> Reply {
     let task = w.task_ref(job, index);
-    w.ok(Command::Job(JobCommand::Progress {
+    w.ok(JobCommand::Progress {
         node: node_id(0),
         metrics: vec![metric(task, step, value)],
-    }))
+    })
 }
 
 fn stopped(w: &World) -> Vec<u32> {
@@ -68,10 +68,10 @@ fn halving_stops_the_worse_half() {
     let kept = &w.results(job)[0];
     assert_eq!(kept.result.as_deref(), Some("{\"acc\":0.4}"));
     // The other stopped beam loses its node, but still finishes with its last metric line.
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
+    });
     assert_eq!(w.task(job, 3).reason, Some(Reason::EarlyStopped));
     assert_eq!(w.task(job, 0).state, TaskState::Retrying);
     w.check();
@@ -141,7 +141,7 @@ fn the_aggregate_runs_last_and_failed_beams_do_not_fail_the_sweep() {
     assert_eq!(w.job_state(job), JobState::PartiallyCompleted);
     // Retrying the failed beam makes the aggregate run again, after it.
     assert_eq!(
-        w.ok(Command::Job(JobCommand::Retry { id: job })),
+        w.ok(JobCommand::Retry { id: job }),
         Reply::Retried { tasks: 1 }
     );
     w.check();
@@ -255,7 +255,7 @@ fn finishing_a_sweep_early_aggregates_the_existing_results() {
     w.place(job, 0, 0..2);
     report(&mut w, job, 1, 1, 0.25);
     w.finish_with(job, 0, 0, "{\"acc\": 0.5}");
-    w.ok(Command::Job(JobCommand::FinishSweep { id: job }));
+    w.ok(JobCommand::FinishSweep { id: job });
     assert_eq!(stopped(&w), [1]);
     w.finish(job, 0, 1, killed_by(StopCause::Requested));
     assert_eq!(w.task(job, 1).reason, Some(Reason::EarlyStopped));
@@ -266,8 +266,7 @@ fn finishing_a_sweep_early_aggregates_the_existing_results() {
     assert!(w.job(job).record().message.contains("finished on request"));
     w.check();
     assert_eq!(
-        w.err(Command::Job(JobCommand::FinishSweep { id: job }))
-            .reason,
+        w.err(JobCommand::FinishSweep { id: job }).reason,
         Reason::WrongState
     );
 }

@@ -56,9 +56,7 @@ fn a_template_keeps_only_its_own_namespaces_snapshots() {
 #[test]
 fn templates_are_removed_with_their_namespace() {
     let (mut w, _) = with_template();
-    w.ok(Command::Access(AccessCommand::RemoveNamespace {
-        name: name("team"),
-    }));
+    w.ok(AccessCommand::RemoveNamespace { name: name("team") });
     assert_eq!(w.reloaded().templates(&name("team")).count(), 0);
 }
 

@@ -9,7 +9,7 @@ const ONE: &str = r#"{"x":1}"#;
 
 fn verified(tasks: u32) -> (World, JobId) {
     let mut w = World::new(3, 2);
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    w.ok(ClusterCommand::UpgradeFormat);
     let mut spec = array(tasks);
     spec.attached.verify = true;
     let job = w.submit(1, spec);
@@ -110,19 +110,15 @@ fn a_run_without_digests_fails_the_task() {
 fn the_node_of_the_first_run_is_refused_even_after_it_joins_again() {
     let (mut w, job) = run_once();
     assert_eq!(w.place(job, 0, [0]), 0);
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
-    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
-        id: node_id(0),
-    }));
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        Registration {
-            name: name("n0"),
-            ..registration(7, 2)
-        },
-    ))));
+    });
+    w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
+    w.ok(ClusterCommand::RegisterNode(Box::new(Registration {
+        name: name("n0"),
+        ..registration(7, 2)
+    })));
     assert_eq!(w.place(job, 7, [0]), 0);
     run_on(&mut w, job, 1, ONE, files("a"));
     assert_eq!(w.job_state(job), JobState::Completed);
@@ -149,10 +145,10 @@ fn the_first_run_outlasts_a_second_that_fails_is_lost_or_is_drained() {
     ] {
         let (mut w, job) = run_once();
         w.place(job, 1, [0]);
-        w.ok(Command::Cluster(ClusterCommand::Drain {
+        w.ok(ClusterCommand::Drain {
             id: node_id(1),
             limit: None,
-        }));
+        });
         w.finish(job, 1, 0, report);
         w.advance(60_000);
         assert_eq!(w.place(job, 0, [0]), 0);
@@ -165,7 +161,7 @@ fn the_first_run_outlasts_a_second_that_fails_is_lost_or_is_drained() {
 fn a_first_run_that_ends_during_a_cancellation_does_not_complete() {
     let (mut w, job) = verified(1);
     w.place(job, 0, [0]);
-    w.ok(Command::Job(JobCommand::Cancel { id: job }));
+    w.ok(JobCommand::Cancel { id: job });
     w.ok(report(&w, job, 0, ONE, files("a")));
     assert_eq!(w.job_state(job), JobState::Cancelled);
     assert_eq!(w.results(job)[0].result, None);
@@ -174,9 +170,9 @@ fn a_first_run_that_ends_during_a_cancellation_does_not_complete() {
 #[test]
 fn a_retry_repeats_both_runs() {
     let (mut w, job) = run_once();
-    w.ok(Command::Job(JobCommand::Cancel { id: job }));
+    w.ok(JobCommand::Cancel { id: job });
     assert_eq!(stored(&w), 0);
-    w.ok(Command::Job(JobCommand::Retry { id: job }));
+    w.ok(JobCommand::Retry { id: job });
     run_on(&mut w, job, 1, ONE, files("a"));
     assert_eq!(w.task(job, 0).state, TaskState::Queued);
 }

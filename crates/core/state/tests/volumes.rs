@@ -25,9 +25,7 @@ fn with_volume(key: &str) -> World {
 
 fn with_lost_volume(key: &str) -> World {
     let mut w = with_volume(key);
-    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
-        id: node_id(0),
-    }));
+    w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
     w
 }
 
@@ -46,13 +44,13 @@ fn states(w: &World) -> Vec<VolumeState> {
 fn the_upgrade_adopts_the_volumes_of_an_offline_node() {
     let mut w = World::new(0, 0);
     w.ok(report(0, &[DB]));
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
+    });
     assert_eq!(states(&w), [Available]);
     assert!(!w.store.keys().any(|key| key.starts_with(b"volumes/")));
-    w.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+    w.ok(ClusterCommand::UpgradeFormat);
     assert_eq!(states(&w), [Available]);
 }
 
@@ -75,10 +73,10 @@ fn a_volume_is_lost_while_its_node_reports_without_it() {
 #[test]
 fn a_requested_deletion_is_not_a_loss() {
     let mut w = with_volume(DB);
-    w.ok(Command::Volume(VolumeCommand::SetRemoving {
+    w.ok(VolumeCommand::SetRemoving {
         copies: vec![(DB.to_owned(), node_id(0))],
         removing: true,
-    }));
+    });
     w.ok(report(0, &[DB]));
     w.ok(report(0, &[]));
     assert!(states(&w).is_empty());
@@ -125,9 +123,7 @@ fn an_old_copy_does_not_stand_in_for_its_lost_replacement() {
     let mut w = with_lost_volume(DB);
     w.ok(abandon(&w, DB));
     w.ok(report(1, &[DB]));
-    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
-        id: node_id(1),
-    }));
+    w.ok(ClusterCommand::RemoveNode { id: node_id(1) });
     w.ok(report(0, &[DB]));
     assert_eq!(states(&w), [Replaced, Lost]);
 }

@@ -126,8 +126,7 @@ fn an_instance_uses_resource_quota_but_is_no_sandbox() {
         );
     }
     assert_eq!(
-        w.err(Command::Instance(InstanceCommand::DeleteSandbox { id }))
-            .reason,
+        w.err(InstanceCommand::DeleteSandbox { id }).reason,
         Reason::NotFound
     );
 }
@@ -177,7 +176,7 @@ fn a_clock_jump_keeps_the_remaining_backoff() {
     let (mut w, id) = running();
     w.report_status(id, backoff(w.now.after(Millis(500))));
     w.now = w.now.stepped(-60_000);
-    w.ok(Command::Cluster(ClusterCommand::StepClock { by: -60_000 }));
+    w.ok(ClusterCommand::StepClock { by: -60_000 });
     assert_eq!(w.instance(id).next_restart, Some(w.now.after(Millis(500))));
 }
 
@@ -219,9 +218,7 @@ fn readiness_follows_the_health_check() {
 fn a_finished_instance_keeps_its_outcome_until_it_is_deleted() {
     let (mut w, id) = running();
     w.report_phase(id, 1, InstancePhase::Exited(success()));
-    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
-        id: node_id(0),
-    }));
+    w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
     w.advance(100 * HOUR);
     assert_eq!(w.instance(id).reason, None);
     w.ok(delete(id));
@@ -233,10 +230,10 @@ fn a_finished_instance_keeps_its_outcome_until_it_is_deleted() {
 #[test]
 fn a_deleted_disconnected_instance_is_listed_for_its_node_to_destroy() {
     let (mut w, id) = running();
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
+    });
     w.ok(delete(id));
     assert_eq!(w.instance(id).state, InstanceState::Stopped);
     assert_eq!(Vec::from_iter(w.state.instances_deleted(node_id(0))), [id]);
@@ -246,10 +243,10 @@ fn a_deleted_disconnected_instance_is_listed_for_its_node_to_destroy() {
 #[test]
 fn a_deleting_workload_keeps_its_name() {
     let (mut w, _) = running();
-    w.ok(Command::Workload(WorkloadCommand::Delete {
+    w.ok(WorkloadCommand::Delete {
         id: workload_id(1),
         volumes: false,
-    }));
+    });
     let why = w.err(apply_workload(1, 1, process_spec("first")));
     assert_eq!((why.reason, why.retryable), (Reason::Conflict, true));
 }
@@ -259,10 +256,10 @@ fn removal_waits_for_the_instances_and_leaves_nothing() {
     let (mut w, id) = running();
     let remove = Command::Workload(WorkloadCommand::Remove { id: workload_id(1) });
     w.ok(apply_workload(1, 1, process_spec("second")));
-    w.ok(Command::Workload(WorkloadCommand::Delete {
+    w.ok(WorkloadCommand::Delete {
         id: workload_id(1),
         volumes: false,
-    }));
+    });
     w.ok(delete(id));
     assert_eq!(w.err(remove.clone()).reason, Reason::WrongState);
     w.report_phase(id, 2, InstancePhase::Gone);
@@ -302,16 +299,14 @@ fn in_team() -> World {
 
 #[test]
 fn a_namespace_with_a_workload_cannot_be_removed() {
-    let why = in_team().err(Command::Access(AccessCommand::RemoveNamespace {
-        name: name("team"),
-    }));
+    let why = in_team().err(AccessCommand::RemoveNamespace { name: name("team") });
     assert_eq!(why.reason, Reason::WrongState);
 }
 
 #[test]
 fn a_workload_keeps_its_owner_under_a_new_leader() {
     let mut w = in_team();
-    w.ok(Command::Cluster(ClusterCommand::TakeOver));
+    w.ok(ClusterCommand::TakeOver);
     assert!(w.state.owner(workload_id(1).0).unwrap().is("ci"));
 }
 
@@ -368,18 +363,16 @@ fn at_the_instance_limit_a_deleted_record_makes_way() {
 #[test]
 fn an_instance_on_an_offline_node_outlives_its_workload_for_an_hour() {
     let (mut w, id) = running();
-    w.ok(Command::Cluster(ClusterCommand::SetNodeState {
+    w.ok(ClusterCommand::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
-    }));
-    w.ok(Command::Workload(WorkloadCommand::Delete {
+    });
+    w.ok(WorkloadCommand::Delete {
         id: workload_id(1),
         volumes: false,
-    }));
+    });
     w.ok(delete(id));
-    w.ok(Command::Workload(WorkloadCommand::Remove {
-        id: workload_id(1),
-    }));
+    w.ok(WorkloadCommand::Remove { id: workload_id(1) });
     assert_eq!(stored(&w, "workloads/"), 0);
     assert_eq!(Vec::from_iter(w.state.instances_deleted(node_id(0))), [id]);
     w.check();

@@ -135,7 +135,8 @@ fn is_scoped_to(token: &TokenRecord, name: &Name) -> bool {
     namespaces.is_some_and(|namespaces| namespaces.contains(name))
 }
 
-/// Tokens end by the time of day, also during a sleep. Those that a clock made which was ahead would live longer than was asked for.
+/// Tokens expire by wall-clock time, even while the machine sleeps. Those created while the clock was
+/// ahead would outlive their requested lifetime.
 fn shorten_tokens(d: &mut ChangeBuilder<'_>, by: i64) {
     let (state, now) = (d.state, d.now);
     let is_affected = |token: &&TokenRecord| token.created > now || !token.logins.is_empty();
@@ -147,19 +148,18 @@ fn shorten_tokens(d: &mut ChangeBuilder<'_>, by: i64) {
         for login in &mut token.logins {
             login.expires = login.expires.stepped(by);
         }
-        d.changes.push(Change::Access(AccessChange::Token(token)));
+        d.push(AccessChange::Token(token));
     }
     for token in state
         .join_tokens
         .values()
         .filter(|token| token.created > now)
     {
-        d.changes
-            .push(Change::Access(AccessChange::JoinToken(JoinTokenRecord {
-                created: token.created.stepped(by),
-                expires: token.expires.stepped(by),
-                ..token.clone()
-            })));
+        d.push(AccessChange::JoinToken(JoinTokenRecord {
+            created: token.created.stepped(by),
+            expires: token.expires.stepped(by),
+            ..token.clone()
+        }));
     }
 }
 

@@ -1,4 +1,5 @@
-//! The stored records of namespaces, tokens, secrets and webhooks. Field names and order are part of the stored formats.
+//! The stored records of namespaces, tokens, secrets and webhooks.
+//! Field names and order are part of the stored formats; see ADR 24.
 
 use prism_types::{IpRange, Labels, Name, Scope, TimeMs, TokenId};
 use serde::{Deserialize, Serialize};

@@ -175,8 +175,7 @@ impl Area for Cluster {
             .extend(removed.map(|(_, id)| Change::Cluster(ClusterChange::RemovedForgotten(*id))));
         let mut history = state.history.clone();
         if history.removed.remove(&Some(name.clone())).is_some() {
-            d.changes
-                .push(Change::Cluster(ClusterChange::History(history)));
+            d.push(ClusterChange::History(history));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The stored records of nodes, members and the whole cluster. Field names and order are part of the stored formats.
+//! The stored records of nodes, members and the whole cluster. Field names and order are part of the stored formats; see ADR 24.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -93,6 +93,10 @@ impl<'a> ChangeBuilder<'a> {
         node.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no node {id}")))
     }
 
+    pub fn push(&mut self, change: impl Into<Change>) {
+        self.changes.push(change.into());
+    }
+
     pub fn event(&mut self, kind: &str, subject: Subject, reason: Option<Reason>, message: String) {
         self.events.push(EventRecord {
             seq: 0,

@@ -8,7 +8,7 @@ use super::draft::ChangeBuilder;
 use crate::cluster::decide::drain;
 use crate::instances::decide::instance;
 use crate::jobs::decide::finish_sweep;
-use crate::{AccessChange, Change, ClusterChange, RemovedKind, RemovedRecord, Reply};
+use crate::{AccessChange, ClusterChange, RemovedKind, RemovedRecord, Reply};
 
 /// Maximum number of timers of each kind per tick.
 const TIMERS_PER_TICK: usize = 20_000;
@@ -39,20 +39,19 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
             Some(dead) if dead.state.is_final() => {
                 instance::forget(d, dead);
                 if dead.is_kept() {
-                    d.changes
-                        .push(Change::Cluster(ClusterChange::Removed(RemovedRecord {
-                            id: id.0,
-                            kind: RemovedKind::Sandbox,
-                            name: dead.spec.name.clone(),
-                            group: None,
-                            namespace: dead.spec.namespace.clone(),
-                            at: now,
-                            why: match dead.paused_since() {
-                                Some(_) => "with its files, when its pause retention expired",
-                                None => "with its files, an hour after its lifetime expired",
-                            }
-                            .to_owned(),
-                        })));
+                    d.push(ClusterChange::Removed(RemovedRecord {
+                        id: id.0,
+                        kind: RemovedKind::Sandbox,
+                        name: dead.spec.name.clone(),
+                        group: None,
+                        namespace: dead.spec.namespace.clone(),
+                        at: now,
+                        why: match dead.paused_since() {
+                            Some(_) => "with its files, when its pause retention expired",
+                            None => "with its files, an hour after its lifetime expired",
+                        }
+                        .to_owned(),
+                    }));
                 }
             }
             Some(alive) => crate::instances::decide::pause::expire(d, alive),
@@ -69,16 +68,14 @@ pub(crate) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
         .take_while(|(at, _)| *at <= now)
         .take(TIMERS_PER_TICK)
     {
-        d.changes
-            .push(Change::Access(AccessChange::JoinTokenRemoved(*id)));
+        d.push(AccessChange::JoinTokenRemoved(*id));
     }
     let timers = index.cluster.key_timer.iter();
     for (_, key) in timers
         .take_while(|(at, _)| *at <= now)
         .take(TIMERS_PER_TICK)
     {
-        d.changes
-            .push(Change::Cluster(ClusterChange::KeyRemoved(Arc::clone(key))));
+        d.push(ClusterChange::KeyRemoved(Arc::clone(key)));
     }
     Reply::Ok
 }

@@ -74,20 +74,19 @@ impl Area for Instances {
             let by = step.shift(latest, now);
             let moved = |at: TimeMs| at.stepped(by);
             if has_timer && by != 0 {
-                d.changes
-                    .push(Change::Instance(InstanceChange::Put(InstanceRecord {
-                        created: moved(instance.created),
-                        started: instance.started.map(moved),
-                        finished: instance.finished.map(moved),
-                        expires: instance.expires.map(moved),
-                        pause: instance.pause.map(|pause| SandboxPause {
-                            since: moved(pause.since),
-                            ..pause
-                        }),
-                        ready_since: instance.ready_since.map(moved),
-                        next_restart: instance.next_restart.map(moved),
-                        ..instance.clone()
-                    })));
+                d.push(InstanceChange::Put(InstanceRecord {
+                    created: moved(instance.created),
+                    started: instance.started.map(moved),
+                    finished: instance.finished.map(moved),
+                    expires: instance.expires.map(moved),
+                    pause: instance.pause.map(|pause| SandboxPause {
+                        since: moved(pause.since),
+                        ..pause
+                    }),
+                    ready_since: instance.ready_since.map(moved),
+                    next_restart: instance.next_restart.map(moved),
+                    ..instance.clone()
+                }));
             }
         }
     }

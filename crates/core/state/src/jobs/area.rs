@@ -87,7 +87,7 @@ impl Area for Jobs {
             .values()
             .filter(|job| !job.record.state.is_final())
         {
-            // A budget counts from the start; and nothing is to end before it began.
+            // A budget counts from the job's start, and a job must not finish before it started.
             let latest = known.record.started.unwrap_or(known.record.created);
             let by = step.shift(latest, now);
             if by != 0
@@ -146,7 +146,7 @@ pub(crate) fn remove_jobs(d: &mut ChangeBuilder<'_>, name: &Name) -> usize {
     remaining
 }
 
-/// `to` is given the due time, and the longest wait of the task's job.
+/// Reschedules pending retries. `to` receives the due time and the job's maximum retry delay.
 fn move_retries(d: &mut ChangeBuilder<'_>, to: impl Fn(TimeMs, Millis) -> TimeMs) {
     let state = d.state;
     for (at, id, index) in &state.index.jobs.retry_timers {

@@ -1,4 +1,4 @@
-//! The stored records of jobs. Field names and order are part of the stored formats.
+//! The stored records of jobs. Field names and order are part of the stored formats; see ADR 24.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

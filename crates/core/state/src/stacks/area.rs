@@ -53,10 +53,7 @@ impl Area for Stacks {
 
     fn remove_namespace(&self, d: &mut ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
         for (_, stack) in d.state.removed_stacks.keys().filter(|key| key.0 == *name) {
-            d.changes.push(Change::Stack(StackChange::Removed(
-                name.clone(),
-                stack.clone(),
-            )));
+            d.push(StackChange::Removed(name.clone(), stack.clone()));
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use prism_types::{Bytes, Id, Name, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, Reply, TemplateChange, TemplateRecord, Visibility};
+use crate::{Reply, TemplateChange, TemplateRecord, Visibility};
 
 const TEMPLATES_MAX: usize = 10_000;
 const SNAPSHOTS_MAX: usize = 256;
@@ -30,13 +30,10 @@ pub(crate) fn set(d: &mut ChangeBuilder<'_>, new: &TemplateRecord) -> Result<Rep
     check_limits(new, others).map_err(|message| Rejection::new(Reason::Invalid, message))?;
     // Using the clock keeps a recreated template from repeating its old versions.
     let version = d.now.0.max(current + 1);
-    d.changes
-        .push(Change::Template(TemplateChange::Put(Box::new(
-            TemplateRecord {
-                version,
-                ..new.clone()
-            },
-        ))));
+    d.push(TemplateChange::Put(Box::new(TemplateRecord {
+        version,
+        ..new.clone()
+    })));
     Ok(Reply::Ok)
 }
 
@@ -53,10 +50,7 @@ pub(crate) fn remove(
         ));
     };
     check_version(name, old.version, version.unwrap_or(old.version))?;
-    d.changes.push(Change::Template(TemplateChange::Removed(
-        namespace.clone(),
-        name.clone(),
-    )));
+    d.push(TemplateChange::Removed(namespace.clone(), name.clone()));
     Ok(Reply::Ok)
 }
 

@@ -50,12 +50,10 @@ impl World {
     /// A cluster in the named format, with one node of 2 CPUs and 2 GiB that runs processes.
     pub fn for_workloads() -> Self {
         let mut world = Self::new(0, 0);
-        world.ok(Command::Cluster(ClusterCommand::UpgradeFormat));
+        world.ok(ClusterCommand::UpgradeFormat);
         let mut node = registration(0, 2);
         node.offers.kinds.insert(ProcessSpec::KIND.to_owned());
-        world.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-            node,
-        ))));
+        world.ok(ClusterCommand::RegisterNode(Box::new(node)));
         world
     }
 
@@ -66,10 +64,10 @@ impl World {
             role: InstanceRole::Replica,
             affinity: None,
         }];
-        self.ok(Command::Workload(WorkloadCommand::CreateInstances {
+        self.ok(WorkloadCommand::CreateInstances {
             workload,
             instances,
-        }));
+        });
         self.state
             .instances_of(workload)
             .map(|i| i.id)
@@ -79,10 +77,10 @@ impl World {
 
     /// Schedules a pending instance on node 0 and reports it as running.
     pub fn run_instance(&mut self, id: InstanceId) {
-        self.ok(Command::Job(JobCommand::Assign(Plan {
+        self.ok(JobCommand::Assign(Plan {
             instances: vec![(id, node_id(0))],
             ..Plan::default()
-        })));
+        }));
         self.report_phase(id, 0, InstancePhase::Running { since: self.now });
     }
 
@@ -92,11 +90,7 @@ impl World {
 
     pub fn report_status(&mut self, id: InstanceId, status: InstanceStatus) {
         let node = node_id(0);
-        self.ok(Command::Instance(InstanceCommand::Report {
-            node,
-            id,
-            status,
-        }));
+        self.ok(InstanceCommand::Report { node, id, status });
         self.check();
     }
 

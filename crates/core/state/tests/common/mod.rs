@@ -37,8 +37,8 @@ impl World {
             ..Self::default()
         };
         for n in 0..nodes {
-            world.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-                registration(n, cpus),
+            world.ok(ClusterCommand::RegisterNode(Box::new(registration(
+                n, cpus,
             ))));
         }
         world
@@ -63,16 +63,16 @@ impl World {
     }
 
     #[track_caller]
-    pub fn ok(&mut self, command: Command) -> Reply {
-        match self.run(command) {
+    pub fn ok(&mut self, command: impl Into<Command>) -> Reply {
+        match self.run(command.into()) {
             Ok(reply) => reply,
             Err(why) => panic!("{why}"),
         }
     }
 
     #[track_caller]
-    pub fn err(&mut self, command: Command) -> Rejection {
-        self.run(command).unwrap_err()
+    pub fn err(&mut self, command: impl Into<Command>) -> Rejection {
+        self.run(command.into()).unwrap_err()
     }
 
     pub fn submit(&mut self, n: u64, spec: JobSpec) -> JobId {
@@ -89,11 +89,11 @@ impl World {
             lanes: u32::try_from(tasks.len()).unwrap(),
             tasks,
         };
-        let reply = self.ok(Command::Job(JobCommand::Assign(Plan {
+        let reply = self.ok(JobCommand::Assign(Plan {
             placements: vec![placement],
             instances: Vec::new(),
             ..Plan::default()
-        })));
+        }));
         match reply {
             Reply::Assigned { accepted, .. } => accepted,
             other => panic!("{other:?}"),
@@ -114,27 +114,27 @@ impl World {
 
     pub fn start(&mut self, job: JobId, node: u32, index: u32) -> Reply {
         let task = self.task_ref(job, index);
-        self.ok(Command::Job(JobCommand::Started {
+        self.ok(JobCommand::Started {
             node: node_id(node),
             tasks: vec![(task, self.now)],
-        }))
+        })
     }
 
     /// Reports the task's current attempt as finished on `node`.
     pub fn finish(&mut self, job: JobId, node: u32, index: u32, report: RunReport) -> Reply {
         let task = self.task_ref(job, index);
-        self.ok(Command::Job(JobCommand::Finished {
+        self.ok(JobCommand::Finished {
             node: node_id(node),
             results: vec![result(task, report, None)],
-        }))
+        })
     }
 
     pub fn finish_with(&mut self, job: JobId, node: u32, index: u32, json: &str) -> Reply {
         let task = self.task_ref(job, index);
-        self.ok(Command::Job(JobCommand::Finished {
+        self.ok(JobCommand::Finished {
             node: node_id(node),
             results: vec![result(task, success(), Some(json))],
-        }))
+        })
     }
 
     pub fn job(&self, job: JobId) -> &Job {
@@ -147,7 +147,7 @@ impl World {
 
     pub fn advance(&mut self, ms: u64) {
         self.now = TimeMs(self.now.0 + ms);
-        self.ok(Command::Cluster(ClusterCommand::Tick));
+        self.ok(ClusterCommand::Tick);
     }
 
     /// Every stored result of a job.
@@ -179,7 +179,7 @@ impl World {
 
     /// Runs one retention pass with unlimited memory.
     pub fn expire(&mut self) {
-        self.ok(Command::Cluster(ClusterCommand::Expire(expiry())));
+        self.ok(ClusterCommand::Expire(expiry()));
     }
 
     /// Verifies the audit chain of the stored events.

@@ -124,10 +124,10 @@ fn play(w: &mut World, job: JobId, model: &mut Model, index: u32, event: Event) 
         .last()
         .map(|last| serde_json::json!({"acc": last}).to_string());
     let results = vec![result(w.task_ref(job, index), end, text.as_deref())];
-    w.ok(Command::Job(JobCommand::Finished {
+    w.ok(JobCommand::Finished {
         node: node_id(0),
         results,
-    }));
+    });
 }
 
 proptest! {

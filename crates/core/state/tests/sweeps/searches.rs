@@ -16,12 +16,10 @@ fn search(more: &str) -> JobSpec {
 
 fn with_volumes() -> World {
     let mut w = World::new(0, 0);
-    w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-        Registration {
-            allow_plain: true,
-            ..registration(0, 2)
-        },
-    ))));
+    w.ok(ClusterCommand::RegisterNode(Box::new(Registration {
+        allow_plain: true,
+        ..registration(0, 2)
+    })));
     w
 }
 
@@ -60,10 +58,10 @@ fn extend<E: std::fmt::Debug>(
         blobs: Vec::new(),
         seed: 0,
     };
-    w.ok(Command::Job(JobCommand::ExtendSweep {
+    w.ok(JobCommand::ExtendSweep {
         to,
         incomplete: IncompleteBeams::default(),
-    }));
+    });
     w.check();
 }
 
@@ -258,16 +256,16 @@ fn a_generation_that_was_cut_off_is_neither_best_nor_gone_on_from() {
     let job = w.submit(1, search("space: {x: {uniform: [0, 1]}}\nsearch: {population: {size: 2, generations: 1}}\nvolumes: [/saved]\ncheckpoints: saved"));
     w.place(job, 0, [0, 1]);
     w.finish_with(job, 0, 0, r#"{"loss": 0.5}"#);
-    w.ok(Command::Job(JobCommand::FinishSweep { id: job }));
+    w.ok(JobCommand::FinishSweep { id: job });
     let results = vec![result(
         w.task_ref(job, 1),
         killed_by(StopCause::Requested),
         Some(r#"{"loss": 0.1}"#),
     )];
-    w.ok(Command::Job(JobCommand::Finished {
+    w.ok(JobCommand::Finished {
         node: node_id(0),
         results,
-    }));
+    });
     assert_eq!(w.job(job).best().unwrap().index, 0);
     extend(&mut w, job, |spec| spec.with_more(1));
     assert_eq!(run(&mut w, job), [vec![1], vec![2, 3]]);
@@ -286,7 +284,7 @@ fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended()
         extend(&mut w, job, |spec| spec.with_more(2));
         w.place(job, 0, [0]);
         w.finish_with(job, 0, 0, r#"{"loss": 0.5}"#);
-        w.ok(Command::Job(JobCommand::FinishSweep { id: job }));
+        w.ok(JobCommand::FinishSweep { id: job });
         w.place(job, 0, [2]);
         w.finish(job, 0, 2, killed_by(StopCause::OutOfMemory));
         let spec = w
@@ -301,13 +299,13 @@ fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended()
             blobs: Vec::new(),
             seed: 0,
         };
-        w.ok(Command::Job(JobCommand::ExtendSweep {
+        w.ok(JobCommand::ExtendSweep {
             to,
             incomplete: IncompleteBeams {
                 retry: true,
                 ..IncompleteBeams::default()
             },
-        }));
+        });
         assert_eq!(run(&mut w, job), [[2]]);
     }
 }
@@ -324,7 +322,7 @@ fn generations_that_failed_together_go_on_from_each_other_when_they_are_retried(
         };
     }
     assert_eq!(point(&w, job, 5)["generation"], 2);
-    w.ok(Command::Job(JobCommand::Retry { id: job }));
+    w.ok(JobCommand::Retry { id: job });
     assert_eq!(run(&mut w, job), [[2, 3], [4, 5]]);
     assert_eq!(point(&w, job, 5)["generation"], 3);
 }
@@ -352,7 +350,7 @@ fn a_point_that_is_listed_later_is_all_that_runs() {
 fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
     let mut w = World::new(1, 1);
     let job = w.submit(1, search("space: {x: [1, 2]}"));
-    w.ok(Command::Job(JobCommand::Cancel { id: job }));
+    w.ok(JobCommand::Cancel { id: job });
     let spec = w
         .job(job)
         .spec()
@@ -365,13 +363,13 @@ fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
         blobs: Vec::new(),
         seed: 0,
     };
-    w.ok(Command::Job(JobCommand::ExtendSweep {
+    w.ok(JobCommand::ExtendSweep {
         to,
         incomplete: IncompleteBeams {
             wanted,
             ..IncompleteBeams::default()
         },
-    }));
+    });
     assert_eq!(run(&mut w, job), [[1, 2]]);
 }
 
@@ -437,10 +435,10 @@ fn a_beam_that_had_its_time_twice_is_named() {
             killed_by(cause),
             Some(r#"{"loss": 1}"#),
         )];
-        w.ok(Command::Job(JobCommand::Finished {
+        w.ok(JobCommand::Finished {
             node: node_id(0),
             results,
-        }));
+        });
         w.advance(1);
     }
     assert!(
@@ -498,7 +496,7 @@ fn a_longer_run_that_is_cut_off_before_its_value_withdraws_nothing() {
         printed,
     )];
     let node = node_id(0);
-    w.ok(Command::Job(JobCommand::Finished { node, results }));
+    w.ok(JobCommand::Finished { node, results });
     assert_eq!(w.job(job).sweep().unwrap().best().unwrap().index, 0);
 }
 

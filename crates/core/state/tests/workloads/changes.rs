@@ -94,13 +94,13 @@ fn a_restart_takes_up_a_changed_secret() {
         .secret_versions
         .insert("key".into(), TimeMs(1));
     let (mut w, _) = deployed(spec);
-    w.ok(Command::Access(AccessCommand::SetSecret(SecretRecord {
+    w.ok(AccessCommand::SetSecret(SecretRecord {
         namespace: name("default"),
         name: "key".into(),
         sealed: vec![1],
         updated: TimeMs(2),
         vault: None,
-    })));
+    }));
     assert_eq!(w.state.stale_secrets(workload_id(1)), ["key"]);
     let secret_versions = [("key".to_owned(), TimeMs(2))].into();
     w.ok(change(WorkloadChange::Restart { secret_versions }));

@@ -35,10 +35,10 @@ fn a_stopping_writer_stays_active_until_its_workload_is_deleted() {
     w.ok(delete(id));
     w.ok(offline(0));
     assert_eq!(w.instance(id).state, InstanceState::Stopping);
-    w.ok(Command::Workload(WorkloadCommand::Delete {
+    w.ok(WorkloadCommand::Delete {
         id: workload_id(1),
         volumes: false,
-    }));
+    });
     assert_eq!(w.instance(id).state, InstanceState::Stopped);
 }
 
@@ -63,11 +63,11 @@ fn a_rollback_returns_to_the_data_that_the_failed_revision_left() {
         let id = w.add_instance(1, 0);
         w.ok(assign(&[id], 1));
         let status = InstanceStatus::new(1, InstancePhase::Running { since: w.now });
-        w.ok(Command::Instance(InstanceCommand::Report {
+        w.ok(InstanceCommand::Report {
             node: node_id(1),
             id,
             status,
-        }));
+        });
         w.ok(fail(&w));
         assert_eq!(workload(&w).data_nodes[&0], node_id(0));
     }
@@ -77,9 +77,7 @@ fn a_rollback_returns_to_the_data_that_the_failed_revision_left() {
 fn removing_an_offline_node_loses_its_instances_and_unbinds_their_slots() {
     let (mut w, id) = deployed(database("a"));
     w.ok(offline(0));
-    w.ok(Command::Cluster(ClusterCommand::RemoveNode {
-        id: node_id(0),
-    }));
+    w.ok(ClusterCommand::RemoveNode { id: node_id(0) });
     assert_eq!(w.instance(id).reason, Some(Reason::Lost));
     assert!(workload(&w).data_nodes.is_empty());
     w.check();
@@ -148,10 +146,10 @@ fn drift_belongs_to_the_workload_only_on_the_instances_own_node() {
             kind: DriftKind::WrongState,
             detail: "paused".into(),
         };
-        w.ok(Command::Instance(InstanceCommand::RecordDrift {
+        w.ok(InstanceCommand::RecordDrift {
             node: node_id(n),
             report,
-        }));
+        });
         let event = w.events().pop().unwrap();
         assert_eq!((&*event.kind, event.subject), ("instance.drift", subject));
     }

@@ -45,9 +45,7 @@ fn a_driver_error_excludes_only_nodes_without_a_replica() {
             ..DriverStatus::default()
         };
         node.offers.drivers.insert("process".into(), status);
-        w.ok(Command::Cluster(ClusterCommand::RegisterNode(Box::new(
-            node,
-        ))));
+        w.ok(ClusterCommand::RegisterNode(Box::new(node)));
     }
     assert!(
         w.state

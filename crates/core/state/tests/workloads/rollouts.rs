@@ -108,10 +108,10 @@ fn a_hook_keeps_its_own_command_after_a_reload() {
         role: InstanceRole::Hook,
         affinity: None,
     }];
-    w.ok(Command::Workload(WorkloadCommand::CreateInstances {
+    w.ok(WorkloadCommand::CreateInstances {
         workload: workload_id(1),
         instances,
-    }));
+    });
     let state = w.reloaded();
     assert_eq!(
         state
@@ -130,7 +130,7 @@ fn a_clock_jump_keeps_the_remaining_waits_of_a_rollout() {
     w.ok(apply("b"));
     for by in [3_600_000, -60_000] {
         w.now = w.now.stepped(by);
-        w.ok(Command::Cluster(ClusterCommand::StepClock { by }));
+        w.ok(ClusterCommand::StepClock { by });
         assert_eq!(workload(&w).rollout.progressed, w.now);
         assert_eq!(w.instance(id).ready_since, Some(w.now));
     }
@@ -141,6 +141,6 @@ fn a_new_leader_restarts_the_progress_deadline() {
     let (mut w, _) = deployed(process_spec("a"));
     w.ok(apply("b"));
     w.advance(3_600_000);
-    w.ok(Command::Cluster(ClusterCommand::TakeOver));
+    w.ok(ClusterCommand::TakeOver);
     assert_eq!(workload(&w).rollout.progressed, w.now);
 }

@@ -68,7 +68,7 @@ fn a_new_leader_assigns_missing_addresses() {
         Change::Workload(WorkloadRecordChange::Put(Box::new(record))),
         Change::Instance(InstanceChange::Put(instance)),
     ]);
-    w.ok(Command::Cluster(ClusterCommand::TakeOver));
+    w.ok(ClusterCommand::TakeOver);
     assert!(workload(&w).address.is_some() && w.instance(id).address.is_some());
     w.check();
 }
@@ -170,20 +170,17 @@ fn the_secret_of_a_route_must_exist_and_cannot_be_removed() {
     };
     let command = route(1, "default", "a.example", "/", tls);
     assert_eq!(w.err(command.clone()).reason, Reason::Invalid);
-    w.ok(Command::Access(AccessCommand::SetSecret(SecretRecord {
+    w.ok(AccessCommand::SetSecret(SecretRecord {
         namespace: name("default"),
         name: "PEM".into(),
         sealed: vec![1],
         updated: w.now,
         vault: None,
-    })));
+    }));
     w.ok(command);
     assert_eq!(
-        w.err(Command::Access(AccessCommand::RemoveSecret(
-            name("default"),
-            "PEM".into()
-        )))
-        .reason,
+        w.err(AccessCommand::RemoveSecret(name("default"), "PEM".into()))
+            .reason,
         Reason::Conflict
     );
 }

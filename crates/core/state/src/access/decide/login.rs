@@ -3,7 +3,7 @@
 use prism_types::{Reason, Rejection, TokenId};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{AccessChange, Change, DataFormat, LoginKind, LoginRecord, Reply, TokenRecord};
+use crate::{AccessChange, DataFormat, LoginKind, LoginRecord, Reply, TokenRecord};
 
 pub(crate) fn create(
     d: &mut ChangeBuilder<'_>,
@@ -32,7 +32,7 @@ pub(crate) fn create(
         logins.remove(oldest);
     }
     logins.push(new.clone());
-    d.changes.push(Change::Access(AccessChange::Token(token)));
+    d.push(AccessChange::Token(token));
     Ok(Reply::Ok)
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn end(
         Some(hash) => token.logins.retain(|login| login.hash != hash),
         None => token.logins.clear(),
     }
-    d.changes.push(Change::Access(AccessChange::Token(token)));
+    d.push(AccessChange::Token(token));
     Ok(Reply::Ok)
 }
 

@@ -7,7 +7,7 @@ use super::isolation;
 use crate::area::{NAMESPACE_CHECK_ORDER, NAMESPACE_REMOVAL_ORDER, areas};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::area::remove_jobs;
-use crate::{AccessChange, Change, NamespaceRecord, Quota, Reply, State, Subject, Visibility};
+use crate::{AccessChange, NamespaceRecord, Quota, Reply, State, Subject, Visibility};
 
 /// Maximum number of namespaces.
 const NAMESPACES_MAX: usize = 1_000;
@@ -67,13 +67,12 @@ pub(crate) fn put(
         ..NamespaceRecord::unconfigured(name.clone())
     };
     let record = existing.cloned().unwrap_or_else(fresh);
-    d.changes
-        .push(Change::Access(AccessChange::Namespace(NamespaceRecord {
-            quota: *quota,
-            require_microvm,
-            snapshots: quota.disk.map_or(0, |_| record.snapshots),
-            ..record
-        })));
+    d.push(AccessChange::Namespace(NamespaceRecord {
+        quota: *quota,
+        require_microvm,
+        snapshots: quota.disk.map_or(0, |_| record.snapshots),
+        ..record
+    }));
     let message = format!("namespace {name} {description}{requirement}");
     d.event(kind, Subject::Namespace(name.clone()), None, message);
     Ok(Reply::Ok)
@@ -82,11 +81,10 @@ pub(crate) fn put(
 pub(crate) fn set_snapshot_bytes(d: &mut ChangeBuilder<'_>, name: &Name, bytes: u64) -> Reply {
     let limited = d.state.namespace(name).filter(|n| n.quota.disk.is_some());
     if let Some(record) = limited.filter(|record| record.snapshots != bytes) {
-        d.changes
-            .push(Change::Access(AccessChange::Namespace(NamespaceRecord {
-                snapshots: bytes,
-                ..record.clone()
-            })));
+        d.push(AccessChange::Namespace(NamespaceRecord {
+            snapshots: bytes,
+            ..record.clone()
+        }));
     }
     Reply::Ok
 }
@@ -169,7 +167,6 @@ pub(crate) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Re
         None,
         message,
     );
-    d.changes
-        .push(Change::Access(AccessChange::NamespaceRemoved(name.clone())));
+    d.push(AccessChange::NamespaceRemoved(name.clone()));
     Ok(Reply::Ok)
 }

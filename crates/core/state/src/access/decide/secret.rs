@@ -3,7 +3,7 @@
 use prism_types::{Millis, Name, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{AccessChange, Change, Reply, SecretRecord, Subject, Visibility};
+use crate::{AccessChange, Reply, SecretRecord, Subject, Visibility};
 
 /// Most of one namespace.
 const SECRETS_MAX: usize = 1_000;
@@ -34,8 +34,7 @@ pub(crate) fn set(d: &mut ChangeBuilder<'_>, new: &SecretRecord) -> Result<Reply
         None,
         format!("secret {name} set"),
     );
-    d.changes
-        .push(Change::Access(AccessChange::Secret(new.clone())));
+    d.push(AccessChange::Secret(new.clone()));
     Ok(Reply::Ok)
 }
 
@@ -70,7 +69,7 @@ pub(crate) fn refresh(
     }
     source.error = result.as_ref().err().cloned();
     if new != *seen {
-        d.changes.push(Change::Access(AccessChange::Secret(new)));
+        d.push(AccessChange::Secret(new));
     }
     Reply::Ok
 }
@@ -109,9 +108,9 @@ pub(crate) fn remove(
         None,
         format!("secret {name} removed"),
     );
-    d.changes.push(Change::Access(AccessChange::SecretRemoved(
+    d.push(AccessChange::SecretRemoved(
         namespace.clone(),
         name.to_owned(),
-    )));
+    ));
     Ok(Reply::Ok)
 }

@@ -53,7 +53,7 @@ pub(crate) fn create(
         new.name,
         describe_permissions(&new, d.now)
     );
-    d.changes.push(Change::Access(AccessChange::Token(new)));
+    d.push(AccessChange::Token(new));
     d.event("token.created", Subject::Token(id), None, message);
     Ok(Reply::TokenCreated { id })
 }
@@ -242,8 +242,7 @@ pub(crate) fn revoke(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Re
         describe_permissions(token, d.now)
     );
     d.event("token.revoked", Subject::Token(id), None, message);
-    d.changes
-        .push(Change::Access(AccessChange::TokenRemoved(id)));
+    d.push(AccessChange::TokenRemoved(id));
     Ok(Reply::Ok)
 }
 

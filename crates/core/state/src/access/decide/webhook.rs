@@ -3,7 +3,7 @@
 use prism_types::{Id, Name, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{AccessChange, Change, Reply, Subject, Visibility, WebhookProgress, WebhookRecord};
+use crate::{AccessChange, Reply, Subject, Visibility, WebhookProgress, WebhookRecord};
 
 /// Most of one namespace.
 const WEBHOOKS_MAX: usize = 20;
@@ -43,8 +43,7 @@ pub(crate) fn set(d: &mut ChangeBuilder<'_>, new: &WebhookRecord) -> Result<Repl
         None,
         format!("webhook {name} set"),
     );
-    d.changes
-        .push(Change::Access(AccessChange::Webhook(Box::new(record))));
+    d.push(AccessChange::Webhook(Box::new(record)));
     Ok(Reply::Ok)
 }
 
@@ -61,13 +60,10 @@ pub(crate) fn advance(d: &mut ChangeBuilder<'_>, id: Id, progress: &WebhookProgr
             format!("webhook {} dropped {why}", old.name),
         );
     }
-    d.changes
-        .push(Change::Access(AccessChange::Webhook(Box::new(
-            WebhookRecord {
-                progress: progress.clone(),
-                ..old.clone()
-            },
-        ))));
+    d.push(AccessChange::Webhook(Box::new(WebhookRecord {
+        progress: progress.clone(),
+        ..old.clone()
+    })));
     Reply::Ok
 }
 
@@ -88,9 +84,9 @@ pub(crate) fn remove(
         None,
         format!("webhook {name} removed"),
     );
-    d.changes.push(Change::Access(AccessChange::WebhookRemoved(
+    d.push(AccessChange::WebhookRemoved(
         namespace.clone(),
         name.clone(),
-    )));
+    ));
     Ok(Reply::Ok)
 }

@@ -41,8 +41,7 @@ pub(crate) fn command(
             }
         }
         AgentCommand::JobFinished(job, ..) if state.agent_job_usage.contains_key(job) => {
-            d.changes
-                .push(Change::Agent(AgentStateChange::JobUsageRemoved(*job)));
+            d.push(AgentStateChange::JobUsageRemoved(*job));
         }
         _ => {}
     }
@@ -91,8 +90,7 @@ fn accept(d: &mut ChangeBuilder<'_>, decision: Decision) -> CommandReply {
             AgentChange::Remove(RecordKey::Agent(id)) => removed(d, *id),
             _ => {}
         }
-        d.changes
-            .push(Change::Agent(AgentStateChange::Table(change)));
+        d.push(AgentStateChange::Table(change));
     }
     decision.reply
 }

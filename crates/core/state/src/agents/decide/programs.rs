@@ -81,10 +81,7 @@ fn admit(
         );
         return Err(Rejection::new(Reason::LimitReached, message));
     }
-    d.changes.push(Change::Agent(AgentStateChange::Program(
-        digest,
-        Arc::clone(program),
-    )));
+    d.push(AgentStateChange::Program(digest, Arc::clone(program)));
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use prism_agents::{AgentChange, AgentCommand, RecordKey};
 use prism_types::{AgentId, Millis, Name, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{AgentStateChange, Change, State};
+use crate::{AgentStateChange, State};
 
 /// Changes after which a decision leaves the remaining agents to the next.
 const CHANGES_MAX: usize = 5_000;
@@ -59,10 +59,7 @@ pub(crate) fn empty_namespace(d: &mut ChangeBuilder<'_>, name: &Name) {
     delete(d, roots.map(|agent| agent.id));
     for key in table.keys(name, "").take(CHANGES_MAX) {
         let key = RecordKey::Key(name.clone(), key.key.clone());
-        d.changes
-            .push(Change::Agent(AgentStateChange::Table(AgentChange::Remove(
-                key,
-            ))));
+        d.push(AgentStateChange::Table(AgentChange::Remove(key)));
     }
 }
 

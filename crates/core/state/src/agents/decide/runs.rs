@@ -81,8 +81,7 @@ pub(crate) fn end(d: &mut ChangeBuilder<'_>, id: AgentId) -> Result<Reply, Rejec
     if !run.is_deleted() {
         instance::send_order(d, run);
     }
-    d.changes
-        .push(Change::Instance(InstanceChange::Removed(run.id)));
+    d.push(InstanceChange::Removed(run.id));
     super::run(d, &AgentCommand::EndRun(id, run.id, outcome))?;
     Ok(Reply::Ok)
 }

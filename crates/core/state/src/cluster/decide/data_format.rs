@@ -5,21 +5,17 @@ use std::sync::Arc;
 use prism_types::{Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, ClusterChange, DataFormat, Join, MemberRole, Reply, State, Subject};
+use crate::{ClusterChange, DataFormat, Join, MemberRole, Reply, State, Subject};
 
 pub(crate) fn upgrade(d: &mut ChangeBuilder<'_>) -> Reply {
     if d.meta.data_format == DataFormat::CURRENT {
         return Reply::Ok;
     }
     if d.meta.data_format == DataFormat::Legacy {
-        d.changes
-            .push(Change::Cluster(ClusterChange::FormatUpgraded));
+        d.push(ClusterChange::FormatUpgraded);
         // The legacy layout omits some node facts, and an unchanged registration writes nothing.
         for node in d.state.nodes.values() {
-            d.changes
-                .push(Change::Cluster(ClusterChange::Node(Arc::clone(
-                    &node.record,
-                ))));
+            d.push(ClusterChange::Node(Arc::clone(&node.record)));
         }
     }
     // Until now the volume records were derived from the nodes' offers.

@@ -35,8 +35,7 @@ pub(crate) fn set_default(d: &mut ChangeBuilder<'_>, said: Retention) -> Reply {
     let rule = said.or(old.rule);
     let new = RetentionRecord { rule, ..old };
     if state.retention != Some(new) {
-        d.changes
-            .push(Change::Cluster(ClusterChange::Retention(new)));
+        d.push(ClusterChange::Retention(new));
     }
     if rule != old.rule {
         let message = format!("retention of finished work changed: {}", words(rule));
@@ -59,11 +58,10 @@ pub(crate) fn set(
         let message = format!("retention in namespace {name} changed: {new}; previously: {before}");
         let subject = Subject::Namespace(name.clone());
         d.event("namespace.changed", subject, None, message);
-        d.changes
-            .push(Change::Access(AccessChange::Namespace(NamespaceRecord {
-                retention: rule,
-                ..old.clone()
-            })));
+        d.push(AccessChange::Namespace(NamespaceRecord {
+            retention: rule,
+            ..old.clone()
+        }));
     }
     Ok(Reply::Ok)
 }
@@ -97,8 +95,7 @@ pub(crate) fn note(
     record: &RemovedRecord,
 ) -> Reply {
     if d.state.namespace(&record.namespace).is_some() {
-        d.changes
-            .push(Change::Cluster(ClusterChange::Removed(record.clone())));
+        d.push(ClusterChange::Removed(record.clone()));
         let (subject, message) = (Subject::Sandbox(sandbox), record.rejection().message);
         d.event_in(
             &record.namespace,

@@ -5,9 +5,7 @@ use prism_types::{LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 
 use super::node;
 use crate::decide::draft::ChangeBuilder;
-use crate::{
-    Change, ClusterChange, InstanceRecord, MemberRecord, MemberRole, Reply, State, Subject,
-};
+use crate::{ClusterChange, InstanceRecord, MemberRecord, MemberRole, Reply, State, Subject};
 
 /// How long the node of a server that was taken out with work on it is still listed.
 const OF_REMOVED_SERVER: Millis = Millis(600_000);
@@ -95,8 +93,7 @@ fn forget(d: &mut ChangeBuilder<'_>, id: NodeId, why: &str) -> Result<(), Reject
     if let Some(member) = d.state.members.get(&id) {
         let message = format!("worker {} was removed: {why}", member.name);
         d.event("member.removed", Subject::Node(id), None, message);
-        d.changes
-            .push(Change::Cluster(ClusterChange::MemberRemoved(id)));
+        d.push(ClusterChange::MemberRemoved(id));
     }
     Ok(())
 }

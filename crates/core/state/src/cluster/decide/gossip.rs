@@ -5,7 +5,7 @@ use prism_types::{NodeId, Reason, Rejection};
 
 use super::join;
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, ClusterChange, GossipRecord, Reply, ServerLiveness, Subject};
+use crate::{ClusterChange, GossipRecord, Reply, ServerLiveness, Subject};
 
 /// Maximum number of keys, matching the gossip keyring.
 const KEYS_MAX: usize = 8;
@@ -41,8 +41,7 @@ pub(crate) fn set_keys(d: &mut ChangeBuilder<'_>, new: &GossipRecord) -> Result<
         new.keys.first().map(key_text).unwrap_or_default()
     );
     d.event("gossip.keys", Subject::Cluster, None, message);
-    d.changes
-        .push(Change::Cluster(ClusterChange::Gossip(new.clone())));
+    d.push(ClusterChange::Gossip(new.clone()));
     Ok(Reply::Ok)
 }
 

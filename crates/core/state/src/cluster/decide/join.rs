@@ -70,11 +70,10 @@ pub(crate) fn create_token(
             ),
         ));
     }
-    d.changes
-        .push(Change::Access(AccessChange::JoinToken(JoinTokenRecord {
-            created: d.now,
-            ..new.clone()
-        })));
+    d.push(AccessChange::JoinToken(JoinTokenRecord {
+        created: d.now,
+        ..new.clone()
+    }));
     let message = format!("join token created: uses {}, role {}", new.uses, new.role);
     d.event("join_token.created", Subject::Token(new.id), None, message);
     Ok(Reply::TokenCreated { id: new.id })
@@ -87,8 +86,7 @@ pub(crate) fn revoke_token(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Rep
     }
     let message = format!("join token {id} revoked");
     d.event("join_token.revoked", Subject::Token(id), None, message);
-    d.changes
-        .push(Change::Access(AccessChange::JoinTokenRemoved(id)));
+    d.push(AccessChange::JoinTokenRemoved(id));
     Ok(Reply::Ok)
 }
 
@@ -109,11 +107,10 @@ pub(crate) fn add_first_server(
             .contains_key(&founder.name);
         if !is_taken {
             let name = founder.name.clone();
-            d.changes
-                .push(Change::Cluster(ClusterChange::Member(MemberRecord {
-                    name,
-                    ..existing.clone()
-                })));
+            d.push(ClusterChange::Member(MemberRecord {
+                name,
+                ..existing.clone()
+            }));
         }
         set_server_address(d, founder.id, address)?;
         return Ok(Reply::Ok);
@@ -124,12 +121,11 @@ pub(crate) fn add_first_server(
             "this cluster already has members; join it with a token",
         ));
     }
-    d.changes
-        .push(Change::Cluster(ClusterChange::Member(MemberRecord {
-            token: None,
-            joined: d.now,
-            ..founder.clone()
-        })));
+    d.push(ClusterChange::Member(MemberRecord {
+        token: None,
+        joined: d.now,
+        ..founder.clone()
+    }));
     set_server_address(d, founder.id, address)?;
     Ok(Reply::Ok)
 }
@@ -166,13 +162,12 @@ fn set_server_address(
     }
     let last = d.state.servers.values().map(|s| s.number).max();
     let number = existing.map_or(last.unwrap_or_default() + 1, |s| s.number);
-    d.changes
-        .push(Change::Cluster(ClusterChange::Server(ServerRecord {
-            id,
-            number,
-            address: address.to_owned(),
-            gone: false,
-        })));
+    d.push(ClusterChange::Server(ServerRecord {
+        id,
+        number,
+        address: address.to_owned(),
+        gone: false,
+    }));
     Ok(())
 }
 
@@ -242,25 +237,23 @@ pub(crate) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Reje
             ));
         }
     }
-    d.changes
-        .push(Change::Access(AccessChange::JoinToken(JoinTokenRecord {
-            uses: token.uses - 1,
-            ..token.clone()
-        })));
+    d.push(AccessChange::JoinToken(JoinTokenRecord {
+        uses: token.uses - 1,
+        ..token.clone()
+    }));
     let mut labels = existing
         .map(|existing| existing.labels.clone())
         .unwrap_or_default();
     labels.extend(token.labels.clone());
-    d.changes
-        .push(Change::Cluster(ClusterChange::Member(MemberRecord {
-            id: join.node,
-            role: join.role,
-            name: join.name.clone(),
-            key: join.key,
-            labels,
-            token: Some(token.id),
-            joined: d.now,
-        })));
+    d.push(ClusterChange::Member(MemberRecord {
+        id: join.node,
+        role: join.role,
+        name: join.name.clone(),
+        key: join.key,
+        labels,
+        token: Some(token.id),
+        joined: d.now,
+    }));
     let message = format!("{} {} joined from {}", join.role, join.name, join.address);
     d.event("member.joined", Subject::Node(join.node), None, message);
     Ok(Reply::Ok)
@@ -360,8 +353,7 @@ pub(crate) fn remove_member(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Rep
     }
     let message = format!("{} {} removed", member.role, member.name);
     d.event("member.removed", Subject::Node(id), None, message);
-    d.changes
-        .push(Change::Cluster(ClusterChange::MemberRemoved(id)));
+    d.push(ClusterChange::MemberRemoved(id));
     if member.role == MemberRole::Server {
         // A node that still has work is removed after its lease expires and the work is rescheduled.
         if d.state.nodes.get(&id).is_some_and(crate::Node::is_idle) {
@@ -404,12 +396,11 @@ pub(crate) fn deny(
             None,
             format!("{target} is blocked: {reason}"),
         );
-        d.changes
-            .push(Change::Cluster(ClusterChange::Denied(DeniedRecord {
-                whom: target,
-                why: reason.to_owned(),
-                since: d.now,
-            })));
+        d.push(ClusterChange::Denied(DeniedRecord {
+            whom: target,
+            why: reason.to_owned(),
+            since: d.now,
+        }));
     }
     Ok(Reply::Ok)
 }
@@ -429,7 +420,6 @@ pub(crate) fn allow(d: &mut ChangeBuilder<'_>, target: DenyTarget) -> Result<Rep
         None,
         format!("{target} is no longer blocked"),
     );
-    d.changes
-        .push(Change::Cluster(ClusterChange::DeniedRemoved(target)));
+    d.push(ClusterChange::DeniedRemoved(target));
     Ok(Reply::Ok)
 }

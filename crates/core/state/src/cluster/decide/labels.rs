@@ -4,7 +4,7 @@ use prism_types::{Labels, NodeId, Reason, Rejection};
 
 use super::join::LABELS_MAX;
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, ClusterChange, Reply, Subject};
+use crate::{ClusterChange, Reply, Subject};
 
 /// Longest key or value, in bytes.
 const TEXT_MAX: usize = 256;
@@ -65,8 +65,7 @@ pub(crate) fn change(
         None,
         format!("labels of node {name} changed"),
     );
-    d.changes
-        .push(Change::Cluster(ClusterChange::Member(member)));
+    d.push(ClusterChange::Member(member));
     d.put_node(node);
     Ok(Reply::Ok)
 }

@@ -301,9 +301,6 @@ pub(crate) fn remove(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rej
     crate::jobs::decide::job::cancel_for_lost_volumes(d, &node.record);
     let message = format!("node {} removed", node.record.name);
     d.event("node.removed", Subject::Node(id), None, message);
-    d.changes
-        .push(crate::Change::Cluster(crate::ClusterChange::NodeRemoved(
-            id,
-        )));
+    d.push(crate::ClusterChange::NodeRemoved(id));
     Ok(Reply::Ok)
 }

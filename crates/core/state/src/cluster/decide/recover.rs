@@ -3,7 +3,7 @@
 use prism_types::{NodeId, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, ClusterChange, MemberRole, Reply, ServerRecord, Subject};
+use crate::{ClusterChange, MemberRole, Reply, ServerRecord, Subject};
 
 /// Removes all servers except `id`. Certificates that they signed stay valid, because workers use
 /// them. The servers cannot rejoin, and their peer numbers are never reused.
@@ -18,11 +18,10 @@ pub(crate) fn as_sole_server(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Re
     let number = survivor.number;
     let state = d.state;
     for server in state.servers.values().filter(|s| s.id != id && !s.gone) {
-        d.changes
-            .push(Change::Cluster(ClusterChange::Server(ServerRecord {
-                gone: true,
-                ..server.clone()
-            })));
+        d.push(ClusterChange::Server(ServerRecord {
+            gone: true,
+            ..server.clone()
+        }));
         let name = state.members.get(&server.id).map(|m| m.name.to_string());
         let name = name.unwrap_or_else(|| server.id.to_string());
         let message = format!(
@@ -35,8 +34,7 @@ pub(crate) fn as_sole_server(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Re
         .values()
         .filter(|m| m.role == MemberRole::Server && m.id != id);
     for member in servers {
-        d.changes
-            .push(Change::Cluster(ClusterChange::MemberRemoved(member.id)));
+        d.push(ClusterChange::MemberRemoved(member.id));
     }
     if !d.changes.is_empty() {
         let message = format!("cluster recovered with server {number} as its only server");

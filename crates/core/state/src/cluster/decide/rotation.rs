@@ -3,7 +3,7 @@
 use prism_types::{NodeId, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, ClusterChange, MemberRole, Reply, RootRecord, RotationRecord, Subject};
+use crate::{ClusterChange, MemberRole, Reply, RootRecord, RotationRecord, Subject};
 
 /// Maximum size of a root certificate, in bytes.
 const ROOT_BYTES_MAX: usize = 8 << 10;
@@ -59,8 +59,7 @@ pub(crate) fn start(
         ended: None,
         earlier,
     };
-    d.changes
-        .push(Change::Cluster(ClusterChange::Rotation(Box::new(rotation))));
+    d.push(ClusterChange::Rotation(Box::new(rotation)));
     let message = "root certificate rotation started".to_owned();
     d.event("ca.rotation_started", Subject::Cluster, None, message);
     Ok(Reply::Ok)
@@ -82,8 +81,7 @@ pub(crate) fn record_rotated_members(
     let mut next = rotation.clone();
     next.moved.extend(new);
     if next.moved.len() > rotation.moved.len() {
-        d.changes
-            .push(Change::Cluster(ClusterChange::Rotation(Box::new(next))));
+        d.push(ClusterChange::Rotation(Box::new(next)));
     }
     Reply::Ok
 }
@@ -128,7 +126,6 @@ pub(crate) fn finish(d: &mut ChangeBuilder<'_>, force: bool) -> Result<Reply, Re
         ),
     };
     d.event("ca.rotation_ended", Subject::Cluster, None, message);
-    d.changes
-        .push(Change::Cluster(ClusterChange::Rotation(Box::new(next))));
+    d.push(ClusterChange::Rotation(Box::new(next)));
     Ok(Reply::Ok)
 }

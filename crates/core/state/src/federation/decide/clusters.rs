@@ -4,7 +4,7 @@ use prism_types::{Millis, Name, Reason, Rejection, TimeMs};
 
 use super::moves;
 use crate::decide::draft::ChangeBuilder;
-use crate::{AccessChange, Change, ClusterRecord, FederationChange, SecretRecord, Subject};
+use crate::{AccessChange, ClusterRecord, FederationChange, SecretRecord, Subject};
 
 /// Most other clusters.
 const CLUSTERS_MAX: usize = 64;
@@ -30,14 +30,13 @@ pub(super) fn put(
         ..new.clone()
     };
     let (namespace, secret) = ClusterRecord::token_secret(name);
-    d.changes
-        .push(Change::Access(AccessChange::Secret(SecretRecord {
-            namespace,
-            name: secret,
-            sealed: sealed_token.to_vec(),
-            updated: record.updated,
-            vault: None,
-        })));
+    d.push(AccessChange::Secret(SecretRecord {
+        namespace,
+        name: secret,
+        sealed: sealed_token.to_vec(),
+        updated: record.updated,
+        vault: None,
+    }));
     let message = format!("cluster {name} set to {}", record.url);
     d.event("cluster.remote_set", Subject::Cluster, None, message);
     super::push(d, FederationChange::Cluster(Box::new(record)));
@@ -66,9 +65,7 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name, force: bool) -> Res
         super::push(d, FederationChange::CopyRemoved(copy.key));
     }
     let (namespace, secret) = ClusterRecord::token_secret(name);
-    d.changes.push(Change::Access(AccessChange::SecretRemoved(
-        namespace, secret,
-    )));
+    d.push(AccessChange::SecretRemoved(namespace, secret));
     super::push(d, FederationChange::ClusterRemoved(name.clone()));
     let message = format!("cluster {name} removed");
     d.event("cluster.remote_removed", Subject::Cluster, None, message);

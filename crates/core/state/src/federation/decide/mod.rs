@@ -8,8 +8,8 @@ use prism_types::{JobId, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::{
-    Change, CopyKey, CopyRecord, CopyStep, FederationChange, FederationCommand, Job, RemoteRun,
-    Reply, Subject,
+    CopyKey, CopyRecord, CopyStep, FederationChange, FederationCommand, Job, RemoteRun, Reply,
+    Subject,
 };
 
 pub(crate) use moves::{assign_named, check_extension, check_spec, require_local, retry};
@@ -106,5 +106,5 @@ fn run_mut<'a>(d: &'a mut ChangeBuilder<'_>, id: JobId) -> Option<&'a mut Remote
 }
 
 fn push(d: &mut ChangeBuilder<'_>, change: FederationChange) {
-    d.changes.push(Change::Federation(change));
+    d.push(change);
 }

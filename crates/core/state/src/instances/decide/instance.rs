@@ -15,7 +15,7 @@ use prism_spec::InstanceSpec;
 use prism_types::{DesiredState, Health, InstanceId, InstanceRole, InstanceState, Reason};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Action, Change, DataFormat, InstanceChange, InstanceRecord, Parent, Subject};
+use crate::{Action, DataFormat, InstanceChange, InstanceRecord, Parent, Subject};
 
 /// The record of a new instance.
 pub(crate) fn pending(
@@ -74,8 +74,7 @@ pub(crate) fn store(d: &mut ChangeBuilder<'_>, mut record: InstanceRecord) {
     ) {
         record.guest = None;
     }
-    d.changes
-        .push(Change::Instance(InstanceChange::Put(record)));
+    d.push(InstanceChange::Put(record));
 }
 
 /// The legacy format cannot store a generation.
@@ -252,6 +251,5 @@ pub(crate) fn forget(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord) {
     let id = instance.id.0;
     d.actions
         .extend(instance.node.map(|node| Action::RemoveLogs { node, id }));
-    d.changes
-        .push(Change::Instance(InstanceChange::Removed(instance.id)));
+    d.push(InstanceChange::Removed(instance.id));
 }

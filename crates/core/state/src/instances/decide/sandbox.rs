@@ -11,8 +11,7 @@ use prism_types::{
 use super::instance;
 use crate::decide::draft::ChangeBuilder;
 use crate::{
-    Change, DataFormat, INSTANCES_MAX, InstanceChange, InstanceRecord, NodeRecord, Parent, Reply,
-    Subject,
+    DataFormat, INSTANCES_MAX, InstanceChange, InstanceRecord, NodeRecord, Parent, Reply, Subject,
 };
 
 /// The message of a deleted sandbox.
@@ -206,14 +205,13 @@ pub(crate) fn leave_with(d: &mut ChangeBuilder<'_>, node: &NodeRecord) -> Result
             Some(Reason::Lost),
             message.clone(),
         );
-        d.changes
-            .push(Change::Instance(InstanceChange::Put(InstanceRecord {
-                node: None,
-                reason: sandbox.reason.or(Some(Reason::Lost)),
-                message,
-                finished: Some(d.now),
-                ..sandbox.clone()
-            })));
+        d.push(InstanceChange::Put(InstanceRecord {
+            node: None,
+            reason: sandbox.reason.or(Some(Reason::Lost)),
+            message,
+            finished: Some(d.now),
+            ..sandbox.clone()
+        }));
     }
     Ok(())
 }
@@ -240,8 +238,7 @@ pub(crate) fn delete(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply,
             ..instance::with_desired(d, sandbox, DesiredState::Deleted)
         };
         instance::send_order(d, &record);
-        d.changes
-            .push(Change::Instance(InstanceChange::Put(record)));
+        d.push(InstanceChange::Put(record));
     } else if !sandbox.state.is_final() && !sandbox.is_deleted() {
         instance::delete(d, sandbox, Some(Reason::Cancelled), DELETED);
     }
@@ -266,8 +263,7 @@ pub(crate) fn set_timeout(
         super::pause::stop_lifetime(&mut record, d.now);
     }
     if record != *sandbox {
-        d.changes
-            .push(Change::Instance(InstanceChange::Put(record)));
+        d.push(InstanceChange::Put(record));
     }
     Ok(Reply::Ok)
 }

@@ -9,7 +9,7 @@ use super::job_draft::JobDraft;
 use super::{job, submit};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::job::{aggregate_of, locate};
-use crate::{Change, EarlyFinish, IncompleteBeams, Job, JobChange, Reply, Subject, Submission};
+use crate::{EarlyFinish, IncompleteBeams, Job, JobChange, Reply, Subject, Submission};
 
 pub(crate) fn extend(
     d: &mut ChangeBuilder<'_>,
@@ -31,15 +31,14 @@ pub(crate) fn extend(
     // The rest is decided on the job as the new spec leaves it.
     let mut grown = known.clone();
     grown.revise(Arc::clone(&to.spec));
-    d.changes
-        .push(Change::Job(JobChange::Spec(id, Arc::clone(&to.spec))));
+    d.push(JobChange::Spec(id, Arc::clone(&to.spec)));
     let (number, _) = locate(known.record.tasks);
     if let Some(block) = grown.blocks.get(&number).cloned() {
-        d.changes.push(Change::Job(JobChange::Block {
+        d.push(JobChange::Block {
             job: id,
             number,
             block,
-        }));
+        });
     }
     let mut draft = JobDraft::new(&grown);
     let mut again = again(&draft, &known.spec, incomplete)?;
@@ -72,8 +71,7 @@ pub(crate) fn extend(
         draft.record_mut().waiting_for = waiting_for;
     }
     // Stored also where nothing of it changes but the number of tasks.
-    d.changes
-        .push(Change::Job(JobChange::Put(draft.record().clone())));
+    d.push(JobChange::Put(draft.record().clone()));
     draft.into_changes(id, &mut d.changes);
     let added = grown.record.tasks - known.record.tasks;
     let message = format!("{added} tasks added, {} requeued", again.len());
@@ -96,8 +94,7 @@ pub(crate) fn retry_with(
         return Err(Rejection::new(Reason::WrongState, why));
     }
     check(known, spec)?;
-    d.changes
-        .push(Change::Job(JobChange::Spec(id, Arc::clone(spec))));
+    d.push(JobChange::Spec(id, Arc::clone(spec)));
     job::retry(d, id, only, Some(spec))
 }
 

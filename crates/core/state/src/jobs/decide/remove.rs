@@ -54,16 +54,15 @@ pub(crate) fn needed(state: &State) -> BTreeMap<JobId, &Job> {
 pub(crate) fn told(d: &mut ChangeBuilder<'_>, job: &Job, why: String) -> u64 {
     let message = format!("{} was removed {why}", job.spec.name);
     d.event("job.removed", Subject::Job(job.id()), None, message);
-    d.changes
-        .push(Change::Cluster(ClusterChange::Removed(RemovedRecord {
-            id: job.id().0,
-            kind: RemovedKind::Job(job.record.state),
-            name: Some(job.spec.name.clone()),
-            group: job.spec.group.clone(),
-            namespace: job.spec.namespace.clone(),
-            at: d.now,
-            why,
-        })));
+    d.push(ClusterChange::Removed(RemovedRecord {
+        id: job.id().0,
+        kind: RemovedKind::Job(job.record.state),
+        name: Some(job.spec.name.clone()),
+        group: job.spec.group.clone(),
+        namespace: job.spec.namespace.clone(),
+        at: d.now,
+        why,
+    }));
     untold(d, job) + 2
 }
 
@@ -90,7 +89,7 @@ pub(crate) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
             .map(|node| Action::RemoveLogs { node, id }),
     );
     let keys = stored.key_count();
-    d.changes.push(Change::Job(JobChange::Removed(stored)));
+    d.push(JobChange::Removed(stored));
     keys
 }
 

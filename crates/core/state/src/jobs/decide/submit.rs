@@ -86,7 +86,7 @@ pub(crate) fn submit_behind(
     let message = format!("{} accepted with {} tasks", s.spec.name, record.tasks);
     d.event("job.submitted", Subject::Job(s.id), None, message);
     match failed_dependency {
-        None => d.changes.push(Change::Job(JobChange::Added(record, spec))),
+        None => d.push(JobChange::Added(record, spec)),
         Some(dep) => add_cancelled(d, s, record, dep),
     }
     Ok(Reply::JobCreated { id: s.id })
@@ -134,10 +134,7 @@ fn add_cancelled(d: &mut ChangeBuilder<'_>, s: &Submission, record: JobRecord, d
         notes: JobNotes::default(),
         ..record
     };
-    d.changes.push(Change::Job(JobChange::Added(
-        record.clone(),
-        Arc::clone(&s.spec),
-    )));
+    d.push(JobChange::Added(record.clone(), Arc::clone(&s.spec)));
     let job = Job::new(record, Arc::clone(&s.spec));
     d.changes
         .extend(super::job::cancelled_on_submit(&job, reason));

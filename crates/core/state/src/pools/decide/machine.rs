@@ -163,7 +163,7 @@ pub(super) fn revoke_token(d: &mut ChangeBuilder<'_>, machine: &MachineRecord) {
 pub(super) fn forget(d: &mut ChangeBuilder<'_>, machine: &MachineRecord) {
     revoke_token(d, machine);
     let removed = PoolChange::MachineRemoved(machine.pool.clone(), machine.name.clone());
-    d.changes.push(Change::Pool(removed));
+    d.push(removed);
 }
 
 /// Writes the machine if it has changed.

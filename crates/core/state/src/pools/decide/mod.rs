@@ -258,8 +258,7 @@ fn delete(d: &mut ChangeBuilder<'_>, pool: &PoolRecord, force: bool) {
         event(d, "pool.machine_forgotten", message);
     }
     event(d, "pool.removed", format!("pool {name} removed"));
-    d.changes
-        .push(Change::Pool(PoolChange::PoolRemoved(name.clone())));
+    d.push(PoolChange::PoolRemoved(name.clone()));
 }
 
 /// Machines that were planned or requested together fail for one cause, so they count once.

@@ -6,9 +6,7 @@ use super::{ChangeBuilder, event, machine, store};
 use crate::cluster::decide::node;
 use crate::instances::decide::disconnect;
 use crate::jobs::decide::task::{UnassignReason, unassign};
-use crate::{
-    Change, ClusterChange, MachinePhase, MachineRecord, Node, NodeRecord, PoolRecord, Subject,
-};
+use crate::{ClusterChange, MachinePhase, MachineRecord, Node, NodeRecord, PoolRecord, Subject};
 
 /// A worker that leaves this close to its deadline has reached the end of its life.
 const END_OF_LIFE: Millis = Millis(300_000);
@@ -61,8 +59,7 @@ pub(super) fn detach(d: &mut ChangeBuilder<'_>, machine: &MachineRecord) -> bool
     let member = state.index.cluster.member_by_name.get(&machine.name);
     // The deny list would grow without bound, and a node without a member record gets no session.
     if let Some(id) = member.filter(|id| state.machine_of(**id) == Some(machine)) {
-        d.changes
-            .push(Change::Cluster(ClusterChange::MemberRemoved(*id)));
+        d.push(ClusterChange::MemberRemoved(*id));
     }
     let Some(node) = machine.node.and_then(|id| state.node(id)) else {
         return true;

@@ -10,8 +10,7 @@ use crate::access::decide::token;
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::decide::submit;
 use crate::{
-    Change, NewSchedule, Reply, ScheduleChange, ScheduleRecord, ScheduleRecordChange, State,
-    Subject,
+    NewSchedule, Reply, ScheduleChange, ScheduleRecord, ScheduleRecordChange, State, Subject,
 };
 
 /// The limit for one namespace.
@@ -35,10 +34,7 @@ pub(crate) fn apply(d: &mut ChangeBuilder<'_>, new: &NewSchedule) -> Result<Repl
     let id = record.id;
     if state.scheduled_spec(id) != Some(spec) {
         submit::store_blobs(d, &new.job);
-        d.changes.push(Change::Schedule(ScheduleRecordChange::Spec(
-            id,
-            Arc::clone(spec),
-        )));
+        d.push(ScheduleRecordChange::Spec(id, Arc::clone(spec)));
     } else if old == Some(&record) {
         return Ok(Reply::ScheduleApplied { id });
     }
@@ -50,10 +46,7 @@ pub(crate) fn apply(d: &mut ChangeBuilder<'_>, new: &NewSchedule) -> Result<Repl
         &format!("set to {:?} in {}", new.timing.cron, new.timing.time_zone),
     );
     record.updated = d.now;
-    d.changes
-        .push(Change::Schedule(ScheduleRecordChange::Put(Box::new(
-            record,
-        ))));
+    d.push(ScheduleRecordChange::Put(Box::new(record)));
     Ok(Reply::ScheduleApplied { id })
 }
 
@@ -103,8 +96,7 @@ pub(crate) fn change(
         }
         ScheduleChange::Remove => {
             event(d, old, "schedule.removed", &format!("removed {by}"));
-            d.changes
-                .push(Change::Schedule(ScheduleRecordChange::Removed(id)));
+            d.push(ScheduleRecordChange::Removed(id));
             return Ok(Reply::Ok);
         }
         ScheduleChange::Pause => {
@@ -130,10 +122,7 @@ pub(crate) fn change(
     if record != *old {
         event(d, old, kind, &format!("{verb} {by}"));
         record.updated = d.now;
-        d.changes
-            .push(Change::Schedule(ScheduleRecordChange::Put(Box::new(
-                record,
-            ))));
+        d.push(ScheduleRecordChange::Put(Box::new(record)));
     }
     Ok(Reply::Ok)
 }

@@ -11,8 +11,8 @@ use super::schedule::{continue_after, event, known};
 use crate::decide::draft::ChangeBuilder;
 use crate::jobs::decide::{settle, submit};
 use crate::{
-    Change, Reply, SCHEDULE_RUNS_KEPT, ScheduleRecord, ScheduleRecordChange, ScheduleRun,
-    ScheduleStep, State, Subject, Submission,
+    Reply, SCHEDULE_RUNS_KEPT, ScheduleRecord, ScheduleRecordChange, ScheduleRun, ScheduleStep,
+    State, Subject, Submission,
 };
 
 /// Bounds the backlog of a schedule whose jobs take longer than its period.
@@ -72,10 +72,7 @@ pub(crate) fn advance(
         }
     }
     continue_after(&mut record, handled);
-    d.changes
-        .push(Change::Schedule(ScheduleRecordChange::Put(Box::new(
-            record,
-        ))));
+    d.push(ScheduleRecordChange::Put(Box::new(record)));
     Ok(Reply::Ok)
 }
 
@@ -91,10 +88,7 @@ pub(crate) fn run_now(
         ..started(d.now, id)
     };
     add_run(d, &mut record, run);
-    d.changes
-        .push(Change::Schedule(ScheduleRecordChange::Put(Box::new(
-            record,
-        ))));
+    d.push(ScheduleRecordChange::Put(Box::new(record)));
     Ok(Reply::JobCreated { id })
 }
 

@@ -7,7 +7,7 @@ use prism_types::{Name, Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::impact::KeptMount;
-use crate::{Change, DataFormat, Reply, StackChange, StackRecord, State, Subject, WorkloadRecord};
+use crate::{DataFormat, Reply, StackChange, StackRecord, State, Subject, WorkloadRecord};
 
 pub(crate) use apply::apply;
 pub use check::check_stack;
@@ -105,13 +105,9 @@ fn store_or_remove(d: &mut ChangeBuilder<'_>, stack: StackRecord) {
         {
             return remember(d, stack);
         }
-        d.changes.push(Change::Stack(StackChange::Removed(
-            stack.namespace,
-            stack.name,
-        )));
+        d.push(StackChange::Removed(stack.namespace, stack.name));
     } else {
-        d.changes
-            .push(Change::Stack(StackChange::Put(Box::new(stack))));
+        d.push(StackChange::Put(Box::new(stack)));
     }
 }
 
@@ -121,14 +117,13 @@ fn remember(d: &mut ChangeBuilder<'_>, mut stack: StackRecord) {
     if removed.len() >= apply::STACKS_MAX
         && let Some(oldest) = removed.values().min_by_key(|it| it.updated)
     {
-        d.changes.push(Change::Stack(StackChange::Removed(
+        d.push(StackChange::Removed(
             oldest.namespace.clone(),
             oldest.name.clone(),
-        )));
+        ));
     }
     stack.removed = true;
-    d.changes
-        .push(Change::Stack(StackChange::Put(Box::new(stack))));
+    d.push(StackChange::Put(Box::new(stack)));
 }
 
 /// Removes a secret unless a route, an agent or a retained revision uses it. Returns whether it is gone.

@@ -145,15 +145,11 @@ fn enter(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, state: VolumeState) {
 }
 
 fn store(d: &mut ChangeBuilder<'_>, volume: VolumeRecord) {
-    d.changes
-        .push(Change::Volume(VolumeChange::Put(Box::new(volume))));
+    d.push(VolumeChange::Put(Box::new(volume)));
 }
 
 pub(crate) fn forget(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord) {
-    d.changes.push(Change::Volume(VolumeChange::Removed(
-        volume.key.clone(),
-        volume.node,
-    )));
+    d.push(VolumeChange::Removed(volume.key.clone(), volume.node));
 }
 
 fn emit(d: &mut ChangeBuilder<'_>, volume: &VolumeRecord, kind: &str, what: &str) {

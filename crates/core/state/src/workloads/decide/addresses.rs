@@ -36,8 +36,7 @@ pub(crate) fn assign_missing_addresses(d: &mut ChangeBuilder<'_>) {
     }
     for mut instance in instances.into_values() {
         instance.address = d.meta.next_addresses.next_instance(state).ok();
-        d.changes
-            .push(Change::Instance(InstanceChange::Put(instance)));
+        d.push(InstanceChange::Put(instance));
     }
 }
 

@@ -20,7 +20,7 @@ use prism_spec::InstanceSpec;
 use prism_types::{InstanceState, NodeState, Reason, Rejection, WorkloadId};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{Change, Reply, RevisionRecord, State, Subject, WorkloadRecord, WorkloadRecordChange};
+use crate::{Reply, RevisionRecord, State, Subject, WorkloadRecord, WorkloadRecordChange};
 
 pub(crate) use addresses::assign_missing_addresses;
 pub(crate) use apply::{apply, apply_service};
@@ -72,10 +72,7 @@ pub(crate) fn settle_relations(d: &mut ChangeBuilder<'_>) -> Result<(), Rejectio
 }
 
 pub(crate) fn store(d: &mut ChangeBuilder<'_>, record: WorkloadRecord) {
-    d.changes
-        .push(Change::Workload(WorkloadRecordChange::Put(Box::new(
-            record,
-        ))));
+    d.push(WorkloadRecordChange::Put(Box::new(record)));
 }
 
 fn emit(d: &mut ChangeBuilder<'_>, workload: &WorkloadRecord, kind: &str, message: &str) {
@@ -168,8 +165,7 @@ pub(crate) fn remove(d: &mut ChangeBuilder<'_>, id: WorkloadId) -> Result<Reply,
             crate::instances::decide::instance::forget(d, instance);
         }
     }
-    d.changes
-        .push(Change::Workload(WorkloadRecordChange::Removed(id)));
+    d.push(WorkloadRecordChange::Removed(id));
     let message = format!("workload {} deleted", workload.name);
     d.event("workload.deleted", Subject::Workload(id), None, message);
     crate::stacks::decide::workload_removed(d, workload);

@@ -38,11 +38,7 @@ pub(super) fn new(
 
 pub(super) fn store(d: &mut ChangeBuilder<'_>, id: WorkloadId, revision: RevisionRecord) {
     if d.state.revision(id, revision.number) != Some(&revision) {
-        d.changes
-            .push(Change::Workload(WorkloadRecordChange::Revision(
-                id,
-                Box::new(revision),
-            )));
+        d.push(WorkloadRecordChange::Revision(id, Box::new(revision)));
     }
 }
 

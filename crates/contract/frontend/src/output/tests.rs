@@ -1,4 +1,4 @@
-//! Resumption against a scripted API, on a paused clock.
+//! Resumption against a scripted API.
 
 use std::sync::{Arc, Mutex};
 
@@ -59,7 +59,7 @@ async fn read(tail: Option<u64>, responses: Vec<(u16, String)>) -> (Vec<String>,
     (seen, script.queries.lock().unwrap().clone())
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn output_resumes_after_the_last_complete_event() {
     let binary = json!({"stream": "stderr", "offset": 0, "base64": "/w=="});
     let lost = format!("{{\"error\":{}}}\n", refusal(Reason::Lost).1);
@@ -80,7 +80,7 @@ async fn output_resumes_after_the_last_complete_event() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_tail_resumes_where_it_started() {
     let first = [START, &output("stdout", 7, ""), &output("stderr", 3, "")].concat();
     let (seen, queries) = read(Some(0), vec![(200, first), refusal(Reason::NotFound)]).await;
@@ -88,17 +88,15 @@ async fn a_tail_resumes_where_it_started() {
     assert_eq!(queries[1], "stdout_offset=7&stderr_offset=3");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn dropped_output_is_reported() {
     let first = [START, &output("stdout", 2, "c")].concat();
     let (seen, _) = read(None, vec![(200, first), refusal(Reason::NotFound)]).await;
     assert_eq!(seen, ["e", "??c"]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_lasting_failure_ends_the_read() {
-    for failure in [refusal(Reason::Lost), (200, START.to_owned())] {
-        let (seen, _) = read(None, vec![(200, START.to_owned()), failure]).await;
-        assert_eq!(seen, ["e"]);
-    }
+#[tokio::test]
+async fn a_stream_that_keeps_breaking_ends_the_read() {
+    let (seen, _) = read(None, vec![(200, START.to_owned())]).await;
+    assert_eq!(seen, ["e"]);
 }

@@ -2,7 +2,7 @@
 
 use axum::Router;
 use axum::routing::get;
-use prism_api::{AuditCheck, EventView, Op, routes};
+use prism_api::{EventView, Op, routes};
 
 use super::events::EventLog;
 use crate::ui::{Badge, Cell, Column, Facts, Filters, Layout, Table, Tone};
@@ -15,8 +15,8 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let call = routes::EventList.query("kind", "audit");
-    let log = EventLog::fetch(&cx, call, Filters::new(&cx), table).await?;
+    let request = routes::EventList.query("kind", "audit");
+    let log = EventLog::fetch(&cx, request, Filters::new(&cx), table).await?;
     let mut layout = Layout::new("Audit").live("events");
     if cx.can(Op::EventVerify) {
         layout = layout.link("Verify", cx.url("/ui/audit/verify"));
@@ -51,7 +51,7 @@ fn table(cx: &PageContext, events: &[EventView]) -> Table {
 }
 
 async fn verify(cx: PageContext) -> PageResult {
-    let check: AuditCheck = routes::EventVerify.call(&cx).await?;
+    let check = routes::EventVerify.call(&cx).await?;
     let badge = match check.ok {
         true => Badge::new("Intact", Tone::Good),
         false => Badge::new("Broken", Tone::Bad),

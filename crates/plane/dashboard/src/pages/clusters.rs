@@ -23,7 +23,7 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let list: RemoteClusterList = routes::RemoteClusterList.call(&cx).await?;
+    let list = routes::RemoteClusterList.call(&cx).await?;
     let [nodes, cpus, memory] = capacity_cells(Some(&list.total));
     let mut total = Facts::new()
         .cell("Nodes in total", nodes)

@@ -27,21 +27,21 @@ pub(super) struct EventLog {
 impl EventLog {
     pub(super) async fn fetch(
         cx: &PageContext,
-        call: ApiRequest<(), EventPage>,
+        request: ApiRequest<(), EventPage>,
         filters: Filters,
         build: fn(&PageContext, &[EventView]) -> Table,
     ) -> PageResult<Self> {
         // A token with one namespace cannot deselect it, and some events have no namespace.
-        let call = if cx.namespace() == cx.only_namespace() {
-            call.query("namespace", "")
+        let request = if cx.namespace() == cx.only_namespace() {
+            request.query("namespace", "")
         } else {
             call
         };
-        let call = call
+        let request = request
             .query("order", "desc")
             .forward(cx, &["subject"])
             .paged(cx);
-        let page: EventPage = match call.call(cx).await {
+        let page: EventPage = match request.call(cx).await {
             // The filter names an unknown subject.
             Err(error) if error.status.as_u16() == 404 => EventPage {
                 items: Vec::new(),
@@ -63,9 +63,9 @@ async fn list(cx: PageContext) -> PageResult {
     let families: BTreeSet<&str> = EVENT_KINDS.iter().copied().map(family).collect();
     // Naming every family leaves out audit events, which have their own page.
     let all = Vec::from_iter(families.iter().copied()).join(",");
-    let call = routes::EventList.query("kind", cx.query("kind").unwrap_or(&all));
+    let request = routes::EventList.query("kind", cx.query("kind").unwrap_or(&all));
     let filters = Filters::new(&cx).select("kind", "Kind", families);
-    let log = EventLog::fetch(&cx, call, filters, table).await?;
+    let log = EventLog::fetch(&cx, request, filters, table).await?;
     Layout::new("Events").live("events").render(&cx, &log)
 }
 

@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{NamespaceView, Op, Page, Quota, routes};
+use prism_api::{NamespaceView, Op, Quota, routes};
 
 use crate::api::PageRequest;
 use crate::ui::{Action, Cell, Column, Layout, Table};
@@ -27,7 +27,7 @@ struct QuotaForm {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let page: Page<NamespaceView> = routes::NamespaceList.paged(&cx).call(&cx).await?;
+    let page = routes::NamespaceList.paged(&cx).call(&cx).await?;
     let columns = vec![
         Column::text("Name"),
         Column::number("CPUs"),
@@ -122,8 +122,8 @@ async fn blank_form(cx: PageContext) -> PageResult {
 }
 
 async fn edit(cx: PageContext) -> PageResult {
-    let call = routes::NamespaceGet.at(cx.param("name"));
-    let quota = call.call(&cx).await?.quota;
+    let request = routes::NamespaceGet.at(cx.param("name"));
+    let quota = request.call(&cx).await?.quota;
     let form = FormData::default()
         .with("cpu", quota.cpu)
         .with("memory", quota.memory)
@@ -169,8 +169,8 @@ async fn put(cx: &PageContext, form: &FormData, is_new: bool) -> PageResult<Name
         instances: form.optional("tasks")?,
         sandboxes: form.optional("sandboxes")?,
     };
-    let call = routes::NamespacePut.at(name).query("new", is_new);
-    call.exact_json(&quota).call(cx).await
+    let request = routes::NamespacePut.at(name).query("new", is_new);
+    request.exact_json(&quota).call(cx).await
 }
 
 async fn delete(cx: PageContext) -> PageResult {

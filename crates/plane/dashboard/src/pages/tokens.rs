@@ -96,8 +96,8 @@ async fn blank_form(cx: PageContext) -> PageResult {
 }
 
 async fn create(cx: PageContext, form: FormData) -> PageResult {
-    let call = routes::TokenCreate.any_json(&request_body(&form));
-    let token: TokenCreated = match call.call(&cx).await {
+    let request = routes::TokenCreate.any_json(&request_body(&form));
+    let token: TokenCreated = match request.call(&cx).await {
         Ok(token) => token,
         Err(error) => {
             let page = TokenForm {

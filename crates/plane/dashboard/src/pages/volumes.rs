@@ -2,7 +2,7 @@
 
 use axum::Router;
 use axum::routing::get;
-use prism_api::{Page, VolumeView, routes};
+use prism_api::{VolumeView, routes};
 
 use crate::api::PageRequest;
 use crate::ui::{Cell, Column, Layout, Table};
@@ -13,7 +13,7 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let page: Page<VolumeView> = routes::VolumeList.paged(&cx).call(&cx).await?;
+    let page = routes::VolumeList.paged(&cx).call(&cx).await?;
     let columns = vec![
         Column::text("Name"),
         Column::text("State"),

@@ -21,10 +21,10 @@ struct ListPage {
 }
 
 pub(super) async fn list(cx: PageContext) -> PageResult {
-    let call = routes::AgentList
+    let request = routes::AgentList
         .query("search", cx.query("search").unwrap_or_default().trim())
         .forward(&cx, &["state", "label", "parent"]);
-    let agents: Page<AgentView> = call.paged(&cx).call(&cx).await?;
+    let agents: Page<AgentView> = request.paged(&cx).call(&cx).await?;
     let approvals = Approvals::fetch(&cx, None).await?;
     let filters = Filters::new(&cx)
         .search("search", "Name or ID")

@@ -84,11 +84,11 @@ async fn fetch_children(cx: &PageContext, agent: &AgentView) -> PageResult<Optio
     if agent.children == 0 {
         return Ok(None);
     }
-    let call = routes::AgentList
+    let request = routes::AgentList
         .query("namespace", &agent.namespace)
         .query("parent", &agent.name)
         .query("limit", CHILDREN_SHOWN);
-    let page: Page<AgentView> = call.call(cx).await?;
+    let page: Page<AgentView> = request.call(cx).await?;
     let table = list::table(cx, "Sub-agents", &page.items);
     Ok(Some(match page.next {
         Some(_) => table.total(agent.children),

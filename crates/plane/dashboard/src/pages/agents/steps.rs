@@ -35,8 +35,8 @@ struct StepPage {
 
 impl Timeline {
     pub(super) async fn fetch(cx: &PageContext, agent: &AgentView) -> PageResult<Self> {
-        let call = list_steps(agent).forward(cx, &["order"]).paged(cx);
-        Ok(Self::new(cx, agent, call.call(cx).await?))
+        let request = list_steps(agent).forward(cx, &["order"]).paged(cx);
+        Ok(Self::new(cx, agent, request.call(cx).await?))
     }
 
     pub(super) fn new(cx: &PageContext, agent: &AgentView, page: Page<StepView>) -> Self {

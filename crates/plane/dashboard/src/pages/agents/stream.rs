@@ -56,12 +56,12 @@ impl StreamPage {
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
     let agent = fetch_agent(&cx).await?;
-    let call = routes::AgentStreamGet
+    let request = routes::AgentStreamGet
         .at(agent.id.to_string())
         .query("namespace", &agent.namespace)
         .query("partial", true)
         .forward(&cx, &["step"]);
-    let response = call.open(&cx).await?;
+    let response = request.open(&cx).await?;
     let header = response.headers().get(STREAM_STATE_HEADER);
     let state = header
         .and_then(|value| StreamState::from_header(value.as_bytes()))

@@ -1,6 +1,6 @@
 //! Lists and downloads a job's output files and results.
 
-use prism_api::{JobView, Page, TaskFiles, routes};
+use prism_api::{JobView, TaskFiles, routes};
 
 use super::{job_url, task_url};
 use crate::api::PageRequest;
@@ -19,8 +19,8 @@ pub(super) fn has_outputs(job: &JobView) -> bool {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let job: JobView = routes::JobGet.at(cx.param("id")).call(&cx).await?;
-    let page: Page<TaskFiles> = routes::JobFiles
+    let job = routes::JobGet.at(cx.param("id")).call(&cx).await?;
+    let page = routes::JobFiles
         .at(job.id.to_string())
         .query("limit", TASKS_PER_PAGE)
         .forward(&cx, &["cursor"])
@@ -53,7 +53,7 @@ pub(super) async fn of_task(
     job: &JobView,
     index: u32,
 ) -> Result<Table, PageError> {
-    let page: Page<TaskFiles> = routes::JobFiles
+    let page = routes::JobFiles
         .at(job.id.to_string())
         .query("task", index)
         .call(cx)
@@ -137,7 +137,7 @@ pub(super) async fn download(cx: PageContext) -> PageResult {
 }
 
 pub(super) async fn download_results(cx: PageContext) -> PageResult {
-    let job: JobView = routes::JobGet.at(cx.param("id")).call(&cx).await?;
+    let job = routes::JobGet.at(cx.param("id")).call(&cx).await?;
     let name = format!("{}-results.jsonl", job.name);
     routes::JobResults
         .at(job.id.to_string())

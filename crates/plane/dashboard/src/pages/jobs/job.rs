@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::http::StatusCode;
-use prism_api::{JobKind, JobProgress, JobView, Op, routes};
+use prism_api::{JobKind, JobView, Op, routes};
 
 use super::progress::ProgressSection;
 use super::{files, job_url, progress_cell, run_time, shorten, state_badge, task, task_table};
@@ -43,7 +43,7 @@ struct MissingJob {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let job: JobView = match routes::JobGet.at(cx.param("id")).call(&cx).await {
+    let job = match routes::JobGet.at(cx.param("id")).call(&cx).await {
         Ok(job) => job,
         Err(error) => return missing(&cx, error),
     };
@@ -73,15 +73,15 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
 async fn with_tasks(cx: &PageContext, job: &JobView) -> PageResult {
     let id = job.id.to_string();
     let explain = Explain::fetch(cx, &id).await?;
-    let call = routes::JobTasks
+    let request = routes::JobTasks
         .at(&id)
         .forward(cx, &["state", "node", "from"])
         .paged(cx);
-    let tasks = task_table::fetch(cx, call).await?;
+    let tasks = task_table::fetch(cx, request).await?;
     let (progress, log) = match (job.counts.total, tasks.items.first()) {
         (1, Some(only)) => (String::new(), task::log(cx, &id, &only.view, None)?),
         _ => {
-            let progress: JobProgress = routes::JobProgress.at(&id).call(cx).await?;
+            let progress = routes::JobProgress.at(&id).call(cx).await?;
             (
                 ProgressSection::new(cx, job, &progress).render()?,
                 String::new(),

@@ -40,11 +40,11 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         Err(error) => return super::job::missing(&cx, error),
     };
     let id = job.id.to_string();
-    let call = routes::JobTasks
+    let request = routes::JobTasks
         .at(&id)
         .query("from", index)
         .query("limit", 1);
-    let Some(listed) = task_table::fetch(&cx, call).await?.items.pop() else {
+    let Some(listed) = task_table::fetch(&cx, request).await?.items.pop() else {
         return Err(PageError::not_found(format!(
             "job {} has no task {index}",
             job.name

@@ -66,9 +66,9 @@ impl ListedTask {
 
 pub(super) async fn fetch(
     cx: &PageContext,
-    call: ApiRequest<(), Page<TaskView>>,
+    request: ApiRequest<(), Page<TaskView>>,
 ) -> Result<Page<ListedTask>, PageError> {
-    let page: Page<Box<RawValue>> = call.returning().call(cx).await?;
+    let page: Page<Box<RawValue>> = request.returning().call(cx).await?;
     let items: serde_json::Result<Vec<ListedTask>> = page
         .items
         .iter()

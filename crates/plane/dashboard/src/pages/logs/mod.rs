@@ -123,12 +123,12 @@ fn output(cx: &PageContext) -> Result<ApiRequest<()>, PageError> {
 }
 
 async fn events(cx: PageContext) -> PageResult {
-    let call = output(&cx)?
+    let request = output(&cx)?
         .query("follow", true)
         .query("tail_bytes", TAIL_BYTES)
         .forward(&cx, &["last_event_id"]);
     // An `EventSource` cannot read a status or an error body, so both become events.
-    let (name, data) = match call.events(&cx).await {
+    let (name, data) = match request.events(&cx).await {
         Ok(response) if response.status() == StatusCode::NO_CONTENT => ("end", json!({})),
         Ok(response) => return Ok(response),
         Err(error) => {

@@ -1,6 +1,6 @@
 //! The node list.
 
-use prism_api::{CountedPage, NodeView, routes};
+use prism_api::{NodeView, routes};
 
 use super::facts;
 use crate::api::PageRequest;
@@ -8,7 +8,7 @@ use crate::ui::{Cell, Column, Filters, Layout, Table, Tabs, Tone};
 use crate::{PageContext, PageResult, format};
 
 pub(super) async fn page(cx: PageContext) -> PageResult {
-    let nodes: CountedPage<NodeView> = routes::NodeList
+    let nodes = routes::NodeList
         .forward(&cx, &["search", "label", "state", "sort", "order"])
         .query("counts", true)
         .paged(&cx)

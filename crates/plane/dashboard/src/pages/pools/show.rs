@@ -1,7 +1,7 @@
 //! A pool's page: its machines, and why it is or is not growing.
 
 use askama::Template;
-use prism_api::{MachineView, Op, PoolState, PoolView, routes};
+use prism_api::{MachineView, Op, PoolState, routes};
 
 use super::{TOPICS, pool_url, shape, size, state, tone};
 use crate::pages::workloads::cells;
@@ -19,7 +19,7 @@ struct PoolPage {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let pool: PoolView = routes::PoolGet.at(cx.param("name")).call(&cx).await?;
+    let pool = routes::PoolGet.at(cx.param("name")).call(&cx).await?;
     let page = PoolPage {
         tone: tone(&pool),
         reason: format::capitalize(&pool.reason),

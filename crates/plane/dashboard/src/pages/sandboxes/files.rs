@@ -44,10 +44,10 @@ pub(super) fn child_path(directory: &str, name: &str) -> String {
 pub(super) async fn browse(cx: PageContext) -> PageResult {
     let id = cx.param("id");
     let sandbox: SandboxView = routes::SandboxGet.at(id).call(&cx).await?;
-    let call = routes::FileEntries
+    let request = routes::FileEntries
         .at(id)
         .query("path", requested_path(&cx));
-    let listing: FileList = call.paged(&cx).call(&cx).await?;
+    let listing: FileList = request.paged(&cx).call(&cx).await?;
     let link = |name: &str, path: &str| DirectoryLink {
         name: name.to_owned(),
         url: files_url(&cx, "", path),

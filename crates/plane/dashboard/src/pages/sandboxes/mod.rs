@@ -56,8 +56,8 @@ pub(super) fn layout(cx: &PageContext, sandbox: &SandboxView, current: &str) -> 
 }
 
 async fn list(cx: PageContext) -> PageResult {
-    let call = routes::SandboxList.forward(&cx, &["name", "label", "state"]);
-    let page: Page<SandboxView> = call.query("kept", true).paged(&cx).call(&cx).await?;
+    let request = routes::SandboxList.forward(&cx, &["name", "label", "state"]);
+    let page: Page<SandboxView> = request.query("kept", true).paged(&cx).call(&cx).await?;
     let columns = vec![
         Column::text("Name"),
         Column::text("State"),

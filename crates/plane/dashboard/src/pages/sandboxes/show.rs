@@ -17,7 +17,7 @@ struct SandboxPage {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let sandbox: SandboxView = routes::SandboxGet.at(cx.param("id")).call(&cx).await?;
+    let sandbox = routes::SandboxGet.at(cx.param("id")).call(&cx).await?;
     let page = SandboxPage {
         explain: Explain::fetch(&cx, &sandbox.id.to_string()).await?,
         facts: facts(&cx, &sandbox),

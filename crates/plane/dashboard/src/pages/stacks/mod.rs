@@ -69,8 +69,8 @@ async fn list(cx: PageContext) -> PageResult {
 }
 
 async fn redeploy(cx: PageContext, form: FormData) -> PageResult {
-    let call = routes::StackRedeploy.at(cx.param("name"));
-    let applied: StackApplied = match call.query(ACCEPT, form.get(ACCEPT)).call(&cx).await {
+    let request = routes::StackRedeploy.at(cx.param("name"));
+    let applied: StackApplied = match request.query(ACCEPT, form.get(ACCEPT)).call(&cx).await {
         Ok(applied) => applied,
         Err(error) => return ask_consent(&cx, &form, "/ui/stacks", error),
     };

@@ -20,7 +20,7 @@ struct StackPage {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let stack: StackView = routes::StackGet.at(cx.param("name")).call(&cx).await?;
+    let stack = routes::StackGet.at(cx.param("name")).call(&cx).await?;
     let workloads: Vec<&WorkloadView> = stack
         .services
         .iter()

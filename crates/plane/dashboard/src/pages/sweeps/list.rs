@@ -9,8 +9,9 @@ use crate::ui::{Cell, Column, Filters, Layout, Table, Tone};
 use crate::{PageContext, PageResult};
 
 pub(super) async fn page(cx: PageContext) -> PageResult {
-    let call = routes::SweepList.forward(&cx, &["search", "state", "sort", "order"]);
-    let sweeps: CountedPage<SweepSummary> = call.query("counts", true).paged(&cx).call(&cx).await?;
+    let request = routes::SweepList.forward(&cx, &["search", "state", "sort", "order"]);
+    let sweeps: CountedPage<SweepSummary> =
+        request.query("counts", true).paged(&cx).call(&cx).await?;
     let counts = sweeps.counts.unwrap_or_default();
     let total: u64 = match cx.query("state") {
         Some(states) => states

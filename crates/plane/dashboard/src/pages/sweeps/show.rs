@@ -26,8 +26,8 @@ struct SweepPage {
 }
 
 pub(super) async fn page(cx: PageContext) -> PageResult {
-    let call = routes::SweepGet.at(cx.param("id"));
-    let sweep: SweepView = call.query("summary", true).call(&cx).await?;
+    let request = routes::SweepGet.at(cx.param("id"));
+    let sweep: SweepView = request.query("summary", true).call(&cx).await?;
     let id = sweep.id.to_string();
     // The beams are on the silent cluster. The job page shows what is known here.
     if sweep
@@ -37,13 +37,13 @@ pub(super) async fn page(cx: PageContext) -> PageResult {
     {
         return cx.redirect(&cx.url(&format!("/ui/jobs/{id}")));
     }
-    let call = routes::SweepAnalysis.at(&id);
-    let analysis: SweepAnalysis = call
+    let request = routes::SweepAnalysis.at(&id);
+    let analysis: SweepAnalysis = request
         .forward(&cx, &["best_percent", "beam"])
         .call(&cx)
         .await?;
-    let call = routes::SweepBeams.at(&id).paged(&cx);
-    let rows: Page<BeamSummary> = call
+    let request = routes::SweepBeams.at(&id).paged(&cx);
+    let rows: Page<BeamSummary> = request
         .forward(&cx, &["sort", "order", "state"])
         .call(&cx)
         .await?;

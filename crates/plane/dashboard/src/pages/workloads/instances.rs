@@ -16,10 +16,10 @@ pub(super) async fn fetch_table(
     workload: &WorkloadView,
 ) -> Result<Table, PageError> {
     let id = workload.id.to_string();
-    let call = routes::WorkloadInstances
+    let request = routes::WorkloadInstances
         .at(id.as_str())
         .forward(cx, &["state"]);
-    Ok(table(cx, workload, call.paged(cx).call(cx).await?))
+    Ok(table(cx, workload, request.paged(cx).call(cx).await?))
 }
 
 pub(super) fn table(cx: &PageContext, workload: &WorkloadView, page: Page<InstanceView>) -> Table {
@@ -143,7 +143,7 @@ pub(crate) fn selected_instance(
 }
 
 pub(super) async fn logs(cx: PageContext) -> PageResult {
-    let workload: WorkloadView = routes::WorkloadGet.at(cx.param("name")).call(&cx).await?;
+    let workload = routes::WorkloadGet.at(cx.param("name")).call(&cx).await?;
     let id = selected_instance(&cx, &workload, |instance| instance.node_id.is_some())?;
     let instance = workload.instances.iter().find(|instance| instance.id == id);
     let failure = workload.rollout.failure.as_ref();

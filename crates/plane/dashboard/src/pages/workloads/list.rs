@@ -8,8 +8,8 @@ use crate::ui::{Cell, Column, Filters, Layout, Table};
 use crate::{PageContext, PageResult};
 
 pub(super) async fn list(cx: PageContext) -> PageResult {
-    let call = routes::WorkloadList.forward(&cx, &["name", "state", "label"]);
-    let page: Page<WorkloadView> = call.paged(&cx).call(&cx).await?;
+    let request = routes::WorkloadList.forward(&cx, &["name", "state", "label"]);
+    let page: Page<WorkloadView> = request.paged(&cx).call(&cx).await?;
     Layout::new("Workloads")
         .live("workloads")
         .render(&cx, &table(&cx, page))

@@ -1,7 +1,7 @@
 //! A workload's page: state, rollout, instances, endpoints and history.
 
 use askama::Template;
-use prism_api::{ExplainView, Op, Page, RevisionView, WorkloadState, WorkloadView, routes};
+use prism_api::{Op, WorkloadState, WorkloadView, routes};
 
 use super::{cells, history, instance_url, instances, network, workload_url};
 use crate::ui::{Action, Cell, Explain, Facts, Layout, Table};
@@ -22,10 +22,10 @@ struct WorkloadPage {
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
-    let workload: WorkloadView = routes::WorkloadGet.at(cx.param("name")).call(&cx).await?;
+    let workload = routes::WorkloadGet.at(cx.param("name")).call(&cx).await?;
     let id = workload.id.to_string();
-    let explanation: ExplainView = routes::WorkloadExplain.at(id.as_str()).call(&cx).await?;
-    let revisions: Page<RevisionView> = routes::WorkloadRevisions.at(id.as_str()).call(&cx).await?;
+    let explanation = routes::WorkloadExplain.at(id.as_str()).call(&cx).await?;
+    let revisions = routes::WorkloadRevisions.at(id.as_str()).call(&cx).await?;
     let instances = instances::fetch_table(&cx, &workload).await?;
     let failure = workload.rollout.failure.as_ref();
     let page = WorkloadPage {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prism_agent_service::AgentService;
 use prism_api::{Method, Op, ROUTES, Route};
 use prism_control::Control;
-use prism_state::{Command, Reply, Subject};
+use prism_state::{AccessCommand, Command, Reply, Subject};
 use prism_telemetry::trace;
 use prism_types::{Outcome, Reason, Rejection, TimeMs};
 use tokio_util::sync::CancellationToken;
@@ -233,7 +233,10 @@ impl App {
             && let Some(origin) = request.origin()
         {
             self.control
-                .record_audit(Command::RecordAudit { subject, outcome }, origin)
+                .record_audit(
+                    Command::Access(AccessCommand::RecordAudit { subject, outcome }),
+                    origin,
+                )
                 .await?;
         }
         Ok(result?)

@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
 use prism_api::{Op, RestoreView};
-use prism_state::{Command, Subject};
+use prism_state::{AccessCommand, Command, Subject};
 use prism_types::{Outcome, Reason, TokenId};
 use tokio::sync::Mutex;
 
@@ -77,7 +77,7 @@ async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body
     if let Some(origin) = request.origin() {
         // Audit every backup, because it is a copy of all data.
         let (subject, outcome) = (Subject::Cluster, Outcome::Applied);
-        let note = Command::RecordAudit { subject, outcome };
+        let note = Command::Access(AccessCommand::RecordAudit { subject, outcome });
         app.control.record_audit(note, origin).await?;
     }
     tracing::info!(

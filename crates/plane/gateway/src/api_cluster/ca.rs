@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CaAllow, CaDeny, CaView, DeniedView, JoinedView, Op};
-use prism_state::{Command, DenyTarget};
+use prism_state::{ClusterCommand, Command, DenyTarget};
 use prism_types::NodeId;
 
 use crate::api_cluster::{certificates, join_tokens};
@@ -119,7 +119,7 @@ async fn deny(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> 
         crate::api_cluster::peers::check_quorum_without(app, id).await?;
     }
     let why = body.why;
-    let command = Command::Deny { target, why };
+    let command = Command::Cluster(ClusterCommand::Deny { target, why });
     app.propose(&request, command).await?;
     get(app).await
 }
@@ -127,6 +127,7 @@ async fn deny(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> 
 async fn allow(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: CaAllow = request.json()?;
     let target = resolve_target(app, body.node.as_deref(), body.certificate.as_deref()).await?;
-    app.propose(&request, Command::Allow { target }).await?;
+    app.propose(&request, Command::Cluster(ClusterCommand::Allow { target }))
+        .await?;
     get(app).await
 }

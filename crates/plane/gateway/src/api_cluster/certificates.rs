@@ -8,7 +8,9 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CaIssue, CaIssued, CaRotate, RotationView};
 use prism_pki::{Pin, certificate_pins, chain_to_pem, parse_pem_request, request_pin};
-use prism_state::{Command, Reply, RootRecord, RotationRecord, State};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, Reply, RootRecord, RotationRecord, State,
+};
 use prism_store::BoxFuture;
 use prism_types::{Millis, Reason, Rejection, Scope, TokenId, parse_duration};
 
@@ -108,7 +110,7 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     let until = i64::try_from(expires.0 / 1000).unwrap_or(i64::MAX);
     // Sign before creating the token. Neither is usable without the other.
     let mut chain = authority.sign_client(&request, minted, until)?;
-    let command = Command::CreateToken {
+    let command = Command::Access(AccessCommand::CreateToken {
         id: minted,
         name: body.name.clone(),
         role: auth::state_role(body.role),
@@ -117,7 +119,7 @@ pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         hash: key.0,
         expires: Some(expires),
         plain: body.allow_plain == Some(true),
-    };
+    });
     let id = match app.propose(&api_request, command).await? {
         Reply::TokenCreated { id } => id,
         other => return Err(unexpected(&other)),
@@ -182,7 +184,7 @@ pub(crate) async fn rotate(app: &Arc<App>, api_request: ApiRequest) -> ApiResult
         if let Some(authority) = &app.config.authority {
             authority.check_can_finish_rotation()?;
         }
-        let end = Command::EndRotation { force: true };
+        let end = Command::Cluster(ClusterCommand::EndRotation { force: true });
         app.propose(&api_request, end).await?;
         return ca::get(app).await;
     }
@@ -195,11 +197,11 @@ pub(crate) async fn rotate(app: &Arc<App>, api_request: ApiRequest) -> ApiResult
     }
     let authority = authority(app)?;
     let (old, new) = (authority.root()?, authority.next_root().await?);
-    let start = Command::Rotate {
+    let start = Command::Cluster(ClusterCommand::Rotate {
         old: record(old)?,
         new: record(new)?,
         restart: again,
-    };
+    });
     app.propose(&api_request, start).await?;
     ca::get(app).await
 }

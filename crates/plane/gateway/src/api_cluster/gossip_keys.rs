@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{GossipHolderView, GossipKeyInstall, GossipKeyView, GossipKeysView, Op};
-use prism_state::{Command, GossipRecord, State};
+use prism_state::{ClusterCommand, Command, GossipRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{Name, NodeId, Reason, Rejection};
 
@@ -242,7 +242,11 @@ pub(crate) async fn list(app: &Arc<App>) -> ApiResult<Response<Body>> {
 async fn change(app: &App, request: &ApiRequest, change: KeyChange) -> ApiResult<Arc<dyn Gossip>> {
     let (gossip, record) = require_gossip(app).await?;
     let next = gossip.apply_key_change(&record, change)?;
-    app.propose(request, Command::SetGossipKeys(next)).await?;
+    app.propose(
+        request,
+        Command::Cluster(ClusterCommand::SetGossipKeys(next)),
+    )
+    .await?;
     Ok(gossip)
 }
 

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole};
 use prism_pki::{JoinSecret, JoinToken, Pin};
-use prism_state::{Command, JoinTokenRecord, Reply};
+use prism_state::{AccessCommand, Command, JoinTokenRecord, Reply};
 use prism_types::{IpRange, Reason, TimeMs, TokenId, parse_duration};
 
 use crate::api_jobs::submit::unexpected;
@@ -91,7 +91,7 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     };
     let (uses, expires) = (record.uses, record.expires);
     let joins_as = role(record.role);
-    let command = Command::CreateJoinToken(record);
+    let command = Command::Access(AccessCommand::CreateJoinToken(record));
     let id = match app.propose(&request, command).await? {
         Reply::TokenCreated { id } => id,
         other => return Err(unexpected(&other)),
@@ -139,7 +139,7 @@ pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     let id: TokenId = text
         .parse()
         .map_err(|e| ApiError::not_found(format!("there is no join token {text:?}: {e}")))?;
-    let command = Command::RevokeJoinToken { id };
+    let command = Command::Access(AccessCommand::RevokeJoinToken { id });
     app.propose(&request, command).await?;
     Ok(response::no_content())
 }

@@ -7,7 +7,10 @@ use axum::http::Response;
 use prism_api::{NamespaceView, QuotaView, RetentionChange, RetentionView, UsageView};
 use prism_control::{LocatedSnapshot, room_for_jobs, snapshot_namespace};
 use prism_protocol::SnapshotCall;
-use prism_state::{Command, Limits, NamespaceRecord, Quota, Retention, State, Visibility};
+use prism_state::{
+    AccessCommand, ClusterCommand, Command, Limits, NamespaceRecord, Quota, Retention, State,
+    Visibility,
+};
 use prism_types::{Bytes, Millis, Name, Outcome, Reason, Rejection};
 
 use crate::app::App;
@@ -202,12 +205,12 @@ pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Re
         .query
         .optional_flag("new")
         .or(request.query.flag("merge").then_some(false));
-    let command = Command::PutNamespace {
+    let command = Command::Access(AccessCommand::PutNamespace {
         name: name.clone(),
         quota,
         new,
         require_microvm: request.query.optional_flag("require_microvm").or(required),
-    };
+    });
     app.propose(&request, command).await?;
     app.control.update_snapshot_usage().await?;
     let saved_view = |s: &State| {
@@ -239,12 +242,12 @@ pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     };
     let record = app.control.read(|s| s.namespace(&name).cloned()).await;
     crate::api_instances::snapshots::may_go_with(app, &request, &name).await?;
-    let remove = || Command::RemoveNamespace { name: name.clone() };
+    let remove = || Command::Access(AccessCommand::RemoveNamespace { name: name.clone() });
     while let Err(why) = app.propose(&request, remove()).await {
         if why.reason != Reason::Overloaded {
             return Err(why.into());
         }
-        let empty = Command::EmptyNamespace { name: name.clone() };
+        let empty = Command::Access(AccessCommand::EmptyNamespace { name: name.clone() });
         request
             .effect
             .record(app.control.propose_for(empty, None, request.origin()).await)?;
@@ -311,7 +314,10 @@ pub(crate) async fn retention(app: &Arc<App>, request: &ApiRequest) -> ApiResult
         jobs: updated_limit("keep_jobs", body.keep_jobs.as_deref(), old.jobs, jobs)?,
         size: updated_limit("keep_size", body.keep_size.as_deref(), old.size, size)?,
     };
-    app.propose(request, Command::SetRetention { name, rule })
-        .await?;
+    app.propose(
+        request,
+        Command::Cluster(ClusterCommand::SetRetention { name, rule }),
+    )
+    .await?;
     by_name(app, text, &visibility).await
 }

@@ -15,7 +15,7 @@ use prism_api::{
 };
 use prism_control::Control;
 use prism_protocol::{NodeFacts, Readings};
-use prism_state::{Command, DrainStage, IdempotencyKey, Node, State, stored_reply};
+use prism_state::{ClusterCommand, Command, DrainStage, IdempotencyKey, Node, State, stored_reply};
 use prism_types::{Millis, NodeOffers, NodeState, Reason, parse_duration};
 
 use crate::app::App;
@@ -223,7 +223,7 @@ pub(crate) async fn cordon(
         .control
         .read(|s| s.find_node(text).map(|n| n.record().id))
         .await?;
-    let command = Command::Cordon { id, on };
+    let command = Command::Cluster(ClusterCommand::Cordon { id, on });
     app.propose(&request, command).await?;
     get(app, &request).await
 }
@@ -239,8 +239,11 @@ pub(crate) async fn label(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
         body.set.unwrap_or_default(),
         body.remove.unwrap_or_default(),
     );
-    app.propose(&request, Command::LabelNode { id, set, remove })
-        .await?;
+    app.propose(
+        &request,
+        Command::Cluster(ClusterCommand::LabelNode { id, set, remove }),
+    )
+    .await?;
     get(app, &request).await
 }
 
@@ -266,7 +269,7 @@ pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
         .control
         .read(|s| s.find_node(text).map(|n| n.record().id))
         .await?;
-    let command = Command::Drain { id, limit };
+    let command = Command::Cluster(ClusterCommand::Drain { id, limit });
     app.propose(&request, command).await?;
     get(app, &request).await
 }
@@ -319,11 +322,11 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         ));
     }
     if is_node {
-        let command = Command::RemoveNode { id };
+        let command = Command::Cluster(ClusterCommand::RemoveNode { id });
         app.propose(&request, command).await?;
     }
     if is_worker {
-        let command = Command::RemoveMember { id };
+        let command = Command::Cluster(ClusterCommand::RemoveMember { id });
         let origin = request.origin();
         app.control.propose_for(command, member_key, origin).await?;
     }

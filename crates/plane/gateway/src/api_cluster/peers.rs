@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{GossipState, Op, PeerView};
 use prism_state::quorum::{Replica, lacks_majority};
-use prism_state::{Command, State};
+use prism_state::{ClusterCommand, Command, State};
 use prism_types::{Reason, Rejection};
 
 use crate::api_cluster::gossip_keys::{GossipHint, HintState};
@@ -120,7 +120,11 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>
         }
         hand_over_agent_data(app, &request, id, text).await?;
     }
-    app.propose(&request, Command::RemoveMember { id }).await?;
+    app.propose(
+        &request,
+        Command::Cluster(ClusterCommand::RemoveMember { id }),
+    )
+    .await?;
     wait_until_removed(app, peer.number).await?;
     Ok(response::no_content())
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{TokenCreate, TokenCreated, TokenView};
-use prism_state::{Command, DataFormat, Reply, State, TokenRecord};
+use prism_state::{AccessCommand, Command, DataFormat, Reply, State, TokenRecord};
 use prism_types::{Noun, Reason, Scope, TokenId, parse_duration};
 
 use crate::api_jobs::submit::unexpected;
@@ -120,7 +120,7 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     let (ms, entropy) = app.control.new_id_parts();
     let minted = TokenId::new(ms, entropy);
     let token = auth::random_token(minted)?;
-    let command = Command::CreateToken {
+    let command = Command::Access(AccessCommand::CreateToken {
         id: minted,
         name: body.name.clone(),
         role: auth::state_role(body.role),
@@ -129,7 +129,7 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         hash: token.hash,
         expires,
         plain: body.allow_plain == Some(true),
-    };
+    });
     let id = match app.propose(&request, command).await? {
         Reply::TokenCreated { id } => id,
         other => return Err(unexpected(&other)),
@@ -181,8 +181,8 @@ pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         None => app.control.read(is_root).await,
     };
     let command = match keep_descendants {
-        true => Command::RevokeToken { id },
-        false => Command::RevokeTokenTree { id },
+        true => Command::Access(AccessCommand::RevokeToken { id }),
+        false => Command::Access(AccessCommand::RevokeTokenTree { id }),
     };
     app.propose(&request, command).await?;
     Ok(response::no_content())

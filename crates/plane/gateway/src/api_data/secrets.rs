@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::SecretView;
 use prism_spec::{Attachments, SecretUse, limits};
-use prism_state::{Command, SecretRecord, State};
+use prism_state::{AccessCommand, Command, SecretRecord, State};
 use prism_types::{Name, Reason, TimeMs};
 
 use crate::api_instances::workloads::in_use::secret_user;
@@ -102,7 +102,7 @@ pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     };
     let view = view(&secret);
     // Without the request's key: that is stored with a digest of the body, against which a value could be guessed.
-    app.propose_step(request, Command::SetSecret(secret))
+    app.propose_step(request, Command::Access(AccessCommand::SetSecret(secret)))
         .await?;
     response::json(&view)
 }
@@ -118,7 +118,10 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
         let message = format!("secret {name} is in use by {user}; update or delete that first");
         return Err(ApiError::new(Reason::Conflict, message));
     }
-    app.propose(request, Command::RemoveSecret(namespace, name))
-        .await?;
+    app.propose(
+        request,
+        Command::Access(AccessCommand::RemoveSecret(namespace, name)),
+    )
+    .await?;
     Ok(response::no_content())
 }

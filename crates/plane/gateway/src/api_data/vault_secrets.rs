@@ -7,7 +7,7 @@ use axum::http::Response;
 use futures::future::{BoxFuture, join_all};
 use prism_api::VaultSecretBody;
 use prism_spec::limits::SECRET_MAX;
-use prism_state::{Command, SecretRecord, VaultSource};
+use prism_state::{AccessCommand, Command, SecretRecord, VaultSource};
 use prism_types::{Reason, Rejection};
 
 use crate::api_data::secrets;
@@ -80,7 +80,8 @@ pub(crate) async fn link(app: &App, request: &ApiRequest) -> ApiResult<Response<
         updated,
         vault,
     };
-    app.propose(request, Command::SetSecret(secret)).await?;
+    app.propose(request, Command::Access(AccessCommand::SetSecret(secret)))
+        .await?;
     secrets::get(app, request).await
 }
 
@@ -120,10 +121,10 @@ async fn refresh_periodically(app: &App) {
 async fn refresh(app: &App, secret: &SecretRecord) {
     let Some(source) = &secret.vault else { return };
     let result = latest_sealed(app, secret, &source.reference).await;
-    let command = Command::RefreshSecret {
+    let command = Command::Access(AccessCommand::RefreshSecret {
         seen: Box::new(secret.clone()),
         result,
-    };
+    });
     if let Err(error) = app.control.propose_for(command, None, None).await {
         tracing::warn!(secret = %secret.name, %error, "could not store a refresh from Vault");
     }

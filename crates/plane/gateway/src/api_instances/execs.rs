@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ExecBody, ExecView};
 use prism_protocol::ExecRequest;
-use prism_state::Command;
+use prism_state::{AccessCommand, Command};
 use prism_types::{InstanceId, InstanceState, Noun, Outcome, Reason, RunReport, StopCause};
 
 use self::streaming::streamed;
@@ -90,10 +90,10 @@ async fn begin(
                         place.node.exec(place.id, request),
                     )
                     .await?;
-                let keep_key = Command::RecordAudit {
+                let keep_key = Command::Access(AccessCommand::RecordAudit {
                     subject: place.subject.clone(),
                     outcome: Outcome::Applied,
-                };
+                });
                 app.control
                     .propose_for(keep_key, api_request.key.clone(), None)
                     .await?;

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{FORK_MAX, Op, SandboxForks};
 use prism_protocol::{NodeRpc, SnapshotCall};
-use prism_state::{Command, Reply, State};
+use prism_state::{Command, InstanceCommand, Reply, State};
 use prism_types::{InstanceId, InstanceState, Outcome, Reason, parse_duration};
 
 use crate::api_instances::{channels, sandboxes};
@@ -74,7 +74,7 @@ async fn create_copies(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply>
         let (ms, entropy) = app.control.new_id_parts();
         InstanceId::new(ms, entropy)
     }));
-    let command = Command::ForkSandbox {
+    let command = Command::Instance(InstanceCommand::ForkSandbox {
         id: source.id,
         snapshot: snapshot.clone(),
         copies: copies.clone(),
@@ -82,7 +82,7 @@ async fn create_copies(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply>
             .query
             .text("timeout")
             .and_then(|text| parse_duration(text).ok()),
-    };
+    });
     let reply = app.propose(request, command).await;
     // After an unknown outcome, the next leader may still start the copies.
     if !matches!(&reply, Err(e) if e.outcome != Outcome::NotApplied) {

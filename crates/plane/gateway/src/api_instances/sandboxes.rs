@@ -12,7 +12,7 @@ use axum::http::Response;
 use prism_api::{SandboxView, TimeoutBody};
 use prism_protocol::NodeRpc;
 use prism_spec::ImageRef;
-use prism_state::{Command, InstanceRecord, State, Subject};
+use prism_state::{Command, InstanceCommand, InstanceRecord, State, Subject};
 use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
 
 use crate::api_jobs::{jobs, submit};
@@ -136,7 +136,11 @@ pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         // A node that would not keep the files refuses this.
         place_of(app, id, true).await?.node.is_stopped(id).await?;
     }
-    app.propose(request, Command::StopSandbox { id }).await?;
+    app.propose(
+        request,
+        Command::Instance(InstanceCommand::StopSandbox { id }),
+    )
+    .await?;
     submit::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
     by_id(app, id).await
 }
@@ -146,7 +150,11 @@ pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
     if !is_repeat(app, request).await? {
         await_stopped(app, id, node).await?;
     }
-    app.propose(request, Command::StartSandbox { id }).await?;
+    app.propose(
+        request,
+        Command::Instance(InstanceCommand::StartSandbox { id }),
+    )
+    .await?;
     submit::wait_until_started(app, id).await;
     by_id(app, id).await
 }
@@ -241,7 +249,7 @@ async fn respond(app: &Arc<App>, id: InstanceId, with_env: bool) -> ApiResult<Re
 
 pub(crate) async fn delete(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let id = with_files(app, &request).await?.id;
-    let command = Command::DeleteSandbox { id };
+    let command = Command::Instance(InstanceCommand::DeleteSandbox { id });
     app.propose(&request, command).await?;
     by_id(app, id).await
 }
@@ -257,8 +265,11 @@ pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> ApiResult<Re
         }
         length => {
             let until = length.map(|length| app.control.now().after(length));
-            app.propose(&request, Command::SetSandboxTimeout { id, until })
-                .await?;
+            app.propose(
+                &request,
+                Command::Instance(InstanceCommand::SetSandboxTimeout { id, until }),
+            )
+            .await?;
         }
     }
     by_id(app, id).await

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{TemplateBody, TemplateView};
-use prism_state::{Command, State, TemplateRecord};
+use prism_state::{Command, State, TemplateCommand, TemplateRecord};
 use prism_types::Name;
 
 use crate::app::App;
@@ -71,15 +71,21 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         snapshots: body.snapshots,
         document: body.document.into(),
     };
-    app.propose(request, Command::SetTemplate(Box::new(record)))
-        .await?;
+    app.propose(
+        request,
+        Command::Template(TemplateCommand::Set(Box::new(record))),
+    )
+    .await?;
     Ok(response::no_content())
 }
 
 pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, name) = key(app, request).await?;
     let version = request.query.number("if_version");
-    app.propose(request, Command::RemoveTemplate(namespace, name, version))
-        .await?;
+    app.propose(
+        request,
+        Command::Template(TemplateCommand::Remove(namespace, name, version)),
+    )
+    .await?;
     Ok(response::no_content())
 }

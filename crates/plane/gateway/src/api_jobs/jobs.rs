@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{JobKind, JobView, Op, SelectedJobView, TaskCounts};
 use prism_spec::{JobSpec, TaskSpec, Work};
-use prism_state::{Command, Counts, Job, State, Visibility};
+use prism_state::{Command, Counts, Job, JobCommand, State, Visibility};
 use prism_types::{JobId, JobState, TaskState};
 
 use crate::api_jobs::history;
@@ -221,11 +221,11 @@ pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest, sweep: bool) ->
         .transpose()?;
     let command = match (request.route.op, tasks) {
         (Op::JobRetry, tasks) => crate::api_jobs::retry::command(app, request, id, tasks).await?,
-        (Op::JobCancel, Some(tasks)) => Command::CancelTasks { id, tasks },
-        (Op::SweepFinish, _) => Command::FinishSweep { id },
-        (Op::JobPause | Op::SweepPause, _) => Command::PauseJob { id },
-        (Op::JobResume | Op::SweepResume, _) => Command::ResumeJob { id },
-        _ => Command::CancelJob { id },
+        (Op::JobCancel, Some(tasks)) => Command::Job(JobCommand::CancelTasks { id, tasks }),
+        (Op::SweepFinish, _) => Command::Job(JobCommand::FinishSweep { id }),
+        (Op::JobPause | Op::SweepPause, _) => Command::Job(JobCommand::Pause { id }),
+        (Op::JobResume | Op::SweepResume, _) => Command::Job(JobCommand::Resume { id }),
+        _ => Command::Job(JobCommand::Cancel { id }),
     };
     app.propose(request, command).await?;
     Ok(id)
@@ -343,7 +343,7 @@ pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
             app.removed_jobs
                 .keep(job.id.0, with_cause(app, job.clone()).await?);
         }
-        app.propose(request, Command::RemoveJob { id: job.id })
+        app.propose(request, Command::Job(JobCommand::Remove { id: job.id }))
             .await?;
         let (after, labels) = Default::default();
         Ok(response::line(&JobView {

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use prism_spec::NewLimits;
-use prism_state::Command;
+use prism_state::{Command, JobCommand};
 use prism_types::{JobId, parse_duration};
 
 use crate::app::App;
@@ -43,9 +43,8 @@ pub(crate) async fn command(
     };
     if limits == NewLimits::default() {
         return Ok(
-            tasks.map_or(Command::RetryJob { id }, |tasks| Command::RetryTasks {
-                id,
-                tasks,
+            tasks.map_or(Command::Job(JobCommand::Retry { id }), |tasks| {
+                Command::Job(JobCommand::RetryTasks { id, tasks })
             }),
         );
     }
@@ -55,7 +54,7 @@ pub(crate) async fn command(
         .await;
     let old = old.ok_or_else(|| ApiError::not_found(format!("job {id} no longer exists")))?;
     let spec = Arc::new(old.with_limits(limits).map_err(ApiError::invalid)?);
-    Ok(Command::RetryWith { id, spec, tasks })
+    Ok(Command::Job(JobCommand::RetryWith { id, spec, tasks }))
 }
 
 fn parameter<T, E: Display>(

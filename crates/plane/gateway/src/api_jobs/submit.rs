@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
 use prism_spec::{SpecError, WireKind, parse_sandbox_wire, parse_wire};
-use prism_state::{Command, Reply, State, Submission};
+use prism_state::{Command, InstanceCommand, JobCommand, Reply, State, Submission};
 use prism_types::{InstanceId, InstanceState, JobId, Reason};
 
 use crate::api_data::admission::AdmissionRequest;
@@ -85,12 +85,12 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
         admit_job(app, &effect, id, spec, may_run_plain, fit).await?;
     }
     let spec = Arc::new(submission.spec);
-    let command = Command::SubmitJob(Submission {
+    let command = Command::Job(JobCommand::Submit(Submission {
         id,
         spec: spec.clone(),
         blobs: submission.blobs.into_iter().collect(),
         seed: seed(entropy),
-    });
+    }));
     let result = app.control.propose_for(command, key, origin).await;
     if let Err(rejection) = &result {
         crate::api_data::admission::undo(app, &spec.attached, rejection).await;
@@ -297,8 +297,8 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
     }
     let (attached, spec) = (spec.attached.clone(), Arc::new(spec));
     let command = match node {
-        Some(node) => Command::CreateSandboxOn { id, spec, node },
-        None => Command::CreateSandbox { id, spec },
+        Some(node) => Command::Instance(InstanceCommand::CreateSandboxOn { id, spec, node }),
+        None => Command::Instance(InstanceCommand::CreateSandbox { id, spec }),
     };
     let result = app.propose(request, command).await;
     if let Err(rejection) = &result {

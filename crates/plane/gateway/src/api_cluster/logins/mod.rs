@@ -5,7 +5,7 @@ mod credential;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CallerView, LOGIN_PATH, LoginLink, SessionCreated};
-use prism_state::{Command, LoginKind, LoginRecord};
+use prism_state::{AccessCommand, Command, LoginKind, LoginRecord};
 use prism_types::{Reason, TimeMs};
 
 use crate::api_cluster::tokens::to_list;
@@ -50,10 +50,10 @@ pub(crate) async fn create_session(app: &App, request: &ApiRequest) -> ApiResult
 /// A session ends itself, and a token ends all of its sessions.
 pub(crate) async fn end_sessions(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let caller = caller(request)?;
-    let command = Command::EndLogins {
+    let command = Command::Access(AccessCommand::EndLogins {
         token: caller.token,
         only: caller.login,
-    };
+    });
     app.propose(request, command).await?;
     Ok(response::no_content())
 }
@@ -62,7 +62,7 @@ async fn create(app: &App, request: &ApiRequest, kind: LoginKind) -> ApiResult<(
     let caller = caller(request)?;
     let secret = LoginSecret::generate(caller.token)?;
     let expires = app.control.now().after(kind.lifetime());
-    let command = Command::CreateLogin {
+    let command = Command::Access(AccessCommand::CreateLogin {
         token: caller.token,
         login: Box::new(LoginRecord {
             kind,
@@ -71,7 +71,7 @@ async fn create(app: &App, request: &ApiRequest, kind: LoginKind) -> ApiResult<(
             certificate: caller.client.as_ref().map(ToString::to_string),
         }),
         link: caller.login,
-    };
+    });
     // Secrets are not stored, so a retry needs a new one despite its idempotency key.
     app.propose_step(request, command).await?;
     Ok((secret.text, expires))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_api::EventView;
-use prism_state::{Command, Delivery, State, WebhookProgress, WebhookRecord};
+use prism_state::{AccessCommand, Command, Delivery, State, WebhookProgress, WebhookRecord};
 use prism_types::{Backoff, Id, InstanceId, JobId, Millis, WorkloadId};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -89,7 +89,11 @@ async fn serve(app: Arc<App>, id: Id) {
                 || progress != hook.progress && stored.elapsed() >= STORE_EVERY
             {
                 app.control
-                    .propose_for(Command::AdvanceWebhook(id, progress.clone()), None, None)
+                    .propose_for(
+                        Command::Access(AccessCommand::AdvanceWebhook(id, progress.clone())),
+                        None,
+                        None,
+                    )
                     .await?;
                 stored = Instant::now();
             }

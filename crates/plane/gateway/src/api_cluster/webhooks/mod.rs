@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::Response;
 pub(crate) use delivery::deliver;
 use prism_api::{EventView, Role, WebhookBody, WebhookTested, WebhookView};
-use prism_state::{Command, Subject, WebhookRecord};
+use prism_state::{AccessCommand, Command, Subject, WebhookRecord};
 use prism_types::{Id, Name, Noun, Reason, Verb};
 pub(crate) use removed::RemovedViews;
 
@@ -248,8 +248,11 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         progress: Default::default(),
     };
 
-    app.propose(request, Command::SetWebhook(Box::new(record)))
-        .await?;
+    app.propose(
+        request,
+        Command::Access(AccessCommand::SetWebhook(Box::new(record))),
+    )
+    .await?;
     response::json(&WebhookView {
         secret: Some(message::secret_of(&key)),
         ..view(&find(app, request).await?)
@@ -258,8 +261,11 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, name) = named(app, request).await?;
-    app.propose(request, Command::RemoveWebhook(namespace, name))
-        .await?;
+    app.propose(
+        request,
+        Command::Access(AccessCommand::RemoveWebhook(namespace, name)),
+    )
+    .await?;
     Ok(response::no_content())
 }
 

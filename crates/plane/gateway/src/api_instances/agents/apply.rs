@@ -7,7 +7,7 @@ use axum::http::Response;
 use prism_agents::{AgentCommand, CommandReply, Payload};
 use prism_api::agent::{AgentApplied, Json};
 use prism_spec::{AgentSpec, ImageRef, IsolationSpec, WorkloadSpec, parse_agent_request};
-use prism_state::{Command, Proposal, State, instance_reaches_node};
+use prism_state::{AgentStateCommand, Command, Proposal, State, instance_reaches_node};
 use prism_types::{AgentId, Name, Reason};
 
 use super::{agent_reply, check_owner, find, first_reply, path_text, read, unexpected};
@@ -62,7 +62,10 @@ async fn create(app: &App, request: &ApiRequest) -> ApiResult<CommandReply> {
     let command = |spec: &AgentSpec| {
         let mut new = new.clone();
         new.program = spec.program.digest();
-        Command::CreateAgent(new, Arc::new(spec.program.clone()))
+        Command::Agent(AgentStateCommand::Create(
+            new,
+            Arc::new(spec.program.clone()),
+        ))
     };
     admit_and_propose(app, request, id, spec, command).await
 }
@@ -91,7 +94,11 @@ pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Respon
         let command = |spec: &AgentSpec| {
             let mut upgrade = Box::new(prism_state::agent_upgrade(spec, digest));
             upgrade.methods.clone_from(&methods);
-            Command::UpgradeAgent(agent.id, upgrade, Arc::new(spec.program.clone()))
+            Command::Agent(AgentStateCommand::Upgrade(
+                agent.id,
+                upgrade,
+                Arc::new(spec.program.clone()),
+            ))
         };
         admit_and_propose(app, request, agent.id, spec, command).await?;
     }

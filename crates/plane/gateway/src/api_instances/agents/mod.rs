@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use prism_agents::{AgentCommand, AgentRecord, CommandReply};
 use prism_api::Role;
-use prism_state::{Command, Reply, State};
+use prism_state::{AgentStateCommand, Command, Reply, State};
 use prism_types::{AgentId, Id, Reason};
 
 use crate::api_jobs::submit;
@@ -122,7 +122,10 @@ async fn propose(
     request: &ApiRequest,
     command: AgentCommand,
 ) -> ApiResult<CommandReply> {
-    agent_reply(app.propose(request, Command::Agent(command)).await?)
+    agent_reply(
+        app.propose(request, Command::Agent(AgentStateCommand::Table(command)))
+            .await?,
+    )
 }
 
 fn agent_reply(reply: Reply) -> ApiResult<CommandReply> {

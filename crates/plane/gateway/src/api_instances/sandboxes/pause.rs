@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::Op;
 use prism_protocol::InstanceCall;
-use prism_state::{Command, DataFormat, State};
+use prism_state::{Command, DataFormat, InstanceCommand, State};
 use prism_types::{InstanceId, InstanceState, Millis, Reason};
 
 use super::{LocatedInstance, by_id, id_of, place_of};
@@ -70,11 +70,11 @@ pub(super) async fn extend(
     id: InstanceId,
     lifetime: Millis,
 ) -> ApiResult<()> {
-    let command = Command::ExtendSandbox {
+    let command = Command::Instance(InstanceCommand::ExtendSandbox {
         id,
         lifetime,
         renew: request.query.flag("renew"),
-    };
+    });
     let mut result = app.propose(request, command.clone()).await;
     if matches!(&result, Err(error) if error.reason == Reason::WrongState && error.retryable) {
         await_ordered_pause(app, id).await;

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::SandboxUpdate;
 use prism_protocol::InstanceCall;
-use prism_state::{Command, State};
+use prism_state::{Command, InstanceCommand, State};
 use prism_types::{EgressRule, InstanceId, Outcome, parse_duration};
 
 use super::{by_id, id_of, place_of};
@@ -32,11 +32,11 @@ pub(crate) async fn update(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     if changes_rules {
         send_rules(&app, id).await?;
     }
-    let command = Command::UpdateSandbox {
+    let command = Command::Instance(InstanceCommand::UpdateSandbox {
         id,
         network,
         pause_retention,
-    };
+    });
     app.propose(&request, command).await?;
     if changes_rules {
         send_rules(&app, id).await.map_err(|mut e| {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{DataImpactView, Op, ServiceAction, StackApplied, StackBody};
-use prism_state::{Command, Reply, State, WorkloadRecord};
+use prism_state::{Command, Reply, StackCommand, State, WorkloadRecord};
 use prism_types::Reason;
 use tokio::sync::OwnedMutexGuard;
 
@@ -164,7 +164,10 @@ async fn commit(
     let mut stack = prepared.request();
     stack.checked_services = checked_services;
     let reply = app
-        .propose(request, Command::ApplyStack(Box::new(stack)))
+        .propose(
+            request,
+            Command::Stack(StackCommand::Apply(Box::new(stack))),
+        )
         .await?;
     let applied = outcome(app, key, reply).await?;
     Ok(StackApplied {

@@ -24,7 +24,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{INLINE_ITEMS_MAX, StackView, WorkloadState};
-use prism_state::{Command, StackRecord, State};
+use prism_state::{Command, StackCommand, StackRecord, State};
 use prism_types::Reason;
 
 use crate::api_instances::workloads;
@@ -119,11 +119,11 @@ pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let StackKey { namespace, name } = key.clone();
     app.propose(
         request,
-        Command::DeleteStack {
+        Command::Stack(StackCommand::Delete {
             namespace,
             name,
             volumes,
-        },
+        }),
     )
     .await?;
     let last = detailed_view(app, &key).await.unwrap_or(last);

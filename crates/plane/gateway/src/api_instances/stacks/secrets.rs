@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_api::StackBody;
 use prism_spec::limits::SECRET_MAX;
 use prism_spec::{GitSource, StackSource};
-use prism_state::{Command, SecretRecord, State};
+use prism_state::{AccessCommand, Command, SecretRecord, State};
 use prism_types::{Millis, Name, Reason, TimeMs, TokenId};
 use serde::{Deserialize, Serialize};
 
@@ -204,7 +204,7 @@ impl SecretWrites {
                 updated: write.version,
                 vault: None,
             };
-            app.propose_step(request, Command::SetSecret(secret))
+            app.propose_step(request, Command::Access(AccessCommand::SetSecret(secret)))
                 .await?;
         }
         Ok(())

@@ -3,7 +3,9 @@
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{DataImpactView, Op, ROUTES, RollbackBody, ScaleBody, WorkloadState, WorkloadView};
-use prism_state::{Command, DataAction, RevisionRecord, State, WorkloadChange, WorkloadRecord};
+use prism_state::{
+    Command, DataAction, RevisionRecord, State, WorkloadChange, WorkloadCommand, WorkloadRecord,
+};
 use prism_types::{Reason, WorkloadId};
 use tokio::sync::OwnedMutexGuard;
 
@@ -47,11 +49,11 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let reply = app
         .propose(
             request,
-            Command::ChangeWorkload {
+            Command::Workload(WorkloadCommand::Change {
                 id,
                 expected,
                 change,
-            },
+            }),
         )
         .await;
     let reply = reply.map_err(|why| preconditions::command_error(request, why))?;
@@ -200,8 +202,11 @@ pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Respons
         return Err(ApiError::not_found(message));
     }
     keep_last_view(app, &mut last);
-    app.propose(request, Command::DeleteWorkload { id, volumes })
-        .await?;
+    app.propose(
+        request,
+        Command::Workload(WorkloadCommand::Delete { id, volumes }),
+    )
+    .await?;
     let last = app.control.read(|s| view(s, id)).await.unwrap_or(last);
     super::tagged_json(&last, &last)
 }

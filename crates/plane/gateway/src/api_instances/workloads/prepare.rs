@@ -6,7 +6,9 @@ use std::sync::Arc;
 use prism_spec::{
     Attachments, ImageRef, InstanceSpec, IsolationSpec, WorkloadSpec, parse_workload_request,
 };
-use prism_state::{Command, ExpectedVersion, Proposal, Reply, State, WorkloadRecord};
+use prism_state::{
+    Command, ExpectedVersion, Proposal, Reply, State, WorkloadCommand, WorkloadRecord,
+};
 use prism_types::{NodeId, Noun, Reason, TimeMs, Verb, WorkloadId};
 
 use super::{image, preconditions, revisions};
@@ -303,12 +305,12 @@ impl PreparedApply {
     }
 
     pub(super) fn command(&self, expected: Option<ExpectedVersion>) -> Command {
-        Command::ApplyWorkload {
+        Command::Workload(WorkloadCommand::Apply {
             id: self.new_id,
             spec: Arc::new(self.spec.clone()),
             expected: self.skipped_at.or(expected),
             stopped: self.stopped,
-        }
+        })
     }
 
     /// Decides the command without committing it, which checks quotas and limits.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_spec::{JobSpec, parse_schedule_wire};
-use prism_state::{Command, NewSchedule, OwnerRecord, Reply, State, Submission};
+use prism_state::{Command, NewSchedule, OwnerRecord, Reply, ScheduleCommand, State, Submission};
 use prism_types::{JobId, Noun, Reason, Verb};
 
 use crate::api_jobs::submit;
@@ -67,7 +67,10 @@ async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
         blobs: parsed.blobs.into_iter().collect(),
         seed: 0,
     };
-    let command = Command::ApplySchedule(Box::new(NewSchedule { job, timing }));
+    let command = Command::Schedule(ScheduleCommand::Apply(Box::new(NewSchedule {
+        job,
+        timing,
+    })));
     Ok(app.propose(request, command).await?)
 }
 

@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{Op, ScheduleRunView, ScheduleView};
 use prism_spec::ImageRef;
-use prism_state::{Command, Reply, ScheduleChange, ScheduleRecord, State};
+use prism_state::{Command, Reply, ScheduleChange, ScheduleCommand, ScheduleRecord, State};
 use prism_types::ScheduleId;
 
 use crate::api_jobs::jobs;
@@ -131,8 +131,11 @@ pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         Some(reply) => reply,
         None => {
             let id = find(app, request).await?;
-            app.propose(request, Command::ChangeSchedule { id, change })
-                .await?
+            app.propose(
+                request,
+                Command::Schedule(ScheduleCommand::Change { id, change }),
+            )
+            .await?
         }
     };
     match reply {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use prism_spec::{ExtendError, ExtendPolicy, JobSpec, SpecChange, WireKind};
-use prism_state::{Command, IncompleteBeams, Submission};
+use prism_state::{Command, IncompleteBeams, JobCommand, Submission};
 use prism_types::{FailureCause, JobId, Reason};
 
 use crate::api_jobs::submit;
@@ -80,8 +80,11 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
         blobs,
         seed,
     };
-    app.propose(request, Command::ExtendSweep { to, incomplete })
-        .await?;
+    app.propose(
+        request,
+        Command::Job(JobCommand::ExtendSweep { to, incomplete }),
+    )
+    .await?;
     Ok(id)
 }
 

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::SandboxKey;
 use prism_frontend::{SandboxTokenIssuer, derive_sandbox_key};
-use prism_state::{Command, DataFormat, SecretRecord, State};
+use prism_state::{AccessCommand, Command, DataFormat, SecretRecord, State};
 use prism_types::{Name, Reason, TokenId};
 use tokio::sync::Mutex;
 
@@ -85,7 +85,7 @@ impl ClusterKey {
             namespace,
             name: SECRET_NAME.to_owned(),
         };
-        app.propose_step(request, Command::SetSecret(secret))
+        app.propose_step(request, Command::Access(AccessCommand::SetSecret(secret)))
             .await?;
         Ok(Self::new(&bytes))
     }

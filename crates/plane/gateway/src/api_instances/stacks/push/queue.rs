@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prism_api::{Op, Route};
-use prism_state::{Command, SecretRecord, StackRecord, State};
+use prism_state::{AccessCommand, Command, SecretRecord, StackCommand, StackRecord, State};
 use prism_types::Reason;
 use tokio::sync::OwnedMutexGuard;
 
@@ -88,7 +88,7 @@ pub(super) async fn enqueue(app: &Arc<App>, key: StackKey, request: &ApiRequest)
             vault: None,
         };
         app.control
-            .propose(Command::SetSecret(marker), None)
+            .propose(Command::Access(AccessCommand::SetSecret(marker)), None)
             .await?;
         start(&app, key, origin);
         Ok(())
@@ -125,7 +125,10 @@ async fn deploy_queued(app: Arc<App>, key: StackKey) {
         let lock = lock_marker(&app, &key).await;
         let Some(origin) = app.pushes.take(&key) else {
             if is_finished && !app.stop.is_cancelled() {
-                let remove = Command::RemoveSecret(key.namespace.clone(), marker_name(&key));
+                let remove = Command::Access(AccessCommand::RemoveSecret(
+                    key.namespace.clone(),
+                    marker_name(&key),
+                ));
                 let _next_leader_repeats_it = app.control.propose(remove, None).await;
             }
             return;
@@ -144,11 +147,11 @@ async fn deploy_with_retries(app: &Arc<App>, key: &StackKey, origin: &PushOrigin
         let recorded = app
             .control
             .propose(
-                Command::RecordStackError {
+                Command::Stack(StackCommand::RecordError {
                     namespace,
                     name,
                     message,
-                },
+                }),
                 None,
             )
             .await;

@@ -9,7 +9,7 @@ use prism_types::Backoff;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table};
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// Large images take long to download and unpack.
 const IMAGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(6 * 3_600);
@@ -75,8 +75,8 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
                     node,
                 })
                 .extra_timeout(IMAGE_TIMEOUT);
-            let response = with_progress(server, Some(&name), server.request(request)).await?;
-            let image = typed(&response)?;
+            let (image, response) =
+                with_progress(server, Some(&name), server.fetch(request)).await?;
             out.doc(&response, || table(&[image]))?;
         }
         ImageCommand::Rm { name } => {

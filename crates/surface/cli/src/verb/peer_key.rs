@@ -72,8 +72,8 @@ pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliRe
             }
         }
         KeyCommand::Use { key } => {
-            let response = server.request(routes::KeyUse.at(&*key)).await?;
-            note_propagation(&typed(&response)?, out);
+            let (view, response) = server.fetch(routes::KeyUse.at(&*key)).await?;
+            note_propagation(&view, out);
             out.print(&render(&response, out)?)?;
         }
         KeyCommand::Remove { key } => {

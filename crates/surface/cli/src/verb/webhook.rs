@@ -8,7 +8,7 @@ use prism_api::{WebhookBody, WebhookTested, WebhookView, routes};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{self, WatchArgs};
 use crate::output::{CliOutput, Column, Format, Table};
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// Notify a URL when work finishes or fails.
 #[derive(Subcommand, Debug)]
@@ -115,8 +115,7 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> C
             let request = routes::WebhookTest
                 .at(name)
                 .extra_timeout(std::time::Duration::from_secs(30));
-            let response = server.request(request).await?;
-            let WebhookTested { delivered, error } = typed(&response)?;
+            let (WebhookTested { delivered, error }, response) = server.fetch(request).await?;
             out.doc(&response, || {
                 let mut fields = Table::fields();
                 fields.row([

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::logs::LogReader;
 use super::{advice, get};
 use crate::exit::Failure;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_RUNNING: Duration = Duration::from_millis(250);
@@ -20,9 +20,12 @@ const SUB_AGENT_POLL: Duration = Duration::from_secs(2);
 const EXIT_WAIT: Duration = Duration::from_secs(2);
 
 /// Returns the agent's current view, or `None` once it is removed, even if its name is reused.
-pub(super) async fn refresh(agent: &AgentView, server: &Server) -> Result<Option<Value>, Failure> {
-    match server.request(get::request(routes::AgentGet, agent)).await {
-        Ok(answer) => Ok(Some(answer).filter(|answer| answer["id"] == agent.id.to_string())),
+pub(super) async fn refresh(
+    agent: &AgentView,
+    server: &Server,
+) -> Result<Option<(AgentView, Value)>, Failure> {
+    match server.fetch(get::request(routes::AgentGet, agent)).await {
+        Ok(answer) => Ok(Some(answer).filter(|(view, _)| view.id == agent.id)),
         Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
         Err(e) => Err(e),
     }
@@ -37,8 +40,7 @@ pub(super) async fn until(
     let (server, out) = (logs.server, logs.out);
     let (mut shown, mut of_sub_agents) = (Vec::<String>::new(), Vec::<String>::new());
     let (mut pause, mut next_check, mut done_since) = (POLL_MIN, Instant::now(), None);
-    while let Some(answer) = refresh(agent, server).await? {
-        let view: AgentView = typed(&answer)?;
+    while let Some((view, answer)) = refresh(agent, server).await? {
         logs.catch_up(&view).await?;
         logs.print_warnings(&view);
         if is_done(view.state) {

@@ -1,7 +1,7 @@
 //! `agent send` and `agent call`.
 
 use clap::Args;
-use prism_api::agent::{CallBody, CallState, MessageBody, PublishBody, Published, Span};
+use prism_api::agent::{CallBody, CallState, MessageBody, PublishBody, Span};
 use prism_api::{ApiRequest, routes};
 use prism_types::{Millis, Reason, parse_duration};
 
@@ -9,7 +9,7 @@ use super::show;
 use crate::exit::Failure;
 use crate::json_arg;
 use crate::output::{CliOutput, Format, human, text};
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::verb::workload::wait::LONG_POLL;
 
 /// Send a message to an agent or a topic.
@@ -62,8 +62,8 @@ pub(super) async fn send(args: SendArgs, server: &Server, out: &CliOutput) -> Re
     if args.topic {
         let request =
             keyed(routes::TopicPublish, &args.to, args.key).exact_json(&PublishBody { body });
-        let answer = server.request(request).await?;
-        let count = human::plural(typed::<Published>(&answer)?.delivered.into(), "subscriber");
+        let (published, answer) = server.fetch(request).await?;
+        let count = human::plural(published.delivered.into(), "subscriber");
         return show::confirm(&answer, &format!("sent to {count} of {}", args.to), out);
     }
     let request =

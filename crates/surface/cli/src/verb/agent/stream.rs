@@ -12,7 +12,7 @@ use super::{follow, get};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::output::screen::TerminalFilter;
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::verb::job::copy_to;
 use crate::verb::workload::logs::is_unavailable;
 
@@ -99,10 +99,9 @@ async fn latest_attempt(
     step: &str,
     server: &Server,
 ) -> Result<Option<(u32, bool)>, Failure> {
-    let Some(answer) = follow::refresh(agent, server).await? else {
+    let Some((view, _)) = follow::refresh(agent, server).await? else {
         return Ok(None);
     };
-    let view: AgentView = typed(&answer)?;
     let is_active = !view.external && !view.state.is_finished();
     let request = get::request(routes::AgentSteps, agent).query("step", step);
     let steps = server.call(request).await?.items;

@@ -12,7 +12,7 @@ use crate::bulk;
 use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{fetch_all, rendered};
 use crate::output::{CliOutput, human};
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::verb::run::RunAccess;
 
 /// A list limit higher than the number of jobs that any server retains.
@@ -88,12 +88,12 @@ async fn cancel_one(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let response = server
-        .request(tasks_request(routes::JobCancel, job, &args.only.tasks))
+    let (view, response) = server
+        .fetch(tasks_request(routes::JobCancel, job, &args.only.tasks))
         .await?;
     print_job(&response, out)?;
     if args.only.tasks.is_empty() {
-        note_still_active(job, &typed(&response)?, server, out).await;
+        note_still_active(job, &view, server, out).await;
     }
     Ok(())
 }

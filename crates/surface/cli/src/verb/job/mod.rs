@@ -247,9 +247,9 @@ pub async fn run(command: JobCommand, server: &Server, out: &CliOutput) -> CliRe
             show(server, out, request, list.limit, list.watch, listing).await?;
         }
         JobCommand::Get { job } => {
-            let response = server.request(routes::JobGet.at(job)).await?;
+            let (job, response) = server.fetch(routes::JobGet.at(job)).await?;
             print_job(&response, out)?;
-            note_waiting(&typed(&response)?, server, out).await;
+            note_waiting(&job, server, out).await;
         }
         JobCommand::Wait(args) => return wait_all::all(&args, Some(server), out).await,
         JobCommand::Results(args) => return results::run(&args, server, out).await,

@@ -189,8 +189,8 @@ fn unusable_pools(explained: &ExplainView) -> impl Iterator<Item = String> {
 }
 
 async fn explanation(id: &str, server: &Server) -> Option<ExplainView> {
-    let response = server.request(routes::Explain.at(id)).await.ok()?;
-    Some(with_candidate_causes(typed(&response).ok()?))
+    let view = server.call(routes::Explain.at(id)).await.ok()?;
+    Some(with_candidate_causes(view))
 }
 
 /// Returns a warning if no current node can ever run the job or sandbox.

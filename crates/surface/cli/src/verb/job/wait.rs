@@ -248,7 +248,7 @@ impl JobFollower {
                 Err(e) => return Err(e),
             }
         }
-        server.call(routes::JobGet.at(id)).await
+        server.call(routes::JobGet.at(id).returning()).await
     }
 
     /// Explains why no task is running, if none is.

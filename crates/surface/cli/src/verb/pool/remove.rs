@@ -9,7 +9,7 @@ use prism_types::{Fault, Millis, Reason, parse_duration};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::impact::ImpactReport;
 use crate::output::{CliOutput, Format, Table, human};
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const WAIT: Millis = Millis(600_000);
@@ -46,9 +46,9 @@ pub(super) async fn run(args: &RemoveArgs, server: &Server, out: &CliOutput) -> 
             if !args.force {
                 return Err(timed_out(name, limit, &removal.remaining));
             }
-            match server.request(request.query("force", true)).await {
+            match server.call(request.query("force", true)).await {
                 Err(error) if error.reason() == Some(Reason::NotFound) => removal.remaining.clear(),
-                answer => removal = typed(&answer?)?,
+                answer => removal = answer?,
             }
         }
     }
@@ -117,9 +117,9 @@ async fn wait_for_machines(
 ) -> Result<Vec<MachineView>, Failure> {
     let (started, mut reported) = (Instant::now(), String::new());
     loop {
-        let pool: PoolView = match server.request(routes::PoolGet.at(name)).await {
+        let pool = match server.call(routes::PoolGet.at(name)).await {
             Err(error) if error.reason() == Some(Reason::NotFound) => return Ok(Vec::new()),
-            answer => typed(&answer?)?,
+            answer => answer?,
         };
         if pool.state != PoolState::Deleting {
             let message =

@@ -14,7 +14,7 @@ use crate::exit::{Exit, Failure};
 use crate::listing::fetch_all;
 use crate::missing_files::Origin;
 use crate::output::{CliOutput, human};
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::verb::job::{self, JobFollower, RUN_LABEL as LABEL, WORK_LABEL};
 
 /// Maximum number of active runs to list.
@@ -296,13 +296,11 @@ impl RunDriver<'_> {
         }
         let request = routes::SweepExtend.at(id).query("exact", true);
         let request = request.query("namespace", &self.submission.spec.namespace);
-        let response = self
+        let extended = self
             .server
-            .request(
-                request.spec(&crate::project::upload::body(self.server, &self.labelled()).await?),
-            )
+            .call(request.spec(&crate::project::upload::body(self.server, &self.labelled()).await?))
             .await?;
-        let summary = crate::verb::sweep::extension_summary(&typed(&response)?);
+        let summary = crate::verb::sweep::extension_summary(&extended);
         self.out.note(&format!("{summary}; --new starts a new run"));
         let spec = &self.submission.spec;
         if !spec.volumes.is_empty() || !spec.attached.volumes.is_empty() {

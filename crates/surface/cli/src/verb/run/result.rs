@@ -1,6 +1,6 @@
 //! Prints the result of a finished run.
 
-use prism_api::{JobView, SweepView, TaskView, routes};
+use prism_api::{JobView, TaskView, routes};
 use prism_client::LogsQuery;
 use prism_client::ViewNotes;
 use prism_spec::{IsolationSpec, Submission};
@@ -54,12 +54,11 @@ async fn print(
     out: &CliOutput,
 ) -> CliResult {
     if submission.spec.sweep().is_some() {
-        let response = server.request(routes::SweepGet.at(id)).await?;
+        let (view, response) = server.fetch(routes::SweepGet.at(id)).await?;
         match out.format {
             Format::Ndjson => print_ndjson(server, id, out).await?,
             _ => sweep::print_sweep(&response, out)?,
         }
-        let view: SweepView = typed(&response)?;
         note_missing(server, id, &submission.spec, origin, out).await;
         if view.counts.failed > 0 {
             out.note("repeat the command to retry only the failures, with different resources or aggregate if needed; --new starts a new run");

@@ -127,10 +127,9 @@ pub(super) async fn await_start(
     let since = std::time::Instant::now();
     while wait && view.status == InstanceState::Starting && since.elapsed() < START_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(200)).await;
-        response = server
-            .request(routes::SandboxGet.at(view.id.to_string()))
+        (view, response) = server
+            .fetch(routes::SandboxGet.at(view.id.to_string()))
             .await?;
-        view = typed(&response)?;
     }
     if out.format == Format::Table {
         out.print(&format!("{}\n", view.id))?;

@@ -487,13 +487,8 @@ async fn poll_once(
             limit.unwrap_or_default().as_secs()
         );
         tracing::warn!(server = %id, %why, "automatically removing a server from the cluster");
-        let retired = control
-            .propose(
-                Command::Cluster(ClusterCommand::RetireServer { id, why }),
-                None,
-            )
-            .await;
-        retired.map_err(|why| why.message)?;
+        let retire = Command::Cluster(ClusterCommand::RetireServer { id, why });
+        control.propose(retire, None).await.map_err(|e| e.message)?;
     }
     Ok(())
 }

@@ -501,10 +501,16 @@ fn every_kind_of_event_is_listed() {
     let is_word =
         |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
     let mut paths =
-        vec![std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../core/state/src/decide")];
+        vec![std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../core/state/src")];
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        if !path
+            .iter()
+            .any(|part| part == "decide" || part == "decide.rs")
+        {
             continue;
         }
         let source = std::fs::read_to_string(path).unwrap();

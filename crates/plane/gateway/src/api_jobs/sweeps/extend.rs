@@ -80,11 +80,8 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
         blobs,
         seed,
     };
-    app.propose(
-        request,
-        Command::Job(JobCommand::ExtendSweep { to, incomplete }),
-    )
-    .await?;
+    let command = Command::Job(JobCommand::ExtendSweep { to, incomplete });
+    app.propose(request, command).await?;
     Ok(id)
 }
 

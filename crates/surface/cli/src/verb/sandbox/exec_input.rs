@@ -1,7 +1,7 @@
 //! Forwards input and signals to a remote command while its output is streamed.
 
 use std::cell::Cell;
-use std::io::Read;
+use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -49,7 +49,16 @@ impl InputForwarder<'_> {
         if self.stdin {
             let mut chunks = read_ahead();
             loop {
-                let chunk = chunks.recv().await;
+                let chunk = match chunks.recv().await.transpose() {
+                    Ok(chunk) => chunk,
+                    // Reading a closed terminal fails. The hangup is handled separately.
+                    Err(_) if self.tty => break,
+                    Err(error) => {
+                        is_lost.set(true);
+                        let why = format!("cannot read standard input: {error}");
+                        return self.input_lost(Exit::Failure, Fault::File, &why).await;
+                    }
+                };
                 let last = chunk.is_none();
                 // EOF on a raw terminal means that it closed, not that the user typed Ctrl-D.
                 if last && self.tty {
@@ -62,7 +71,10 @@ impl InputForwarder<'_> {
                     // On a terminal, the user can see which input arrived.
                     Err(e) if e.outcome() == Outcome::Unknown && !self.tty => {
                         is_lost.set(true);
-                        return self.input_lost().await;
+                        let why = "the connection to the server was lost, and only part of the input arrived";
+                        return self
+                            .input_lost(Exit::Unreachable, Fault::ResponseLost, why)
+                            .await;
                     }
                     // The command exited or closed its input. Its exit status reports the outcome.
                     Err(e) if e.outcome() != Outcome::Unknown => break,
@@ -74,22 +86,15 @@ impl InputForwarder<'_> {
         std::future::pending().await
     }
 
-    /// Handles a chunk that may not have arrived. Sends no EOF, so that the command cannot mistake
+    /// Handles input that may be incomplete. Sends no EOF, so that the command cannot mistake
     /// partial input for complete input.
-    async fn input_lost(&self) -> Failure {
+    async fn input_lost(&self, exit: Exit, fault: Fault, why: &str) -> Failure {
         let state = match self.owns_command && self.send("TERM").await.is_ok() {
             true => "the command was sent SIGTERM",
             false => "the command is still waiting for the rest",
         };
 
-        Failure::new(
-            Exit::Unreachable,
-            Fault::ResponseLost,
-            format!(
-                "the connection to the server was lost, and only part of the input arrived; {state}"
-            ),
-        )
-        .next(self.target.list_commands())
+        Failure::new(exit, fault, format!("{why}; {state}")).next(self.target.list_commands())
     }
 
     /// Sends a chunk of input, retrying until the command has read enough to accept it.
@@ -231,24 +236,38 @@ impl InputForwarder<'_> {
 }
 
 /// Reads standard input on a dedicated thread, because reads block. The thread exits with the process.
-pub(crate) fn read_ahead() -> mpsc::Receiver<Bytes> {
+pub(crate) fn read_ahead() -> mpsc::Receiver<io::Result<Bytes>> {
     let (send, chunks) = mpsc::channel(BUFFERED_CHUNKS);
-    std::thread::spawn(move || {
-        let mut stdin = crate::stdio::stdin();
-        let mut chunk = vec![0; CHUNK_BYTES];
-        loop {
-            match stdin.read(&mut chunk) {
-                Ok(0) | Err(_) => return,
-                Ok(n) => {
-                    if send
-                        .blocking_send(Bytes::copy_from_slice(&chunk[..n]))
-                        .is_err()
-                    {
-                        return;
-                    }
-                }
-            }
-        }
-    });
+    std::thread::spawn(move || send_chunks(crate::stdio::stdin(), &send));
     chunks
+}
+
+/// Sends `input` in chunks until it ends. A read error is sent as the last item.
+fn send_chunks(mut input: impl Read, send: &mpsc::Sender<io::Result<Bytes>>) {
+    let mut buffer = vec![0; CHUNK_BYTES];
+    loop {
+        let chunk = match input.read(&mut buffer) {
+            Ok(0) => return,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            read => read.map(|length| Bytes::copy_from_slice(&buffer[..length])),
+        };
+        let failed = chunk.is_err();
+        if send.blocking_send(chunk).is_err() || failed {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_error_is_not_the_end_of_input() {
+        let unreadable = std::fs::File::open("/").unwrap();
+        let (send, mut chunks) = mpsc::channel(BUFFERED_CHUNKS);
+        send_chunks(b"start".as_slice().chain(unreadable), &send);
+        assert_eq!(chunks.try_recv().unwrap().unwrap(), "start");
+        assert!(chunks.try_recv().unwrap().is_err());
+    }
 }

@@ -56,7 +56,7 @@ async fn show_output(channel: &Channel, is_raw: bool, out: &CliOutput) -> Result
 /// Returns at the detach key.
 async fn send_input(channel: &Channel) -> Result<(), Failure> {
     let mut input = read_ahead();
-    while let Some(mut data) = input.recv().await {
+    while let Some(Ok(mut data)) = input.recv().await {
         let detach_at = data.iter().position(|byte| *byte == DETACH_KEY);
         data.truncate(detach_at.unwrap_or(data.len()));
         if !data.is_empty() {

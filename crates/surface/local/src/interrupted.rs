@@ -68,8 +68,7 @@ impl RunDir {
                         || run.dir.display().to_string(),
                         |(id, name)| format!("{name} ({id})"),
                     );
-                    self.remove(&run.dir);
-                    if !run.dir.exists() {
+                    if self.remove(&run.dir) {
                         report(&format!(
                             "removed interrupted run {label}; the {KEPT_PER_COMMAND} newest of each command are kept"
                         ));

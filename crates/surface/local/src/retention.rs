@@ -133,8 +133,7 @@ impl RunDir {
         }
         let mut removed = 0;
         for dir in others.iter().take_while(|_| shortfall() > 0) {
-            self.remove(dir);
-            removed += 1;
+            removed += u64::from(self.remove(dir));
         }
         removed
     }
@@ -181,13 +180,19 @@ impl RunDir {
         finished
     }
 
-    pub(crate) fn remove(&self, dir: &Path) {
+    /// Deletes a run and records its removal. Returns false if it is locked or cannot be deleted.
+    pub(crate) fn remove(&self, dir: &Path) -> bool {
         // Hold the lock during removal, so that no run starts in a directory being deleted.
-        let Ok(lock) = open_lock(dir) else { return };
+        let Ok(lock) = open_lock(dir) else {
+            return false;
+        };
         if lock.try_lock().is_err() {
-            return;
+            return false;
         }
         let job = std::fs::read_to_string(dir.join("job")).unwrap_or_default();
+        if std::fs::remove_dir_all(dir).is_err() {
+            return false;
+        }
         let log = self.root.join("removed");
         let is_long = std::fs::metadata(&log).is_ok_and(|meta| meta.len() > REMOVAL_LOG_MAX);
         let mut options = OpenOptions::new();
@@ -200,7 +205,7 @@ impl RunDir {
         let _ = options
             .open(log)
             .and_then(|mut file| file.write_all(job.as_bytes()));
-        let _ = std::fs::remove_dir_all(dir);
+        true
     }
 }
 
@@ -278,6 +283,15 @@ fn disk_usage(dir: &Path) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_locked_run_does_not_count_as_removed() {
+        let root = tempfile::tempdir().unwrap();
+        let run = RunDir::under(root.path().to_owned(), "0000000000000000");
+        let _lock = run.lock().unwrap();
+        assert!(!run.remove(&run.dir));
+        assert!(run.dir.exists() && !root.path().join("removed").exists());
+    }
 
     #[test]
     fn pruning_removes_only_unused_runs_over_the_age_or_size_limit() {

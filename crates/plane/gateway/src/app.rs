@@ -41,9 +41,9 @@ pub(crate) struct GatewayShared {
     pub(crate) config: GatewayConfig,
     pub(crate) metrics: Metrics,
     pub(crate) replays: ReplayCache,
-    pub(crate) removed_jobs: crate::api_cluster::webhooks::RemovedViews<prism_api::JobView>,
+    pub(crate) removed_jobs: crate::handler::removed_views::RemovedViews<prism_api::JobView>,
     pub(crate) removed_workloads:
-        crate::api_cluster::webhooks::RemovedViews<prism_api::WorkloadView>,
+        crate::handler::removed_views::RemovedViews<prism_api::WorkloadView>,
     pub(crate) image_lookups: workloads::SuspendedLookups,
     pub(crate) stack_loads: stacks::BackgroundLoads,
     pub(crate) pushes: stacks::PushQueue,
@@ -521,9 +521,7 @@ pub(crate) async fn dispatch(
         Op::JoinTokenRevoke => boxed(|| join_tokens::revoke(app, request)).await,
         Op::EventList => boxed(|| events::list(app, &request)).await,
         Op::EventVerify => boxed(|| events::verify(app)).await,
-        Op::DataImpactGet => {
-            boxed(|| crate::api_instances::impact::preview::get(app, request)).await
-        }
+        Op::DataImpactGet => boxed(|| crate::api_cluster::impact_preview::get(app, request)).await,
         Op::Explain => boxed(|| explain::get(app, &request)).await,
         Op::ImageLoad => boxed(|| images::load(app, &request)).await,
         Op::ContentMissing => boxed(|| crate::api_data::contents::missing(app, &request)).await,

@@ -8,6 +8,7 @@ pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod explain;
 pub(crate) mod gossip_keys;
+pub(crate) mod impact_preview;
 pub(crate) mod join_tokens;
 pub(crate) mod logins;
 pub(crate) mod metrics;

@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(crate) mod contents;
 pub(crate) mod events;
 pub(crate) mod images;
+pub(crate) mod in_use;
 pub(crate) mod pulls;
 pub(crate) mod secrets;
 pub(crate) mod vault_secrets;

@@ -9,7 +9,7 @@ use prism_spec::{Attachments, SecretUse, limits};
 use prism_state::{AccessCommand, Command, SecretRecord, State};
 use prism_types::{Name, Reason, TimeMs};
 
-use crate::api_instances::workloads::in_use::secret_user;
+use crate::api_data::in_use::secret_user;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;

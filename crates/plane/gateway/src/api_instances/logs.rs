@@ -1,22 +1,19 @@
 //! Serves task, exec and instance output as raw bytes from an offset, optionally following it.
 
-mod locate;
-
 use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::api_jobs::log_location::{LogHolder, not_connected, ran};
 use axum::body::Body;
 use axum::http::{HeaderValue, Response};
-use locate::{LogHolder, ran};
-pub(crate) use locate::{error_of, holder};
 use prism_protocol::{Chunk, LogOf, NodeRpc, Stream};
 use prism_state::State;
 use prism_types::{Backoff, NodeId, Reason, TaskRef, TaskState};
 
 use crate::api_instances::log_source::LogSource;
 use crate::api_instances::sandboxes::{self, LocatedInstance};
-use crate::api_jobs::tasks;
+use crate::api_jobs::{log_location, tasks};
 use crate::app::App;
 use crate::handler::accept::{BYTES, EVENTS};
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -129,7 +126,7 @@ impl Source {
             let all = app
                 .control
                 .read(|s| s.nodes().map(|n| n.record().id).collect());
-            let (nodes, _) = locate::earlier(app, all.await, task)
+            let (nodes, _) = log_location::earlier(app, all.await, task)
                 .await
                 .map_err(|why| why.rejection.message.clone())?;
             self.log_source.node = nodes
@@ -255,12 +252,12 @@ pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     let follow = request.query.flag("follow");
     let (task, nodes) = attempt(app, request, follow).await?;
     let offset = request.query.number("offset").unwrap_or(0);
-    let description = locate::output_of(task);
+    let description = log_location::output_of(task);
     let ran = ran(app, task).await;
     if let Some((id, name)) = &ran {
         app.await_node(*id).await;
         if app.control.node(*id).is_none() {
-            return Err(locate::not_connected(task, "is", name));
+            return Err(log_location::not_connected(task, "is", name));
         }
     }
     let latest_node = app.control.read(|s| {
@@ -321,11 +318,11 @@ async fn candidate_nodes(
     task: TaskRef,
     is_last: bool,
 ) -> ApiResult<Vec<NodeId>> {
-    let (nodes, holder) = locate::earlier(app, nodes, task).await?;
+    let (nodes, holder) = log_location::earlier(app, nodes, task).await?;
     let missing = |which| {
         ApiError::not_found(format!(
             "no connected node has {}: the attempt ran on a node that {which}, or printed nothing; see prismctl node ls",
-            locate::output_of(task)
+            log_location::output_of(task)
         ))
     };
     match holder {
@@ -335,7 +332,7 @@ async fn candidate_nodes(
             Ok(nodes)
         }
         LogHolder::MaybeOffline => Err(missing("is offline").retryable()),
-        LogHolder::NoMember if !is_last && locate::was_node_removed(app, task).await? => {
+        LogHolder::NoMember if !is_last && log_location::was_node_removed(app, task).await? => {
             Err(missing("was removed"))
         }
         _ => Ok(nodes),

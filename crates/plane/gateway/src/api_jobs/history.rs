@@ -7,8 +7,7 @@ use prism_state::{EventRecord, State, Subject, TaskView, decode_event, event_key
 use prism_store::{Key, KeyRange};
 use prism_types::{JobId, NodeId, Reason, TaskRef, TaskState};
 
-use crate::api_instances::logs;
-use crate::api_jobs::{attempts, tasks};
+use crate::api_jobs::{attempts, log_location, tasks};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 
@@ -135,7 +134,7 @@ pub(crate) async fn last_failure(
         .reason
         .map_or(String::new(), |reason| format!(" ({reason})"));
     Ok(Some(
-        match logs::error_of(
+        match log_location::error_of(
             app,
             TaskRef {
                 job,

@@ -121,7 +121,7 @@ pub(crate) async fn admit_job(
     contents::check(app, &spec.namespace, &trees).await?;
     contents::replicate(app, effect, &spec.namespace, &trees, contents::COPY_WAIT).await?;
     app.control
-        .read(|s| crate::api_cluster::pools::check_names(s, spec))
+        .read(|s| crate::api_jobs::pool_admission::check_names(s, spec))
         .await?;
     let offload = &spec.attached.offload;
     if offload.cluster.is_some() && offload.rerun_after.is_none() {
@@ -151,7 +151,7 @@ pub(crate) async fn admit_job(
     match work.admit(app, fit).await {
         Err(rejection) => {
             app.control
-                .read(|s| crate::api_cluster::pools::reconsider(s, spec, rejection))
+                .read(|s| crate::api_jobs::pool_admission::reconsider(s, spec, rejection))
                 .await
         }
         admitted => admitted,

@@ -14,11 +14,11 @@ use prism_api::Op;
 use prism_types::{JobId, Reason};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::api_cluster::logins::has_logged_out;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::middleware::auth::{self, Caller};
+use crate::middleware::login_credential::has_logged_out;
 
 /// A body that aborts when a future completes.
 struct CancellableBody {

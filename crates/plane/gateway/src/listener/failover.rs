@@ -8,13 +8,13 @@ use axum::http::{HeaderValue, Request, Response};
 use prism_api::Route;
 use prism_types::Id;
 
-use crate::api_cluster::logins::LoginSecret;
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::effect::EffectTracker;
 use crate::listener::client::Client;
 use crate::listener::forward::{self, ForwardError, ReplayableRequest};
 use crate::listener::leader_router::{LeaderRouter, RouteTarget};
+use crate::middleware::login_credential::LoginSecret;
 use crate::middleware::pipeline::{X_CLIENT, X_FROM, X_REQUEST_ID};
 
 /// The time limit for forwarding a request, and the delay between attempts.

@@ -5,6 +5,7 @@ pub(crate) mod body;
 pub(crate) mod conditions;
 pub(crate) mod heartbeat;
 pub(crate) mod idempotency;
+pub(crate) mod login_credential;
 pub(crate) mod pipeline;
 pub(crate) mod request_digest;
 pub(crate) mod request_span;

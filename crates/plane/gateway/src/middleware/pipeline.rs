@@ -17,7 +17,6 @@ use prism_api::{Access, Op, Payload, ROUTES, Role, Route};
 use prism_frontend::SandboxCredential;
 use prism_types::{Id, Millis, Outcome, Reason, nearest};
 
-use crate::api_cluster::logins::LoginSecret;
 use crate::app::{App, EntryPoint};
 use crate::config::DiskSpace;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -31,6 +30,7 @@ use crate::listener::leader_router::{self, RouteTarget};
 use crate::listener::server::Peer;
 use crate::listener::{connections, health};
 use crate::middleware::heartbeat::Heartbeat;
+use crate::middleware::login_credential::LoginSecret;
 use crate::middleware::{auth, body, idempotency, request_span, sandbox_credential};
 
 pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

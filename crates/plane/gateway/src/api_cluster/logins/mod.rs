@@ -1,7 +1,5 @@
 //! Handlers for `/caller`, `/login-links` and `/sessions`.
 
-mod credential;
-
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CallerView, LOGIN_PATH, LoginLink, SessionCreated};
@@ -14,7 +12,7 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 use crate::middleware::auth::Caller;
-pub(crate) use credential::{LoginSecret, has_logged_out};
+use crate::middleware::login_credential::LoginSecret;
 
 pub(crate) fn get_caller(request: &ApiRequest) -> ApiResult<Response<Body>> {
     let caller = caller(request)?;

@@ -1,6 +1,5 @@
 //! Handlers for `/pools`.
 
-mod admission;
 mod apply;
 mod view;
 
@@ -17,7 +16,6 @@ use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response};
 use crate::middleware::idempotency;
 
-pub(crate) use admission::{check_names, reconsider};
 pub(crate) use apply::apply;
 pub(crate) use view::candidates;
 

@@ -2,7 +2,6 @@
 
 mod delivery;
 mod message;
-mod removed;
 
 use axum::body::Body;
 use axum::http::Response;
@@ -10,7 +9,6 @@ pub(crate) use delivery::deliver;
 use prism_api::{EventView, Role, WebhookBody, WebhookTested, WebhookView};
 use prism_state::{AccessCommand, Command, Subject, WebhookRecord};
 use prism_types::{Id, Name, Noun, Reason, Verb};
-pub(crate) use removed::RemovedViews;
 
 use crate::api_data::events;
 use crate::app::App;

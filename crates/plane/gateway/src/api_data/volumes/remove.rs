@@ -39,7 +39,7 @@ pub(crate) fn removable(state: &State, request: &ApiRequest, key: &str) -> ApiRe
     }
     let current = state.volume_users().remove(key).unwrap_or_default();
     let user = current.first().map(ToString::to_string);
-    match user.or_else(|| crate::api_instances::workloads::in_use::volume_user(state, key)) {
+    match user.or_else(|| crate::api_data::in_use::volume_user(state, key)) {
         Some(user) => Err(ApiError::new(
             Reason::Conflict,
             format!("the volume is in use by {user}"),

@@ -4,7 +4,6 @@ mod apply;
 mod change;
 mod explain;
 pub(crate) mod image;
-pub(crate) mod in_use;
 pub(crate) mod instances;
 pub(crate) mod locate;
 pub(crate) mod logs;

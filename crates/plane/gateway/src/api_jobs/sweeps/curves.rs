@@ -109,7 +109,7 @@ async fn catch_up(
     }
     let node = app
         .control
-        .node(crate::api_instances::logs::holder(&app, task).await?)?;
+        .node(crate::api_jobs::log_location::holder(&app, task).await?)?;
     loop {
         let offset = reader.curve().offset;
         let chunk = node.output(LogOf::Task(task), Stream::Stdout, offset, CHUNK_BYTES, None);

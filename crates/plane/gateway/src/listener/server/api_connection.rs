@@ -13,7 +13,7 @@ use prism_pki::VerifiedClient;
 use prism_store::BoxFuture;
 
 use super::Peer;
-use crate::api_cluster::logins::LoginSecret;
+use crate::middleware::login_credential::LoginSecret;
 
 struct ClientHandler {
     api: Router,

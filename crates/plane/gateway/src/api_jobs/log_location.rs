@@ -10,7 +10,7 @@ use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 
 /// Who has output of an earlier attempt.
-pub(super) enum LogHolder {
+pub(crate) enum LogHolder {
     First,
     MaybeOffline,
     NoMember,
@@ -18,7 +18,7 @@ pub(super) enum LogHolder {
 
 /// The nodes to ask for an earlier attempt, the one that has its output first.
 /// Refuses for now while a node that may have it is expected back.
-pub(super) async fn earlier(
+pub(crate) async fn earlier(
     app: &App,
     nodes: Vec<NodeId>,
     task: TaskRef,
@@ -48,7 +48,7 @@ pub(super) async fn earlier(
 }
 
 /// Whether a node was removed since a job was made, as far as events are kept.
-pub(super) async fn was_node_removed(app: &App, task: TaskRef) -> ApiResult<bool> {
+pub(crate) async fn was_node_removed(app: &App, task: TaskRef) -> ApiResult<bool> {
     // Numbers of nodes are not used again, which spares most clusters the search.
     let ever = app
         .control
@@ -60,14 +60,14 @@ pub(super) async fn was_node_removed(app: &App, task: TaskRef) -> ApiResult<bool
             .is_some_and(|event| event.at.0 >= task.job.0.unix_ms()))
 }
 
-pub(super) fn output_of(task: TaskRef) -> String {
+pub(crate) fn output_of(task: TaskRef) -> String {
     format!(
         "the output of attempt {} of task {}",
         task.attempt, task.index
     )
 }
 
-pub(super) fn not_connected(task: TaskRef, is: &str, name: &str) -> ApiError {
+pub(crate) fn not_connected(task: TaskRef, is: &str, name: &str) -> ApiError {
     let why = format!(
         "{} {is} on node {name}, which is not connected; try again when it reconnects: prismctl node info {name}",
         output_of(task)
@@ -128,7 +128,7 @@ pub(crate) async fn error_of(app: &App, task: TaskRef) -> Option<String> {
 
 /// The node that has the output of a task's last attempt. For a borrowed node's finished attempt,
 /// that is a server.
-pub(super) async fn ran(app: &App, task: TaskRef) -> Option<(NodeId, String)> {
+pub(crate) async fn ran(app: &App, task: TaskRef) -> Option<(NodeId, String)> {
     let ran = app.control.read(|s| {
         let at = s.task(task.job, task.index)?;
         let node = s

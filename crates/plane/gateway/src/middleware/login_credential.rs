@@ -29,7 +29,7 @@ impl std::fmt::Debug for LoginSecret {
 }
 
 impl LoginSecret {
-    pub(super) fn generate(token: TokenId) -> ApiResult<NewToken> {
+    pub(crate) fn generate(token: TokenId) -> ApiResult<NewToken> {
         let mut secret = auth::random_token(token)?;
         secret.text = secret.text.replacen("pt_", "ps_", 1);
         Ok(secret)

@@ -62,7 +62,7 @@ async fn visible(app: &App, request: &ApiRequest, action: DataAction<'_>) -> Ent
                 .as_ref()
                 .is_none_or(|name| request.can_see(name))
         });
-        super::views(s, entries)
+        crate::api_instances::impact::views(s, entries)
     };
     Ok(app.control.read(read).await)
 }

@@ -23,7 +23,7 @@ pub(crate) fn check_names(state: &State, spec: &JobSpec) -> ApiResult<()> {
     let error = match state.pool(&name) {
         Some(_) => ApiError::invalid(format!("pools: pool {name} is being removed")),
         None => ApiError::invalid(format!("pools: there is no pool {name}"))
-            .nearest(super::similar(state, name.as_str())),
+            .nearest(crate::api_cluster::pools::similar(state, name.as_str())),
     };
     Err(error.detail("field", "pools"))
 }

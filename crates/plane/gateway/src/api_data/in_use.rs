@@ -4,8 +4,8 @@ use prism_spec::{DockerSpec, InstanceSpec, image_volume_name, is_image_volume_of
 use prism_state::{RevisionRecord, State, WorkloadRecord};
 use prism_types::Name;
 
-use super::status::listed_instances;
-use super::view::pinned_image;
+use crate::api_instances::workloads::status::listed_instances;
+use crate::api_instances::workloads::view::pinned_image;
 
 /// Names a retained revision that passes `uses`, preferring a current one.
 fn user(state: &State, uses: impl Fn(&WorkloadRecord, &RevisionRecord) -> bool) -> Option<String> {

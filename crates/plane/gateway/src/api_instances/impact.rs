@@ -1,7 +1,5 @@
 //! Reports effects on stored data, and refuses a loss that the caller has not accepted.
 
-pub(crate) mod preview;
-
 use prism_api::DataImpactView;
 use prism_state::{DataAction, DataImpact, State, data_impact};
 use prism_types::Reason;

@@ -24,7 +24,7 @@ impl<T: Clone> RemovedViews<T> {
         all.truncate(KEPT);
     }
 
-    pub(super) fn get(&self, id: Id) -> Option<T> {
+    pub(crate) fn get(&self, id: Id) -> Option<T> {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

@@ -17,18 +17,20 @@ use prism_types::{Outcome, Reason, Rejection, TimeMs};
 use tokio_util::sync::CancellationToken;
 
 use crate::GatewayConfig;
-use crate::api_cluster::metrics::Metrics;
 use crate::api_cluster::{
     backups, ca, cluster, explain, gossip_keys, join_tokens, namespaces, nodes, peers, tokens,
 };
 use crate::api_data::{events, images};
-use crate::api_instances::{agents, execs, files, sandboxes, snapshots, stacks, workloads};
+use crate::api_instances::{
+    agents, execs, files, sandbox_start, sandboxes, snapshots, stacks, workloads,
+};
 use crate::api_jobs::{jobs, results, submit, sweeps, tasks};
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 use crate::handler::memory_budget::MemoryBudget;
 use crate::handler::response;
 use crate::handler::stream::StreamCounter;
+use crate::listener::counters::Metrics;
 use crate::listener::health;
 use crate::listener::leader_router::{self, LeaderRouter};
 use crate::middleware::idempotency::ReplayCache;
@@ -383,7 +385,7 @@ pub(crate) async fn dispatch(
             boxed(|| sweeps::act(app, request)).await
         }
         Op::SweepExtend | Op::SweepFinish => boxed(|| sweeps::act(app, request)).await,
-        Op::SandboxCreate => boxed(|| submit::sandbox(app, request)).await,
+        Op::SandboxCreate => boxed(|| sandbox_start::sandbox(app, request)).await,
         Op::SandboxList => boxed(|| sandboxes::list(app, &request)).await,
         Op::SandboxGet => boxed(|| sandboxes::get(app, &request)).await,
         Op::SandboxDelete => boxed(|| sandboxes::delete(app, request)).await,

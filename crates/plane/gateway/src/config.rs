@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use prism_pki::{Pin, certificate_pins};
 
-use crate::api_cluster::certificates::Authority;
-use crate::api_cluster::gossip_keys::Gossip;
-use crate::api_cluster::join_tokens::JoinEndpoint;
+use crate::services::{Authority, Gossip, JoinEndpoint};
 
 /// The free-space status of the server's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]

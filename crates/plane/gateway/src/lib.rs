@@ -16,13 +16,8 @@ pub mod internals;
 mod listener;
 mod middleware;
 pub mod remote;
+mod services;
 
-pub use api_cluster::certificates::Authority;
-pub use api_cluster::gossip_keys::{
-    Gossip, GossipHint, GossipStats, HintState, KeyChange, KeyName,
-};
-pub use api_cluster::join_tokens::JoinEndpoint;
-pub use api_data::vault_secrets::SecretReader;
 pub use config::{
     DiskGauge, DiskSpace, GatewayConfig, Peer, Peers, StoreGauge, StoreHealth, StoreTrouble,
 };
@@ -33,3 +28,7 @@ pub use listener::server::http2::serve_http2;
 pub use listener::server::{Gateway, serve, serve_tls};
 pub use listener::tls::TlsProvider;
 pub use prism_frontend::{new_token, read_token};
+pub use services::Authority;
+pub use services::JoinEndpoint;
+pub use services::SecretReader;
+pub use services::{Gossip, GossipHint, GossipStats, HintState, KeyChange, KeyName};

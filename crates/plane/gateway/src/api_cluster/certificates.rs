@@ -1,18 +1,15 @@
 //! Handlers for `/ca/certificates` and `/ca/rotate`: client certificates and root rotation.
 
-use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CaIssue, CaIssued, CaRotate, RotationView};
-use prism_pki::{Pin, certificate_pins, chain_to_pem, parse_pem_request, request_pin};
+use prism_pki::{certificate_pins, chain_to_pem, parse_pem_request, request_pin};
 use prism_state::{
     AccessCommand, ClusterCommand, Command, Reply, RootRecord, RotationRecord, State,
 };
-use prism_store::BoxFuture;
-use prism_types::{Millis, Reason, Rejection, Scope, TokenId, parse_duration};
+use prism_types::{Millis, Reason, Scope, TokenId, parse_duration};
 
 use crate::api_cluster::ca;
 use crate::api_cluster::tokens::{check_name, check_storable, scope_entries};
@@ -22,55 +19,10 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 use crate::middleware::auth;
+use crate::services::Authority;
 
 /// Maximum lifetime of a client certificate.
 const LIFETIME_MAX: Millis = Millis(90 * 24 * 3_600_000);
-
-/// This server's access to the cluster's certificate authority.
-pub trait Authority: Debug + Send + Sync {
-    /// The currently trusted root certificates (DER), newest first.
-    fn roots(&self) -> Vec<Vec<u8>>;
-
-    /// The root certificate (DER) that this server's certificates chain to.
-    ///
-    /// # Errors
-    /// Fails if this server has no root certificate.
-    fn root(&self) -> Result<Vec<u8>, Rejection>;
-
-    /// Signs an API client's CSR (PKCS #10, DER) and returns the chain (DER). The certificate
-    /// represents token `id` and expires at `until` (Unix seconds).
-    ///
-    /// # Errors
-    /// Fails if the CSR is malformed or this server cannot issue certificates.
-    fn sign_client(
-        &self,
-        request: &[u8],
-        id: TokenId,
-        until: i64,
-    ) -> Result<Vec<Vec<u8>>, Rejection>;
-
-    /// Creates the next root CA and persists its key, or fetches the root from the external issuer.
-    /// Returns its certificate (DER).
-    ///
-    /// # Errors
-    /// Fails if the root cannot be saved or the issuer has no new one.
-    fn next_root(&self) -> BoxFuture<'_, Result<Vec<u8>, Rejection>>;
-
-    /// Describes the external issuer for display. Returns `None` for the built-in CA.
-    fn issuer(&self) -> Option<String>;
-
-    /// The pin for this server's clients, if it is not the root's.
-    fn api_pin(&self) -> Option<Pin>;
-
-    /// Checks that the CA rotation may be finished manually.
-    ///
-    /// # Errors
-    /// Returns the reason that it may not.
-    fn check_can_finish_rotation(&self) -> Result<(), Rejection>;
-
-    /// Connections rejected by the cluster listener since startup, by reason.
-    fn rejected_connections(&self) -> BTreeMap<&'static str, u64>;
-}
 
 fn authority(app: &App) -> ApiResult<Arc<dyn Authority>> {
     app.config.authority.clone().ok_or_else(|| {

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{CandidateView, ExplainView, RECENT_TROUBLE};
+use prism_api::{ExplainView, RECENT_TROUBLE};
 use prism_diagnostics::error_summary::summarize_failure;
-use prism_scheduler::{Explanation, NodeFit};
+use prism_scheduler::Explanation;
 use prism_state::{Job, RemovedRecord, State, Visibility};
 use prism_types::{
     ExitStatus, JobId, JobState, MessageMarker, Millis, NodeId, NodeState, Reason, Rejection,
@@ -18,11 +18,12 @@ use prism_types::{
 use serde_json::{Value, json};
 
 use crate::api_instances::workloads;
+use crate::api_instances::workloads::explain::candidates;
 use crate::api_jobs::{attempts, history, jobs, tasks};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::handler::response;
+use crate::handler::{response, workload_lookup};
 use crate::listener::leader_router::now;
 
 const HOUR: Millis = Millis(3_600_000);
@@ -80,7 +81,7 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
     match state.find_node(text) {
         Ok(node) => Ok((Subject::Node, node.record().state.to_string(), None)),
         Err(_) => {
-            if let Some(id) = workloads::search(state, text, visibility)? {
+            if let Some(id) = workload_lookup::search(state, text, visibility)? {
                 return Ok((Subject::Workload(id), String::new(), None));
             }
             if let Some(agent) = state.search_agent(text, visibility)? {
@@ -145,27 +146,6 @@ fn with_explanation(mut view: ExplainView, found: Explanation) -> ExplainView {
     view.summary.clone_from(&found.sentence);
     view.candidates = candidates(found);
     view
-}
-
-/// The scheduler's verdict on each node.
-pub(crate) fn candidates(found: Explanation) -> Vec<CandidateView> {
-    let candidates = found.nodes.into_iter().map(|n| match n.verdict {
-        NodeFit::Fits(score) => CandidateView {
-            node: n.name,
-            fits: true,
-            score: Some(score.total()),
-            reason: None,
-            cause: None,
-        },
-        NodeFit::Rejected(why) => CandidateView {
-            node: n.name,
-            fits: false,
-            score: None,
-            reason: Some(why.message),
-            cause: why.cause,
-        },
-    });
-    candidates.collect()
 }
 
 /// Adds why and where the job's tasks fail, and a note from one of the first completed tasks.

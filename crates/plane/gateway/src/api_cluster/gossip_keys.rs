@@ -1,7 +1,5 @@
-//! Handlers for `/cluster/keys`: step-by-step rotation of gossip encryption keys. Also defines the
-//! API's view of gossip membership.
+//! Handlers for `/cluster/keys`: step-by-step rotation of gossip encryption keys.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,99 +7,18 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{GossipHolderView, GossipKeyInstall, GossipKeyView, GossipKeysView, Op};
 use prism_state::{ClusterCommand, Command, GossipRecord, State};
-use prism_store::BoxFuture;
-use prism_types::{Name, NodeId, Reason, Rejection};
+use prism_types::{Name, NodeId, Reason};
 
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
+use crate::services::{Gossip, KeyChange, KeyName};
 
 /// How long a key change waits for all servers to confirm it.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(8);
 /// How often the servers are polled for their keys.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The ID of a gossip key.
-pub type KeyName = [u8; 4];
-
-/// A server's status according to gossip.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HintState {
-    /// The server responds.
-    Alive,
-    /// The server missed a probe but may still respond.
-    Suspect,
-    /// The server no longer responds.
-    Failed,
-    /// The server announced that it was leaving.
-    Left,
-}
-
-/// Gossip's view of one server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GossipHint {
-    /// The server's ID.
-    pub id: NodeId,
-    /// The server's status.
-    pub state: HintState,
-    /// The round-trip time, if known.
-    pub round_trip: Option<Duration>,
-    /// Why an offline server is not removed automatically.
-    pub retained_reason: Option<String>,
-}
-
-/// Gossip traffic since this server started, and the encryption keys in use.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GossipStats {
-    /// The installed keys. The first one encrypts.
-    pub keys: Vec<KeyName>,
-    /// Datagrams sent, and their total bytes.
-    pub sent: (u64, u64),
-    /// Datagrams received, including rejected ones, and their total bytes.
-    pub received: (u64, u64),
-    /// Datagrams that could not be sent.
-    pub unsent: u64,
-    /// Rejected datagrams, by reason.
-    pub rejected: Vec<(&'static str, u64)>,
-    /// The number of times this server stalled and therefore suspected no peer.
-    pub stalls: u64,
-    /// The number of times this server refuted a report that it was down.
-    pub refuted: u64,
-}
-
-/// A change to the gossip key ring.
-#[derive(Clone, Debug)]
-pub enum KeyChange {
-    /// Adds a key without encrypting with it yet. `None` generates one.
-    Install(Option<String>),
-    /// Makes this the primary key, which encrypts.
-    Use(KeyName),
-    /// Removes this key.
-    Remove(KeyName),
-}
-
-/// The gossip operations that the API needs.
-pub trait Gossip: Send + Sync + fmt::Debug {
-    /// The current status of all servers, including this one.
-    fn hints(&self) -> BoxFuture<'_, Vec<GossipHint>>;
-
-    /// Traffic statistics, or `None` while gossip is not running.
-    fn traffic(&self) -> BoxFuture<'_, Option<GossipStats>>;
-
-    /// Queries each server for its keys. Servers that do not respond are omitted.
-    fn report(&self) -> BoxFuture<'_, Vec<(NodeId, Vec<KeyName>)>>;
-
-    /// Returns the record that results from applying `change`.
-    ///
-    /// # Errors
-    /// Fails if the change is invalid.
-    fn apply_key_change(
-        &self,
-        now: &GossipRecord,
-        change: KeyChange,
-    ) -> Result<GossipRecord, Rejection>;
-}
 
 /// Formats a key ID as hexadecimal digits.
 pub(crate) fn key_text(name: &KeyName) -> String {

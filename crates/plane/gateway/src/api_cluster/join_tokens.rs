@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole};
-use prism_pki::{JoinSecret, JoinToken, Pin};
+use prism_pki::{JoinSecret, JoinToken};
 use prism_state::{AccessCommand, Command, JoinTokenRecord, Reply};
 use prism_types::{IpRange, Reason, TimeMs, TokenId, parse_duration};
 
@@ -18,15 +18,6 @@ use crate::handler::response;
 
 /// The default lifetime of a join token.
 const DEFAULT_LIFETIME: &str = "1h";
-
-/// The endpoint through which nodes join the cluster.
-#[derive(Clone, Debug)]
-pub struct JoinEndpoint {
-    /// The pin of the cluster's root CA.
-    pub pin: Pin,
-    /// The server's advertised cluster address.
-    pub address: String,
-}
 
 pub(crate) fn role(role: prism_state::MemberRole) -> MemberRole {
     match role {

@@ -111,7 +111,7 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
         format!("sandbox {display_name} was created without a disk size, so the quota does not count its files (up to 10 GiB); recreate it from a snapshot to have them counted")
     });
     let workloads =
-        crate::api_instances::workloads::with_specs(state).filter(|(w, _)| w.namespace == *name);
+        crate::handler::workload_lookup::with_specs(state).filter(|(w, _)| w.namespace == *name);
     let workloads = workloads.filter_map(|(w, spec)| {
         let problem = match quota.infeasible_reason(&spec.charged(), 0) {
             Some(why) => {

@@ -23,7 +23,6 @@ use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 
-pub(crate) use guests::emulating_nodes;
 pub(crate) use listing::list_nodes;
 pub(crate) use work::list_work;
 

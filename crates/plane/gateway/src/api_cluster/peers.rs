@@ -10,11 +10,11 @@ use prism_state::quorum::{Replica, lacks_majority};
 use prism_state::{ClusterCommand, Command, State};
 use prism_types::{Reason, Rejection};
 
-use crate::api_cluster::gossip_keys::{GossipHint, HintState};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::{list, response};
+use crate::services::{GossipHint, HintState};
 
 /// A server that responds within this time counts as online.
 const ONLINE_TIMEOUT: Duration = Duration::from_secs(3);

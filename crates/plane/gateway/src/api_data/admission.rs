@@ -307,7 +307,7 @@ impl AdmissionRequest<'_> {
             };
             misfit.or_else(|| self.mount_misfit(state, node)).or(size)
         };
-        // A pool's nodes are temporary, so `pools::reconsider` checks the pool instead.
+        // A pool's nodes are temporary, so `pool_admission::reconsider` checks the pool instead.
         let all = || {
             state
                 .nodes()

@@ -1,11 +1,10 @@
 //! Finds the workload or agent that keeps a volume, image or secret from being removed.
 
-use prism_spec::{DockerSpec, InstanceSpec, image_volume_name, is_image_volume_of};
+use prism_spec::{DockerSpec, ImageRef, InstanceSpec, image_volume_name, is_image_volume_of};
 use prism_state::{RevisionRecord, State, WorkloadRecord};
 use prism_types::Name;
 
-use crate::api_instances::workloads::status::listed_instances;
-use crate::api_instances::workloads::view::pinned_image;
+use crate::handler::workload_lookup::{listed_instances, pinned_image};
 
 /// Names a retained revision that passes `uses`, preferring a current one.
 fn user(state: &State, uses: impl Fn(&WorkloadRecord, &RevisionRecord) -> bool) -> Option<String> {
@@ -99,4 +98,16 @@ pub(crate) fn secret_user(state: &State, namespace: &Name, name: &str) -> Option
         can_start && !workload.deleting && uses(&revision.spec)
     })
     .or_else(|| agent_user(state, uses))
+}
+
+/// A schedule that uses the image, by its pinned reference or its name.
+pub(crate) fn schedule_using_image(
+    state: &State,
+    is_meant: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let user = state.scheduled_specs().find(|spec| match &spec.image {
+        ImageRef::Named(own) => is_meant(own) || own.split('@').next().is_some_and(&is_meant),
+        ImageRef::Host => false,
+    })?;
+    Some(format!("schedule {}", user.name))
 }

@@ -170,7 +170,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let user = |s: &prism_state::State| {
         let is_meant = |own: &str| short(own) == short(name);
         crate::api_data::in_use::image_user(s, is_meant)
-            .or_else(|| crate::api_jobs::schedules::image_user(s, is_meant))
+            .or_else(|| crate::api_data::in_use::schedule_using_image(s, is_meant))
     };
     if let Some(user) = app.control.read(user).await {
         return Err(ApiError::new(

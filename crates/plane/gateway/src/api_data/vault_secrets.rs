@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use prism_api::VaultSecretBody;
 use prism_spec::limits::SECRET_MAX;
 use prism_state::{AccessCommand, Command, SecretRecord, VaultSource};
@@ -17,12 +17,6 @@ use crate::handler::api_request::ApiRequest;
 use crate::listener::leader_router::{LeaderRouter, RouteTarget};
 
 const CONCURRENT_READS: usize = 8;
-
-/// Reads values from Vault's KV store with the server's identity.
-pub trait SecretReader: std::fmt::Debug + Send + Sync {
-    /// Reads `MOUNT/PATH#FIELD` within a bounded time. An error must not contain a value.
-    fn read<'a>(&'a self, reference: &'a str) -> BoxFuture<'a, Result<Vec<u8>, Rejection>>;
-}
 
 async fn read(app: &App, reference: &str) -> Result<Vec<u8>, Rejection> {
     let Some(reader) = &app.config.secret_reader else {

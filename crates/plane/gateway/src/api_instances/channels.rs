@@ -14,13 +14,14 @@ use prism_types::file_session::SessionKind;
 use prism_types::{Endpoint, Noun, Reason, Rejection};
 
 use crate::api_instances::files::absolute;
-use crate::api_instances::sandboxes::{LocatedInstance, place};
+use crate::api_instances::sandboxes::place;
 use crate::api_instances::workloads::locate;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 use crate::handler::stream::{self, Sink};
+use crate::handler::workload_lookup::LocatedInstance;
 use crate::middleware::pipeline;
 
 /// How often the node is told that a slow reader is still there.

@@ -13,13 +13,13 @@ use prism_types::{InstanceId, InstanceState, Noun, Outcome, Reason, RunReport, S
 
 use self::streaming::streamed;
 use self::validate::id_of_key;
-use crate::api_instances::sandboxes::{self, LocatedInstance};
-use crate::api_instances::workloads;
+use crate::api_instances::{sandboxes, workloads};
 use crate::api_jobs::output;
 use crate::app::App;
 use crate::handler::accept::{JSON, LINES};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::workload_lookup::LocatedInstance;
 use crate::handler::{list, response};
 
 mod control;

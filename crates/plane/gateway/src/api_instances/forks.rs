@@ -9,7 +9,7 @@ use prism_protocol::{NodeRpc, SnapshotCall};
 use prism_state::{Command, InstanceCommand, Reply, State};
 use prism_types::{InstanceId, InstanceState, Outcome, Reason, parse_duration};
 
-use crate::api_instances::{channels, sandboxes};
+use crate::api_instances::{channels, sandbox_start, sandboxes};
 use crate::api_jobs::submit;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -95,7 +95,7 @@ async fn create_copies(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply>
 async fn wait_for_starts(app: &App, copies: &[InstanceId]) -> bool {
     let all = async {
         for id in copies {
-            if submit::wait_until_started(app, *id).await == Some(InstanceState::Starting) {
+            if sandbox_start::wait_until_started(app, *id).await == Some(InstanceState::Starting) {
                 return false;
             }
         }

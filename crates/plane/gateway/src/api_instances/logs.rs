@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api_jobs::log_location::{LogHolder, not_connected, ran};
 use axum::body::Body;
 use axum::http::{HeaderValue, Response};
 use prism_protocol::{Chunk, LogOf, NodeRpc, Stream};
@@ -12,14 +11,16 @@ use prism_state::State;
 use prism_types::{Backoff, NodeId, Reason, TaskRef, TaskState};
 
 use crate::api_instances::log_source::LogSource;
-use crate::api_instances::sandboxes::{self, LocatedInstance};
-use crate::api_jobs::{log_location, tasks};
+use crate::api_instances::sandboxes;
+use crate::api_jobs::log_location::{self, LogHolder, ran};
+use crate::api_jobs::tasks;
 use crate::app::App;
 use crate::handler::accept::{BYTES, EVENTS};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response::{X_ATTEMPT, X_OFFSET};
 use crate::handler::stream::{self, Sink};
+use crate::handler::workload_lookup::LocatedInstance;
 
 /// Maximum time that a node waits for new output before it returns an empty chunk.
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);

@@ -9,6 +9,7 @@ pub(crate) mod impact;
 pub(crate) mod log_events;
 pub(crate) mod log_source;
 pub(crate) mod logs;
+pub(crate) mod sandbox_start;
 pub(crate) mod sandboxes;
 pub(crate) mod snapshot_settings;
 pub(crate) mod snapshots;

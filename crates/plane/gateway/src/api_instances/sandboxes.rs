@@ -10,17 +10,18 @@ use axum::body::Body;
 use axum::http::Response;
 
 use prism_api::{SandboxView, TimeoutBody};
-use prism_protocol::NodeRpc;
 use prism_spec::ImageRef;
 use prism_state::{Command, InstanceCommand, InstanceRecord, State, Subject};
 use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
 
-use crate::api_jobs::{jobs, submit};
+use crate::api_instances::sandbox_start;
+use crate::api_jobs::jobs;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::list::{Filter, cursor, limit, page};
 use crate::handler::response;
+use crate::handler::workload_lookup::LocatedInstance;
 use crate::middleware::idempotency::is_repeat;
 
 pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
@@ -141,7 +142,7 @@ pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         Command::Instance(InstanceCommand::StopSandbox { id }),
     )
     .await?;
-    submit::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
+    sandbox_start::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
     by_id(app, id).await
 }
 
@@ -155,7 +156,7 @@ pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
         Command::Instance(InstanceCommand::StartSandbox { id }),
     )
     .await?;
-    submit::wait_until_started(app, id).await;
+    sandbox_start::wait_until_started(app, id).await;
     by_id(app, id).await
 }
 
@@ -180,12 +181,12 @@ async fn await_stopped(
         )
         .retryable());
     }
-    let mut state = submit::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
+    let mut state = sandbox_start::wait_until_not_in(app, id, &[InstanceState::Stopping]).await;
     // Right after a reboot its node has not told of its end yet.
     if state == Some(InstanceState::Running)
         && place_of(app, id, true).await?.node.is_stopped(id).await?
     {
-        state = submit::wait_until_not_in(app, id, &[InstanceState::Running]).await;
+        state = sandbox_start::wait_until_not_in(app, id, &[InstanceState::Running]).await;
     }
     if node.is_some()
         && state.is_some_and(InstanceState::is_final)
@@ -275,16 +276,6 @@ pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> ApiResult<Re
     by_id(app, id).await
 }
 
-/// A sandbox or workload instance, and its node.
-#[derive(Clone)]
-pub(crate) struct LocatedInstance {
-    pub(crate) id: InstanceId,
-    pub(crate) on: prism_types::NodeId,
-    pub(crate) node: Arc<dyn NodeRpc>,
-    /// The sandbox or workload, for audit events.
-    pub(crate) subject: Subject,
-}
-
 /// Finds the request's sandbox and its node, waiting if the sandbox is starting.
 /// With `over`, also finds a finished or paused sandbox. Otherwise a paused one is resumed or refused.
 pub(crate) async fn place(
@@ -311,7 +302,7 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult
         state,
         Some(InstanceState::Pending | InstanceState::Starting)
     ) {
-        state = submit::wait_until_started(app, id).await;
+        state = sandbox_start::wait_until_started(app, id).await;
     }
     let record = app.control.read(|s| s.sandbox(id).cloned()).await;
     let Some(record) = record else {

@@ -16,7 +16,7 @@ use crate::api_instances::sandboxes::{self, place};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::handler::{list, response};
+use crate::handler::{list, response, workload_lookup};
 
 /// What an archive may have for a file beside its content.
 const ENTRY: u64 = 2048;
@@ -303,7 +303,7 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
 
 async fn take(
     app: &App,
-    place: &sandboxes::LocatedInstance,
+    place: &workload_lookup::LocatedInstance,
     name: Option<Name>,
     with_memory: bool,
 ) -> Result<Vec<Snapshot>, prism_protocol::NodeError> {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{JobKind, JobView, Op, SelectedJobView, TaskCounts};
-use prism_spec::{JobSpec, TaskSpec, Work};
-use prism_state::{Command, Counts, Job, JobCommand, State, Visibility};
+use prism_spec::{IsolationSpec, JobSpec, MicroVmSpec, TaskSpec, Work};
+use prism_state::{Command, Counts, Job, JobCommand, State, Visibility, infeasible_reason};
 use prism_types::{JobId, JobState, TaskState};
 
 use crate::api_jobs::history;
@@ -99,9 +99,7 @@ pub(crate) fn view(state: &State, job: &Job, detailed: bool) -> JobView {
         created: record.created,
         started: record.started,
         finished: record.finished,
-        emulating_nodes: detailed
-            .then(|| crate::api_cluster::nodes::emulating_nodes(state, spec))
-            .flatten(),
+        emulating_nodes: detailed.then(|| emulating_nodes(state, spec)).flatten(),
         spec: detailed.then(|| shown_spec(job)).flatten(),
     }
 }
@@ -357,4 +355,23 @@ pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
     };
     let json = app.replays.once(request.key.as_ref(), once).await?;
     Ok(response::with_type("application/json", json))
+}
+
+const NAMED_NODES_MAX: usize = 10;
+
+/// The nodes that would run the job's tasks on an emulated CPU.
+pub(crate) fn emulating_nodes(state: &State, spec: &JobSpec) -> Option<Vec<String>> {
+    if spec.isolation != IsolationSpec::MicroVm {
+        return None;
+    }
+    let emulating = state.nodes().map(|node| node.record()).filter(|node| {
+        let driver = node.offers.drivers.get(MicroVmSpec::KIND);
+        driver.is_some_and(|driver| driver.emulated) && infeasible_reason(node, spec).is_none()
+    });
+    let names = Vec::from_iter(
+        emulating
+            .take(NAMED_NODES_MAX)
+            .map(|node| node.name.to_string()),
+    );
+    (!names.is_empty()).then_some(names)
 }

@@ -2,7 +2,7 @@
 
 use prism_spec::JobSpec;
 use prism_state::{State, pool_misfit};
-use prism_types::FailureCause;
+use prism_types::{FailureCause, nearest};
 
 use crate::handler::api_error::{ApiError, ApiResult};
 
@@ -23,7 +23,7 @@ pub(crate) fn check_names(state: &State, spec: &JobSpec) -> ApiResult<()> {
     let error = match state.pool(&name) {
         Some(_) => ApiError::invalid(format!("pools: pool {name} is being removed")),
         None => ApiError::invalid(format!("pools: there is no pool {name}"))
-            .nearest(crate::api_cluster::pools::similar(state, name.as_str())),
+            .nearest(similar(state, name.as_str())),
     };
     Err(error.detail("field", "pools"))
 }
@@ -60,4 +60,8 @@ pub(crate) fn reconsider(state: &State, spec: &JobSpec, mut refusal: ApiError) -
     let reasons = String::from_iter(misfits.into_iter().take(POOLS_SHOWN));
     refusal.rejection.message.insert_str(0, &reasons);
     Err(refusal)
+}
+
+pub(crate) fn similar<'a>(state: &'a State, text: &str) -> Option<&'a str> {
+    nearest(text, state.pools().map(|pool| pool.spec.name.as_str()))
 }

@@ -149,7 +149,7 @@ fn reject_selector(state: &State, visibility: &Visibility, text: &str) -> ApiRes
         let jobs = state
             .jobs()
             .map(|job| (&job.spec().namespace, &job.spec().labels));
-        let workloads = crate::api_instances::workloads::with_specs(state)
+        let workloads = crate::handler::workload_lookup::with_specs(state)
             .map(|(_, spec)| (&spec.namespace, &spec.labels));
         let mut work = jobs.chain(workloads).chain(
             state

@@ -13,3 +13,4 @@ pub(crate) mod response;
 pub(crate) mod sse;
 pub(crate) mod stream;
 pub(crate) mod watch;
+pub(crate) mod workload_lookup;

@@ -15,6 +15,7 @@ use prism_types::{JobId, Reason};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::app::App;
+use crate::handler::accept::{EVENTS, JSON};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::middleware::auth::{self, Caller};
@@ -47,7 +48,7 @@ pub(crate) fn acquire_slot(
 ) -> ApiResult<Option<OwnedSemaphorePermit>> {
     let waits = !request.route.is_mutating() && request.query.text("wait").is_some()
         || request.route.policy.long_poll
-        || request.route.op == Op::EventList && crate::api_data::events::follows(request);
+        || request.route.op == Op::EventList && follows(request);
     if !waits
         && request
             .query
@@ -174,4 +175,11 @@ impl HttpBody for CancellableBody {
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
     }
+}
+
+pub(crate) fn follows(request: &ApiRequest) -> bool {
+    request
+        .query
+        .optional_flag("follow")
+        .unwrap_or_else(|| request.preferred_type(&[JSON, EVENTS]) == EVENTS)
 }

@@ -3,6 +3,7 @@
 pub(crate) mod client;
 pub(crate) mod connections;
 pub(crate) mod cors;
+pub(crate) mod counters;
 pub(crate) mod failover;
 pub(crate) mod forward;
 pub(crate) mod health;

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use crate::api_cluster::metrics::Metrics;
+use crate::listener::counters::Metrics;
 use crate::listener::write_timeout::{WriteTimeout, WriteTimeoutStream};
 
 /// Returns the API's TLS configuration. Called for each connection, because certificates are renewed.

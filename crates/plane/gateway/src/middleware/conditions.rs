@@ -11,12 +11,12 @@ use prism_types::{Name, Noun, Reason};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use crate::api_instances::files;
-use crate::api_instances::sandboxes::{self, LocatedInstance};
+use crate::api_instances::{files, sandboxes};
 use crate::app::{App, dispatch, run_to_completion};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
+use crate::handler::workload_lookup::LocatedInstance;
 
 /// So much of a file goes into its tag: two writes may have the same time and size.
 const HASHED: usize = 64 << 10;

@@ -13,7 +13,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, request};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use prism_api::{Access, Op, Payload, ROUTES, Role, Route};
+use prism_api::{Access, Op, PREFIX, Payload, ROUTES, Role, Route};
 use prism_frontend::SandboxCredential;
 use prism_types::{Id, Millis, Outcome, Reason, nearest};
 
@@ -300,7 +300,7 @@ async fn serve(
     )
     .await?;
     let params = params.map_err(|why| ApiError::not_found(format!("invalid path: {why}")))?;
-    let inner = crate::api_jobs::clusters::inner_route(route, &params)?;
+    let inner = inner_route(route, &params)?;
     let query = Query::parse(inner, parts.uri.query())?;
     let (body, permit) = body::read(app, inner, &parts.headers, body).await?;
     let (key, digest_of_bytes) = match &caller {
@@ -536,4 +536,34 @@ fn request_id(headers: &HeaderMap) -> String {
             Id::new(leader_router::now().0, u128::from_le_bytes(entropy)).to_string()
         }
     }
+}
+
+/// The route that decides a request's query, body and permissions.
+///
+/// That is `outer` itself, unless it forwards.
+pub(crate) fn inner_route(
+    outer: &'static Route,
+    params: &[(String, String)],
+) -> ApiResult<&'static Route> {
+    let path = params.iter().find(|(name, _)| name == "path");
+    let Some((_, path)) = path.filter(|_| outer.policy.forwards) else {
+        return Ok(outer);
+    };
+    let full = format!("{PREFIX}/{path}");
+    let candidates = ROUTES.iter().filter(|route| {
+        route.method == outer.method
+            && !route.path.starts_with("/api/v1/clusters")
+            && matches(route.path, &full)
+    });
+    // As in the router, a fixed segment wins over a parameter.
+    let found = candidates.min_by_key(|route| {
+        Vec::from_iter(route.path.split('/').map(|part| part.starts_with('{')))
+    });
+    let is_plain = path.split('/').all(|part| part != "." && part != "..");
+    found.filter(|_| is_plain).ok_or_else(|| {
+        let (method, shown) = (outer.method, String::from_iter(full.chars().take(120)));
+        ApiError::not_found(format!(
+            "{method} {shown} is not a route that can be forwarded"
+        ))
+    })
 }

@@ -2,8 +2,9 @@
 
 use prism_telemetry::{Registry, catalog};
 
-use crate::api_cluster::gossip_keys::{HintState, key_text};
+use crate::api_cluster::gossip_keys::key_text;
 use crate::app::App;
+use crate::services::HintState;
 
 const STATES: [(HintState, &str); 4] = [
     (HintState::Alive, "alive"),

@@ -8,8 +8,9 @@ use axum::http::Response;
 use prism_api::{Op, PoolRemoval, PoolView};
 use prism_controllers::{explain_pool, explain_pools};
 use prism_state::{Command, PoolCommand, PoolRecord, State};
-use prism_types::{Name, nearest};
+use prism_types::Name;
 
+use crate::api_jobs::pool_admission::similar;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
@@ -24,10 +25,6 @@ fn find<'a>(state: &'a State, text: &str) -> ApiResult<&'a PoolRecord> {
     found.ok_or_else(|| {
         ApiError::not_found(format!("there is no pool {text:?}")).nearest(similar(state, text))
     })
-}
-
-fn similar<'a>(state: &'a State, text: &str) -> Option<&'a str> {
-    nearest(text, state.pools().map(|pool| pool.spec.name.as_str()))
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {

@@ -10,7 +10,7 @@ use prism_types::{Reason, TimeMs};
 
 use super::{EventSelector, RANGE_ITEMS, named, read};
 use crate::app::App;
-use crate::handler::accept::{EVENTS, JSON};
+use crate::handler::accept::EVENTS;
 use crate::handler::api_request::ApiRequest;
 use crate::handler::sse;
 use crate::handler::stream::{self, Sink};
@@ -20,13 +20,6 @@ const EVENT_BYTES: usize = 512;
 /// After its filter skips this many events, a client is sent its position. Otherwise it might
 /// resume from events that have since been removed.
 const SKIPPED_MAX: u64 = 500;
-
-pub(crate) fn follows(request: &ApiRequest) -> bool {
-    request
-        .query
-        .optional_flag("follow")
-        .unwrap_or_else(|| request.preferred_type(&[JSON, EVENTS]) == EVENTS)
-}
 
 /// The removed events, if any of them is numbered `from` or later.
 pub(crate) async fn gap(app: &App, selector: &EventSelector, from: u64) -> Option<RemovedEvents> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-pub(crate) use follow::{follows, gap, removed_event};
+pub(crate) use follow::{gap, removed_event};
 pub(crate) use kinds::check_kind;
 use prism_api::{AuditView, EventPage, EventView, Page, RemovedEvents, Role};
 use prism_state::{
@@ -22,6 +22,7 @@ use prism_types::{Reason, TokenId};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::watch::follows;
 use crate::handler::{list, response};
 
 /// Number of events read from the store per page.

@@ -125,7 +125,7 @@ impl Lookup<'_> {
         if let Some(id) = self.of_last("workload", name) {
             return Some((MatchRank::Last, Ok(id.to_string())));
         }
-        let found = crate::api_instances::workloads::search(self.state, name, self.visibility)
+        let found = crate::handler::workload_lookup::search(self.state, name, self.visibility)
             .transpose()?;
         Some((MatchRank::Now, found.map(|id| id.to_string())))
     }

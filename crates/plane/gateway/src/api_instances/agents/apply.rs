@@ -13,7 +13,7 @@ use prism_types::{AgentId, Name, Reason};
 use super::{agent_reply, check_owner, find, first_reply, path_text, read, unexpected};
 use crate::api_data::admission::{AdmissionMode, AdmissionRequest};
 use crate::api_data::{contents, secrets};
-use crate::api_instances::workloads;
+use crate::api_instances::{sandbox_start, workloads};
 use crate::api_jobs::submit;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -187,7 +187,7 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
         .read(|s| s.namespace(namespace)?.quota.disk)
         .await;
     if let Some(quota) = quota.filter(|_| instance.resources.disk.0 == 0) {
-        instance.resources.disk = submit::default_disk(quota, None, 0);
+        instance.resources.disk = sandbox_start::default_disk(quota, None, 0);
         instance.requests.disk = instance.resources.disk;
     }
     contents::check(app, namespace, &trees).await?;

@@ -14,12 +14,12 @@ use prism_types::InstanceId;
 
 use super::add_stop_reason;
 use crate::api_instances::log_source::LogSource;
-use crate::api_instances::sandboxes::LocatedInstance;
 use crate::api_jobs::output;
 use crate::app::App;
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
 use crate::handler::stream::{self, ReaderGone, Sink};
+use crate::handler::workload_lookup::LocatedInstance;
 
 /// Output bytes per event. Even when escaped, they stay below 64 KiB, the line limit of Go's scanner.
 pub(crate) const CHUNK_BYTES: usize = 10 << 10;

@@ -9,11 +9,12 @@ use prism_protocol::InstanceCall;
 use prism_state::{Command, DataFormat, InstanceCommand, State};
 use prism_types::{InstanceId, InstanceState, Millis, Reason};
 
-use super::{LocatedInstance, by_id, id_of, place_of};
-use crate::api_jobs::submit::wait_while;
+use super::{by_id, id_of, place_of};
+use crate::api_instances::sandbox_start::wait_while;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::workload_lookup::LocatedInstance;
 
 /// Responds once the node's report of the change is committed.
 pub(crate) async fn set_paused(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {

@@ -15,12 +15,13 @@ use prism_types::{PublishedPort, TimeMs, Verb};
 use super::prepare::{PreparedStack, is_skipped};
 use super::request::{authorize, etag, parse_body, require_verb};
 use super::{StackKey, background};
+use crate::api_instances::workloads::network;
 use crate::api_instances::workloads::plan::{changes, placeable_spec, rollout, volume_step};
-use crate::api_instances::workloads::{network, pinned_image};
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
+use crate::handler::workload_lookup::pinned_image;
 
 pub(super) const SKIPPED: &str = "This revision_id was already applied, so the files were not read. Use a new revision_id to apply changes.";
 

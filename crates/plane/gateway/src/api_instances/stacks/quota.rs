@@ -9,8 +9,8 @@ use prism_types::Bytes;
 
 use super::about_service;
 use crate::api_data::volumes;
+use crate::api_instances::sandbox_start;
 use crate::api_instances::workloads::count;
-use crate::api_jobs::submit;
 use crate::handler::api_error::{ApiError, ApiResult};
 
 /// Returns a warning if it has limited disks.
@@ -62,7 +62,7 @@ fn limit_disks(state: &State, stack: &mut StackSpec, quota: Bytes) -> String {
         .flat_map(|it| &it.workload.instance.attached.volumes);
     let users = stack.services.len() + BTreeSet::from_iter(mounts.map(|it| &it.name)).len();
     // Rounded, because a new share restarts every service.
-    let share = submit::default_disk(quota, Some(count(users.next_multiple_of(10))), 0);
+    let share = sandbox_start::default_disk(quota, Some(count(users.next_multiple_of(10))), 0);
     for service in &mut stack.services {
         let spec = Arc::make_mut(&mut service.workload.instance);
         if std::mem::take(&mut spec.options.unlimited.disk) || spec.resources.disk.0 == 0 {

@@ -2,20 +2,21 @@
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{ExplainView, InstanceView, ReplicaState, WorkloadState, WorkloadView};
-use prism_scheduler::Explanation;
+use prism_api::{
+    CandidateView, ExplainView, InstanceView, ReplicaState, WorkloadState, WorkloadView,
+};
+use prism_scheduler::{Explanation, NodeFit};
 use prism_state::State;
 use prism_types::{Health, InstanceId, InstanceRole, Millis, RolloutPhase, TimeMs, WorkloadId};
 use serde_json::json;
 
 use super::locate;
-use super::status::{SlotInstance, listed_instances};
 use super::view::instance_view;
-use crate::api_cluster::explain::candidates;
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
+use crate::handler::workload_lookup::{SlotInstance, listed_instances};
 
 /// Adds the scheduler's reason to the first pending instance, and to those with the same needs.
 /// Only one is explained, because that takes a scheduling round.
@@ -235,4 +236,25 @@ fn describe(instance: &InstanceView, placement: &Explanation, now: TimeMs) -> St
         text += &format!(": {message}");
     }
     text
+}
+
+/// The scheduler's verdict on each node.
+pub(crate) fn candidates(found: Explanation) -> Vec<CandidateView> {
+    let candidates = found.nodes.into_iter().map(|n| match n.verdict {
+        NodeFit::Fits(score) => CandidateView {
+            node: n.name,
+            fits: true,
+            score: Some(score.total()),
+            reason: None,
+            cause: None,
+        },
+        NodeFit::Rejected(why) => CandidateView {
+            node: n.name,
+            fits: false,
+            score: None,
+            reason: Some(why.message),
+            cause: why.cause,
+        },
+    });
+    candidates.collect()
 }

@@ -12,12 +12,12 @@ use prism_api::{InstanceView, ReplicaState};
 use prism_state::{State, WorkloadRecord};
 use prism_types::{DesiredState, InstanceId, Reason, WorkloadId};
 
-use super::status::{SlotInstance, listed_instances};
 use super::view::{first_views, instance_view};
 use super::{explain, wait};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::workload_lookup::{SlotInstance, listed_instances};
 use crate::handler::{list, response, watch};
 
 const CURSOR_TAG: &str = "wi";

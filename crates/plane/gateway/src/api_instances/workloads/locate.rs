@@ -8,10 +8,10 @@ use prism_types::{InstanceId, NodeId, Reason, WorkloadId};
 
 use super::instances::{InstanceSelector, select};
 use super::preconditions::check_host_access;
-use crate::api_instances::sandboxes::LocatedInstance;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::workload_lookup::LocatedInstance;
 
 fn wrong_state(instance: &InstanceView, consequence: &str) -> ApiError {
     let (id, status) = (instance.id, instance.status);

@@ -2,7 +2,7 @@
 
 mod apply;
 mod change;
-mod explain;
+pub(crate) mod explain;
 pub(crate) mod image;
 pub(crate) mod instances;
 pub(crate) mod locate;
@@ -22,15 +22,15 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{Role, WorkloadState, WorkloadView};
-use prism_spec::InstanceSpec;
 use prism_state::{State, Visibility, WorkloadRecord};
-use prism_types::{Reason, Rejection, WorkloadId, nearest};
+use prism_types::{WorkloadId, nearest};
 
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::list::{Filter, cursor, limit, page, tag};
 use crate::handler::response;
+use crate::handler::workload_lookup::with_specs;
 use crate::middleware::conditions;
 
 pub(crate) use apply::apply;
@@ -39,14 +39,7 @@ pub(crate) use explain::{explain, explanation, instance_explanation};
 pub(crate) use image::SuspendedLookups;
 pub(crate) use plan::plan;
 pub(crate) use preconditions::{checked_version, lock, needs_allow_plain};
-pub(crate) use view::{live_view, pinned_image, view};
-
-/// Every workload with the spec of its current revision.
-pub(crate) fn with_specs(state: &State) -> impl Iterator<Item = (&WorkloadRecord, &InstanceSpec)> {
-    state
-        .workloads()
-        .filter_map(|record| Some((record, &**state.workload_spec(record.id)?)))
-}
+pub(crate) use view::{live_view, view};
 
 pub(crate) fn state_of(state: &State, workload: &WorkloadRecord) -> WorkloadState {
     status::summarize(state, workload).state
@@ -57,18 +50,6 @@ fn with_id(state: &State, text: &str, visibility: &Visibility) -> Option<Workloa
     visibility
         .can_access(&record.namespace)
         .then_some(record.id)
-}
-
-/// Looks up an ID or name in all visible namespaces, for routes that take any type of resource.
-pub(crate) fn search(
-    state: &State,
-    text: &str,
-    visibility: &Visibility,
-) -> Result<Option<WorkloadId>, Rejection> {
-    match state.find_workload(text, visibility) {
-        Err(error) if error.reason == Reason::NotFound => Ok(None),
-        found => found.map(|record| Some(record.id)),
-    }
 }
 
 /// The workload in the request's path.

@@ -16,7 +16,7 @@ use prism_types::{InstanceId, NodeId};
 use serde_json::Value;
 
 use super::prepare::PreparedApply;
-use super::view::{node_name, pinned_image};
+use super::view::node_name;
 use super::{count, network, preconditions, revisions};
 use crate::api_data::admission::VolumeChange;
 use crate::api_instances::impact;
@@ -25,6 +25,7 @@ use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
+use crate::handler::workload_lookup::pinned_image;
 
 /// The fields of a request that belong to neither the revision nor the policy.
 const WORKLOAD_FIELDS: [&str; 2] = ["replicas", "revision_id"];

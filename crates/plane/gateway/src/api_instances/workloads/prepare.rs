@@ -14,6 +14,7 @@ use prism_types::{NodeId, Noun, Reason, TimeMs, Verb, WorkloadId};
 use super::{image, preconditions, revisions};
 use crate::api_data::admission::{AdmissionMode, AdmissionRequest, VolumeChange};
 use crate::api_data::{contents, secrets};
+use crate::api_instances::sandbox_start;
 use crate::api_jobs::submit;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
@@ -388,7 +389,7 @@ async fn parse(app: &App, request: &ApiRequest) -> ApiResult<WorkloadSpec> {
     let quota = app.control.read(quota).await?;
     if let Some(quota) = quota.filter(|_| instance.resources.disk.0 == 0 && instance.vm().is_none())
     {
-        instance.resources.disk = submit::default_disk(quota, None, 0);
+        instance.resources.disk = sandbox_start::default_disk(quota, None, 0);
         instance.requests.disk = instance.resources.disk;
     }
     Ok(spec)

@@ -7,10 +7,11 @@ use prism_spec::WorkloadSpec;
 use prism_state::{RevisionRecord, State, WorkloadRecord};
 use prism_types::WorkloadId;
 
-use super::view::{failure_view, pinned_image};
+use super::view::failure_view;
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
+use crate::handler::workload_lookup::pinned_image;
 use crate::handler::{list, response};
 
 const CURSOR_TAG: &str = "wr";

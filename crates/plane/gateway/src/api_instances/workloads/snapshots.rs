@@ -10,11 +10,11 @@ use prism_types::Name;
 
 use super::{instances, locate};
 use crate::api_instances::channels::unexpected;
-use crate::api_instances::sandboxes::LocatedInstance;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::response;
+use crate::handler::workload_lookup::LocatedInstance;
 
 async fn call_node(
     instance: &LocatedInstance,

@@ -3,92 +3,11 @@
 use std::collections::BTreeSet;
 
 use prism_api::{ReplicaState, WorkloadState};
-use prism_state::{InstanceRecord, State, WorkloadRecord, instance_misfit};
-use prism_types::{DesiredState, Health, InstanceRole, InstanceState, RolloutPhase, WorkloadId};
+use prism_state::{State, WorkloadRecord, instance_misfit};
+use prism_types::{DesiredState, RolloutPhase};
 
 use super::count;
-
-/// An instance with its position in the workload.
-#[derive(Clone, Copy)]
-pub(super) struct SlotInstance<'a> {
-    pub slot: u32,
-    pub revision: u64,
-    pub record: &'a InstanceRecord,
-}
-
-impl<'a> SlotInstance<'a> {
-    /// `None` for a sandbox.
-    pub(super) fn of(record: &'a InstanceRecord) -> Option<Self> {
-        let replica = record.parent.replica()?;
-        Some(Self {
-            slot: replica.slot,
-            revision: replica.revision,
-            record,
-        })
-    }
-
-    pub(super) fn state(&self) -> ReplicaState {
-        match self.record.state {
-            InstanceState::Stopped => ReplicaState::Stopped,
-            InstanceState::Failed => ReplicaState::Failed,
-            _ if self.record.disconnected => ReplicaState::Disconnected,
-            InstanceState::Pending => ReplicaState::Pending,
-            InstanceState::Starting if self.record.next_restart.is_some() => {
-                ReplicaState::Restarting
-            }
-            InstanceState::Starting => ReplicaState::Starting,
-            InstanceState::Running => ReplicaState::Running,
-            InstanceState::Stopping => ReplicaState::Stopping,
-        }
-    }
-
-    pub(super) fn is_replica(&self) -> bool {
-        self.record.role == InstanceRole::Replica
-    }
-
-    pub(super) fn is_active(&self) -> bool {
-        !self.record.state.is_final()
-    }
-
-    /// Why the instance's state may be out of date, if its node cannot reach its driver.
-    pub(super) fn driver_outage(&self, state: &State) -> Option<String> {
-        if !self.is_active() || self.record.disconnected || self.state() == ReplicaState::Pending {
-            return None;
-        }
-        let (node, spec) = (state.node(self.record.node?)?.record(), &self.record.spec);
-        let error = node
-            .offers
-            .drivers
-            .get(spec.required_kind())?
-            .error
-            .as_ref()?;
-        Some(format!(
-            "this is the last known state, because node {} cannot reach its {} driver: {error}",
-            node.name,
-            spec.kind.name()
-        ))
-    }
-
-    pub(super) fn is_failing(&self) -> bool {
-        let record = self.record;
-        match self.state() {
-            ReplicaState::Restarting | ReplicaState::Failed | ReplicaState::Disconnected => true,
-            ReplicaState::Running => {
-                record.health == Health::Unhealthy || record.restarts > 0 && !record.is_ready()
-            }
-            _ => false,
-        }
-    }
-}
-
-/// A workload's instances, without replaced ones that have stopped.
-pub(super) fn listed_instances(
-    state: &State,
-    id: WorkloadId,
-) -> impl Iterator<Item = SlotInstance<'_>> {
-    let all = state.instances_of(id).filter_map(SlotInstance::of);
-    all.filter(|i| i.is_active() || !i.record.is_deleted())
-}
+use crate::handler::workload_lookup::{SlotInstance, listed_instances};
 
 /// The state of a workload as a whole.
 pub(super) struct WorkloadSummary<'a> {

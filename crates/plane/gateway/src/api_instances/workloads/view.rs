@@ -4,15 +4,15 @@ use prism_api::{
     INLINE_ITEMS_MAX, InstanceView, LastExitView, ReplicaState, RolloutFailureView, RolloutView,
     ScaleView, WorkloadView,
 };
-use prism_spec::{ImageRef, InstanceSpec};
 use prism_state::{NodeAffinity, RolloutFailure, State, WorkloadRecord};
 use prism_types::service_net::DOMAIN;
 use prism_types::{NodeId, Reason, RolloutPhase, WorkloadId, WorkloadReason};
 
-use super::status::{SlotInstance, WorkloadSummary, summarize};
+use super::status::{WorkloadSummary, summarize};
 use super::{count, wait};
 use crate::api_jobs::jobs;
 use crate::app::App;
+use crate::handler::workload_lookup::{SlotInstance, pinned_image};
 
 /// The `reason`, `cause` and `message` of a view.
 type Diagnosis = (Option<Reason>, Option<WorkloadReason>, Option<String>);
@@ -256,13 +256,6 @@ pub(super) fn failure_view(failure: &RolloutFailure) -> RolloutFailureView {
         reason: failure.reason,
         message: failure.message.clone(),
         instance: failure.instance,
-    }
-}
-
-pub(crate) fn pinned_image(spec: &InstanceSpec) -> Option<String> {
-    match spec.resolved.image.as_ref()? {
-        ImageRef::Named(reference) => Some(reference.clone()),
-        ImageRef::Host => None,
     }
 }
 

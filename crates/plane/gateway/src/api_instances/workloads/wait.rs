@@ -9,11 +9,12 @@ use std::time::Duration;
 use prism_state::{State, WorkloadRecord};
 use prism_types::WorkloadId;
 
-use super::status::{listed_instances, summarize};
+use super::status::summarize;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
 use crate::handler::watch;
+use crate::handler::workload_lookup::listed_instances;
 
 /// Each millisecond between two checks pays for reading this many instance records.
 const RECORDS_PER_MS: usize = 100;

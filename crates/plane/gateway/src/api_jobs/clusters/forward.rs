@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{PREFIX, ROUTES, Route};
 use prism_state::{State, Subject};
 use prism_types::Reason;
 
@@ -12,36 +11,7 @@ use super::relay::{relay, relay_change, request_for};
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-
-/// The route that decides a request's query, body and permissions.
-///
-/// That is `outer` itself, unless it forwards.
-pub(crate) fn inner_route(
-    outer: &'static Route,
-    params: &[(String, String)],
-) -> ApiResult<&'static Route> {
-    let path = params.iter().find(|(name, _)| name == "path");
-    let Some((_, path)) = path.filter(|_| outer.policy.forwards) else {
-        return Ok(outer);
-    };
-    let full = format!("{PREFIX}/{path}");
-    let candidates = ROUTES.iter().filter(|route| {
-        route.method == outer.method
-            && !route.path.starts_with("/api/v1/clusters")
-            && crate::middleware::pipeline::matches(route.path, &full)
-    });
-    // As in the router, a fixed segment wins over a parameter.
-    let found = candidates.min_by_key(|route| {
-        Vec::from_iter(route.path.split('/').map(|part| part.starts_with('{')))
-    });
-    let is_plain = path.split('/').all(|part| part != "." && part != "..");
-    found.filter(|_| is_plain).ok_or_else(|| {
-        let (method, shown) = (outer.method, String::from_iter(full.chars().take(120)));
-        ApiError::not_found(format!(
-            "{method} {shown} is not a route that can be forwarded"
-        ))
-    })
-}
+use crate::middleware::pipeline::inner_route;
 
 pub(super) async fn serve(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (name, path) = (request.param("name")?, request.param("path")?);

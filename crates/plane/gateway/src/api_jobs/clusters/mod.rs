@@ -20,7 +20,6 @@ use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 pub(crate) use explain::{explain_job, explain_task};
-pub(crate) use forward::inner_route;
 pub(crate) use jobs::dispatch;
 pub(crate) use views::remote_view;
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{Op, ScheduleRunView, ScheduleView};
-use prism_spec::ImageRef;
 use prism_state::{Command, Reply, ScheduleChange, ScheduleCommand, ScheduleRecord, State};
 use prism_types::ScheduleId;
 
@@ -143,13 +142,4 @@ pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         _ if change == ScheduleChange::Remove => Ok(response::no_content()),
         _ => get(app, request).await,
     }
-}
-
-/// A schedule that uses the image, by its pinned reference or its name.
-pub(crate) fn image_user(state: &State, is_meant: impl Fn(&str) -> bool) -> Option<String> {
-    let user = state.scheduled_specs().find(|spec| match &spec.image {
-        ImageRef::Named(own) => is_meant(own) || own.split('@').next().is_some_and(&is_meant),
-        ImageRef::Host => false,
-    })?;
-    Some(format!("schedule {}", user.name))
 }

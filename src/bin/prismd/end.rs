@@ -1,7 +1,7 @@
 //! `prismd end`: stops work left running by a stopped server or worker. Runs before Prism is uninstalled,
 //! while the binaries needed to stop that work still exist.
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -202,10 +202,7 @@ pub(crate) fn add_abandoned(known: &mut Vec<PathBuf>) {
 
 /// Whether a server or worker runs there.
 pub(crate) fn is_served(data: &Path) -> bool {
-    LOCKS.iter().any(|lock| is_held(&data.join(lock)))
-}
-
-fn is_held(lock: &Path) -> bool {
-    let file = File::open(lock);
-    file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    LOCKS
+        .iter()
+        .any(|lock| prism_fs::is_locked(&data.join(lock)))
 }

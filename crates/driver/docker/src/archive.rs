@@ -32,7 +32,7 @@ impl DockerHost {
     async fn temporary_file(&self) -> DriverResult<File> {
         let dir = self.config.state_dir.clone();
         blocking("create a temporary file", move || {
-            prism_content::private_dir(&dir)?;
+            prism_fs::private_dir(&dir)?;
             tempfile::tempfile_in(dir)
         })
         .await

@@ -205,7 +205,7 @@ fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
 }
 
 fn sha256(bytes: &[u8]) -> String {
-    prism_content::sha256_of(bytes)
+    prism_objects::sha256_of(bytes)
         .expect("reading a slice cannot fail")
         .0
 }

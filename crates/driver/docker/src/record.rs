@@ -113,7 +113,7 @@ impl TrackedInstance {
     pub async fn save(&self, record: &ContainerRecord) -> DriverResult<()> {
         let (path, json) = (self.dir.join(RECORD_FILE), serde_json::to_vec(record));
         blocking("save the container record", move || {
-            prism_content::replace(&path, &json?)
+            prism_fs::replace(&path, &json?)
         })
         .await
     }
@@ -153,7 +153,7 @@ impl DockerHost {
 
     /// Blocking. A container without a valid record is later found by its labels.
     pub(crate) fn load_records(&self) -> std::io::Result<()> {
-        for (name, dir) in prism_content::entries(&self.config.state_dir.join("instances")) {
+        for (name, dir) in prism_fs::entries(&self.config.state_dir.join("instances")) {
             let Ok(id) = name.parse::<InstanceId>() else {
                 continue;
             };

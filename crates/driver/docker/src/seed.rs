@@ -49,7 +49,7 @@ impl DockerHost {
             blocking("finish seeding a volume", move || {
                 rustix::fs::syncfs(File::open(parent)?)?;
                 fs::remove_file(marker)?;
-                File::open(markers)?.sync_all()
+                prism_fs::sync(markers)
             })
             .await?;
         }
@@ -163,7 +163,7 @@ fn begin(volume: &Path, marker: &Path) -> io::Result<bool> {
         entries => entries?.next().is_none(),
     };
     if is_empty {
-        prism_content::replace(marker, &[])?;
+        prism_fs::replace(marker, &[])?;
     }
     marker.try_exists()
 }

@@ -83,7 +83,7 @@ impl Driver for VmDriver {
     fn remove_leftovers(&self, keep: BTreeSet<InstanceId>) -> DriverFuture<'_, ()> {
         self.blocking(move |host| {
             host.backend.remove_leftovers(&keep)?;
-            prism_content::entries(&host.instances_dir())
+            prism_fs::entries(&host.instances_dir())
                 .filter_map(|(name, _)| name.parse().ok().filter(|id| !keep.contains(id)))
                 .try_for_each(|id| host.remove_instance_files(id))
         })

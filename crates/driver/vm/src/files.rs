@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use prism_driver::{DriverError, DriverResult};
+use prism_fs::AtomicWrite;
 use rustix::fs::{Access, CWD, Mode, OFlags, ResolveFlags, openat2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -85,7 +86,7 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> DriverResult<Option
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> DriverResult<()> {
     let bytes = serde_json::to_vec(value).map_err(io::Error::from);
     bytes
-        .and_then(|bytes| prism_content::replace(path, &bytes))
+        .and_then(|bytes| prism_fs::replace(path, &bytes))
         .context("write", path)
 }
 
@@ -112,7 +113,7 @@ pub(crate) fn discard(path: &Path) {
 pub(crate) fn sync(path: &Path) -> DriverResult<()> {
     path.ancestors()
         .take(2)
-        .try_for_each(|path| File::open(path)?.sync_all())
+        .try_for_each(prism_fs::sync)
         .context("flush", path)
 }
 
@@ -121,14 +122,12 @@ pub(crate) fn create_with(
     path: &Path,
     fill: impl FnOnce(&Path) -> DriverResult<()>,
 ) -> DriverResult<()> {
-    let new =
-        tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path)).context("create", path)?;
-    fill(new.path())?;
-    sync(new.path())?;
-    new.persist_noclobber(path)
-        .map_err(io::Error::from)
+    let new = AtomicWrite::new(path)
+        .no_replace()
+        .begin()
         .context("create", path)?;
-    sync(path)
+    fill(new.path())?;
+    new.commit().map(drop).context("create", path)
 }
 
 /// A file name that stands for a path.

@@ -26,7 +26,7 @@ pub(crate) fn prepare_uefi(state_dir: &Path) -> DriverResult<Uefi> {
     let mut descriptors = Vec::from_iter(
         DESCRIPTOR_DIRS
             .iter()
-            .flat_map(|dir| prism_content::entries(dir.as_ref())),
+            .flat_map(|dir| prism_fs::entries(dir.as_ref())),
     );
     descriptors.sort();
     let installed = descriptors
@@ -37,7 +37,7 @@ pub(crate) fn prepare_uefi(state_dir: &Path) -> DriverResult<Uefi> {
         .ok_or_else(|| DriverError::Unsupported("firmware: this node has no UEFI firmware for this VM; install the package ovmf or edk2-ovmf".to_owned()))?;
     if !vars.exists() {
         let template = fs::read(&installed.vars).context("read", &installed.vars)?;
-        prism_content::replace(&vars, &template).context("write", &vars)?;
+        prism_fs::replace(&vars, &template).context("write", &vars)?;
     }
     Ok(Uefi {
         code: installed.code,

@@ -99,13 +99,13 @@ impl VmHost {
 
     /// Removes the state of deleted `path` disks. An empty or missing directory may only be unmounted.
     pub(crate) fn clean_identities(&self) {
-        for (_, dir) in prism_content::entries(&self.config.dir.join(PATH_DISKS_DIR)) {
+        for (_, dir) in prism_fs::entries(&self.config.dir.join(PATH_DISKS_DIR)) {
             if let Ok(Some(VmIdentity { boot_disk, .. })) =
                 files::read_json(&dir.join(IDENTITY_FILE))
                 && matches!(boot_disk.try_exists(), Ok(false))
                 && boot_disk
                     .parent()
-                    .is_some_and(|dir| prism_content::entries(dir).next().is_some())
+                    .is_some_and(|dir| prism_fs::entries(dir).next().is_some())
             {
                 files::discard(&dir);
             }

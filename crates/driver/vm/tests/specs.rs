@@ -34,7 +34,7 @@ pub fn pool_disk(name: &str, device: &str, size: Bytes) -> VmDisk {
 }
 
 pub fn image_spec(image: &Path, disk: Bytes, memory: Bytes) -> InstanceSpec {
-    let (digest, _) = prism_content::sha256_of(File::open(image).unwrap()).unwrap();
+    let (digest, _) = prism_objects::sha256_of(File::open(image).unwrap()).unwrap();
     let vm = VmSpec {
         image: Some(VmImage {
             url: format!("file://{}", image.display()),

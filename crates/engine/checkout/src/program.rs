@@ -1,7 +1,7 @@
 //! Runs external programs within limits on time, disk use and output.
 
 use std::collections::VecDeque;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, PipeReader, Read, Seek};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use crate::directory;
 use crate::error::{FailureKind, Result};
@@ -92,23 +92,20 @@ impl<'a> ProgramRunner<'a> {
             Some(file) => command.stdout(file),
             None => command.stdout(writer.try_clone()?),
         };
-        let mut child =
-            ChildGuard(
-                command
-                    .stderr(writer)
-                    .spawn()
-                    .map_err(|error| match error.kind() {
-                        io::ErrorKind::NotFound => FailureKind::MissingProgram
-                            .error(format!("`{name}` was not found; install it")),
-                        _ => FailureKind::Io.error(format!("cannot start `{name}`: {error}")),
-                    })?,
-            );
+        // The child stays in this process group, so that Ctrl-C reaches it.
+        let child = command
+            .stderr(writer)
+            .spawn()
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::NotFound => {
+                    FailureKind::MissingProgram.error(format!("`{name}` was not found; install it"))
+                }
+                _ => FailureKind::Io.error(format!("cannot start `{name}`: {error}")),
+            })?;
         // The command holds the pipe's write end.
         drop(command);
         let mut tail = OutputTail::default();
-        let status = self.wait(&mut child.0, reader, &mut |bytes| {
-            tail.push(bytes, progress)
-        })?;
+        let status = self.wait(child, reader, &mut |bytes| tail.push(bytes, progress))?;
         tail.push(b"\n", progress);
         self.check_size()?;
         if status.success() {
@@ -123,32 +120,36 @@ impl<'a> ProgramRunner<'a> {
 
     fn wait(
         &self,
-        child: &mut Child,
+        child: Child,
         mut pipe: PipeReader,
         output: &mut dyn FnMut(&[u8]),
     ) -> Result<ExitStatus> {
         let mut buffer = [0; 8192];
         let mut next_scan = Instant::now() + SIZE_INTERVAL;
-        loop {
+        let mut read_output = || -> Result<usize> {
             self.check_time()?;
             let now = Instant::now();
             if now >= next_scan {
                 self.check_size()?;
                 next_scan = Instant::now() + SIZE_INTERVAL.max(now.elapsed());
             }
-            // The end of the pipe is no signal: an SSH control master keeps it open after Git exits.
-            let status = child.try_wait()?;
             let readable = poll(
                 &mut [PollFd::new(&pipe, PollFlags::IN)],
                 Some(&POLL_INTERVAL),
             ) == Ok(1);
             let length = if readable { pipe.read(&mut buffer)? } else { 0 };
-            match (length, status) {
-                (0, Some(status)) => return Ok(status),
-                (0, None) => std::thread::sleep(Duration::from_millis(1)),
-                _ => output(&buffer[..length]),
+            output(&buffer[..length]);
+            Ok(length)
+        };
+        // The end of the pipe is no signal: an SSH control master keeps it open after Git exits.
+        let status = prism_fs::process::supervise(child, &mut || -> Result<()> {
+            if read_output()? == 0 {
+                std::thread::sleep(Duration::from_millis(1));
             }
-        }
+            Ok(())
+        })?;
+        while read_output()? > 0 {}
+        Ok(status)
     }
 
     fn check_time(&self) -> Result<()> {
@@ -178,33 +179,6 @@ impl<'a> ProgramRunner<'a> {
             Ok(())
         })
     }
-}
-
-/// Kills an unfinished child with its descendants. They stay in the caller's process group, so that
-/// Ctrl-C reaches them.
-struct ChildGuard(Child);
-
-impl Drop for ChildGuard {
-    fn drop(&mut self) {
-        if matches!(self.0.try_wait(), Ok(None)) {
-            kill_tree(Pid::from_child(&self.0));
-            let _ = self.0.wait();
-        }
-    }
-}
-
-fn kill_tree(pid: Pid) {
-    // A stopped process neither forks nor reaps, so the IDs of its children stay valid.
-    let _ = kill_process(pid, Signal::STOP);
-    let threads = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero()));
-    for thread in threads.into_iter().flatten().flatten() {
-        let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
-        children
-            .split_whitespace()
-            .filter_map(|id| Pid::from_raw(id.parse().ok()?))
-            .for_each(kill_tree);
-    }
-    let _ = kill_process(pid, Signal::KILL);
 }
 
 /// The last lines of a program's output, without control characters.

@@ -1,7 +1,6 @@
 //! An agent's directory on a node, and its relation to the committed version.
 
-use std::fs::{DirBuilder, File};
-use std::os::unix::fs::DirBuilderExt;
+use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -65,10 +64,7 @@ impl AgentDirectory {
         if let Some(version) = version {
             index.manifest = Manifest::decode(&blobs.get(version)?)?;
         }
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&options.path)?;
+        prism_fs::private_dir(&options.path)?;
         write_files(&DirectoryTree::open(&options.path)?, &index.manifest, blobs)?;
         // An account without subordinate IDs cannot assign files to another user.
         let has_users = options.users.is_some() || rustix::process::geteuid().is_root();

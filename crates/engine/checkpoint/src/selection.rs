@@ -10,6 +10,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use prism_blobs::{WORKDIR_CHANGES, WORKDIR_ORIGINALS};
+use prism_fs::{AtomicWrite, Durability};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
@@ -130,9 +131,9 @@ impl FileSelection {
 
     pub(crate) fn store(&self, directory: &Path) -> Result<()> {
         let path = directory.with_file_name(STATE_FILE);
-        let new = path.with_extension("new");
-        fs::write(&new, postcard::to_stdvec(self).map_err(io::Error::other)?)?;
-        Ok(fs::rename(new, path)?)
+        let bytes = postcard::to_stdvec(self).map_err(io::Error::other)?;
+        let write = AtomicWrite::new(&path).via_extension("new").mode(0o666);
+        Ok(write.durability(Durability::None).write(&bytes)?)
     }
 
     pub(crate) fn invalid_patterns(&self) -> Vec<String> {

@@ -1,26 +1,20 @@
-//! A server's objects, as `NAMESPACE/SHA256`. A file is synced before it gets that name.
-//!
-//! The content store for projects does not fit here: it expires objects by age, takes one writer
-//! at a time and does not sync its directories.
+//! A server's objects, as `NAMESPACE/SHA256`.
 
 use std::collections::BinaryHeap;
-use std::fs::{self, DirBuilder, File, Metadata};
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use prism_blobs::{
     BATCH_BYTES, BlobAnswer, BlobCall, BlobError, BlobRequest, ListedObject, OBJECT_BYTES, Object,
     ObjectId,
 };
-use prism_sys::writeback;
+use prism_fs::{TempPath, if_found};
+use prism_objects::{ObjectDir, UseTime};
 use prism_types::Name;
 
 const PAGE_OBJECTS: usize = 128 << 10;
-/// Above this many files, one sync of the file system is faster than one for each.
-const SEPARATE_SYNCS: usize = 64;
-const TEMPORARY_PREFIX: &str = ".new-";
 /// A temporary file of this age was left by a crash.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
@@ -49,7 +43,6 @@ impl ObjectStore {
     }
 }
 
-/// A lock on the directory orders each removal against stamp changes. No sync runs under it.
 pub(crate) struct NamespaceStore(pub(crate) PathBuf);
 
 impl NamespaceStore {
@@ -66,61 +59,43 @@ impl NamespaceStore {
         }
     }
 
-    fn path(&self, id: ObjectId) -> PathBuf {
-        self.0.join(id.to_string())
+    fn objects(&self) -> ObjectDir {
+        ObjectDir::new(self.0.clone(), UseTime::Modified)
     }
 
-    fn open(&self) -> io::Result<File> {
+    fn open(&self) -> io::Result<ObjectDir> {
         let marker = self.0.join(".created");
         if !marker.exists() {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&self.0)?;
+            prism_fs::private_dir(&self.0)?;
             for parent in ["..", "../.."] {
-                File::open(self.0.join(parent))?.sync_all()?;
+                prism_fs::sync(self.0.join(parent))?;
             }
             File::create(marker)?;
         }
-        File::open(&self.0)
+        Ok(self.objects())
     }
 
     fn put(&self, objects: &[Object]) -> io::Result<BlobAnswer> {
-        let (dir, mut written) = (self.open()?, Vec::new());
+        let (dir, mut new) = (self.open()?, Vec::new());
         for object in objects {
-            let path = self.path(object.id);
-            if read(&path).is_ok_and(|data| data == object.data) && restamp(&dir, &path).is_ok() {
-                continue;
-            }
-            let mut file = tempfile::NamedTempFile::with_prefix_in(TEMPORARY_PREFIX, &self.0)?;
-            file.write_all(&object.data)?;
-            // Only a hint, which lets the syncs below share one journal commit.
-            let _ = writeback::start(&file);
-            written.push((file.into_temp_path(), path));
-        }
-        if written.len() > SEPARATE_SYNCS {
-            rustix::fs::syncfs(&dir)?;
-        } else {
-            for (temporary, _) in &written {
-                File::open(temporary)?.sync_all()?;
+            let name = object.id.to_string();
+            let is_stored = read(&dir.path(&name)).is_ok_and(|data| data == object.data);
+            if !is_stored || dir.touch(&name).is_err() {
+                new.push((name, &object.data[..]));
             }
         }
-        for (temporary, path) in written {
-            locked(&dir, || Ok(temporary.persist(path)?))?;
-        }
-        dir.sync_all()?;
-        Ok(BlobAnswer::Done)
+        dir.put(&new).map(|()| BlobAnswer::Done)
     }
 
     fn touch(&self, ids: &[ObjectId]) -> io::Result<BlobAnswer> {
         let (dir, mut missing) = (self.open()?, Vec::new());
         for id in ids {
-            if if_found(restamp(&dir, &self.path(*id)))?.is_none() {
+            if if_found(dir.touch(&id.to_string()))?.is_none() {
                 missing.push(*id);
             }
         }
         // Another writer may not have synced its rename yet.
-        dir.sync_all()?;
+        dir.sync()?;
         Ok(BlobAnswer::Missing(missing))
     }
 
@@ -142,8 +117,8 @@ impl NamespaceStore {
 
     /// Removes a damaged copy, so that repair replaces it.
     fn read_verified(&self, id: ObjectId) -> io::Result<Object> {
-        let path = self.path(id);
-        let stamp = stamp(&path.metadata()?);
+        let (dir, name) = (self.objects(), id.to_string());
+        let (path, stamp) = (dir.path(&name), dir.stamp(&name)?);
         let object = Object::new(read(&path)?.into());
         if object.id == id {
             return Ok(object);
@@ -154,6 +129,7 @@ impl NamespaceStore {
     }
 
     fn list(&self, after: Option<ObjectId>) -> io::Result<BlobAnswer> {
+        let dir = self.objects();
         let (mut first, mut has_more) = (BinaryHeap::new(), false);
         for entry in if_found(fs::read_dir(&self.0))?.into_iter().flatten() {
             let entry = entry?;
@@ -163,20 +139,13 @@ impl NamespaceStore {
                 first.pop();
                 has_more = true;
             }
-            if name.starts_with(TEMPORARY_PREFIX)
-                && let Some(meta) = if_found(entry.metadata())?
-                && meta
-                    .modified()?
-                    .elapsed()
-                    .is_ok_and(|age| age > ABANDONED_AFTER)
-            {
-                if_found(fs::remove_file(entry.path()))?;
+            if name.starts_with(TempPath::PREFIX) {
+                dir.remove_if_idle(&name, ABANDONED_AFTER)?;
             }
         }
         let mut page = Vec::new();
         for id in first.into_sorted_vec() {
-            if let Some(meta) = if_found(self.path(id).metadata())? {
-                let stamp = stamp(&meta);
+            if let Some(stamp) = if_found(dir.stamp(&id.to_string()))? {
                 page.push(ListedObject { id, stamp });
             }
         }
@@ -184,13 +153,9 @@ impl NamespaceStore {
     }
 
     fn remove(&self, objects: &[ListedObject]) -> io::Result<BlobAnswer> {
-        let dir = File::open(&self.0)?;
+        let dir = self.objects();
         for object in objects {
-            let path = self.path(object.id);
-            locked(&dir, || match if_found(path.metadata())? {
-                Some(meta) if stamp(&meta) == object.stamp => fs::remove_file(&path),
-                _ => Ok(()),
-            })?;
+            dir.remove_if_unchanged(&object.id.to_string(), object.stamp)?;
         }
         Ok(BlobAnswer::Done)
     }
@@ -201,26 +166,6 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut data = vec![0; file.metadata()?.len().min(OBJECT_BYTES as u64) as usize];
     (&file).read_exact(&mut data)?;
     Ok(data)
-}
-
-fn stamp(meta: &Metadata) -> i64 {
-    meta.mtime().wrapping_shl(30) | meta.mtime_nsec()
-}
-
-fn restamp(dir: &File, path: &Path) -> io::Result<()> {
-    locked(dir, || File::open(path)?.set_modified(SystemTime::now()))
-}
-
-fn locked(dir: &File, change: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-    dir.lock()?;
-    change().and(dir.unlock())
-}
-
-fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        other => other.map(Some),
-    }
 }
 
 fn disk_error(error: io::Error) -> BlobError {

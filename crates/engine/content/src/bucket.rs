@@ -18,7 +18,7 @@ use prism_http::{self as http, Response, retrying};
 use rusty_s3::actions::ListObjectsV2;
 use rusty_s3::{Credentials, S3Action};
 
-use crate::files::invalid;
+use crate::error::invalid;
 use credentials::CredentialCache;
 pub use download::DownloadSummary;
 pub use settings::BucketOptions;

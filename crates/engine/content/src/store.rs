@@ -4,22 +4,19 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::PathBuf;
 use std::time::Duration;
 
+use prism_fs::{FileLock, entries, private_dir};
+use prism_objects::{INITIAL_MODE, ObjectDir, UseTime, pin};
 use prism_spec::{BATCH_BYTES, ContentRange, is_digest};
 
-use crate::DigestMismatch;
-use crate::files::{entries, invalid, link, lock, private_dir, sha256_of, unused_for};
+use crate::error::invalid;
 
 /// So long what nobody needs is kept, for the next submission.
 pub(crate) const KEPT_UNUSED: Duration = Duration::from_secs(24 * 3_600);
 const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
-/// Of a content that no tree has given a mode and a time.
-pub(crate) const UNTOUCHED: u32 = 0o600;
-/// From so many files on, one sync of the file system is quicker than one of each.
-pub(crate) const MANY: usize = 32;
 
 /// The other nodes, for one scope.
 pub trait Peers: Sync {
@@ -59,23 +56,28 @@ impl Store {
     /// Removes what nobody has needed for a day, unless that was done lately. What cannot be removed waits for the next time.
     pub fn sweep(&self) {
         let stamp = self.0.join(".swept");
-        if unused_for(&stamp).is_some_and(|age| age < SWEEP_EVERY)
+        if UseTime::Changed
+            .idle_for(&stamp)
+            .is_some_and(|age| age < SWEEP_EVERY)
             || fs::write(&stamp, "\n").is_err()
         {
             return;
         }
         for (_, dir) in entries(&self.0) {
             Scope(dir.clone()).sweep_trees();
-            for (_, path) in entries(&dir.join("objects")).chain(entries(&dir.join("partial"))) {
-                if unused_for(&path) > Some(KEPT_UNUSED) {
-                    let _ = fs::remove_file(path);
-                }
+            for part in ["objects", "partial"] {
+                let _ = ObjectDir::new(dir.join(part), UseTime::Changed).collect(KEPT_UNUSED);
             }
         }
     }
 }
 
 impl Scope {
+    /// The complete, verified objects.
+    pub fn objects(&self) -> ObjectDir {
+        ObjectDir::new(self.0.join("objects"), UseTime::Changed)
+    }
+
     pub(crate) fn at(&self, part: &str, sha256: &str) -> io::Result<PathBuf> {
         match is_digest(sha256) {
             true => Ok(self.0.join(part).join(sha256)),
@@ -96,13 +98,11 @@ impl Scope {
     /// # Errors
     /// When it is no digest.
     pub fn missing_from(&self, sha256: &str) -> io::Result<Option<u64>> {
-        // Changes nothing but the time that its age counts from.
-        if std::os::unix::fs::chown(self.object(sha256)?, None, None).is_ok() {
+        let partial = self.at("partial", sha256)?;
+        if self.objects().touch(sha256).is_ok() {
             return Ok(None);
         }
-        Ok(Some(
-            fs::metadata(self.at("partial", sha256)?).map_or(0, |meta| meta.len()),
-        ))
+        Ok(Some(fs::metadata(partial).map_or(0, |meta| meta.len())))
     }
 
     /// Takes a batch. Several may send the same content at once, and a piece may come twice.
@@ -116,7 +116,7 @@ impl Scope {
             ));
         }
         private_dir(&self.0.join("objects"))?;
-        let held = lock(&self.0.join("partial"))?;
+        let _lock = FileLock::directory(&self.0.join("partial"))?;
         let mut whole = BTreeMap::new();
         for piece in batch {
             let (sha256, bytes) = (
@@ -137,31 +137,21 @@ impl Scope {
             }
             let path = self.at("partial", sha256)?;
             let file = File::options()
-                .read(true)
                 .write(true)
                 .create(true)
                 .truncate(false)
-                .mode(UNTOUCHED)
+                .mode(INITIAL_MODE)
                 .open(&path)?;
             file.write_all_at(bytes, piece.offset)?;
             if piece.offset + piece.length == piece.size {
-                if sha256_of(&file)?.0 != *sha256 {
-                    fs::remove_file(&path)?;
-                    let mismatch = DigestMismatch(sha256.clone());
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, mismatch));
-                }
+                prism_objects::verify(&path, sha256)?;
                 whole.insert(sha256, path);
             }
         }
-        match whole.len() {
-            0..MANY => whole
-                .values()
-                .try_for_each(|path| File::open(path)?.sync_all())?,
-            _ => rustix::fs::syncfs(&held)?,
-        }
-        whole
-            .into_iter()
-            .try_for_each(|(sha256, path)| fs::rename(path, self.object(sha256)?))
+        let files = whole
+            .iter()
+            .map(|(name, path)| (name.as_str(), path.as_path()));
+        self.objects().publish(&Vec::from_iter(files))
     }
 
     /// The bytes of a batch.
@@ -216,53 +206,6 @@ impl Scope {
         self.fetch([(sha256, size)], |batch| peers.read(batch))?;
         fs::read(path)
     }
-
-    /// Keeps a file that nobody writes any more, with a link in the folder `holder`. Answers its digest and size.
-    ///
-    /// # Errors
-    /// The disk's.
-    pub fn adopt(&self, path: &Path, holder: &Path) -> io::Result<(String, u64)> {
-        let mut file = File::open(path)?;
-        let (sha256, size) = sha256_of(&file)?;
-        let (object, held, meta) = (
-            self.object(&sha256)?,
-            holder.join(&sha256),
-            file.metadata()?,
-        );
-        if object.exists() && link(&object, &held).is_ok() {
-            return Ok((sha256, size));
-        }
-        private_dir(&self.0.join("objects"))?;
-        // What has another name could be changed through that.
-        let copy;
-        let source = if meta.nlink() == 1 && meta.uid() == rustix::process::geteuid().as_raw() {
-            file.set_permissions(fs::Permissions::from_mode(UNTOUCHED))?;
-            path
-        } else {
-            copy = tempfile::NamedTempFile::new_in(holder)?;
-            file.rewind()?;
-            io::copy(&mut file, &mut copy.as_file())?;
-            copy.path()
-        };
-        File::open(source)?.sync_all()?;
-        link(source, &object)?;
-        link(&object, &held)?;
-        Ok((sha256, size))
-    }
-
-    /// Removes the links in a folder, and the contents that nobody else needs.
-    pub fn release(&self, holder: &Path) {
-        for (sha256, held) in entries(holder) {
-            let _ = fs::remove_file(held);
-            if let Some(object) = self
-                .object(&sha256)
-                .ok()
-                .filter(|object| unused_for(object).is_some())
-            {
-                let _goes_with_the_next_sweep = fs::remove_file(object);
-            }
-        }
-    }
 }
 
 #[cfg(test)]
@@ -273,7 +216,7 @@ mod tests {
     fn an_upload_goes_on_where_it_ended_and_a_false_one_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let scope = Store(dir.path().into()).scope("a").unwrap();
-        let (sha, size) = sha256_of(&b"abcdef"[..]).unwrap();
+        let (sha, size) = prism_objects::sha256_of(&b"abcdef"[..]).unwrap();
         let (first, rest) = (
             [ContentRange {
                 length: 2,

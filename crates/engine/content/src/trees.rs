@@ -7,10 +7,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use prism_fs::{FileLock, entries, private_dir, replace};
+use prism_objects::{UseTime, pin};
 use prism_spec::{Manifest, ManifestEntry, limits};
 
-use crate::files::{entries, invalid, link, lock, private_dir, replace, try_lock, unused_for};
-use crate::store::{KEPT_UNUSED, MANY, Peers, Scope, UNTOUCHED};
+use crate::error::invalid;
+use crate::store::{KEPT_UNUSED, Peers, Scope};
 
 /// One whose contents are all here.
 #[derive(Debug)]
@@ -18,7 +20,7 @@ pub struct Tree {
     scope: Scope,
     dir: PathBuf,
     sha256: String,
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl Scope {
@@ -28,7 +30,7 @@ impl Scope {
     /// When nobody has a part of it, or its manifest is none.
     pub fn tree(&self, sha256: &str, peers: &dyn Peers) -> io::Result<Tree> {
         let dir = self.at("trees", sha256)?;
-        let _lock = lock(&dir)?;
+        let _lock = FileLock::directory(&dir)?;
         if !dir.join("held").exists()
             && let Err(e) = self.gather(sha256, &dir, peers)
         {
@@ -53,17 +55,18 @@ impl Scope {
         let objects = dir.join("objects");
         private_dir(&objects)?;
         for sha256 in manifest.files().map(|(sha256, _)| sha256).chain([sha256]) {
-            link(&self.object(sha256)?, &objects.join(sha256))?;
+            pin(&self.object(sha256)?, &objects.join(sha256))?;
         }
-        File::open(objects)?.sync_all()?;
+        prism_fs::sync(objects)?;
         replace(&dir.join("held"), b"")
     }
 
     pub(crate) fn sweep_trees(&self) {
         for (_, dir) in entries(&self.0.join("trees")) {
-            let (held, lock) = (dir.join("held"), try_lock(&dir));
+            let (held, lock) = (dir.join("held"), FileLock::try_directory(&dir));
             if lock.is_some()
-                && unused_for(if held.exists() { &held } else { &dir }) > Some(KEPT_UNUSED)
+                && UseTime::Changed.idle_for(if held.exists() { &held } else { &dir })
+                    > Some(KEPT_UNUSED)
             {
                 // In this order, what a crash leaves is not taken for whole.
                 let _ = fs::rename(dir.join("layer"), dir.join("unfinished"));
@@ -81,7 +84,7 @@ impl Tree {
     /// The disk's.
     pub fn hold(&self, holder: &Path) -> io::Result<()> {
         private_dir(holder)?;
-        link(&self.dir.join("held"), &holder.join(&self.sha256))
+        pin(&self.dir.join("held"), &holder.join(&self.sha256))
     }
 
     /// A folder that has it as `work`.
@@ -99,7 +102,7 @@ impl Tree {
         }
         let manifest = Manifest::parse(&fs::read(objects.join(&self.sha256))?).map_err(invalid)?;
         // Two trees must not give one content its time at once.
-        let held = lock(&self.scope.0.join("objects"))?;
+        let _lock = FileLock::directory(&self.scope.0.join("objects"))?;
         let _of_a_crash = fs::remove_dir_all(&new);
         let (top, mut copies) = (new.join("work"), Vec::new());
         open_dir(&top)?;
@@ -114,12 +117,7 @@ impl Tree {
                 (None, None) => open_dir(&path)?,
             }
         }
-        match copies.len() {
-            0..MANY => copies
-                .iter()
-                .try_for_each(|copy| File::open(copy)?.sync_all())?,
-            _ => rustix::fs::syncfs(&held)?,
-        }
+        prism_fs::sync_batch(&copies)?;
         fs::rename(&new, &layer)?;
         Ok(layer)
     }
@@ -144,7 +142,7 @@ fn place(object: &Path, entry: &ManifestEntry, to: &Path) -> io::Result<bool> {
     let mut file = File::open(object)?;
     let meta = file.metadata()?;
     let has = meta.permissions().mode() & 0o777;
-    let suits = has == UNTOUCHED || (has, meta.modified()?) == (mode, time);
+    let suits = has == prism_objects::INITIAL_MODE || (has, meta.modified()?) == (mode, time);
     let is_copy = !suits || fs::hard_link(object, to).is_err();
     if is_copy {
         let mut copy = File::create_new(to)?;

@@ -10,6 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use prism_fs::{AtomicWrite, Durability};
 use sha2::{Digest as _, Sha256};
 
 use super::error::ImageError;
@@ -43,9 +44,9 @@ pub(super) fn is_recorded(published: &Path) -> bool {
 /// replaced, because it may be in use.
 pub(super) fn backfill(work: &Path, published: &Path) -> Result<(), ImageError> {
     let to = published.join("implied");
-    File::open(work.join("implied"))
-        .and_then(|file| file.sync_all())
-        .and_then(|()| fs::rename(work.join("implied"), &to))
+    AtomicWrite::new(&to)
+        .durability(Durability::Contents)
+        .publish(&work.join("implied"))
         .map_err(|error| ImageError::store("cannot write", &to, error))
 }
 

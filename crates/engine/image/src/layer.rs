@@ -6,7 +6,8 @@ use std::io::{self, BufReader};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use prism_faults::point;
+use prism_faults::{id, point};
+use prism_fs::{AtomicWrite, WriteStep};
 
 use super::error::{ArchiveViolation, ImageError};
 use super::implied;
@@ -223,27 +224,12 @@ fn owners() -> OwnerMapping {
 }
 
 fn publish(work: &Path, published: &Path) -> Result<(), ImageError> {
-    let to_error = |error: io::Error| ImageError::store("cannot publish", published, error);
-    let opened = File::open(work).map_err(to_error)?;
-    // Sync before renaming, so that a power cut cannot leave a published layer without its content.
-    point!("image.layer.before_sync")
-        .and_then(|()| Ok(rustix::fs::syncfs(&opened)?))
-        .map_err(to_error)?;
-    match point!("image.layer.before_rename").and_then(|()| fs::rename(work, published)) {
-        Ok(()) => {}
-        Err(_) if published.join("fs").is_dir() => {}
-        Err(error) => return Err(to_error(error)),
-    }
-    match published.parent() {
-        Some(layers) => sync_directory(layers)
-            .and_then(|()| point!("image.layer.after"))
-            .map_err(to_error),
-        None => Ok(()),
-    }
-}
-
-pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+    AtomicWrite::new(published)
+        .failpoint(WriteStep::Sync, id!("image.layer.before_sync"))
+        .failpoint(WriteStep::Rename, id!("image.layer.before_rename"))
+        .failpoint(WriteStep::Return, id!("image.layer.after"))
+        .publish(work)
+        .map_err(|error| ImageError::store("cannot publish", published, error))
 }
 
 fn discard(store: &Path, diff: &str) {

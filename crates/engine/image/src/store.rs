@@ -13,13 +13,13 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use prism_faults::point;
+use prism_faults::{id, point};
+use prism_fs::{AtomicWrite, FileLock, WriteStep, open_lock_file};
 use prism_runtime::checksummed;
-use rustix::fs::{FlockOperation, Mode, OFlags};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -96,7 +96,7 @@ impl ImageStore {
                 .and_then(|()| fs::create_dir_all(&path))
                 .map_err(|error| ImageError::store("cannot create", &path, error))?;
         }
-        if let Some(lock) = store.lock(FlockOperation::NonBlockingLockExclusive)? {
+        if let Some(lock) = store.lock(FileLock::try_acquire)? {
             // An unprivileged account cannot delete files of its subordinate IDs here. The next load removes them.
             let _ = store.clear_tmp(&lock);
         }
@@ -114,7 +114,7 @@ impl ImageStore {
     /// The error locates the problem in the archive. A rejected image leaves no new layers behind.
     pub fn load(&self, path: &Path, name: Option<&str>) -> Result<LoadedImage, ImageError> {
         let given = name.map(ImageName::parse).transpose()?;
-        let lock = self.lock_exclusive()?;
+        let lock = self.lock(FileLock::acquire)?;
         self.clear_tmp(&lock)?;
         let source = Source::open(path, self.limits, || self.spool())?;
         let found = manifest::find(&source, given.as_ref().map(ImageName::as_str))?;
@@ -205,7 +205,7 @@ impl ImageStore {
     /// [`ImageError::NotFound`] if no image has the name.
     pub fn remove(&self, name: &str) -> Result<(), ImageError> {
         let name = ImageName::parse(name)?;
-        let _lock = self.lock_exclusive()?;
+        let _lock = self.lock(FileLock::acquire)?;
         let path = self.record_path(&name);
         match fs::remove_file(&path) {
             Ok(()) => Ok(()),
@@ -223,7 +223,7 @@ impl ImageStore {
     /// When a record cannot be read or a layer not deleted; nothing that is referred to is
     /// touched.
     pub fn collect_garbage(&self, in_use: &[PathBuf]) -> Result<RemovedLayers, ImageError> {
-        let lock = self.lock_exclusive()?;
+        let lock = self.lock(FileLock::acquire)?;
         self.clear_tmp(&lock)?;
         let records = self.records()?;
         let mut keep: BTreeSet<PathBuf> = in_use.iter().cloned().collect();
@@ -319,7 +319,7 @@ impl ImageStore {
         }
         match fs::hard_link(path, kept) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(e),
-            _ => layer::sync_directory(&dir),
+            _ => prism_fs::sync(&dir),
         }
     }
 
@@ -344,20 +344,17 @@ impl ImageStore {
         let store_error = |error: io::Error| ImageError::store("cannot write", &path, error);
         let bytes = serde_json::to_vec(&named).map_err(|error| store_error(error.into()))?;
         let bytes = checksummed::append_checksum(bytes);
-        let new = self.dir.join("tmp").join("record");
-        let put = || {
-            point!("image.record.before_write")?;
-            let mut file = File::create(&new)?;
-            file.write_all(&bytes)?;
-            point!("image.record.before_sync")?;
-            file.sync_all()?;
-            self.preserve_replaced(&path, &record.digest)?;
-            point!("image.record.before_rename")?;
-            fs::rename(&new, &path)?;
-            layer::sync_directory(&self.dir.join("images"))?;
-            point!("image.record.after")
-        };
-        put().map_err(store_error)
+        self.preserve_replaced(&path, &record.digest)
+            .map_err(store_error)?;
+        AtomicWrite::new(&path)
+            .via(self.dir.join("tmp/record"))
+            .mode(0o666)
+            .failpoint(WriteStep::Create, id!("image.record.before_write"))
+            .failpoint(WriteStep::Sync, id!("image.record.before_sync"))
+            .failpoint(WriteStep::Rename, id!("image.record.before_rename"))
+            .failpoint(WriteStep::Return, id!("image.record.after"))
+            .write(&bytes)
+            .map_err(store_error)
     }
 
     fn spool(&self) -> Result<(File, DiskGuard), ImageError> {
@@ -373,7 +370,7 @@ impl ImageStore {
         Ok((file, DiskGuard::new(&self.dir)))
     }
 
-    fn clear_tmp(&self, _lock: &File) -> Result<(), ImageError> {
+    fn clear_tmp(&self, _lock: &FileLock) -> Result<(), ImageError> {
         let tmp = self.dir.join("tmp");
         let store_error = |error: io::Error| ImageError::store("cannot clear", &tmp, error);
         let opened = File::open(&tmp).map_err(store_error)?;
@@ -383,25 +380,11 @@ impl ImageStore {
         Ok(())
     }
 
-    fn lock_exclusive(&self) -> Result<File, ImageError> {
+    fn lock<T>(&self, acquire: fn(File) -> io::Result<T>) -> Result<T, ImageError> {
         let path = self.dir.join("lock");
-        let lock_failed =
-            || ImageError::store("cannot lock", &path, io::Error::from(io::ErrorKind::Other));
-        self.lock(FlockOperation::LockExclusive)?
-            .ok_or_else(lock_failed)
-    }
-
-    fn lock(&self, operation: FlockOperation) -> Result<Option<File>, ImageError> {
-        let path = self.dir.join("lock");
-        let store_error = |error: io::Error| ImageError::store("cannot lock", &path, error);
-        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC | OFlags::NOFOLLOW;
-        let file = rustix::fs::open(&path, flags, Mode::from_raw_mode(0o600))
-            .map_err(|error| store_error(error.into()))?;
-        match rustix::fs::flock(&file, operation) {
-            Ok(()) => Ok(Some(File::from(file))),
-            Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
-            Err(error) => Err(store_error(error.into())),
-        }
+        open_lock_file(&path)
+            .and_then(acquire)
+            .map_err(|error| ImageError::store("cannot lock", &path, error))
     }
 }
 

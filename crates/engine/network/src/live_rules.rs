@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 use std::{fs, io};
 
+use prism_fs::{AtomicWrite, Durability};
 use prism_types::{EgressRule, RunId};
 
 /// How long an open TCP connection can carry data without a check.
@@ -27,9 +28,11 @@ fn version(path: &Path) -> io::Result<(u64, SystemTime)> {
 pub fn replace_rules(dir: &Path, run: &RunId, rules: &[EgressRule]) -> io::Result<()> {
     let path = path(dir, run);
     version(&path)?;
-    let new = path.with_extension("new");
-    fs::write(&new, serde_json::to_vec(rules)?)?;
-    fs::rename(new, path)
+    AtomicWrite::new(&path)
+        .via_extension("new")
+        .mode(0o666)
+        .durability(Durability::None)
+        .write(&serde_json::to_vec(rules)?)
 }
 
 pub(crate) struct RulesFile {

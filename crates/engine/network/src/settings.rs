@@ -4,9 +4,9 @@
 use std::fs;
 use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use prism_fs::{AtomicWrite, Durability};
 use prism_types::{EgressRule, PublishedPort, RunId};
 use serde::{Deserialize, Serialize};
 
@@ -68,10 +68,13 @@ impl Settings {
     pub fn write(&self, dir: &Path, roots: impl FnOnce() -> String) -> io::Result<GuestFiles> {
         // By another name first: a run from before a restart keeps the file that it has.
         let put = |name: &str, text: &str| {
-            let (new, path) = (dir.join("new"), dir.join(name));
-            fs::write(&new, text)?;
-            fs::set_permissions(&new, fs::Permissions::from_mode(0o644))?;
-            fs::rename(new, &path).map(|()| path)
+            let path = dir.join(name);
+            AtomicWrite::new(&path)
+                .via(dir.join("new"))
+                .exact_mode(0o644)
+                .durability(Durability::None)
+                .write(text.as_bytes())
+                .map(|()| path)
         };
         put(FILE, &serde_json::to_string(self)?)?;
         let mut files = GuestFiles {

@@ -1,19 +1,13 @@
 //! Runs a provider's program with a deadline and bounded output.
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, ExitStatus};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus};
+use std::time::Instant;
 
-use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
-use rustix::process::{Pid, Signal, kill_process_group};
+use prism_fs::process::{BoundedRun, RunError};
 
 use crate::{ProviderError, ProviderResult};
 
 const OUTPUT_MAX: u64 = 4 << 20;
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The server's other variables may hold its credentials, and `sbatch` would export them.
 const INHERITED: &[&str] = &[
@@ -78,70 +72,22 @@ pub(crate) fn run(
     deadline: Instant,
 ) -> ProviderResult<ProgramOutput> {
     let program = command.get_program().to_string_lossy().into_owned();
-    let (mut child, files) = spawn(&mut command, input)
-        .map_err(|error| ProviderError::Refused(format!("cannot start {program}: {error}")))?;
-    let waited = wait(&mut child, &files, deadline);
-    if waited.is_err() && matches!(child.try_wait(), Ok(None)) {
-        let _already_gone = kill_process_group(Pid::from_child(&child), Signal::KILL);
-        let _already_gone = child.wait();
-    }
-    let collect = || {
-        for file in &files {
-            // A background process that inherited the file must not fill the server's memory.
-            fcntl_add_seals(file, SealFlags::GROW)?;
-        }
-        Ok(ProgramOutput {
-            program: program.clone(),
-            status: waited?,
-            stdout: read(&files[0])?,
-            stderr: read(&files[1])?,
-        })
+    let run = BoundedRun {
+        input: input.as_bytes(),
+        deadline,
+        output_max: OUTPUT_MAX,
+        captures_stderr: true,
     };
-    collect().map_err(|error: io::Error| ProviderError::Unknown(format!("{program}: {error}")))
-}
-
-/// Uses memory files, because a pipe would block for as long as any descendant kept it open.
-fn spawn(command: &mut Command, input: &str) -> io::Result<(Child, [File; 2])> {
-    let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
-    let file = || memfd_create("provider", flags).map(File::from);
-    let (stdin, stdout, stderr) = (file()?, file()?, file()?);
-    stdin.write_all_at(input.as_bytes(), 0)?;
-    let child = command
-        .stdin(stdin)
-        .stdout(stdout.try_clone()?)
-        .stderr(stderr.try_clone()?)
-        .process_group(0)
-        .spawn()?;
-    Ok((child, [stdout, stderr]))
-}
-
-fn wait(child: &mut Child, files: &[File], deadline: Instant) -> io::Result<ExitStatus> {
-    loop {
-        if let Some(status) = child.try_wait()? {
-            return Ok(status);
+    let output = run.output(&mut command).map_err(|error| match error {
+        RunError::Spawn(error) => {
+            ProviderError::Refused(format!("cannot start {program}: {error}"))
         }
-        for file in files {
-            checked_length(file)?;
-        }
-        if Instant::now() >= deadline {
-            return Err(io::Error::other("timed out"));
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-}
-
-fn checked_length(file: &File) -> io::Result<usize> {
-    match file.metadata()?.len() {
-        length @ ..=OUTPUT_MAX => Ok(length as usize),
-        _ => Err(io::Error::other(format!(
-            "printed more than {} MiB",
-            OUTPUT_MAX >> 20
-        ))),
-    }
-}
-
-fn read(file: &File) -> io::Result<String> {
-    let mut bytes = vec![0; checked_length(file)?];
-    file.read_exact_at(&mut bytes, 0)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+        error => ProviderError::Unknown(format!("{program}: {error}")),
+    })?;
+    Ok(ProgramOutput {
+        program,
+        status: output.status,
+        stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+    })
 }

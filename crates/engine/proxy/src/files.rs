@@ -1,10 +1,11 @@
 //! The files in the proxy's directory.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use prism_fs::{AtomicWrite, Durability};
 use prism_types::named;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,10 +20,6 @@ pub(crate) const MEMBERS: &str = "members";
 pub(crate) const TABLE: &str = "table";
 pub(crate) const TICKET_KEY: &str = "ticket.key";
 
-pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)
-}
-
 /// Opens a private file for appending.
 pub(crate) fn open(path: &Path) -> io::Result<File> {
     File::options()
@@ -32,16 +29,12 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// Replaces a file atomically. Only a `durable` file survives a power failure.
-pub(crate) fn save(path: &Path, value: &impl Serialize, durable: bool) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = open(&temporary)?;
-    file.set_len(0)?;
-    file.write_all(&named::append(value, Vec::new()).map_err(io::Error::other)?)?;
-    if durable {
-        file.sync_data()?;
-    }
-    fs::rename(temporary, path)
+/// Replaces a file atomically.
+pub(crate) fn save(path: &Path, value: &impl Serialize, durability: Durability) -> io::Result<()> {
+    AtomicWrite::new(path)
+        .via_extension("new")
+        .durability(durability)
+        .write(&named::append(value, Vec::new()).map_err(io::Error::other)?)
 }
 
 /// Returns `None` for a missing or damaged file; every file here can be rebuilt.

@@ -1,7 +1,6 @@
 //! The node's runs, from preparation to release, and the layout of their files.
 
 use std::collections::HashMap;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -169,10 +168,7 @@ impl AgentHost {
         let instance = config.instance;
         let (home, paths) = (self.home(instance), self.paths(instance));
         // This private directory keeps the node's other users away from the socket.
-        let created = fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&home);
+        let created = prism_fs::private_dir(&home);
         let listener = created.and_then(|()| server::bind(&paths.socket_dir));
         let listener = listener.map_err(io_error("create the agent's socket"))?;
         let (leader, streams) = (self.0.leader.clone(), self.streams(config.agent));

@@ -3,11 +3,12 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use prism_agents::Digest;
 use prism_api::agent::StreamBody;
+use prism_fs::{AtomicWrite, Durability};
 use prism_protocol::StreamWriter;
 use prism_types::{Id, Reason, Rejection};
 
@@ -152,18 +153,13 @@ impl StreamFiles {
     /// Replaces the file, so that a reader never mixes two attempts.
     fn create(&self, step: &str, attempt: u32, effect_key: Option<Id>) -> io::Result<()> {
         fs::create_dir_all(&self.0)?;
-        let path = self.0.join("new");
-        let file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&path)?;
         let mut header = [attempt, HAS_WRITER].map(u32::to_le_bytes).concat();
         header.extend(effect_key.map_or(0, |key| key.0).to_le_bytes());
         header.push(0);
-        file.write_all_at(&header, 0)?;
-        fs::rename(path, self.path(step))
+        AtomicWrite::new(&self.path(step))
+            .via(self.0.join("new"))
+            .durability(Durability::None)
+            .write(&header)
     }
 
     fn open(&self, step: &str) -> io::Result<Option<OpenStream>> {

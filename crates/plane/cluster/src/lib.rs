@@ -31,7 +31,6 @@ mod exchange;
 pub mod internals;
 mod maintenance;
 mod membership;
-mod private_file;
 mod revocable_connection;
 mod rotation;
 mod server_addresses;
@@ -47,7 +46,6 @@ pub use dial::{DialedSession, JoiningNode, dial_session, join, probe, query_lead
 pub use error::MemberError;
 pub use exchange::{LeaderHint, ServerDirectory, ServerToken, check_messages};
 pub use membership::Membership;
-pub use private_file::replace_private;
 pub use revocable_connection::RevocableConnection;
 pub use server_addresses::register_admin_token;
 pub use vault::VaultMembership;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use prism_fs::AtomicWrite;
 use prism_pki::{
     ClusterId, IssuedCert, Issuer, Key, Lifetime, Role, Root, TrustStore, validity_of,
 };
@@ -243,7 +244,9 @@ impl Membership {
             }),
         };
         let bytes = checksummed::append_checksum(serde_json::to_vec_pretty(&stored)?);
-        crate::replace_private(&Self::path(dir), &bytes)
+        AtomicWrite::new(&Self::path(dir))
+            .via_extension("tmp")
+            .write(&bytes)
     }
 }
 

@@ -11,6 +11,7 @@ use prism_cluster::bootstrap::{
 };
 use prism_cluster::{MemberError, Membership};
 use prism_control::LeaderWatch;
+use prism_fs::AtomicWrite;
 use prism_pki::{BootstrapToken, Pin};
 use prism_runtime::checksummed;
 use prism_state::{AccessCommand, Command, JoinTokenRecord, MemberRole};
@@ -81,7 +82,9 @@ pub fn is_founder(data: &Path) -> Result<bool, NodeError> {
 pub fn save(data: &Path, state: &BootstrapState) -> Result<(), NodeError> {
     let write = || {
         let bytes = checksummed::append_checksum(serde_json::to_vec_pretty(state)?);
-        prism_cluster::replace_private(&data.join(FILE), &bytes)
+        AtomicWrite::new(&data.join(FILE))
+            .via_extension("tmp")
+            .write(&bytes)
     };
     write().map_err(|e| state_file_error(data, e))
 }

@@ -2,8 +2,10 @@
 //! version file are accepted.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
+
+use prism_fs::AtomicWrite;
 
 use crate::error::NodeError;
 
@@ -102,13 +104,9 @@ pub fn raise_version(data: &Path) -> Result<(), NodeError> {
 }
 
 fn write_version(data: &Path) -> Result<(), NodeError> {
-    let write = || {
-        let temporary = data.join("format.tmp");
-        let mut file = fs::File::create(&temporary)?;
-        writeln!(file, "{NAME} {VERSION}")?;
-        file.sync_all()?;
-        fs::rename(&temporary, path(data))?;
-        fs::File::open(data)?.sync_all()
-    };
-    write().map_err(|e| NodeError::Directory(data.display().to_string(), e))
+    AtomicWrite::new(&path(data))
+        .via_extension("tmp")
+        .mode(0o666)
+        .write(format!("{NAME} {VERSION}\n").as_bytes())
+        .map_err(|e| NodeError::Directory(data.display().to_string(), e))
 }

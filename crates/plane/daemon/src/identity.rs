@@ -1,10 +1,11 @@
 //! The node's permanent identity, generated once and stored in its data directory.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
-use prism_faults::point;
+use prism_faults::id;
+use prism_fs::{AtomicWrite, WriteStep};
 use prism_runtime::checksummed;
 use prism_types::{Name, NodeId};
 use serde::{Deserialize, Serialize};
@@ -50,7 +51,7 @@ pub(crate) fn load(dir: &Path, name: Option<&Name>, fresh: NodeId) -> io::Result
             .unwrap_or_else(host_name),
     };
     if stored.as_ref() != Some(&wanted) {
-        write(dir, &path, &wanted)?;
+        write(&path, &wanted)?;
     }
     Ok(wanted)
 }
@@ -66,20 +67,20 @@ fn read(path: &Path, bytes: &[u8]) -> io::Result<Identity> {
     })
 }
 
-fn write(dir: &Path, path: &Path, identity: &Identity) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    point!("node.identity.before_write")?;
-    let mut file = fs::File::create(&temporary)?;
-    file.write_all(&checksummed::append_checksum(serde_json::to_vec_pretty(
-        identity,
-    )?))?;
-    point!("node.identity.before_sync")?;
-    file.sync_all()?;
-    point!("node.identity.before_rename")?;
-    fs::rename(&temporary, path)?;
-    point!("node.identity.before_dir_sync")?;
-    fs::File::open(dir)?.sync_all()?;
-    point!("node.identity.after")
+fn write(path: &Path, identity: &Identity) -> io::Result<()> {
+    let json = serde_json::to_vec_pretty(identity)?;
+    AtomicWrite::new(path)
+        .via_extension("tmp")
+        .mode(0o666)
+        .failpoint(WriteStep::Create, id!("node.identity.before_write"))
+        .failpoint(WriteStep::Sync, id!("node.identity.before_sync"))
+        .failpoint(WriteStep::Rename, id!("node.identity.before_rename"))
+        .failpoint(
+            WriteStep::SyncDirectory,
+            id!("node.identity.before_dir_sync"),
+        )
+        .failpoint(WriteStep::Return, id!("node.identity.after"))
+        .write(&checksummed::append_checksum(json))
 }
 
 /// The host name, converted to a valid node name.

@@ -3,10 +3,10 @@
 use std::fs::{self, File};
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use prism_cluster::{JoiningNode, MemberError, Membership, join, replace_private, unix_now};
+use prism_cluster::{JoiningNode, MemberError, Membership, join, unix_now};
+use prism_fs::AtomicWrite;
 use prism_pki::{JoinToken, Key};
 use prism_types::NodeId;
 
@@ -26,12 +26,7 @@ pub struct JoinConfig {
 /// Locks the data directory against use by a second node.
 pub(crate) fn lock(data: &Path) -> Result<File, NodeError> {
     let path = data.join("node.lock");
-    let file = fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(&path)
+    let file = prism_fs::open_lock_file(&path)
         .map_err(|e| NodeError::Directory(path.display().to_string(), e))?;
     match file.try_lock() {
         Ok(()) => {
@@ -70,7 +65,10 @@ pub(crate) fn joining_key(data: &Path) -> Result<Key, NodeError> {
         Err(e) => return Err(failed(e)),
     }
     let key = Key::generate().map_err(|e| NodeError::Member(e.into()))?;
-    replace_private(&path, key.to_pem().as_bytes()).map_err(failed)?;
+    AtomicWrite::new(&path)
+        .via_extension("tmp")
+        .write(key.to_pem().as_bytes())
+        .map_err(failed)?;
     Ok(key)
 }
 

@@ -2,13 +2,14 @@
 //! server never mistakes another cluster's state, or an empty prefix, for its own.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use prism_control::{Control, ControlError, Leader, LeaderState, LeaderWatch};
 use prism_etcd::{Config, EtcdStore, LeaderRecord};
+use prism_fs::AtomicWrite;
 use prism_gateway::{Peer, Peers, StoreGauge, StoreHealth, StoreTrouble};
 use prism_pki::ClusterId;
 use prism_runtime::checksummed;
@@ -80,17 +81,13 @@ pub fn save_marker(data: &Path, marker: &BackendMarker) -> Result<(), NodeError>
     let path = data.join(MARKER_FILE);
     let written = serde_json::to_vec_pretty(marker)
         .map_err(io::Error::other)
-        .and_then(|text| replace(data, &path, &checksummed::append_checksum(text)));
+        .and_then(|text| {
+            AtomicWrite::new(&path)
+                .via_extension("tmp")
+                .mode(0o666)
+                .write(&checksummed::append_checksum(text))
+        });
     written.map_err(|e| NodeError::Directory(path.display().to_string(), e))
-}
-
-fn replace(data: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = fs::File::create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    fs::File::open(data)?.sync_all()
 }
 
 /// Determines this server's marker, checking it against `found`, the cluster stored under the prefix.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use prism_cluster::ClusterListener;
 use prism_control::Control;
+use prism_fs::AtomicWrite;
 use prism_gateway::read_token;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -55,7 +56,10 @@ pub(crate) async fn is_good_there(
 
 /// Keeps one. Without it the next start makes another.
 pub(crate) fn keep(data: &Path, text: &str) {
-    if let Err(why) = prism_cluster::replace_private(&data.join(FILE), text.as_bytes()) {
+    if let Err(why) = AtomicWrite::new(&data.join(FILE))
+        .via_extension("tmp")
+        .write(text.as_bytes())
+    {
         tracing::warn!(%why, "cannot save this server's administrator token; waiting commands that use it will fail at the next restart");
     }
 }

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use prism_fs::AtomicWrite;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 
@@ -36,9 +37,11 @@ impl SavedAddresses {
             return;
         }
         let bytes = serde_json::to_vec_pretty(self).map_err(std::io::Error::other);
-        if let Err(why) =
-            bytes.and_then(|bytes| prism_cluster::replace_private(&data.join(FILE), &bytes))
-        {
+        if let Err(why) = bytes.and_then(|bytes| {
+            AtomicWrite::new(&data.join(FILE))
+                .via_extension("tmp")
+                .write(&bytes)
+        }) {
             tracing::warn!(%why, "cannot save the cluster addresses; the next start will need --serf or --join");
         }
     }

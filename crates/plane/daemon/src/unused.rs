@@ -72,7 +72,7 @@ pub(crate) async fn put_aside(data: &Path) -> Result<(), NodeError> {
         for part in PARTS.iter().filter(|part| data.join(part).exists()) {
             fs::rename(data.join(part), aside.join(part))?;
         }
-        fs::File::open(data)?.sync_all()
+        prism_fs::sync(data)
     };
     moved().map_err(|e| NodeError::Directory(data.display().to_string(), e))?;
     tracing::info!(

@@ -1,7 +1,7 @@
 //! Saves a worker's capabilities and connection status for `prismctl doctor`. A worker has no API, and a
 //! service may have fewer privileges than the user's shell.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::path::Path;
 
 use prism_runtime::Capability;
@@ -41,6 +41,5 @@ pub fn worker_capabilities(data: &Path) -> Option<Vec<Capability>> {
 
 /// Whether a node runs from this directory.
 pub fn is_running(data: &Path) -> bool {
-    File::open(data.join("node.lock"))
-        .is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    prism_fs::is_locked(&data.join("node.lock"))
 }

@@ -6,7 +6,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use prism_faults::point;
+use prism_faults::{id, point};
+use prism_fs::{AtomicWrite, Durability, WriteStep};
 use serde::{Deserialize, Serialize};
 
 /// The first bytes of a journal file.
@@ -134,14 +135,16 @@ impl Journal {
         for record in records {
             append(&mut bytes, record)?;
         }
-        let new = self.path.with_extension("new");
-        point!("worker.journal.before_rewrite")?;
-        fs::write(&new, &bytes)?;
-        let file = File::options().append(true).open(&new)?;
-        file.sync_data()?;
-        point!("worker.journal.before_rename")?;
-        fs::rename(&new, &self.path)?;
-        let old = std::mem::replace(&mut self.file, file);
+        let new = AtomicWrite::new(&self.path)
+            .via_extension("new")
+            .mode(0o666)
+            .append()
+            .durability(Durability::Contents)
+            .failpoint(WriteStep::Create, id!("worker.journal.before_rewrite"))
+            .failpoint(WriteStep::Rename, id!("worker.journal.before_rename"))
+            .begin()?;
+        new.file().write_all(&bytes)?;
+        let old = std::mem::replace(&mut self.file, new.commit()?);
         // Closing the last descriptor frees the file's blocks, which can take milliseconds, so do
         // it on another thread. If spawning fails, it is closed here.
         let _ = std::thread::Builder::new().spawn(move || drop(old));

@@ -8,6 +8,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use prism_client::TlsOptions;
+use prism_fs::AtomicWrite;
 use prism_types::Name;
 use serde::{Deserialize, Serialize};
 
@@ -444,29 +445,10 @@ pub fn change(
     if std::fs::read(path).is_ok_and(|existing| existing == text.as_bytes()) {
         return Ok(());
     }
-    let part = path.with_extension(format!("{}.part", std::process::id()));
-    let written = write_new(&part, text.as_bytes()).and_then(|()| std::fs::rename(&part, path));
-    if let Err(e) = written {
-        // Clean up the partial file, but report the original error.
-        let _ = std::fs::remove_file(&part);
-        return Err(io(e));
-    }
-    File::open(dir).and_then(|d| d.sync_all()).map_err(io)
-}
-
-fn write_new(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(e) if e.kind() != ErrorKind::NotFound => return Err(e),
-        _ => {}
-    }
-    let mut file = OpenOptions::new()
-        .create_new(true)
-        .write(true)
-        .mode(0o600)
-        .open(path)?;
-    dirs::chown_to_dir_owner(&file, path.parent().unwrap_or(Path::new(".")));
-    file.write_all(bytes)?;
-    file.sync_all()
+    let new = AtomicWrite::new(path).begin().map_err(io)?;
+    dirs::chown_to_dir_owner(new.file(), dir);
+    new.file().write_all(text.as_bytes()).map_err(io)?;
+    new.commit().map(drop).map_err(io)
 }
 
 impl ContextError {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use prism_faults::point;
+use prism_fs::{AtomicWrite, Durability};
 use prism_types::{Fault, Name, TimeMs};
 use serde_json::Value;
 
@@ -92,10 +93,11 @@ impl RunDir {
             Some(earlier) => self.dir.join(EARLIER_DIR).join(earlier),
             None => self.dir.join("view.json"),
         };
-        let part = self.dir.join("view.part");
-        let written = std::fs::write(&part, view.to_string());
-        // On failure, the previous view remains.
-        let _ = written.and_then(|()| std::fs::rename(part, path));
+        let _ = AtomicWrite::new(&path)
+            .via(self.dir.join("view.part"))
+            .mode(0o666)
+            .durability(Durability::None)
+            .write(view.to_string().as_bytes());
     }
 
     /// The cached views of earlier jobs. The same content can be run many times.
@@ -121,8 +123,7 @@ impl RunDir {
     /// Whether a process holds a lock on the file `name` in this directory.
     pub(crate) fn is_held(&self, name: &str) -> bool {
         // Open read-only: the check must not create the file or update its mtime.
-        let lock = File::open(self.dir.join(name));
-        lock.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+        prism_fs::is_locked(&self.dir.join(name))
     }
 
     /// Id and name of the last job that ran here.

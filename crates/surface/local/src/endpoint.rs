@@ -2,10 +2,11 @@
 //! address and token. The node waits briefly for readers before it stops.
 
 use std::fs::{File, OpenOptions};
-use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+
+use prism_fs::{AtomicWrite, Durability};
 
 use crate::directory::RunDir;
 
@@ -52,12 +53,10 @@ impl RunDir {
             system.nodename().to_string_lossy()
         );
         let _ = std::fs::write(self.dir.join("place"), place);
-        // Under its name it is whole.
-        let beside = self.dir.join("api.part");
-        let _ = std::fs::remove_file(&beside);
-        let _ = private(&beside)
-            .and_then(|mut file| file.write_all(format!("{api} {token}\n").as_bytes()))
-            .and_then(|()| std::fs::rename(&beside, &offer.file));
+        let _ = AtomicWrite::new(&offer.file)
+            .via_extension("part")
+            .durability(Durability::None)
+            .write(format!("{api} {token}\n").as_bytes());
         offer
     }
 

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use prism_api::JobView;
+use prism_fs::{AtomicWrite, Durability};
 use prism_spec::{GroupHistory, GroupMember, JobSpec, required_target};
 use prism_types::{JobId, JobState};
 use serde_json::Value;
@@ -86,11 +87,11 @@ impl Group {
 
     fn save(&self) -> Result<(), LocalError> {
         let text = serde_json::to_vec(&self.history).expect("ids are text");
-        let part = self
-            .file
-            .with_extension(format!("{}.{EXTENSION}", std::process::id()));
-        std::fs::write(&part, text)
-            .and_then(|()| std::fs::rename(&part, &self.file))
+        AtomicWrite::new(&self.file)
+            .via_extension(&format!("{}.{EXTENSION}", std::process::id()))
+            .mode(0o666)
+            .durability(Durability::None)
+            .write(&text)
             .map_err(|e| LocalError::file(format!("cannot write {}: {e}", self.file.display())))
     }
 }

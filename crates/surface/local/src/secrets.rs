@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use prism_api::SecretView;
-use prism_content::{entries, replace};
+use prism_fs::{entries, replace};
 use prism_secrets::SealingKey;
 use prism_types::TimeMs;
 
@@ -28,7 +28,7 @@ impl Secrets {
         let path = dirs::config()
             .ok_or(io::ErrorKind::NotFound)?
             .join("secrets.key");
-        prism_content::private_dir(&self.0)?;
+        prism_fs::private_dir(&self.0)?;
         let turn = std::fs::File::open(&self.0)?;
         turn.lock()?;
         if !path.exists() {

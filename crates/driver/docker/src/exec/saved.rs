@@ -40,7 +40,7 @@ impl DockerHost {
         let load = move || {
             let mut found = Vec::new();
             for instance in instances {
-                for (name, path) in prism_content::entries(&instance.dir) {
+                for (name, path) in prism_fs::entries(&instance.dir) {
                     let Some(exec) = name.strip_prefix(FILE_PREFIX) else {
                         continue;
                     };

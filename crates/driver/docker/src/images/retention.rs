@@ -60,7 +60,7 @@ impl DockerHost {
             .join(sha256(name.as_bytes()));
         let name = name.to_owned();
         blocking("record a pulled image", move || {
-            prism_content::replace(&marker, name.as_bytes())
+            prism_fs::replace(&marker, name.as_bytes())
         })
         .await
     }
@@ -74,7 +74,7 @@ impl DockerHost {
         let unneeded = blocking("list the pulled images", move || {
             let mut found = Vec::new();
             for (_, marker) in
-                prism_content::entries(&dir).filter(|(name, _)| prism_spec::is_digest(name))
+                prism_fs::entries(&dir).filter(|(name, _)| prism_spec::is_digest(name))
             {
                 let name = fs::read_to_string(&marker)?;
                 let age = marker.metadata()?.modified()?.elapsed().unwrap_or_default();

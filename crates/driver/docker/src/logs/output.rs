@@ -23,10 +23,7 @@ pub(crate) struct OutputWriter {
 impl OutputWriter {
     /// Blocking.
     pub fn open(target: &LogTarget, exclusive: Option<OwnedMutexGuard<()>>) -> io::Result<Self> {
-        target
-            .dir
-            .parent()
-            .map_or(Ok(()), prism_content::private_dir)?;
+        target.dir.parent().map_or(Ok(()), prism_fs::private_dir)?;
         let open = |name| LogSegments::open(&target.dir, name, target.max_bytes);
         Ok(Self {
             streams: [open("stdout")?, open("stderr")?],

@@ -83,7 +83,7 @@ impl DockerHost {
             location.bind(&sockets_dir, Path::new(sockets::MOUNT_POINT), false)?,
         ];
         blocking("create the network container's directory", move || {
-            prism_content::private_dir(&sockets_dir)
+            prism_fs::private_dir(&sockets_dir)
         })
         .await?;
         let mut body = ContainerCreateBody {

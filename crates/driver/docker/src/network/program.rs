@@ -1,12 +1,12 @@
 //! Copies this executable, its loader and its libraries to the state directory. The engine can
 //! mount them from there into an empty image, even if this process runs in a container.
 
-use std::fs::{self, File, Permissions};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use prism_driver::DriverResult;
+use prism_fs::{AtomicWrite, Durability};
 use prism_sandbox::executable::{interpreter, libraries};
 
 use crate::engine::EngineClient;
@@ -50,7 +50,7 @@ impl DockerHost {
 }
 
 pub(super) fn stage(executable: &Path, dir: &Path) -> io::Result<Vec<String>> {
-    prism_content::private_dir(dir)?;
+    prism_fs::private_dir(dir)?;
     copy_if_changed(executable, &dir.join(EXECUTABLE))?;
     let program = format!("{MOUNT_POINT}/{EXECUTABLE}");
     let Some(loader) = interpreter(&File::open(executable)?)? else {
@@ -80,11 +80,12 @@ fn copy_if_changed(source: &Path, target: &Path) -> io::Result<()> {
     {
         return Ok(());
     }
-    let partial = target.with_file_name("partial");
-    let mut copy = File::create(&partial)?;
-    io::copy(&mut source, &mut copy)?;
-    copy.set_permissions(Permissions::from_mode(0o755))?;
-    copy.set_modified(modified)?;
-    copy.sync_all()?;
-    fs::rename(partial, target)
+    let copy = AtomicWrite::new(target)
+        .via(target.with_file_name("partial"))
+        .exact_mode(0o755)
+        .durability(Durability::Contents)
+        .begin()?;
+    io::copy(&mut source, &mut copy.file())?;
+    copy.file().set_modified(modified)?;
+    copy.commit().map(drop)
 }

@@ -1,21 +1,20 @@
 //! Stores each built file as `<kind>/<digest of its inputs>`. Files of one kind are built one at a
 //! time and published by rename. The access time records the last use.
 
-use std::fs::{self, DirBuilder, File, FileTimes, Permissions};
+use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use prism_objects::{ObjectDir, UseTime};
 use sha2::{Digest, Sha256};
 
 use super::cannot;
 
 /// Increase this when the same inputs should give different files.
 const FORMAT: u8 = 1;
-const LOCK: &str = "lock";
-const PARTIAL: &str = "partial";
 
 /// A directory of immutable boot files, which threads and processes can share.
 #[derive(Clone, Debug)]
@@ -71,13 +70,9 @@ impl BootCache {
         }
         for kind in fs::read_dir(&self.dir)? {
             let dir = kind?.path();
-            if let Ok(lock) = File::options().write(true).open(dir.join(LOCK))
-                && lock.try_lock().is_ok()
-            {
-                let removed = remove_unused(&dir, unused_for);
-                lock.unlock()?;
-                removed.map_err(cannot("clean", &dir))?;
-            }
+            ObjectDir::new(dir.clone(), UseTime::Accessed)
+                .collect(unused_for)
+                .map_err(cannot("clean", &dir))?;
         }
         Ok(())
     }
@@ -88,58 +83,17 @@ impl BootCache {
         key: CacheKey,
         build: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<PathBuf> {
-        let dir = self.dir.join(key.kind);
-        let path = dir.join(format!("{:x}", key.inputs.finalize()));
-        if mark_used(&path).is_ok() {
-            return Ok(path);
-        }
-        let lock = DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&dir)
-            .and_then(|()| File::create(dir.join(LOCK)))
-            .map_err(cannot("create", &dir))?;
-        lock.lock()?;
-        let partial = dir.join(PARTIAL);
-        let built = mark_used(&path).or_else(|_| {
-            let _ = fs::remove_file(&partial);
-            build(&partial)?;
-            publish(&partial, &path).map_err(cannot("write", &path))
-        });
-        let _ = fs::remove_file(&partial);
-        // Closing would not release the lock while a forked child shares the descriptor.
-        lock.unlock()?;
-        built.map(|()| path)
+        ObjectDir::new(self.dir.join(key.kind), UseTime::Accessed)
+            .get_or_build(&format!("{:x}", key.inputs.finalize()), build)
     }
-}
-
-fn mark_used(path: &Path) -> io::Result<()> {
-    File::open(path)?.set_times(FileTimes::new().set_accessed(SystemTime::now()))
-}
-
-fn publish(partial: &Path, path: &Path) -> io::Result<()> {
-    fs::set_permissions(partial, Permissions::from_mode(0o444))?;
-    File::open(partial)?.sync_all()?;
-    fs::rename(partial, path)?;
-    mark_used(path)
-}
-
-fn remove_unused(dir: &Path, unused_for: Duration) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        let meta = entry.metadata()?;
-        let is_old = meta.accessed()?.elapsed().unwrap_or_default() >= unused_for;
-        if is_old && meta.is_file() && meta.nlink() == 1 && entry.file_name() != LOCK {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs::{File, FileTimes};
     use std::sync::atomic::{AtomicU32, Ordering};
+    use std::time::SystemTime;
 
     fn get(cache: &BootCache, name: &str) -> PathBuf {
         cache

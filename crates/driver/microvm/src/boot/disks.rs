@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use prism_fs::{AtomicWrite, Durability};
 use prism_image::ext4;
 use prism_sandbox::{FileOp, Helpers};
 use rustix::fs::{Mode, OFlags};
-use tempfile::NamedTempFile;
 
 use super::cache::CacheKey;
 use super::{BootCache, cannot};
@@ -66,11 +66,11 @@ impl BootCache {
 pub fn copy_sparse(from: &Path, to: &Path) -> io::Result<()> {
     let source = open_regular(from).map_err(cannot("read", from))?;
     let copy = || {
-        let partial = NamedTempFile::new_in(to.parent().ok_or(io::ErrorKind::InvalidInput)?)?;
-        ext4::copy_sparse(&source, partial.as_file())?;
-        partial.as_file().sync_data()?;
-        partial.persist(to)?;
-        Ok(())
+        let partial = AtomicWrite::new(to)
+            .durability(Durability::Contents)
+            .begin()?;
+        ext4::copy_sparse(&source, partial.file())?;
+        partial.commit().map(drop)
     };
     copy().map_err(cannot("write", to))
 }

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use prism_driver::SnapshotSize;
+use prism_fs::AtomicWrite;
 use serde::{Deserialize, Serialize};
 use tar::{Archive, Builder, EntryType, Header};
 
@@ -28,18 +29,16 @@ pub(super) fn write(path: &Path, disk: &Path, memory: Option<u128>) -> io::Resul
         disk_bytes: disk.metadata()?.len(),
         memory,
     })?;
-    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    let mut encoder = zstd::Encoder::new(tempfile::NamedTempFile::new_in(dir)?, COMPRESSION_LEVEL)?;
+    let partial = AtomicWrite::new(path).begin()?;
+    let mut encoder = zstd::Encoder::new(partial.file(), COMPRESSION_LEVEL)?;
     encoder.include_checksum(true)?;
     let (mut builder, mut header) = (Builder::new(encoder), Header::new_gnu());
     header.set_size(manifest.len() as u64);
     header.set_mode(0o600);
     builder.append_data(&mut header, MANIFEST, manifest.as_slice())?;
     builder.append_file(DISK, &mut disk)?;
-    let partial = builder.into_inner()?.finish()?;
-    partial.as_file().sync_all()?;
-    let bytes = partial.persist(path)?.metadata()?.len();
-    File::open(dir)?.sync_all()?;
+    builder.into_inner()?.finish()?;
+    let bytes = partial.commit()?.metadata()?.len();
     Ok(SnapshotSize { bytes, entries: 1 })
 }
 

@@ -1,8 +1,8 @@
 //! Stores the memory of snapshots, with hard links to the files that their guests booted from.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use prism_driver::{DriverResult, SnapshotSize};
@@ -174,14 +174,11 @@ impl MemoryStore {
         )?;
         let memory_bytes = sync_files(&dir.join(MEMORY))?;
         sync_files(dir)?;
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.dir)?;
+        prism_fs::private_dir(&self.dir)?;
         // The archive comes first, because memory without one is an orphan.
         let mut size = archive::write(path, &dir.join(DISK), Some(key))?;
         fs::rename(dir, self.path(key))
-            .and_then(|()| File::open(&self.dir)?.sync_all())
+            .and_then(|()| prism_fs::sync(&self.dir))
             .inspect_err(|_| drop(fs::remove_file(path)))?;
         size.bytes = size.bytes.saturating_add(memory_bytes);
         Ok(size)
@@ -211,11 +208,11 @@ fn sync_files(dir: &Path) -> io::Result<u64> {
         let entry = entry?;
         let meta = entry.metadata()?;
         if meta.is_file() {
-            File::open(entry.path())?.sync_all()?;
+            prism_fs::sync(entry.path())?;
             bytes = bytes.saturating_add(meta.len());
         }
     }
-    File::open(dir)?.sync_all()?;
+    prism_fs::sync(dir)?;
     Ok(bytes)
 }
 

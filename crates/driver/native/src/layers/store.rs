@@ -221,7 +221,7 @@ impl LayerStore {
         }
         for layer in unsynced {
             File::create(layer.join(SYNCED))?.sync_all()?;
-            File::open(layer)?.sync_all()?;
+            prism_fs::sync(layer)?;
         }
         Ok(())
     }

@@ -128,7 +128,7 @@ impl<'a> DiskPlan<'a> {
         if self.spec.pool().is_some()
             && let Some(dir) = self.path.parent().filter(|dir| !dir.exists())
         {
-            prism_content::private_dir(dir).context("create", dir)?;
+            prism_fs::private_dir(dir).context("create", dir)?;
         }
         if let Some(base) = self.base {
             base.add_user(&self.path)?;

@@ -4,8 +4,8 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use prism_content::{entries, private_dir};
 use prism_driver::{DiskSnapshot, DriverError, DriverResult};
+use prism_fs::{entries, private_dir};
 use prism_image::ext4::copy_sparse;
 use prism_types::Name;
 use serde::{Deserialize, Serialize};

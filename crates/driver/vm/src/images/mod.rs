@@ -11,14 +11,15 @@ mod tests;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use prism_content::entries;
 use prism_driver::{DriverError, DriverResult};
+use prism_fs::entries;
+use prism_objects::{ObjectDir, UseTime};
 use prism_spec::{DiskFormat, ImageDigest, VmImage};
 use prism_types::Bytes;
 
-use crate::files::{self, PathContext, open_regular};
+use crate::files::{self, PathContext};
 use crate::locks::KeyedLocks;
 use crate::roots::StorageRoots;
 use download::ImageDownload;
@@ -58,29 +59,37 @@ impl ImageCache {
         image: &VmImage,
         is_wanted: &dyn Fn() -> bool,
     ) -> DriverResult<BaseImage> {
-        let path = self.dir.join(format!(
-            "{}-{}",
-            image.digest.algorithm(),
-            image.digest.hex()
-        ));
+        let name = format!("{}-{}", image.digest.algorithm(), image.digest.hex());
+        let objects = self.objects();
+        let path = objects.path(&name);
         let _exclusive = self.locks.lock(path.clone());
         if !path.exists() {
             fs::create_dir_all(&self.dir).context("create", &self.dir)?;
-            files::create_with(&path, |new| {
-                let file = open_regular(new, true).context("open", new)?;
-                ImageDownload {
-                    image,
-                    max_size: self.max_size,
-                    is_wanted,
-                }
-                .write_to(&file)?;
-                inspect(new, image, &self.roots)?;
-                file.set_permissions(Permissions::from_mode(0o444))
-                    .context("protect", new)
-            })?;
+            let (new, file) = objects.stage().context("create", &path)?;
+            ImageDownload {
+                image,
+                max_size: self.max_size,
+                is_wanted,
+            }
+            .write_to(&file)?;
+            inspect(&new.0, image, &self.roots)?;
+            file.set_permissions(Permissions::from_mode(0o444))
+                .and_then(|()| objects.publish(&[(name.as_str(), new.0.as_path())]))
+                .and_then(|()| objects.sync())
+                .context("create", &path)?;
         }
-        mark_used(&path);
+        self.mark_used(&name);
         inspect(&path, image, &self.roots)
+    }
+
+    fn objects(&self) -> ObjectDir {
+        ObjectDir::new(self.dir.clone(), UseTime::Modified)
+    }
+
+    fn mark_used(&self, name: &str) {
+        if let Err(error) = self.objects().touch(name) {
+            tracing::debug!(name, %error, "could not record the use of an image");
+        }
     }
 
     /// Any doubt keeps the image, because its disks are unreadable without it.
@@ -97,18 +106,18 @@ impl ImageCache {
 
     /// Removes images and partial downloads that nothing has used for `retention`.
     pub(crate) fn clean(&self, retention: Duration) {
-        for (_, path) in entries(&self.dir).filter(|(_, path)| path.is_file()) {
+        for (name, path) in entries(&self.dir).filter(|(_, path)| path.is_file()) {
             let Some(_exclusive) = self.locks.try_lock(path.clone()) else {
                 continue;
             };
-            let age = fs::metadata(&path)
-                .ok()
-                .and_then(|found| found.modified().ok()?.elapsed().ok());
             if self.may_have_users(&path) {
-                mark_used(&path);
-            } else if age.is_some_and(|age| age >= retention) {
-                files::discard(&users_dir(&path));
-                files::discard(&path);
+                self.mark_used(&name);
+                continue;
+            }
+            match self.objects().remove_if_idle(&name, retention) {
+                Ok(true) => files::discard(&users_dir(&path)),
+                Ok(false) => {}
+                Err(error) => tracing::warn!(%name, %error, "could not remove an unused image"),
             }
         }
     }
@@ -133,12 +142,6 @@ impl BaseImage {
 
 fn users_dir(image: &Path) -> PathBuf {
     image.with_extension("users")
-}
-
-fn mark_used(image: &Path) {
-    if let Err(error) = File::open(image).and_then(|file| file.set_modified(SystemTime::now())) {
-        tracing::debug!(path = %image.display(), %error, "could not record the use of an image");
-    }
 }
 
 fn inspect(path: &Path, image: &VmImage, roots: &StorageRoots) -> DriverResult<BaseImage> {

@@ -57,7 +57,7 @@ impl ConsoleLog {
         target
             .dir
             .parent()
-            .map_or(Ok(()), prism_content::private_dir)
+            .map_or(Ok(()), prism_fs::private_dir)
             .context("create", &target.dir)?;
         let segments = LogSegments::open(&target.dir, "stdout", target.max_bytes)
             .context("open", &target.dir)?;

@@ -134,7 +134,7 @@ impl LibvirtHost {
     }
 
     fn stored_ids(&self) -> impl Iterator<Item = InstanceId> {
-        prism_content::entries(&self.config.dir).filter_map(|(name, _)| name.parse().ok())
+        prism_fs::entries(&self.config.dir).filter_map(|(name, _)| name.parse().ok())
     }
 
     fn links(&self, id: InstanceId) -> DriverResult<Vec<NetworkLink>> {

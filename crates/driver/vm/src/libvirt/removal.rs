@@ -31,8 +31,7 @@ impl LibvirtHost {
     pub(super) fn remove_leftovers(&self, keep: &BTreeSet<InstanceId>) -> DriverResult<()> {
         let mut ids = self.known_ids()?;
         ids.extend(
-            prism_content::entries(SEED_PARENT.as_ref())
-                .filter_map(|(name, _)| self.parse_name(&name)),
+            prism_fs::entries(SEED_PARENT.as_ref()).filter_map(|(name, _)| self.parse_name(&name)),
         );
         ids.difference(keep).try_for_each(|id| self.destroy(*id))?;
         self.sidecars

@@ -48,7 +48,7 @@ impl PreparedRun {
 impl LibvirtHost {
     pub(super) fn create_seed_dir(&self, id: InstanceId) -> DriverResult<PathBuf> {
         let dir = self.seed_dir(id);
-        let found = prism_content::private_dir(&dir)
+        let found = prism_fs::private_dir(&dir)
             .and_then(|()| dir.symlink_metadata())
             .context("create", &dir)?;
         // Any user can create this name.

@@ -19,7 +19,7 @@ const QEMU_USER: &str = "libvirt-qemu";
 pub fn a_closed_directory_is_named_with_qemus_user() {
     let ((rig, spec), home) = (rig_with("count"), scratch());
     let (mut staged, pool) = (in_slot(&rig, FIRST), home.path().join("a <\"pool\">, & é"));
-    prism_content::private_dir(&pool).unwrap();
+    prism_fs::private_dir(&pool).unwrap();
     staged.disks.insert(VmDisk::ROOT.to_owned(), pool);
     set_mode(home.path(), 0o750);
     let error = try_start(&rig, FIRST, &spec, &staged)

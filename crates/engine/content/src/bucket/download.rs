@@ -1,18 +1,19 @@
 //! Reads ranges, objects and directories. Downloads appear complete or not at all.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind, Read, Seek};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::SystemTime;
 
+use prism_fs::{AtomicWrite, Durability};
 use prism_http::{self as http, retrying};
 use prism_spec::limits::TREE_FILES_MAX;
 use prism_types::Bytes;
 use rusty_s3::S3Action;
 
 use super::{Bucket, SIGNED_FOR};
-use crate::files::invalid;
+use crate::error::invalid;
 
 /// The totals of a download.
 #[derive(Clone, Copy, Debug, Default)]
@@ -70,8 +71,11 @@ impl Bucket {
     /// `NotFound`, `StorageFull` above `limit` bytes, or the failure of the request or disk.
     pub fn download(&self, key: &str, to: &Path, limit: u64) -> io::Result<DownloadSummary> {
         let key = self.full_key(key)?;
-        let partial = tempfile::NamedTempFile::new_in(to.parent().ok_or(ErrorKind::InvalidInput)?)?;
-        let mut file: &File = partial.as_file();
+        let partial = AtomicWrite::new(to)
+            .exact_mode(0o644)
+            .durability(Durability::Contents)
+            .begin()?;
+        let mut file = partial.file();
         let (size, modified) = retrying(|| {
             let response = self.request(|signer| {
                 let url = self.bucket.get_object(signer, &key).sign(SIGNED_FOR);
@@ -87,9 +91,7 @@ impl Bucket {
                 .map(|size| (size, modified))
         })?;
         check_size(size, limit)?;
-        file.set_permissions(Permissions::from_mode(0o644))?;
-        file.sync_all()?;
-        partial.persist(to)?;
+        partial.commit()?;
         Ok(DownloadSummary { size, modified })
     }
 

@@ -6,13 +6,15 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
+use prism_fs::private_dir;
+use prism_objects::pin;
 use prism_spec::ContentRange;
 use prism_types::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::DOCUMENT_MAX;
-use crate::files::{invalid, link, private_dir};
+use crate::error::invalid;
 use crate::registry::{Repository, first_of};
 use crate::{Peers, Scope};
 use prism_http::Retry;
@@ -145,7 +147,7 @@ impl Download<'_> {
         private_dir(&blobs)?;
         for _ in 0..INDEX_DEPTH_MAX {
             let bytes = self.document(&digest)?;
-            link(&self.scope.object(&digest)?, &blobs.join(&digest))?;
+            pin(&self.scope.object(&digest)?, &blobs.join(&digest))?;
             let document = Document::parse(&bytes)?;
             if let Some(entry) = document.for_this_machine()? {
                 digest = entry.sha256().to_owned();
@@ -215,7 +217,7 @@ impl Download<'_> {
             while let Some((sha256, size)) = all.get(next.fetch_add(1, Relaxed)) {
                 self.blob(sha256, *size)
                     .inspect_err(|_| next.store(all.len(), Relaxed))?;
-                link(&self.scope.object(sha256)?, &dir.join(sha256))?;
+                pin(&self.scope.object(sha256)?, &dir.join(sha256))?;
             }
             Ok(())
         };

@@ -5,12 +5,13 @@ use std::io::{self, Read};
 
 use prism_http::Retry;
 use prism_image::StartConfig;
+use prism_objects::sha256_of;
 use prism_types::ImageConfig;
 
 use super::download::{Document, INDEX_DEPTH_MAX};
 use super::{DOCUMENT_MAX, ImageCache};
 use crate::Reference;
-use crate::files::{invalid, sha256_of};
+use crate::error::invalid;
 use crate::registry::first_of;
 
 impl ImageCache {

@@ -10,10 +10,11 @@ use std::path::{Path, PathBuf};
 
 pub use download::Progress;
 use download::{Document, Download};
+use prism_fs::{FileLock, entries, private_dir, replace};
 use prism_http::Retry;
+use prism_objects::{UseTime, pin, sha256_of};
 use prism_types::Bytes;
 
-use crate::files::{entries, link, lock, private_dir, replace, sha256_of, try_lock, unused_for};
 use crate::registry::first_of;
 use crate::{Peers, Reference, Registries, Scope, Store};
 
@@ -119,7 +120,7 @@ impl ImageCache {
     ) -> io::Result<bool> {
         let digest = image.digest.as_deref().unwrap_or_default();
         let dir = self.scope.at("pulled", digest)?;
-        let (_lock, name) = (lock(&dir)?, dir.join("name"));
+        let (_lock, name) = (FileLock::directory(&dir)?, dir.join("name"));
         let is_new = !name.exists();
         if is_new {
             let download = Download {
@@ -138,7 +139,7 @@ impl ImageCache {
         }
         if let Some(holder) = holder {
             holder.parent().map_or(Ok(()), private_dir)?;
-            link(&name, holder)?;
+            pin(&name, holder)?;
         }
         Ok(is_new)
     }
@@ -163,7 +164,7 @@ impl ImageCache {
     pub fn is_held(&self, digest: &str) -> bool {
         self.scope
             .at("pulled", digest)
-            .is_ok_and(|dir| unused_for(&dir.join("name")).is_none())
+            .is_ok_and(|dir| UseTime::Changed.idle_for(&dir.join("name")).is_none())
     }
 
     /// The digests that a name means here, or has meant.
@@ -192,7 +193,9 @@ impl ImageCache {
         remove_unpacked: &dyn Fn(&str) -> io::Result<()>,
     ) -> io::Result<()> {
         let dir = self.scope.at("pulled", digest)?;
-        let Some(_lock) = try_lock(&dir).filter(|_| unused_for(&dir.join("name")).is_some()) else {
+        let Some(_lock) = FileLock::try_directory(&dir)
+            .filter(|_| UseTime::Changed.idle_for(&dir.join("name")).is_some())
+        else {
             return Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
                 "a job or sandbox uses it",
@@ -200,7 +203,7 @@ impl ImageCache {
         };
         fs::remove_file(dir.join("name"))?;
         remove_unpacked(digest)?;
-        self.scope.release(&dir.join("blobs/sha256"));
+        self.scope.objects().release(&dir.join("blobs/sha256"));
         fs::remove_dir_all(dir)
     }
 
@@ -222,7 +225,9 @@ impl ImageCache {
         };
         let others = entries(&pulled).filter(|(digest, _)| !kept.contains(digest));
         let mut unused: Vec<_> = others
-            .filter_map(|(digest, dir)| Some((unused_for(&dir.join("name"))?, digest)))
+            .filter_map(|(digest, dir)| {
+                Some((UseTime::Changed.idle_for(&dir.join("name"))?, digest))
+            })
             .collect();
         unused.sort();
         while taken() > most

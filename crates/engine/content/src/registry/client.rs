@@ -6,10 +6,11 @@ use std::io::{self, Read};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base64::Engine;
+use prism_objects::sha256_of;
 use url::{Origin, Url};
 
 use super::docker_config::{self, TOKEN_USER};
-use crate::files::{invalid, sha256_of};
+use crate::error::invalid;
 use crate::images::DOCUMENT_MAX;
 use prism_http::{self as http, Response, header};
 

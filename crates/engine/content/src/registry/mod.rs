@@ -9,7 +9,7 @@ pub(crate) use client::Repository;
 use prism_http::Retry;
 use url::Url;
 
-use crate::files::invalid;
+use crate::error::invalid;
 
 const HUB: &str = "docker.io";
 

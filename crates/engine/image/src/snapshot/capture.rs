@@ -3,15 +3,15 @@
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use prism_faults::point;
+use prism_faults::id;
+use prism_fs::{AtomicWrite, PendingFile, WriteStep};
 use prism_sys::beneath::{chmod_path_fd, open_beneath_same_mount, reopen};
 use rustix::fs::{Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
@@ -61,43 +61,15 @@ pub fn snapshot(
     uid_base: Option<u32>,
     limits: Limits,
 ) -> Result<Snapshot, SnapshotError> {
-    static COUNTER: AtomicU64 = AtomicU64::new(0);
-    let directory = match out.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        _ => Path::new("."),
-    };
-    let number = COUNTER.fetch_add(1, Ordering::Relaxed);
-    let temporary = directory.join(format!(".prism-snapshot-{}-{number}", std::process::id()));
     let to_error = |error: io::Error| SnapshotError::file("cannot write", out, error);
-    let mut options = fs::OpenOptions::new();
-    options.write(true).create_new(true);
-    let file = point!("snapshot.before_write").and_then(|()| options.open(&temporary));
-    let result = file.map_err(to_error).and_then(|file| {
-        let result = capture(upper, out, file, uid_base, limits)?;
-        point!("snapshot.before_rename")
-            .and_then(|()| fs::rename(&temporary, out))
-            .map_err(to_error)?;
-        File::open(directory)
-            .and_then(|opened| opened.sync_all())
-            .and_then(|()| point!("snapshot.after"))
-            .map_err(to_error)?;
-        Ok(result)
-    });
-    if result.is_err() {
-        // Best-effort cleanup; report the original error.
-        let _ = fs::remove_file(&temporary);
-    }
-    result
-}
-
-fn capture(
-    upper: &Path,
-    out: &Path,
-    file: File,
-    uid_base: Option<u32>,
-    limits: Limits,
-) -> Result<Snapshot, SnapshotError> {
-    let to_error = |error: io::Error| SnapshotError::file("cannot write", out, error);
+    let file = AtomicWrite::new(out)
+        .mode(0o666)
+        .failpoint(WriteStep::Create, id!("snapshot.before_write"))
+        .failpoint(WriteStep::Sync, id!("snapshot.before_sync"))
+        .failpoint(WriteStep::Rename, id!("snapshot.before_rename"))
+        .failpoint(WriteStep::Return, id!("snapshot.after"))
+        .begin()
+        .map_err(to_error)?;
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::open(upper, flags, Mode::empty())
         .map_err(|error| SnapshotError::file("cannot open", upper, error))?;
@@ -125,9 +97,7 @@ fn capture(
     capture.descend(&root, &stat, &mut Vec::new(), 0)?;
     format::end(&mut capture.encoder).map_err(to_error)?;
     let metered = capture.encoder.finish().map_err(to_error)?;
-    point!("snapshot.before_sync")
-        .and_then(|()| metered.inner.sync_all())
-        .map_err(to_error)?;
+    metered.inner.commit().map_err(to_error)?;
     Ok(Snapshot {
         digest: format!("sha256:{}", hex::encode(metered.hasher.finalize())),
         bytes: metered.bytes,
@@ -139,21 +109,21 @@ fn capture(
 }
 
 struct DigestWriter {
-    inner: File,
+    inner: PendingFile,
     hasher: Sha256,
     bytes: u64,
 }
 
 impl Write for DigestWriter {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
-        let written = self.inner.write(buffer)?;
+        let written = self.inner.file().write(buffer)?;
         self.hasher.update(&buffer[..written]);
         self.bytes += written as u64;
         Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
+        self.inner.file().flush()
     }
 }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use prism_fs::Durability;
 use prism_services::ProxyReport;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -168,9 +169,9 @@ pub(super) async fn save_tables(client: Arc<SharedClient>) {
         let (dir, table) = (client.dir.clone(), client.state().table.snapshot());
         let saved = blocking(move || {
             if !has_dir {
-                files::create_dir(&dir)?;
+                prism_fs::private_dir(&dir)?;
             }
-            files::save(&dir.join(files::TABLE), &table, true)
+            files::save(&dir.join(files::TABLE), &table, Durability::Contents)
         });
         match saved.await {
             Ok(()) => has_dir = true,

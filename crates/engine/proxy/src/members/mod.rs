@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use prism_fs::Durability;
 use prism_router::Router;
 use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
@@ -60,7 +61,7 @@ impl MemberNetwork {
         } else {
             getrandom::fill(&mut network.ticket_key)
                 .map_err(|error| io::Error::other(error.to_string()))?;
-            files::save(&path, &network.ticket_key, false)?;
+            files::save(&path, &network.ticket_key, Durability::None)?;
             // A new key would recreate Docker containers, but the first start must not wait for a sync.
             let file = files::open(&path)?;
             std::thread::Builder::new().spawn(move || file.sync_all())?;

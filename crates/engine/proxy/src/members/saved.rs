@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_fs::Durability;
 use serde::{Deserialize, Serialize};
 
 use super::{MemberRegistry, ensure_router};
@@ -47,7 +48,7 @@ pub(super) async fn keep_saved(proxy: &ProxyState) {
             registry: proxy.members.registry().clone(),
         };
         let path = proxy.dir.join(files::MEMBERS);
-        if let Err(error) = blocking(move || files::save(&path, &saved, false)).await {
+        if let Err(error) = blocking(move || files::save(&path, &saved, Durability::None)).await {
             tracing::warn!("cannot save the members: {error}");
         }
     }

@@ -26,7 +26,7 @@ pub(crate) async fn launch<T>(
     node: NodeId,
     dial: impl Fn() -> io::Result<T>,
 ) -> io::Result<T> {
-    files::create_dir(dir)?;
+    prism_fs::private_dir(dir)?;
     let arguments = vec![
         COMMAND.to_owned(),
         dir.display().to_string(),

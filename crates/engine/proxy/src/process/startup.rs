@@ -104,7 +104,7 @@ fn serve(dir: PathBuf, node: NodeId) -> io::Result<()> {
     prism_sys::process::restore_default_signals();
     let _only_for_display = rustix::thread::set_name(c"prism-proxy");
     let open_files = prism_sys::creds::raise_open_files().unwrap_or(1024);
-    files::create_dir(&dir.join(files::JOIN_DIR))?;
+    prism_fs::private_dir(&dir.join(files::JOIN_DIR))?;
     let lock = lock(&dir)?;
     log::init(dir.join(files::LOG));
     let runtime = tokio::runtime::Builder::new_current_thread()

@@ -1,3 +1,5 @@
+use prism_fs::Durability;
+
 use super::*;
 use crate::process::{ProxyState, control};
 use crate::{ProxyClient, ProxySettings, files, remote};
@@ -13,7 +15,7 @@ async fn a_saved_table_does_not_replace_that_of_a_running_proxy() {
         files::save(
             &dir.path().join(files::TABLE),
             &update([web(|_| ()), ready(number)]),
-            false,
+            Durability::None,
         )
         .unwrap();
         let client = ProxyClient::new(dir.path(), ProxySettings::default());

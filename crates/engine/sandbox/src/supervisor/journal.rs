@@ -7,7 +7,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use prism_faults::point;
+use prism_faults::{id, point};
+use prism_fs::{AtomicWrite, Durability, WriteStep};
 use prism_runtime::{RunObservation, checksummed};
 use prism_types::{RunId, named};
 use serde::{Deserialize, Serialize};
@@ -141,20 +142,16 @@ impl Journal {
         for run in runs {
             append(&mut bytes, &Record::Run(run.clone()));
         }
-        let new = self.path.with_extension("new");
-        point!("sup.journal.before_rewrite")?;
-        let replace = || {
-            fs::write(&new, &bytes)?;
-            // Open before the rename, because nothing may be written to the old file afterwards.
-            let file = File::options().append(true).open(&new)?;
-            point!("sup.journal.before_rename")?;
-            fs::rename(&new, &self.path)?;
-            Ok(file)
-        };
-        self.file = replace().inspect_err(|_: &io::Error| {
-            // If this removal fails, the next rewrite overwrites the temporary file.
-            let _ = fs::remove_file(&new);
-        })?;
+        let new = AtomicWrite::new(&self.path)
+            .via_extension("new")
+            .mode(0o666)
+            .append()
+            .durability(Durability::None)
+            .failpoint(WriteStep::Create, id!("sup.journal.before_rewrite"))
+            .failpoint(WriteStep::Rename, id!("sup.journal.before_rename"))
+            .begin()?;
+        new.file().write_all(&bytes)?;
+        self.file = new.commit()?;
         self.pending.clear();
         self.overflowed = false;
         self.bytes = bytes.len() as u64;

@@ -6,7 +6,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use prism_content::{Scope, Store, entries, private_dir, replace};
+use prism_content::{Scope, Store};
+use prism_fs::{entries, private_dir, replace};
 use prism_protocol::{AttemptFiles, RelayedUpload};
 use prism_spec::{Manifest, limits};
 use prism_types::Bytes;

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use prism_content::sha256_of;
+use prism_objects::sha256_of;
 use prism_protocol::{AttemptFiles, DataRequest, RedactedBytes, Stream, UploadPart};
 use prism_spec::{ContentRange, Manifest};
 use prism_types::{JobId, TaskRef};

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use prism_content::sha256_of;
+use prism_objects::sha256_of;
 use prism_protocol::{Stream, TaskOutcome};
 use prism_spec::Manifest;
 use prism_types::{OutputDigests, RunNote};

@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use prism_content::{entries, private_dir, replace};
+use prism_fs::{entries, private_dir, replace};
 use prism_spec::{ContentRange, JobSpec, Manifest, Outputs, limits};
 use prism_types::{ExitStatus, JobId, MessageMarker, Name, Reason, RunNote, RunReport, TaskRef};
 use serde::{Deserialize, Serialize};
@@ -145,7 +145,7 @@ fn collect(
             &top.join("work"),
             &rule.outputs.paths,
             rule.bytes_max,
-            &|file| scope.adopt(file, &files),
+            &|file| scope.objects().adopt(file, &files),
         )
     };
     let mut manifest = match walk() {
@@ -159,7 +159,7 @@ fn collect(
     manifest
         .missing
         .retain(|_| rule.aggregate != Some(task.index));
-    File::open(files)?.sync_all()?;
+    prism_fs::sync(files)?;
     if config.offers.bucket.is_some() {
         replace(&unsent(config, task.job, &manifest_name(task)), b"")?;
     }
@@ -266,6 +266,7 @@ pub(crate) fn remove(config: &Config, job: JobId) -> io::Result<()> {
     if let Some(rule) = rule(config, job) {
         store(config)
             .scope(rule.namespace.as_str())?
+            .objects()
             .release(&kept(config, job.0).join("files"));
     }
     config

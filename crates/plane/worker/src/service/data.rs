@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
-use prism_content::DigestMismatch;
+use prism_objects::DigestMismatch;
 use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeError};
 use prism_types::{AgentId, FailureCause, JobId, Name, Reason, Rejection};
 
@@ -111,7 +111,7 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
         }
         DataCall::StoreResults(upload) => crate::borrowed::store_results(config, &upload).map(done),
         DataCall::Key(id) => std::fs::read(key(id)).map(DataAnswer::bytes),
-        DataCall::KeepKey(id, bytes) => prism_content::replace(&key(id), &bytes.0).map(done),
+        DataCall::KeepKey(id, bytes) => prism_fs::replace(&key(id), &bytes.0).map(done),
     }
 }
 
@@ -124,7 +124,7 @@ fn hold(
     let owner = job.map(|job| job.0);
     // This node then removes the job's files from the bucket, even if the nodes that ran it are gone.
     if let Some(owner) = owner {
-        prism_content::private_dir(&staging::kept(&shared.config, owner))?;
+        prism_fs::private_dir(&staging::kept(&shared.config, owner))?;
     }
     trees
         .iter()

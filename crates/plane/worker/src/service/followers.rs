@@ -2,11 +2,11 @@
 //! [`prism_runtime::readers_file`] so that the runtime retains unread output.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use prism_fs::{AtomicWrite, Durability};
 use prism_runtime::{BootMs, readers_file, readers_text};
 
 /// So long a reader counts after it was last heard of, milliseconds; one that waits for a slow client says every few seconds that it is
@@ -40,8 +40,11 @@ impl FollowedStream {
     fn write(&mut self, path: &Path, now: BootMs) -> io::Result<()> {
         let readers = self.readers.iter();
         let text = readers_text(readers.map(|(offset, until)| (*offset, *until)));
-        let beside = path.with_extension("readers.new");
-        let written = fs::write(&beside, text).and_then(|()| fs::rename(&beside, path));
+        let written = AtomicWrite::new(path)
+            .via_extension("readers.new")
+            .mode(0o666)
+            .durability(Durability::None)
+            .write(text.as_bytes());
         match written {
             Ok(()) => self.written = self.readers.keys().next().map(|first| (*first, now)),
             // Nothing was printed yet.

@@ -8,7 +8,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-use prism_content::{Bucket, entries, replace};
+use prism_content::Bucket;
+use prism_fs::{entries, replace};
 use prism_protocol::{NodeError, Snapshot};
 use prism_types::{Id, Millis, Reason, Rejection};
 

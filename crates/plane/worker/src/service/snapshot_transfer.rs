@@ -82,7 +82,7 @@ fn download(
         let (_, bytes) = ask(Some(holder), SnapshotPart::Archive(offset))?;
         if bytes.is_empty() {
             file.sync_all()?;
-            return prism_content::replace(&record_path(archive), &record);
+            return prism_fs::replace(&record_path(archive), &record);
         }
         file.write_all(&bytes)?;
         offset += bytes.len() as u64;

@@ -1,9 +1,9 @@
 //! Stores this node's snapshots, each as an archive and a metadata record.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use prism_faults::point;
+use prism_faults::id;
+use prism_fs::{AtomicWrite, WriteStep};
 use prism_protocol::{NodeError, SavedMemory, Snapshot, SnapshotInfo, SnapshotOrigin, not_found};
 use prism_runtime::checksummed;
 use prism_spec::ImageRef;
@@ -107,7 +107,7 @@ pub(super) fn take(
     let dir = if is_fork { FORK_DIR } else { "snapshots" };
     let dir = shared.config.data_dir.join(dir);
     if is_fork {
-        prism_content::private_dir(&dir).map_err(|e| disk_error("store the snapshot", &e))?;
+        prism_fs::private_dir(&dir).map_err(|e| disk_error("store the snapshot", &e))?;
     }
     let archive = dir.join(format!("{id}.tar.zst"));
     let saved = if kind == SnapshotKind::Disk {
@@ -159,17 +159,13 @@ pub(super) fn record_path(archive: &Path) -> PathBuf {
 
 /// Writes a snapshot's record durably. An archive without a record is ignored, and removed at the next start.
 fn write_record(archive: &Path, info: &Record) -> std::io::Result<()> {
-    let record = record_path(archive);
-    let temporary = record.with_extension("new");
-    point!("worker.record.before_write")?;
-    let mut file = std::fs::File::create(&temporary)?;
-    file.write_all(&checksummed::append_checksum(serde_json::to_vec(info)?))?;
-    file.sync_all()?;
-    point!("worker.record.before_rename")?;
-    std::fs::rename(&temporary, &record)?;
-    let dir = record.parent().unwrap_or(Path::new("."));
-    std::fs::File::open(dir)?.sync_all()?;
-    point!("worker.record.after_rename")
+    AtomicWrite::new(&record_path(archive))
+        .via_extension("new")
+        .mode(0o666)
+        .failpoint(WriteStep::Create, id!("worker.record.before_write"))
+        .failpoint(WriteStep::Rename, id!("worker.record.before_rename"))
+        .failpoint(WriteStep::Return, id!("worker.record.after_rename"))
+        .write(&checksummed::append_checksum(serde_json::to_vec(info)?))
 }
 
 /// Reads the record of a snapshot.

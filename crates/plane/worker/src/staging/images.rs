@@ -7,7 +7,8 @@ use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference, entries};
+use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference};
+use prism_fs::entries;
 use prism_runtime::{ImageInfo, PULLED_PREFIX};
 use prism_spec::ImageRef;
 use prism_types::{ImageConfig, ResolvedImage};

@@ -24,7 +24,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use prism_content::{Store, entries};
+use prism_content::Store;
+use prism_fs::entries;
 use prism_runtime::{Launch, ServiceLink, Volume};
 use prism_spec::{Attachments, ContainerOptions, ImageRef, JobSpec, Project, TASK_DIR};
 use prism_types::{Env, Id, JobId, Name};

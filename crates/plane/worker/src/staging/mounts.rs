@@ -58,7 +58,7 @@ fn write_copy(
     default_mode: u32,
     path: PathBuf,
 ) -> io::Result<PathBuf> {
-    path.parent().map_or(Ok(()), prism_content::private_dir)?;
+    path.parent().map_or(Ok(()), prism_fs::private_dir)?;
     let mut file = recreate(&path)?;
     io::copy(&mut content, &mut file)?;
     let owner = FileOwner::from_ids(mount.uid.unwrap_or(0), mount.gid.unwrap_or(0));

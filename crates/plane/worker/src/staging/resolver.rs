@@ -70,7 +70,7 @@ fn write_once(file: &Path, text: &str) -> io::Result<()> {
     static WRITING: Mutex<()> = Mutex::new(());
     let _exclusive = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
     if fs::read_to_string(file).ok().as_deref() != Some(text) {
-        prism_content::replace(file, text.as_bytes())?;
+        prism_fs::replace(file, text.as_bytes())?;
     }
     fs::set_permissions(file, Permissions::from_mode(0o644))
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::{fs, io};
 
-use prism_content::{entries, replace};
+use prism_fs::{entries, replace};
 use prism_protocol::RetainedInputs;
 
 use crate::Config;

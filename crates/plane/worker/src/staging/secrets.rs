@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
-use prism_content::{entries, private_dir, replace};
+use prism_fs::{entries, private_dir, replace};
 use prism_network::{Credential, Settings};
 use prism_protocol::DataRequest;
 use prism_spec::{Attachments, ContainerOptions, InstanceSpec, SecretUse};
@@ -229,7 +229,7 @@ pub(super) fn stage(
         // For masking: tasks that run on may have an earlier value.
         replace(
             &dir.join("given")
-                .join(prism_content::sha256_of(&value[..])?.0),
+                .join(prism_objects::sha256_of(&value[..])?.0),
             &value,
         )?;
         if let Some(at) = &secret.file {
@@ -280,7 +280,7 @@ fn as_system_roots(roots: &std::path::Path, kept: &std::path::Path) -> io::Resul
     let pem = fs::read(roots)?;
     let layer = kept
         .join("roots")
-        .join(prism_content::sha256_of(&pem[..])?.0);
+        .join(prism_objects::sha256_of(&pem[..])?.0);
     let file = layer.join(BUNDLE);
     if !file.exists() {
         replace(&file, &pem)?;

@@ -88,8 +88,8 @@ pub(super) fn admit_job(shared: &WorkerShared, job: JobId, spec: &JobSpec) -> io
         return Ok(());
     }
     let dir = super::kept(&shared.config, job.0);
-    prism_content::private_dir(&dir)?;
-    prism_content::replace(&dir.join(WRITTEN_FILE), &serde_json::to_vec(&written)?)?;
+    prism_fs::private_dir(&dir)?;
+    prism_fs::replace(&dir.join(WRITTEN_FILE), &serde_json::to_vec(&written)?)?;
     locked(&shared.subpaths.staged_jobs).insert(job);
     for key in &written {
         drop(shared.subpaths.volume_lock(key).blocking_lock_owned());

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use prism_content::{entries, private_dir, replace};
+use prism_fs::{entries, private_dir, replace};
 use prism_lifecycle::SavedInstance;
 use prism_runtime::RuntimeError;
 use prism_spec::{Attachments, NamedVolume};

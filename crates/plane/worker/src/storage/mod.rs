@@ -13,7 +13,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use prism_content::{entries, private_dir, replace};
+use prism_fs::{entries, private_dir, replace};
 use prism_lifecycle::SavedInstance;
 use prism_spec::InstanceSpec;
 use prism_types::{NodeStorage, StoredDisk, WorkloadId};
@@ -152,10 +152,7 @@ fn create(dir: &Path) -> io::Result<()> {
         Err(e) => return Err(e),
     }
     private_dir(dir)?;
-    parent
-        .ancestors()
-        .take(2)
-        .try_for_each(|dir| fs::File::open(dir)?.sync_all())
+    parent.ancestors().take(2).try_for_each(prism_fs::sync)
 }
 
 /// Deletes the disks of a workload whose instances have stopped. Blocking.

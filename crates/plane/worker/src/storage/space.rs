@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use prism_content::entries;
+use prism_fs::entries;
 use prism_types::{Bytes, DiskOrigin, NodeStorage, PoolSpace};
 
 use super::{dir_of, key, records};

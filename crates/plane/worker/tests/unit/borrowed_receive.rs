@@ -2,7 +2,7 @@
 
 use std::io;
 
-use prism_content::replace;
+use prism_fs::replace;
 use prism_protocol::{RelayedUpload, Stream, UploadPart};
 use prism_types::{JobId, NodeId, TaskRef};
 use prism_worker::Config;

@@ -1,6 +1,6 @@
 //! Tests of the `outcome::digests` module.
 
-use prism_content::sha256_of;
+use prism_objects::sha256_of;
 use prism_spec::{Manifest, ManifestEntry};
 use prism_types::TimeMs;
 use prism_worker::internals::{files_digest, stdout_digest};

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 
-use prism_content::sha256_of;
+use prism_objects::sha256_of;
 use prism_protocol::{SkipReason, SkippedPaths};
 use prism_spec::{FileAttributes, Manifest, ManifestEntry};
 use prism_worker::internals::{FileOwner, LockedVolume, mount_source};

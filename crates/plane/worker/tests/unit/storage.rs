@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use prism_content::entries;
+use prism_fs::entries;
 use prism_types::{Bytes, DiskOrigin, NodeId, StoredDisk, WorkloadId};
 use prism_worker::internals::{claim_disks, measure, open, remove};
 use prism_worker::{Config, other_disk_owner, remove_all_disks};

@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use prism_fs::{FileLock, open_lock_file};
 use sha2::{Digest, Sha256};
 
 use crate::dirs;
@@ -30,9 +31,8 @@ fn folder() -> Option<PathBuf> {
 }
 
 /// Held while copies are named or removed.
-fn lock(folder: &Path) -> io::Result<File> {
-    let lock = File::create(folder.with_extension("lock"))?;
-    lock.lock().map(|()| lock)
+fn lock(folder: &Path) -> io::Result<FileLock> {
+    FileLock::acquire(open_lock_file(&folder.with_extension("lock"))?)
 }
 
 fn spool(input: impl Read, folder: &Path, out: &CliOutput) -> io::Result<String> {

@@ -112,7 +112,7 @@ fn active(submission: &Submission, project: Option<&Path>) -> Option<PathBuf> {
         .or(of_conda)
         .or_else(on_path)
         .filter(|prefix| prefix.is_absolute() && prefix.join("bin").is_dir())?;
-    let programs: std::collections::BTreeSet<String> = prism_content::entries(&prefix.join("bin"))
+    let programs: std::collections::BTreeSet<String> = prism_fs::entries(&prefix.join("bin"))
         .map(|(name, _)| name)
         .collect();
     let scripts = submission
@@ -140,7 +140,7 @@ fn installations(prefix: &Path) -> Vec<PathBuf> {
     let top = |program: PathBuf| {
         let (bin, top) = (program.parent()?, program.ancestors().nth(2)?);
         let has_library =
-            prism_content::entries(&top.join("lib")).any(|(_, dir)| dir.join("os.py").exists());
+            prism_fs::entries(&top.join("lib")).any(|(_, dir)| dir.join("os.py").exists());
         let top = if has_library { top } else { bin };
         top.canonicalize().ok().map(|real| {
             if top.iter().any(|part| part == "..") {
@@ -382,10 +382,10 @@ fn leading_to(folder: &Path) -> Vec<(&'static str, PathBuf)> {
     if interpreter(folder).is_none() && packages::sites(folder).next().is_some() {
         lists.push(("PYTHONUSERBASE", folder.to_owned()));
     }
-    if prism_content::entries(folder).any(|(_, package)| package.join("DESCRIPTION").exists()) {
+    if prism_fs::entries(folder).any(|(_, package)| package.join("DESCRIPTION").exists()) {
         lists.push(("R_LIBS", folder.to_owned()));
     }
-    if prism_content::entries(folder).any(|(name, _)| name.ends_with("-library")) {
+    if prism_fs::entries(folder).any(|(name, _)| name.ends_with("-library")) {
         lists.push(("R_LIBS_USER", folder.join("%p-library/%v")));
     }
     if folder.ends_with(".julia") || folder.join("registries").is_dir() {

@@ -15,9 +15,9 @@ fn folder(path: &str) -> ManifestEntry {
 /// A folder with those in it, but for numbered ones such as `checkpoint-500`, which a run has made.
 pub(super) fn folders(root: &Path, path: &str) -> Vec<ManifestEntry> {
     let is_prepared =
-        |at: &Path| at.join(".gitkeep").exists() || prism_content::entries(at).next().is_none();
+        |at: &Path| at.join(".gitkeep").exists() || prism_fs::entries(at).next().is_none();
     let whole = root.join(path);
-    let inner = prism_content::entries(&whole).filter(|(name, at)| {
+    let inner = prism_fs::entries(&whole).filter(|(name, at)| {
         (!name.contains(char::is_numeric) || is_prepared(at)) && !at.is_symlink()
     });
     let inner = inner.flat_map(|(name, _)| folders(root, &format!("{path}/{name}")));
@@ -56,7 +56,7 @@ pub(super) fn prepare(root: &Path, outputs: &[String], manifest: &mut Manifest) 
                 Err(at) => manifest.entries.insert(at, folder(path)),
             }
         }
-        if prism_content::entries(&root.join(output)).any(|(name, _)| name.ends_with(".py")) {
+        if prism_fs::entries(&root.join(output)).any(|(name, _)| name.ends_with(".py")) {
             super::note(&format!(
                 "{output} is an output directory, so tasks start without the code in it: use a pattern in `outputs`, such as {output}/*.pt"
             ));

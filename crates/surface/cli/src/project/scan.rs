@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ignore::WalkBuilder;
-use prism_content::sha256_of;
+use prism_objects::sha256_of;
 use prism_spec::{Manifest, ManifestEntry, limits};
 use prism_types::TimeMs;
 
@@ -123,7 +123,7 @@ fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
         manifest.entries.push(entry);
     }
     if let Some(file) = memory.filter(|_| known != before) {
-        let _read_again_next_time = prism_content::replace(&file, &serde_json::to_vec(&known)?);
+        let _read_again_next_time = prism_fs::replace(&file, &serde_json::to_vec(&known)?);
     }
     Ok(manifest)
 }
@@ -192,11 +192,11 @@ pub(super) fn sources(root: &Path) -> io::Result<Manifest> {
         .any(|mark| root.join(mark).exists());
     let is_code = |name: &str, path: &Path| {
         is_module(name)
-            || prism_content::entries(path)
+            || prism_fs::entries(path)
                 .any(|(name, inner)| is_module(&name) || inner.join("__init__.py").exists())
     };
     let others =
-        prism_content::entries(root).filter(|(name, path)| is_repository && !is_code(name, path));
+        prism_fs::entries(root).filter(|(name, path)| is_repository && !is_code(name, path));
     let mut found = unignored(root, others.map(|(_, path)| path).collect())?;
     add_built(root, &mut found, |_| true);
     manifest(root, found)
@@ -365,7 +365,7 @@ fn add_built(root: &Path, found: &mut ScannedFiles, is_wanted: impl Fn(&str) -> 
             .map(|(path, _)| format!("{path}/")),
     );
     for folder in folders.into_iter().chain([String::new()]) {
-        for (name, path) in prism_content::entries(&root.join(&folder)).filter(|(name, _)| {
+        for (name, path) in prism_fs::entries(&root.join(&folder)).filter(|(name, _)| {
             is_module(name)
                 && is_wanted(name)
                 && !own_rules

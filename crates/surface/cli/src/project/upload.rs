@@ -183,7 +183,7 @@ fn upload_failure(
         let changed = batch.iter().find_map(|piece| {
             let file = files.get(piece.sha256.as_str())?;
             let is_intact = File::open(Path::new(root).join(&file.path))
-                .and_then(|open| prism_content::sha256_of(open.take(file.size)))
+                .and_then(|open| prism_objects::sha256_of(open.take(file.size)))
                 .is_ok_and(|(sha256, _)| sha256 == piece.sha256);
             (!is_intact).then_some(file)
         });

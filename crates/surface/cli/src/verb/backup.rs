@@ -2,13 +2,13 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Args;
 use prism_api::RestoreView;
 use prism_backup::{BackupError, DecryptingReader, EncryptingWriter, Reader, Summary};
+use prism_fs::AtomicWrite;
 use prism_types::{Fault, TimeMs};
 use serde_json::{Value, json};
 
@@ -147,21 +147,6 @@ pub fn check(args: &BackupArgs, out: &CliOutput) -> CliResult {
     Ok(Exit::Ok)
 }
 
-/// A temporary file next to the destination. It is deleted on drop unless persisted.
-struct PartialFile {
-    path: PathBuf,
-    persisted: bool,
-}
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        if !self.persisted {
-            // An incomplete backup is useless.
-            let _ = fs::remove_file(&self.path);
-        }
-    }
-}
-
 enum Sink {
     Plain(BufWriter<File>),
     Encrypted(Box<EncryptingWriter<BufWriter<File>>>),
@@ -196,8 +181,8 @@ impl Sink {
             Self::Plain(file) => file,
             Self::Encrypted(writer) => writer.finish()?,
         };
-        let file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
-        file.sync_all()
+        file.into_inner().map_err(io::IntoInnerError::into_error)?;
+        Ok(())
     }
 }
 
@@ -220,18 +205,9 @@ pub async fn backup(args: &BackupArgs, server: &Server, out: &CliOutput) -> CliR
             .state("nothing was changed")
             .next("choose another name, or move the existing file"));
     }
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let mut draft = PartialFile {
-        path: path.with_file_name(format!(".{name}.{}.tmp", std::process::id())),
-        persisted: false,
-    };
-    let mut options = File::options();
-    let created = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&draft.path);
-    let created = created.map_err(|e| unwritable(path, e))?;
+    let draft = AtomicWrite::new(path).no_replace().begin();
+    let draft = draft.map_err(|e| unwritable(path, e))?;
+    let created = draft.file().try_clone().map_err(|e| unwritable(path, e))?;
     let mut sink = Sink::new(created, passphrase.as_deref()).map_err(|e| match e {
         BackupError::PassphraseTooShort => {
             Failure::usage(e.to_string()).state("nothing was changed")
@@ -243,28 +219,11 @@ pub async fn backup(args: &BackupArgs, server: &Server, out: &CliOutput) -> CliR
         sink.write(&bytes).map_err(|e| unwritable(path, e))?;
     }
     sink.finish().map_err(|e| unwritable(path, e))?;
-    let written = File::open(&draft.path).map_err(|e| unwritable(path, e))?;
+    let written = File::open(draft.path()).map_err(|e| unwritable(path, e))?;
     let summary = verify(written, passphrase.as_deref()).map_err(|e| unwritable(path, e))?;
-    rename_no_replace(&draft.path, path).map_err(|e| unwritable(path, e))?;
-    draft.persisted = true;
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let dir = File::open(dir.unwrap_or(Path::new("."))).and_then(|dir| dir.sync_all());
-    dir.map_err(|e| unwritable(path, e))?;
+    draft.commit().map_err(|e| unwritable(path, e))?;
     print_summary(path, passphrase.is_some(), &summary, out)?;
     Ok(Exit::Ok)
-}
-
-/// Renames `draft` to `path` without overwriting a file that has appeared there in the meantime.
-fn rename_no_replace(draft: &Path, path: &Path) -> std::io::Result<()> {
-    use rustix::fs::{CWD, RenameFlags, renameat_with};
-    match renameat_with(CWD, draft, CWD, path, RenameFlags::NOREPLACE) {
-        // The file system lacks `RENAME_NOREPLACE`: create the target exclusively, then rename over it.
-        Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS | rustix::io::Errno::OPNOTSUPP) => {
-            File::create_new(path)?;
-            fs::rename(draft, path)
-        }
-        result => Ok(result?),
-    }
 }
 
 /// Verifies a backup and restores it.

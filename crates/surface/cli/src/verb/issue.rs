@@ -1,12 +1,10 @@
 //! `ca issue`: issue an API client certificate. The private key is generated locally and never sent.
 
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use prism_api::{CaIssue, CaIssued, routes};
+use prism_fs::AtomicWrite;
 use prism_pki::Key;
 use prism_types::{Fault, Name, Noun, Verb};
 
@@ -44,20 +42,11 @@ pub struct IssueArgs {
 }
 
 fn create(path: &Path, text: &str) -> Result<(), Failure> {
-    let write = || {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)?;
-        let written = file
-            .write_all(text.as_bytes())
-            .and_then(|()| file.sync_all());
-        // A partial file would block the next attempt.
-        written.inspect_err(|_| drop(std::fs::remove_file(path)))
-    };
-    write()
-        .map_err(|e: std::io::Error| Failure::file(format!("cannot write {}: {e}", path.display())))
+    AtomicWrite::new(path)
+        .no_replace()
+        .durability(prism_fs::Durability::Contents)
+        .write(text.as_bytes())
+        .map_err(|e| Failure::file(format!("cannot write {}: {e}", path.display())))
 }
 
 fn keygen_failure(why: &prism_pki::IdentityError) -> Failure {

@@ -97,7 +97,7 @@ impl QemuAccess {
 
     /// The node's other files rely on the data directory to keep other users out.
     fn hide_other_entries(&self, dir: &Path) -> io::Result<()> {
-        for (_, path) in prism_content::entries(dir).filter(|(_, path)| !path.is_symlink()) {
+        for (_, path) in prism_fs::entries(dir).filter(|(_, path)| !path.is_symlink()) {
             let hidden = AccessList::read(&path).and_then(|list| {
                 let is_exposed = !list.names(self.uid)
                     && list.allows(self.uid, &self.groups, READ | WRITE | SEARCH);

@@ -69,7 +69,7 @@ impl SidecarPlan {
             share.mount(&mut jail);
         }
         let logs = dir.private().join("logs");
-        prism_content::private_dir(&logs).context("create", &logs)?;
+        prism_fs::private_dir(&logs).context("create", &logs)?;
         Ok(Launch {
             network,
             service: self.service.clone(),
@@ -101,7 +101,7 @@ impl SidecarPlan {
             arguments.push(format!("{protocol}={target}"));
         }
         let relay = dir.private().join("relay");
-        prism_content::private_dir(&relay)
+        prism_fs::private_dir(&relay)
             .and_then(|()| settings.write(&relay, String::new))
             .context("write", &relay)?;
         Ok(relay)

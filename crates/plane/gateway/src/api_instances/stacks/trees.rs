@@ -118,7 +118,7 @@ impl TreeContents {
         if metadata.is_symlink() {
             entry.link = Some(utf8(&fs::read_link(path)?)?.to_owned());
         } else {
-            let (digest, size) = prism_content::sha256_of(File::open(path)?)?;
+            let (digest, size) = prism_objects::sha256_of(File::open(path)?)?;
             self.by_digest
                 .insert(digest.clone(), (size, ContentPlace::Disk(path.to_owned())));
             (entry.sha256, entry.size) = (Some(digest), size);

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use prism_content::entries;
+use prism_fs::entries;
 use serde::Deserialize;
 
 /// In rising priority.

@@ -7,7 +7,7 @@ use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use prism_content::entries;
+use prism_fs::entries;
 
 use super::DRIVER;
 use super::cdi::{self, CdiMount};

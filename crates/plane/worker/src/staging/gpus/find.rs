@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use prism_content::entries;
+use prism_fs::entries;
 
 const AMD_VENDOR: &str = "0x1002";
 

@@ -10,8 +10,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub(crate) use find::{Gpu, find};
-use prism_content::entries;
 use prism_driver::StagedEnv;
+use prism_fs::entries;
 use prism_runtime::{Image, Isolation, Launch};
 use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::{Env, InstanceId, MilliGpu, RunId};

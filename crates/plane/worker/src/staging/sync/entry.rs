@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 
-use prism_content::sha256_of;
+use prism_objects::sha256_of;
 use rustix::fs::{OFlags, readlinkat};
 use serde::{Deserialize, Serialize};
 

@@ -47,7 +47,7 @@ impl TreeInstaller<'_> {
             self.volume.dir.join("data"),
         );
         if_present(fs::remove_dir_all(&incoming))?;
-        prism_content::private_dir(&incoming)?;
+        prism_fs::private_dir(&incoming)?;
         let paths = std::mem::take(&mut plan.install);
         for (index, path) in paths.iter().enumerate() {
             let staged = incoming.join(index.to_string());
@@ -64,7 +64,7 @@ impl TreeInstaller<'_> {
         let root = self
             .attributes
             .get("")
-            .filter(|_| self.old.is_empty() && prism_content::entries(&data).next().is_none());
+            .filter(|_| self.old.is_empty() && prism_fs::entries(&data).next().is_none());
         if let Some(attributes) = root {
             self.set_owner(&File::open(&data)?, attributes, self.volume.user)
                 .map_err(naming("."))?;

@@ -99,7 +99,7 @@ impl LockedVolume {
             for (path, entry) in &attributes {
                 modes.entry(path.clone()).or_insert(entry.mode);
             }
-            prism_content::replace(&self.dir.join(MODES), &serde_json::to_vec(&modes)?)?;
+            prism_fs::replace(&self.dir.join(MODES), &serde_json::to_vec(&modes)?)?;
             self.save_listing(PENDING, &plan.listing)?;
             let installer = TreeInstaller {
                 volume: self,
@@ -110,7 +110,7 @@ impl LockedVolume {
             self.flush()?;
             self.save_listing(COMPLETE, &plan.listing)?;
             fs::remove_file(self.dir.join(PENDING))?;
-            File::open(&self.dir)?.sync_all()?;
+            prism_fs::sync(&self.dir)?;
         }
         Ok(plan.skipped.into_values().collect())
     }
@@ -174,6 +174,6 @@ impl LockedVolume {
     }
 
     fn save_listing(&self, name: &str, listing: &TreeListing) -> io::Result<()> {
-        prism_content::replace(&self.dir.join(name), &serde_json::to_vec(listing)?)
+        prism_fs::replace(&self.dir.join(name), &serde_json::to_vec(listing)?)
     }
 }

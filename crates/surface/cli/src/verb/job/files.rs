@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use prism_api::{ApiRequest, JobView, OutputFile, TaskFiles, routes};
-use prism_content::sha256_of;
+use prism_objects::sha256_of;
 
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::{CliOutput, Column, Table, human};
@@ -155,7 +155,7 @@ async fn fetch_all(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let id = job.id.to_string();
-    if prism_content::entries(dir).next().is_none() {
+    if prism_fs::entries(dir).next().is_none() {
         fs::create_dir_all(dir)
             .and_then(|()| fs::write(dir.join(MARK), ""))
             .map_err(unwritten(dir))?;

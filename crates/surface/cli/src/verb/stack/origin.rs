@@ -113,7 +113,7 @@ pub(super) fn identifier(repository: &str, directory: &str) -> Option<String> {
     let path = prism_compose::clean_path(path);
     let path = path.trim_end_matches(".git").trim_matches('/');
     let text = format!("{}\n{path}\n{directory}", host.to_lowercase());
-    Some(prism_content::sha256_of(text.as_bytes()).ok()?.0)
+    Some(prism_objects::sha256_of(text.as_bytes()).ok()?.0)
 }
 
 /// The stack that `down` removes. An inferred name must not select another project's stack.

@@ -1,4 +1,4 @@
-//! State shared by all handlers, the router built from the route table, and handler dispatch.
+//! State shared by all handlers, and the router built from the route table.
 
 use std::sync::{Arc, Weak};
 
@@ -9,7 +9,7 @@ use axum::http::{Request, Response};
 use axum::routing::{MethodFilter, on};
 use bytes::Bytes;
 use prism_agent_service::AgentService;
-use prism_api::{Method, Op, ROUTES, Route};
+use prism_api::{Method, ROUTES};
 use prism_control::Control;
 use prism_state::{AccessCommand, Command, Reply, Subject};
 use prism_telemetry::trace;
@@ -17,21 +17,16 @@ use prism_types::{Outcome, Reason, Rejection, TimeMs};
 use tokio_util::sync::CancellationToken;
 
 use crate::GatewayConfig;
-use crate::api_cluster::{
-    backups, ca, cluster, explain, gossip_keys, join_tokens, namespaces, nodes, peers, tokens,
-};
-use crate::api_data::{events, images};
-use crate::api_instances::{
-    agents, execs, files, sandbox_start, sandboxes, snapshots, stacks, workloads,
-};
-use crate::api_jobs::{jobs, results, submit, sweeps, tasks};
+use crate::api_cluster::backups;
+use crate::api_instances::{stacks, workloads};
+use crate::api_jobs::sweeps;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
 use crate::handler::memory_budget::MemoryBudget;
+use crate::handler::registry::Areas;
 use crate::handler::response;
 use crate::handler::stream::StreamCounter;
 use crate::listener::counters::Metrics;
-use crate::listener::health;
 use crate::listener::leader_router::{self, LeaderRouter};
 use crate::middleware::idempotency::ReplayCache;
 use crate::middleware::pipeline;
@@ -41,6 +36,7 @@ use crate::remote::{NoRemoteClusters, RemoteClusters};
 #[derive(Debug)]
 pub(crate) struct GatewayShared {
     pub(crate) config: GatewayConfig,
+    pub(crate) areas: Areas,
     pub(crate) metrics: Metrics,
     pub(crate) replays: ReplayCache,
     pub(crate) removed_jobs: crate::handler::removed_views::RemovedViews<prism_api::JobView>,
@@ -128,6 +124,7 @@ impl App {
 impl GatewayShared {
     pub(crate) fn new(config: GatewayConfig, address: String) -> Self {
         Self {
+            areas: crate::areas::all(),
             started: leader_router::now(),
             openapi: std::sync::OnceLock::new(),
             bodies: MemoryBudget::new(
@@ -312,7 +309,7 @@ impl<S: Send + Sync> axum::extract::FromRequestParts<S> for Params {
     }
 }
 
-fn openapi(app: &App) -> Response<Body> {
+pub(crate) fn openapi(app: &App) -> Response<Body> {
     let document = app.openapi.get_or_init(|| {
         let document = prism_api::openapi(&app.config.version);
         serde_json::to_vec_pretty(&document)
@@ -320,265 +317,4 @@ fn openapi(app: &App) -> Response<Body> {
             .into()
     });
     response::with_type("application/json", document.clone())
-}
-
-/// Creates a handler's future in a stack frame of its own. In an unoptimised build, the frame of
-/// [`dispatch`] would otherwise hold the futures of all handlers and overflow the stack.
-fn boxed<F: Future>(handler: impl FnOnce() -> F) -> std::pin::Pin<Box<F>> {
-    Box::pin(handler())
-}
-
-/// Runs the handler of an operation.
-#[expect(
-    clippy::too_many_lines,
-    reason = "a table, with a line for each and no catch-all"
-)]
-pub(crate) async fn dispatch(
-    app: &Arc<App>,
-    route: &Route,
-    request: ApiRequest,
-) -> ApiResult<Response<Body>> {
-    match route.op {
-        Op::Health => boxed(|| health::get(app, &request)).await,
-        Op::Metrics => boxed(|| crate::api_cluster::metrics::get(app)).await,
-        Op::OpenApi | Op::OpenApiVersioned => Ok(openapi(app)),
-        Op::ClusterGet => boxed(|| cluster::get(app, &request)).await,
-        Op::ClusterMembers => boxed(|| cluster::members(app, &request)).await,
-        Op::PeerList | Op::PeerRemove => boxed(|| peers::serve(app, route.op, request)).await,
-        Op::KeyList => boxed(|| gossip_keys::list(app)).await,
-        Op::KeyInstall | Op::KeyUse | Op::KeyRemove => {
-            boxed(|| gossip_keys::handle(app, route.op, request)).await
-        }
-        Op::ClusterResources => boxed(|| cluster::resources(app)).await,
-        Op::ClusterBackup | Op::ClusterRestore => boxed(|| backups::handle(app, &request)).await,
-        Op::OverviewGet => boxed(|| crate::api_cluster::overview::get(app, &request)).await,
-        Op::ChangeFeed => Ok(crate::api_cluster::changes::serve(app, &request)),
-        Op::NodeList => boxed(|| nodes::list_nodes(app, &request)).await,
-        Op::NodeWorkList => boxed(|| nodes::list_work(app, &request)).await,
-        Op::NodeGet => boxed(|| nodes::get(app, &request)).await,
-        Op::NodeResources => boxed(|| nodes::resources(app, &request)).await,
-        Op::NodeHealth => boxed(|| nodes::health(app, &request)).await,
-        Op::NodeLabel => boxed(|| nodes::label(app, request)).await,
-        Op::NodeDrain => boxed(|| nodes::drain(app, request)).await,
-        Op::NodeCordon | Op::NodeUncordon => boxed(|| nodes::cordon(app, route.op, request)).await,
-        Op::NodeRemove => boxed(|| nodes::remove(app, request)).await,
-        Op::JobSubmit => boxed(|| submit::job(app, request)).await,
-        Op::JobList => boxed(|| jobs::list(app, &request)).await,
-        Op::JobGet => boxed(|| jobs::get(app, &request)).await,
-        Op::JobProgress => boxed(|| crate::api_jobs::job_progress::get(app, &request)).await,
-        Op::JobTasks => boxed(|| tasks::list(app, &request)).await,
-        Op::JobResults => boxed(|| results::stream(app, &request)).await,
-        Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs | Op::AgentLogs => {
-            boxed(|| crate::api_instances::log_events::serve(app, request)).await
-        }
-        Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => {
-            boxed(|| jobs::handle_change(app, request)).await
-        }
-        Op::JobRemove | Op::SweepRemove => boxed(|| jobs::remove(app, &request)).await,
-        Op::SweepSubmit => boxed(|| submit::sweep(app, request)).await,
-        Op::SweepList => boxed(|| sweeps::list(app, &request)).await,
-        Op::SweepGet => boxed(|| sweeps::get(app, &request)).await,
-        Op::SweepBeams => boxed(|| sweeps::beams(app, &request)).await,
-        Op::SweepAnalysis => boxed(|| sweeps::analysis(app, &request)).await,
-        Op::SweepResults => boxed(|| sweeps::results(app, &request)).await,
-        Op::SweepCancel | Op::SweepPause | Op::SweepResume => {
-            boxed(|| sweeps::act(app, request)).await
-        }
-        Op::SweepExtend | Op::SweepFinish => boxed(|| sweeps::act(app, request)).await,
-        Op::SandboxCreate => boxed(|| sandbox_start::sandbox(app, request)).await,
-        Op::SandboxList => boxed(|| sandboxes::list(app, &request)).await,
-        Op::SandboxGet => boxed(|| sandboxes::get(app, &request)).await,
-        Op::SandboxDelete => boxed(|| sandboxes::delete(app, request)).await,
-        Op::SandboxTimeout => boxed(|| sandboxes::timeout(app, request)).await,
-        Op::ExecStart | Op::WorkloadExecStart => boxed(|| execs::start(app, request)).await,
-        Op::ExecList => boxed(|| execs::list(app, &request)).await,
-        Op::ExecGet | Op::WorkloadExecGet => boxed(|| execs::get(app, &request)).await,
-        Op::ExecInput | Op::WorkloadExecInput => boxed(|| execs::input(app, request)).await,
-        Op::ExecSignal | Op::WorkloadExecSignal => boxed(|| execs::signal(app, &request)).await,
-        Op::ExecResize | Op::WorkloadExecResize => boxed(|| execs::resize(app, &request)).await,
-        Op::SandboxSignal => boxed(|| execs::signal_all(app, &request)).await,
-        Op::FileGet | Op::FileEntries => boxed(|| files::get(app, &request)).await,
-        Op::FilePut => boxed(|| files::put(app, request)).await,
-        Op::FileDelete => boxed(|| files::delete(app, &request)).await,
-        Op::SandboxPause | Op::SandboxResume => {
-            boxed(|| run_to_completion(sandboxes::pause::set_paused(app.clone(), request))).await
-        }
-        Op::SandboxFork => {
-            boxed(|| run_to_completion(crate::api_instances::forks::fork(app.clone(), request)))
-                .await
-        }
-        Op::SandboxUpdate => {
-            boxed(|| run_to_completion(sandboxes::settings::update(app.clone(), request))).await
-        }
-        Op::SandboxUsage => boxed(|| sandboxes::usage::get(app, &request)).await,
-        Op::SandboxStop => boxed(|| sandboxes::stop(app, &request)).await,
-        Op::SandboxStart => boxed(|| sandboxes::start(app, &request)).await,
-        Op::ExecEvents | Op::WorkloadExecEvents => boxed(|| execs::events(app, request)).await,
-        Op::ArchiveGet => boxed(|| files::pack(app, &request)).await,
-        Op::ArchivePut => boxed(|| files::unpack(app, &request)).await,
-        Op::ChannelOpen => boxed(|| crate::api_instances::channels::open(app, &request)).await,
-        Op::ChannelRead | Op::WorkloadConsoleRead => {
-            boxed(|| crate::api_instances::channels::read(app, &request)).await
-        }
-        Op::ChannelWrite | Op::WorkloadConsoleWrite => {
-            boxed(|| crate::api_instances::channels::write(app, &request)).await
-        }
-        Op::ChannelClose | Op::WorkloadConsoleClose => {
-            boxed(|| crate::api_instances::channels::close(app, &request)).await
-        }
-        Op::SnapshotListAll => boxed(|| snapshots::list_all(app, &request)).await,
-        Op::SnapshotDelete => {
-            boxed(|| run_to_completion(snapshots::delete(app.clone(), request))).await
-        }
-        Op::SnapshotList => boxed(|| snapshots::list(app, &request)).await,
-        Op::WorkloadConsoleOpen => {
-            boxed(|| crate::api_instances::channels::open_console(app, &request)).await
-        }
-        Op::WorkloadSnapshotList => boxed(|| workloads::snapshots::list(app, &request)).await,
-        Op::WorkloadSnapshotCreate | Op::WorkloadSnapshotRestore | Op::WorkloadSnapshotDelete => {
-            boxed(|| run_to_completion(workloads::snapshots::change(app.clone(), request))).await
-        }
-        Op::SnapshotCreate => {
-            boxed(|| run_to_completion(snapshots::create(app.clone(), request))).await
-        }
-        Op::WorkloadList => boxed(|| workloads::list(app, &request)).await,
-        Op::WorkloadApply => boxed(|| workloads::apply(app, &request)).await,
-        Op::WorkloadGet => boxed(|| workloads::get(app, &request)).await,
-        Op::WorkloadPlan => boxed(|| workloads::plan(app, &request)).await,
-        Op::WorkloadRevisions => boxed(|| workloads::revisions::list(app, &request)).await,
-        Op::WorkloadInstances => boxed(|| workloads::instances::list(app, &request)).await,
-        Op::WorkloadScale
-        | Op::WorkloadStop
-        | Op::WorkloadStart
-        | Op::WorkloadRestart
-        | Op::WorkloadRollback => boxed(|| workloads::change(app, &request)).await,
-        Op::WorkloadDelete => boxed(|| workloads::delete(app, &request)).await,
-        Op::WorkloadExplain => boxed(|| workloads::explain(app, &request)).await,
-        Op::AgentList => boxed(|| agents::read::list(app, &request)).await,
-        Op::AgentGet => boxed(|| agents::read::get(app, &request)).await,
-        Op::AgentSteps => boxed(|| agents::read::steps(app, &request)).await,
-        Op::AgentPut => boxed(|| agents::apply::put(app, &request)).await,
-        Op::AgentUpgrade => boxed(|| agents::apply::upgrade(app, &request)).await,
-        Op::AgentDelete => boxed(|| agents::lifecycle::delete(app, &request)).await,
-        Op::AgentPause | Op::AgentResume | Op::AgentCancel => {
-            boxed(|| agents::lifecycle::change(app, &request)).await
-        }
-        Op::AgentStateGet => boxed(|| agents::directory::state(app, &request)).await,
-        Op::AgentFileGet => boxed(|| agents::directory::file(app, &request)).await,
-        Op::AgentStreamGet => boxed(|| agents::step_stream::get(app, &request)).await,
-        Op::AgentStart
-        | Op::AgentStep
-        | Op::AgentFinish
-        | Op::AgentWait
-        | Op::AgentCancelSteps
-        | Op::AgentStash
-        | Op::AgentComplete
-        | Op::AgentFail => boxed(|| agents::program::call(app, &request)).await,
-        Op::AgentSend => boxed(|| agents::messages::send(app, &request)).await,
-        Op::AgentCallCreate => boxed(|| agents::messages::call(app, &request)).await,
-        Op::AgentCallGet => boxed(|| agents::messages::get_call(app, &request)).await,
-        Op::TopicPublish => boxed(|| agents::messages::publish(app, &request)).await,
-        Op::ApprovalList => boxed(|| agents::approvals::list(app, &request)).await,
-        Op::AgentApprove => boxed(|| agents::approvals::decide(app, &request)).await,
-        Op::SharedKeyList => boxed(|| agents::keys::list(app, &request)).await,
-        Op::SharedKeyGet => boxed(|| agents::keys::get(app, &request)).await,
-        Op::SharedKeyPut => boxed(|| agents::keys::put(app, &request)).await,
-        Op::SharedKeyDelete => boxed(|| agents::keys::delete(app, &request)).await,
-        Op::StackList => boxed(|| stacks::list(app, &request)).await,
-        Op::StackGet => boxed(|| stacks::get(app, &request)).await,
-        Op::StackApply => boxed(|| stacks::apply(app, request)).await,
-        Op::StackPlan => boxed(|| stacks::plan(app, &request)).await,
-        Op::StackBinds => boxed(|| stacks::locate_binds(app, &request)).await,
-        Op::StackRedeploy => boxed(|| stacks::redeploy(app, request)).await,
-        Op::StackDelete => boxed(|| stacks::delete(app, &request)).await,
-        Op::StackWebhookGet => boxed(|| stacks::webhook(app, &request)).await,
-        Op::StackPush => boxed(|| stacks::receive_push(app, &request)).await,
-        Op::TokenCreate => boxed(|| tokens::create(app, request)).await,
-        Op::TokenList => boxed(|| tokens::list(app, &request)).await,
-        Op::TokenRevoke => boxed(|| tokens::revoke(app, request)).await,
-        Op::SandboxKeyGet => {
-            boxed(|| crate::middleware::sandbox_credential::keys::get_key(app, &request)).await
-        }
-        Op::CallerGet => crate::api_cluster::logins::get_caller(&request),
-        Op::LoginLinkCreate => {
-            boxed(|| crate::api_cluster::logins::create_link(app, &request)).await
-        }
-        Op::SessionCreate => {
-            boxed(|| crate::api_cluster::logins::create_session(app, &request)).await
-        }
-        Op::SessionDelete => {
-            boxed(|| crate::api_cluster::logins::end_sessions(app, &request)).await
-        }
-        Op::NamespaceList => boxed(|| namespaces::list(app, &request)).await,
-        Op::NamespaceGet => boxed(|| namespaces::get(app, &request)).await,
-        Op::NamespacePut => boxed(|| namespaces::put(app, request)).await,
-        Op::NamespaceRetention => boxed(|| namespaces::retention(app, &request)).await,
-        Op::NamespaceRemove => boxed(|| namespaces::remove(app.clone(), request)).await,
-        Op::CaGet => boxed(|| ca::get(app)).await,
-        Op::CaDeny | Op::CaAllow | Op::CaIssue | Op::CaRotate => {
-            boxed(|| ca::handle(app, request)).await
-        }
-        Op::JoinTokenCreate => boxed(|| join_tokens::create(app, request)).await,
-        Op::JoinTokenList => boxed(|| join_tokens::list(app, &request)).await,
-        Op::JoinTokenRevoke => boxed(|| join_tokens::revoke(app, request)).await,
-        Op::EventList => boxed(|| events::list(app, &request)).await,
-        Op::EventVerify => boxed(|| events::verify(app)).await,
-        Op::DataImpactGet => boxed(|| crate::api_cluster::impact_preview::get(app, request)).await,
-        Op::Explain => boxed(|| explain::get(app, &request)).await,
-        Op::ImageLoad => boxed(|| images::load(app, &request)).await,
-        Op::ContentMissing => boxed(|| crate::api_data::contents::missing(app, &request)).await,
-        Op::ContentWrite => boxed(|| crate::api_data::contents::write(app, &request)).await,
-        Op::JobFiles => boxed(|| crate::api_jobs::outputs::list(app, &request)).await,
-        Op::JobFile => boxed(|| crate::api_jobs::outputs::get(app, &request)).await,
-        Op::SecretList => boxed(|| crate::api_data::secrets::list(app, &request)).await,
-        Op::SecretGet => boxed(|| crate::api_data::secrets::get(app, &request)).await,
-        Op::ScheduleList => boxed(|| crate::api_jobs::schedules::list(app, &request)).await,
-        Op::ScheduleGet => boxed(|| crate::api_jobs::schedules::get(app, &request)).await,
-        Op::ScheduleApply => boxed(|| crate::api_jobs::schedules::apply(app, &request)).await,
-        Op::SchedulePause | Op::ScheduleResume | Op::ScheduleRun | Op::ScheduleRemove => {
-            boxed(|| crate::api_jobs::schedules::change(app, &request)).await
-        }
-        Op::SecretLink => boxed(|| crate::api_data::vault_secrets::link(app, &request)).await,
-        Op::SecretSet => boxed(|| crate::api_data::secrets::set(app, &request)).await,
-        Op::SecretRemove => boxed(|| crate::api_data::secrets::remove(app, &request)).await,
-        Op::VolumeList => boxed(|| crate::api_data::volumes::list(app, &request)).await,
-        Op::VolumeGet => boxed(|| crate::api_data::volumes::get(app, &request)).await,
-        Op::VolumePut => boxed(|| crate::api_data::volumes::put(app, &request)).await,
-        Op::VolumeRemove => boxed(|| crate::api_data::volumes::remove(app, &request)).await,
-        Op::ImagePull => boxed(|| crate::api_data::pulls::pull(app, &request)).await,
-        Op::PullList => boxed(|| crate::api_data::pulls::list(app, &request)).await,
-        Op::ImageGet => boxed(|| crate::api_data::pulls::get(app, &request)).await,
-        Op::ImageRemove => boxed(|| crate::api_data::pulls::remove(app, &request)).await,
-        Op::JobSubmissionGet | Op::SweepSubmissionGet => {
-            boxed(|| crate::api_jobs::resubmit::get(app, &request)).await
-        }
-        Op::TemplateList => boxed(|| crate::api_instances::templates::list(app, &request)).await,
-        Op::TemplateGet => boxed(|| crate::api_instances::templates::get(app, &request)).await,
-        Op::TemplatePut => boxed(|| crate::api_instances::templates::put(app, &request)).await,
-        Op::TemplateDelete => {
-            boxed(|| crate::api_instances::templates::delete(app, &request)).await
-        }
-        Op::WebhookList => boxed(|| crate::api_cluster::webhooks::list(app, &request)).await,
-        Op::WebhookGet => boxed(|| crate::api_cluster::webhooks::get(app, &request)).await,
-        Op::WebhookPut => boxed(|| crate::api_cluster::webhooks::put(app, &request)).await,
-        Op::WebhookRemove => boxed(|| crate::api_cluster::webhooks::remove(app, &request)).await,
-        Op::WebhookTest => boxed(|| crate::api_cluster::webhooks::test(app, &request)).await,
-        Op::PoolList => boxed(|| crate::api_cluster::pools::list(app, &request)).await,
-        Op::PoolGet => boxed(|| crate::api_cluster::pools::get(app, &request)).await,
-        Op::PoolApply => boxed(|| crate::api_cluster::pools::apply(app, &request)).await,
-        Op::PoolPause | Op::PoolResume => {
-            boxed(|| crate::api_cluster::pools::change(app, &request)).await
-        }
-        Op::PoolRemove => boxed(|| crate::api_cluster::pools::remove(app, &request)).await,
-        Op::RemoteClusterList
-        | Op::RemoteClusterGet
-        | Op::RemoteClusterPut
-        | Op::RemoteClusterRemove
-        | Op::RemoteForwardGet
-        | Op::RemoteForwardPost
-        | Op::RemoteForwardPut
-        | Op::RemoteForwardDelete => boxed(|| crate::api_jobs::clusters::serve(app, request)).await,
-        Op::ImageList => boxed(|| images::list(app, &request)).await,
-        _ => unreachable!("every route has a handler"),
-    }
 }

@@ -16,6 +16,7 @@ pub use crate::api_jobs::job_progress::range_size;
 pub use crate::api_jobs::sweeps::cache::BoundedCache;
 pub use crate::api_jobs::sweeps::curve::Curve;
 pub use crate::api_jobs::sweeps::ranking::Ranking;
+pub use crate::areas::handler_count;
 pub use crate::handler::accept::{EVENTS, JSON, best};
 pub use crate::handler::api_error::{ApiError, ApiResult};
 pub use crate::listener::client::Client;

@@ -9,6 +9,7 @@ mod api_data;
 mod api_instances;
 mod api_jobs;
 mod app;
+mod areas;
 mod config;
 mod handler;
 #[doc(hidden)]
@@ -28,7 +29,7 @@ pub use listener::server::http2::serve_http2;
 pub use listener::server::{Gateway, serve, serve_tls};
 pub use listener::tls::TlsProvider;
 pub use prism_frontend::{new_token, read_token};
-pub use services::Authority;
-pub use services::JoinEndpoint;
-pub use services::SecretReader;
-pub use services::{Gossip, GossipHint, GossipStats, HintState, KeyChange, KeyName};
+pub use services::{
+    Authority, Gossip, GossipHint, GossipStats, HintState, JoinEndpoint, KeyChange, KeyName,
+    SecretReader,
+};

@@ -20,11 +20,9 @@ type Entries = ApiResult<Vec<DataImpactView>>;
 
 pub(crate) async fn get(app: &App, mut request: ApiRequest) -> ApiResult<Response<Body>> {
     let operation = request.query.text("operation");
-    let op = prism_api::ROUTES
-        .iter()
-        .map(|route| &route.op)
-        .find(|op| Some(op.name()) == operation);
-    let op = *op.ok_or_else(|| missing("operation"))?;
+    let mut ops = prism_api::ROUTES.iter().map(|route| route.op);
+    let op = ops.find(|op| Some(op.name()) == operation);
+    let op = op.ok_or_else(|| missing("operation"))?;
     let name = request
         .query
         .text("name")

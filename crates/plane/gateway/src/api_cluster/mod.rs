@@ -19,3 +19,64 @@ pub(crate) mod peers;
 pub(crate) mod pools;
 pub(crate) mod tokens;
 pub(crate) mod webhooks;
+
+use std::future::ready;
+
+use crate::app::openapi;
+use crate::handler::registry::{Handler, handlers};
+use crate::listener::health;
+use crate::middleware::sandbox_credential;
+
+pub(crate) static HANDLERS: &[Handler] = handlers! { |app, request|
+    OpenApi | OpenApiVersioned => ready(Ok(openapi(app))),
+    ClusterBackup | ClusterRestore => backups::handle(app, &request),
+    CaGet => ca::get(app),
+    CaDeny | CaAllow | CaIssue | CaRotate => ca::handle(app, request),
+    ChangeFeed => ready(Ok(changes::serve(app, &request))),
+    ClusterGet => cluster::get(app, &request),
+    ClusterMembers => cluster::members(app, &request),
+    ClusterResources => cluster::resources(app),
+    Explain => explain::get(app, &request),
+    KeyList => gossip_keys::list(app),
+    KeyInstall | KeyUse | KeyRemove => gossip_keys::handle(app, request.route.op, request),
+    Health => health::get(app, &request),
+    DataImpactGet => impact_preview::get(app, request),
+    JoinTokenCreate => join_tokens::create(app, request),
+    JoinTokenList => join_tokens::list(app, &request),
+    JoinTokenRevoke => join_tokens::revoke(app, request),
+    CallerGet => ready(logins::get_caller(&request)),
+    LoginLinkCreate => logins::create_link(app, &request),
+    SessionCreate => logins::create_session(app, &request),
+    SessionDelete => logins::end_sessions(app, &request),
+    Metrics => metrics::get(app),
+    NamespaceList => namespaces::list(app, &request),
+    NamespaceGet => namespaces::get(app, &request),
+    NamespacePut => namespaces::put(app, request),
+    NamespaceRetention => namespaces::retention(app, &request),
+    NamespaceRemove => namespaces::remove(app.clone(), request),
+    NodeList => nodes::list_nodes(app, &request),
+    NodeWorkList => nodes::list_work(app, &request),
+    NodeGet => nodes::get(app, &request),
+    NodeResources => nodes::resources(app, &request),
+    NodeHealth => nodes::health(app, &request),
+    NodeLabel => nodes::label(app, request),
+    NodeDrain => nodes::drain(app, request),
+    NodeCordon | NodeUncordon => nodes::cordon(app, request.route.op, request),
+    NodeRemove => nodes::remove(app, request),
+    OverviewGet => overview::get(app, &request),
+    PeerList | PeerRemove => peers::serve(app, request.route.op, request),
+    PoolList => pools::list(app, &request),
+    PoolGet => pools::get(app, &request),
+    PoolApply => pools::apply(app, &request),
+    PoolPause | PoolResume => pools::change(app, &request),
+    PoolRemove => pools::remove(app, &request),
+    SandboxKeyGet => sandbox_credential::keys::get_key(app, &request),
+    TokenCreate => tokens::create(app, request),
+    TokenList => tokens::list(app, &request),
+    TokenRevoke => tokens::revoke(app, request),
+    WebhookList => webhooks::list(app, &request),
+    WebhookGet => webhooks::get(app, &request),
+    WebhookPut => webhooks::put(app, &request),
+    WebhookRemove => webhooks::remove(app, &request),
+    WebhookTest => webhooks::test(app, &request),
+};

@@ -17,6 +17,7 @@ use crate::api_jobs::output;
 use crate::app::App;
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::workload_lookup::LocatedInstance;
 use crate::handler::{list, response, stream};
 
 /// Maximum path length, in bytes.
@@ -197,4 +198,14 @@ pub(crate) fn mode_of(request: &ApiRequest) -> ApiResult<u32> {
             })?,
     };
     Ok(mode)
+}
+
+/// Validates a file request, and returns its sandbox and path.
+pub(crate) async fn locate_file(
+    app: &App,
+    request: &ApiRequest,
+) -> ApiResult<(LocatedInstance, String)> {
+    let path = path_of(request)?;
+    mode_of(request)?;
+    Ok((place(app, request, false).await?, path))
 }

@@ -8,6 +8,7 @@ pub(crate) mod list;
 pub(crate) mod locks;
 pub(crate) mod memory_budget;
 pub(crate) mod query;
+pub(crate) mod registry;
 pub(crate) mod removed_views;
 pub(crate) mod response;
 pub(crate) mod sse;

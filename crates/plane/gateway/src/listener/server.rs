@@ -114,8 +114,10 @@ pub fn serve_tls(
 
 async fn run(listener: TcpListener, gateway: Gateway, tls_provider: Option<TlsProvider>) {
     prism_spawn::task(gateway.router.clone().serve_agents());
-    let webhooks = crate::api_cluster::webhooks::deliver(gateway.router.clone());
-    prism_spawn::task(gateway.shutdown.clone().run_until_cancelled_owned(webhooks));
+    for task in &gateway.router.common.areas.tasks {
+        let task = task(gateway.router.clone());
+        prism_spawn::task(gateway.shutdown.clone().run_until_cancelled_owned(task));
+    }
     accept(listener, gateway, tls_provider, None).await;
 }
 
@@ -135,8 +137,6 @@ async fn accept(
         is_forwarded: false,
     });
     let service = crate::listener::cors::allow(service, &config.cors_origins);
-    let refresh = crate::api_data::vault_secrets::refresh_while_leading(gateway.router.clone());
-    prism_spawn::task(shutdown.clone().run_until_cancelled_owned(refresh));
     let graceful = GracefulShutdown::new();
     loop {
         let (stream, peer) = tokio::select! {

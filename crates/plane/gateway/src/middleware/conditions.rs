@@ -11,10 +11,10 @@ use prism_types::{Name, Noun, Reason};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use crate::api_instances::{files, sandboxes};
-use crate::app::{App, dispatch, run_to_completion};
+use crate::app::{App, run_to_completion};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
+use crate::handler::registry::dispatch;
 use crate::handler::response;
 use crate::handler::workload_lookup::LocatedInstance;
 
@@ -34,9 +34,8 @@ impl Resource {
         let noun = request.route.noun;
         Ok(match noun {
             Noun::Sandboxes => {
-                let path = files::path_of(request)?;
-                files::mode_of(request)?;
-                Self::File(sandboxes::place(app, request, false).await?, path)
+                let (sandbox, path) = (app.areas.locate_file)(app, request).await?;
+                Self::File(sandbox, path)
             }
             Noun::Nodes => {
                 let text = request.param("id")?;
@@ -129,10 +128,11 @@ fn settings(
         Noun::Webhooks => state
             .webhook(namespace?, &name.parse().ok()?)
             .map(|it| json!([it.url, it.events, it.labels, it.sealed])),
-        Noun::Volumes => Some(json!(crate::api_data::volumes::find(
-            state,
-            &prism_spec::NamedVolume::key(namespace?, &name.parse().ok()?, None)
-        )?)),
+        Noun::Volumes => {
+            let key = prism_spec::NamedVolume::key(namespace?, &name.parse().ok()?, None);
+            let volume = state.volume(&key).filter(|volume| volume.is_available())?;
+            Some(json!([volume.node, volume.size]))
+        }
         _ => state
             .namespace(&name.parse().ok()?)
             .map(|it| json!([it.created, it.quota, it.retention])),
@@ -197,7 +197,7 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
             .is_ok_and(|name| name.parse().is_ok_and(|name| !request.can_see(&name)));
     // Workload handlers check their own conditions, so that no lock is held through a wait or a pull.
     if !route.policy.etag || is_hidden || route.noun == Noun::Workloads {
-        return crate::api_jobs::clusters::dispatch(app, request).await;
+        return (app.areas.dispatch_or_relay)(app, request).await;
     }
     let (resource, app) = (Resource::of(app, &request).await?, app.clone());
     run_to_completion(async move {
@@ -214,7 +214,7 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
         // A repeat answers as the first time did, and the tag may be of somebody else's change by now.
         let is_new = route.is_mutating()
             && !crate::middleware::idempotency::is_repeat(&app, &request).await?;
-        let answer = dispatch(&app, route, request).await?;
+        let answer = dispatch(&app, request).await?;
         if is_new {
             tag = resource.tag(&app).await.unwrap_or_default();
         }

@@ -1,6 +1,7 @@
 //! Tests of single modules. They are not inline, so that the crate compiles only once.
 
 mod accept;
+mod areas;
 mod client;
 mod execs_streaming;
 mod gossip_keys;

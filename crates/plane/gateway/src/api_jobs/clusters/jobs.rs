@@ -17,7 +17,7 @@ use crate::api_jobs::{jobs, sweeps};
 use crate::app::{App, run_to_completion};
 use crate::handler::api_error::{ApiError, ApiResult};
 use crate::handler::api_request::ApiRequest;
-use crate::handler::watch;
+use crate::handler::{registry, watch};
 use crate::remote::RemoteRequest;
 
 /// A job that another cluster has accepted.
@@ -105,7 +105,7 @@ pub(crate) async fn dispatch(app: &Arc<App>, mut request: ApiRequest) -> ApiResu
         false => None,
     };
     let Some((id, namespace, sent)) = found else {
-        return crate::app::dispatch(app, route, request).await;
+        return registry::dispatch(app, request).await;
     };
     request.check_namespace(&id.to_string(), namespace.as_str())?;
     if !matches!(route.op, Op::JobRemove | Op::SweepRemove) {
@@ -168,7 +168,7 @@ async fn serve(
             if matches!(op, Op::JobGet | Op::JobRemove | Op::SweepRemove) {
                 app.federation.refresh(id).await;
             }
-            crate::app::dispatch(app, request.route, request).await
+            registry::dispatch(app, request).await
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::api_jobs::jobs;
 use crate::app::App;
 use crate::handler::api_error::ApiResult;
 use crate::handler::api_request::ApiRequest;
-use crate::handler::{accept, response};
+use crate::handler::{accept, registry, response};
 use crate::remote::RemoteRequest;
 
 /// A longer line of an event stream is passed on in parts.
@@ -34,7 +34,7 @@ pub(super) async fn serve(
     if let Some(sent) = sent {
         return relay(app, &sent, op, remote).await;
     }
-    let local = crate::app::dispatch(app, request.route, request);
+    let local = registry::dispatch(app, request);
     if !follows {
         return local.await;
     }

@@ -27,6 +27,7 @@ mod timeouts;
 mod warnings;
 
 pub use host::{AgentHost, Discard, RunPaths};
+pub use mask::SecretMask;
 pub use ports::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};
 pub use run::RunConfig;
 pub use server::SOCKET_NAME;

@@ -2,32 +2,51 @@
 //! alone because they identify things, and a step's input and command because only a digest and
 //! a preview are kept.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use memchr::memmem::Finder;
 use prism_api::agent::preview::{self, SecretFragments};
 use prism_api::agent::{Action, AgentCall, FinishBody, Json};
 
-pub(crate) struct SecretMask(Vec<Finder<'static>>, SecretFragments);
+/// Finds and masks secrets, in agents' calls and in programs' output.
+#[derive(Default)]
+pub struct SecretMask(Vec<Finder<'static>>, OnceLock<SecretFragments>);
+
+impl std::fmt::Debug for SecretMask {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SecretMask").finish_non_exhaustive()
+    }
+}
 
 impl SecretMask {
+    /// A mask for these byte strings.
     pub fn new(patterns: Vec<Vec<u8>>) -> Self {
-        let fragments = SecretFragments::new(&patterns);
         let patterns = patterns.iter().filter(|pattern| !pattern.is_empty());
         Self(
             patterns
                 .map(|pattern| Finder::new(pattern).into_owned())
                 .collect(),
-            fragments,
+            OnceLock::new(),
         )
+    }
+
+    /// The byte strings that are masked.
+    pub fn patterns(&self) -> Vec<Vec<u8>> {
+        Vec::from_iter(self.0.iter().map(|secret| secret.needle().to_vec()))
     }
 
     /// Gives a `step` call the preview to record.
     pub fn set_preview(&self, call: &mut AgentCall) {
         if let AgentCall::Step(step) = call {
-            step.preview = Some(preview::of_step(step, &self.1));
+            let fragments = self
+                .1
+                .get_or_init(|| SecretFragments::new(&self.patterns()));
+            step.preview = Some(preview::of_step(step, fragments));
         }
     }
 
+    /// The length of the longest secret, or 0 without secrets.
     pub fn longest(&self) -> usize {
         self.0
             .iter()
@@ -67,6 +86,7 @@ impl SecretMask {
         String::from_utf8_lossy(&data[data.len().saturating_sub(max)..]).into_owned()
     }
 
+    /// Masks text in place.
     pub fn text(&self, text: &mut String) {
         *text = self.tail(std::mem::take(text).into_bytes(), usize::MAX);
     }

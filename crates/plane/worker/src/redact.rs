@@ -4,6 +4,7 @@
 use std::io;
 use std::path::Path;
 
+use prism_agent_host::SecretMask;
 use prism_protocol::{Chunk, Stream};
 use prism_types::{Id, JobId};
 
@@ -13,14 +14,8 @@ use crate::{Config, logs};
 const SHORTEST: usize = 6;
 
 /// What is hidden of one job: each line of its secrets.
-#[derive(Default)]
-pub struct Redactor(pub Vec<Vec<u8>>);
-
-impl std::fmt::Debug for Redactor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Redactor").finish_non_exhaustive()
-    }
-}
+#[derive(Debug, Default)]
+pub struct Redactor(pub SecretMask);
 
 /// As JSON has a text, also in ASCII only, as Python shows it, and in a URL.
 fn escaped(text: &str) -> [String; 7] {
@@ -82,37 +77,15 @@ impl Redactor {
         ));
         all.sort();
         all.dedup();
-        Self(all)
-    }
-
-    pub(crate) fn into_patterns(self) -> Vec<Vec<u8>> {
-        self.0
-    }
-
-    /// Answers whether there was any.
-    fn hide(&self, data: &mut [u8]) -> bool {
-        let places = |secret| {
-            memchr::memmem::find_iter(data, secret).map(move |at| at..at + Vec::len(secret))
-        };
-        let found: Vec<_> = self.0.iter().flat_map(places).collect();
-        found
-            .iter()
-            .for_each(|place| data[place.clone()].fill(b'*'));
-        !found.is_empty()
-    }
-
-    pub(crate) fn text(&self, text: &mut String) {
-        let mut bytes = text.clone().into_bytes();
-        if self.hide(&mut bytes) {
-            *text = String::from_utf8_lossy(&bytes).into_owned();
-        }
+        Self(SecretMask::new(all))
     }
 
     /// [`logs::read`] of output that may grow: an end that could be the beginning of a secret is held back.
     pub fn read(&self, dir: &Path, stream: Stream, offset: u64, max: usize) -> io::Result<Chunk> {
-        let Some(margin) = self.0.iter().map(Vec::len).max() else {
+        let margin = self.0.longest();
+        if margin == 0 {
             return logs::read(dir, stream, offset, max);
-        };
+        }
         let around = logs::read(
             dir,
             stream,
@@ -120,10 +93,8 @@ impl Redactor {
             max.saturating_add(2 * margin),
         )?;
         let mut data = around.data.to_vec();
-        self.hide(&mut data);
-        let begun = (data.len().saturating_sub(margin)..data.len())
-            .find(|at| self.0.iter().any(|secret| secret.starts_with(&data[*at..])));
-        data.truncate(begun.unwrap_or(data.len()));
+        self.0.bytes(&mut data, usize::MAX);
+        data.truncate(self.0.safe_length(&data));
         let data = data
             .into_iter()
             .skip(offset.saturating_sub(around.offset) as usize)
@@ -140,7 +111,7 @@ impl Redactor {
     pub(crate) fn files(&self, dir: &Path) -> io::Result<()> {
         for stream in [Stream::Stdout, Stream::Stderr]
             .into_iter()
-            .filter(|_| !self.0.is_empty())
+            .filter(|_| self.0.longest() > 0)
         {
             let segments = logs::segments(dir, stream)?;
             let parts = segments
@@ -148,7 +119,7 @@ impl Redactor {
                 .map(|(_, path)| std::fs::read(path))
                 .collect::<io::Result<Vec<_>>>()?;
             let (mut all, mut at) = (parts.concat(), 0);
-            if self.hide(&mut all) {
+            if self.0.bytes(&mut all, usize::MAX) {
                 for ((_, path), part) in segments.iter().zip(&parts) {
                     io::Write::write_all(
                         &mut std::fs::File::options().write(true).open(path)?,

@@ -412,7 +412,7 @@ impl Reports {
                         let redactor = Redactor::of(&self.shared.config, of_job[0].task.job);
                         of_job
                             .iter_mut()
-                            .for_each(|metric| redactor.text(&mut metric.line));
+                            .for_each(|metric| redactor.0.text(&mut metric.line));
                     }
                     for batch in metrics.chunks(PROGRESS_BATCH) {
                         self.outbox.push_back(ToControl::Progress(batch.to_vec()));

@@ -7,7 +7,9 @@ use prism_worker::internals::Redactor;
 fn a_secret_is_hidden_wherever_writes_and_reads_cut_it() {
     let (dir, redactor) = (
         tempfile::tempdir().unwrap(),
-        Redactor(vec![b"hunter22".to_vec()]),
+        Redactor(prism_agent_host::SecretMask::new(vec![
+            b"hunter22".to_vec(),
+        ])),
     );
     let (printed, mut seen) = (b"a hunter22 hunts.", Vec::new());
     for length in (0..=printed.len()).chain([printed.len(); 9]) {

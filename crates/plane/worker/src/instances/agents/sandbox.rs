@@ -108,7 +108,7 @@ impl RunSandbox for AgentSandbox {
         let redactor = self
             .worker()
             .map(|shared| Redactor::of_owner(&shared.config, self.id.0));
-        redactor.unwrap_or_default().into_patterns()
+        redactor.unwrap_or_default().0.patterns()
     }
 
     fn start_command(&self, command: SandboxCommand) -> BoxFuture<'_, Result<(), Rejection>> {

@@ -643,3 +643,17 @@ fn nonblocking_write_options() -> fs::OpenOptions {
     options.write(true).custom_flags(flags.bits().cast_signed());
     options
 }
+
+#[test]
+fn a_socket_with_two_names_is_skipped_under_both() {
+    let dir = tempfile::tempdir().unwrap();
+    let [upper, archive, restored] =
+        ["upper", "archive", "restored"].map(|name| dir.path().join(name));
+    fs::create_dir(&upper).unwrap();
+    rustix::fs::mknodat(CWD, upper.join("a"), FileType::Socket, Mode::RWXU, 0).unwrap();
+    fs::hard_link(upper.join("a"), upper.join("b")).unwrap();
+    let taken = snapshot(&upper, &archive, base(), Limits::IMAGE).unwrap();
+    restore(&archive, &restored, base(), Limits::IMAGE).unwrap();
+    assert_eq!(taken.skipped, 2);
+    assert_eq!(fs::read_dir(restored).unwrap().count(), 0);
+}

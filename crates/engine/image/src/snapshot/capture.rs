@@ -256,7 +256,12 @@ impl Capture<'_> {
         if kind == FileType::CharacterDevice && stat.st_rdev == 0 {
             return self.whiteout(name, path);
         }
-        if stat.st_nlink > 1 {
+        // A hard link must not refer to an entry that the archive omits.
+        let is_archived = matches!(
+            kind,
+            FileType::RegularFile | FileType::Symlink | FileType::Fifo
+        );
+        if is_archived && stat.st_nlink > 1 {
             let key = (stat.st_dev, stat.st_ino);
             if let Some(first) = self.hard_links.get(&key).cloned() {
                 let records = literal_name_records(path, b"file");

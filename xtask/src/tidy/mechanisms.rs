@@ -15,6 +15,83 @@ struct Mechanism {
 
 const MECHANISMS: &[Mechanism] = &[
     Mechanism {
+        patterns: &["fs::rename(", ".persist(", ".persist_noclobber("],
+        replacement: "prism_fs::AtomicWrite or prism_objects::ObjectDir",
+        allowed: &[
+            "crates/engine/fs/",
+            "crates/engine/objects/",
+            // Raft has its own disk layer.
+            "crates/engine/raft/",
+            // These move directories, sockets or existing files.
+            "crates/driver/jail/src/registry.rs",
+            "crates/driver/microvm/src/host_image.rs",
+            "crates/driver/microvm/src/snapshot/memory.rs",
+            "crates/driver/native/src/spares.rs",
+            "crates/driver/vm/src/disks/snapshots.rs",
+            "crates/engine/checkpoint/src/workdir/restore.rs",
+            "crates/engine/content/src/bucket/download.rs",
+            "crates/engine/content/src/trees.rs",
+            "crates/engine/image/src/layer.rs",
+            "crates/engine/image/src/snapshot/restore.rs",
+            "crates/engine/image/src/store.rs",
+            "crates/engine/proxy/src/process/log.rs",
+            "crates/engine/sandbox/src/channel/file_session/rename.rs",
+            "crates/engine/sandbox/src/scratch.rs",
+            "crates/plane/agent-host/src/server.rs",
+            "crates/plane/daemon/src/unused.rs",
+            "crates/plane/worker/src/borrowed/receive.rs",
+            "crates/plane/worker/src/inputs.rs",
+            "crates/surface/cli/src/verb/agent/state.rs",
+            "crates/surface/local/src/directory.rs",
+            "crates/surface/local/src/reuse.rs",
+            // The name is known only after the write.
+            "crates/surface/cli/src/input/large.rs",
+            // A partial download is kept.
+            "crates/surface/cli/src/verb/job/files.rs",
+            "crates/surface/cli/src/verb/job/logs/all.rs",
+        ],
+    },
+    Mechanism {
+        patterns: &[".sync_all()"],
+        replacement: "prism_fs::AtomicWrite or prism_fs::sync",
+        allowed: &[
+            "crates/engine/fs/",
+            "crates/engine/raft/",
+            // These sync an open file in place.
+            "crates/driver/native/src/layers/store.rs",
+            "crates/engine/proxy/src/members/mod.rs",
+            "crates/engine/sandbox/src/child/seed.rs",
+            "crates/plane/worker/src/service/snapshot_transfer.rs",
+        ],
+    },
+    Mechanism {
+        patterns: &["flock(", ".unlock()"],
+        replacement: "prism_fs::FileLock",
+        allowed: &[
+            "crates/engine/fs/",
+            // These lock descriptors that they keep using.
+            "crates/engine/raft/",
+            "crates/engine/sandbox/src/cgroup/claim.rs",
+            "crates/engine/sandbox/src/child/seed.rs",
+        ],
+    },
+    Mechanism {
+        patterns: &[".try_wait()"],
+        replacement: "prism_fs::process",
+        allowed: &[
+            "crates/engine/fs/",
+            // These children have no time limit.
+            "crates/engine/sandbox/src/file_ops/helper.rs",
+            "crates/surface/cli/src/verb/open.rs",
+            "src/bin/prismd/borrowed/mod.rs",
+        ],
+    },
+    Mechanism {
+        patterns: &["fill(b'*')"],
+        replacement: "prism_agent_host::SecretMask",
+        allowed: &["crates/plane/agent-host/src/mask.rs"],
+    },
+    Mechanism {
         patterns: &[
             "* 2).min(",
             "* 2).clamp(",
